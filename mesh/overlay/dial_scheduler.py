@@ -387,7 +387,7 @@ class DialScheduler:
     def _is_settled(self, members: Collection[Member], links: Mapping[NodeId, Neighbour]) -> bool:
         """Return whether no link is missing, even if every machine could be reached now; then only a change calls for another look."""
         reachable = [OtherMember(member.node, dialable=True, due=True, live=True, links=0) for member in members]
-        missing = choose(self._replica.me.node, reachable, links, self._connecting, ())
+        missing = choose(self._replica.me.node, reachable, links, (), ())
         return not (missing or self._unknown_sightings(members, links))
 
     def _addresses_of(self, member: Member, now_s: float) -> tuple[str, ...]:

@@ -82,13 +82,11 @@ class TaskHandlers:
     async def input(self, call: Call) -> object:
         """Send a command's input; returns false if the connection to its machine was lost, and the input must be sent again from the last event on."""
         task, offset = self._task(call), call.integer("offset", low=0, high=OFFSET_MAX)
-        if call.agent is not None and not task.agent_caller:
-            raise Refused("a user started this task, so an agent cannot send its input", reason="agent_limit")
 
         async def report(taken: int, over: bool) -> None:
             await call.event({"kind": "input", "offset": taken, "over": over})
 
-        return await self.runs.send_input(task.key, offset, call.data, report)
+        return await self.runs.send_input(task.key, offset, call.data, report, call.agent)
 
     async def delegate(self, call: Call) -> object:
         """Run a coding agent on another machine; returns the finished task, or with ``detach`` the new one."""

@@ -56,6 +56,7 @@ _SUBMITTING = {"allow": "--allow", "env": "--env", "yes": "--yes", "may_send": "
 USER_OPTIONS: Mapping[str, Mapping[str, str]] = {
     **dict.fromkeys(("run", "run_with_input", "delegate", "say", "retry"), _SUBMITTING),
     "apply": {"yes_executes": "--yes-executes"},
+    "input": {},
 }
 """Arguments that only a user may pass, with their options, by the operation; agents may call it without them."""
 

@@ -32,7 +32,7 @@ from node.control.caller import CallingAgent
 from node.control.protocol import REQUEST_BYTES_MAX, SIGNAL_BYTES_MAX, peer_of
 
 CONNECTIONS_MAX = 64
-"""Commands served at one time; a further one gets an error."""
+"""Commands served at one time; a further one gets an error. Each may open a second connection to send data."""
 REQUEST_S = 10.0
 """Seconds that a caller has to send its request; then the connection is closed."""
 RECEIVE_BYTES = 16 * 1024
@@ -155,13 +155,14 @@ class _Connections:
             _log.warning("refused a connection to the control socket by uid %d", uid)
             return
         try:
-            if self._count > CONNECTIONS_MAX:
-                raise Refused(f"the node is already serving {CONNECTIONS_MAX} commands", reason="limit", hint="end some of them, then try again")
+            self._check_count(2 * CONNECTIONS_MAX)
             with trio.fail_after(REQUEST_S):
                 line, rest = await _read_line(stream)
             if line is None:
                 return
             request = parse_request_untrusted(line)
+            if not request.has_data:
+                self._check_count(CONNECTIONS_MAX)
             handler = self._handlers.get(request.verb)
             if handler is None:
                 raise Refused(
@@ -173,6 +174,10 @@ class _Connections:
             await _send_last(stream, error_line(error))
             return
         await self._run_operation(stream, rest, request, handler, Caller(uid, pid))
+
+    def _check_count(self, count_max: int) -> None:
+        if self._count > count_max:
+            raise Refused(f"the node is already serving {CONNECTIONS_MAX} commands", reason="limit", hint="end some of them, then try again")
 
     async def _run_operation(self, stream: trio.SocketStream, rest: bytes, request: Request, handler: VerbHandler, caller: Caller) -> None:
         post, signals = trio.open_memory_channel[str](SIGNALS_MAX)

@@ -14,11 +14,10 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import Refused
+from mesh.base.errors import MeshError
 from node.system.cache import kept_at, remove_aside, superfluous
 from node.system.remove import remove_folder, remove_parts
 from node.tasks.apply.apply import Results
-from node.tasks.git.command import GitFailed
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import UNFETCHED_D_MAX
@@ -70,7 +69,7 @@ async def _delete_applied_ref(context: TaskContext, task: Task) -> None:
         return
     try:
         await context.own_git.run(["update-ref", "--no-deref", "-d", task.result.ref, task.result.tip], cwd=Path(os.fsdecode(task.origin)))
-    except (GitFailed, Refused) as fault:
+    except MeshError as fault:
         _log.info("%s was not deleted: %s", task.result.ref, fault.message)
 
 

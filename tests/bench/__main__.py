@@ -7,6 +7,7 @@ from tests.bench import (
     bench_fleet,
     bench_line,
     bench_link,
+    bench_rsync,
     bench_runs,
     bench_spread,
     bench_trees,
@@ -20,3 +21,4 @@ if __name__ == "__main__":
     bench_commands.main()
     bench_runs.main()
     bench_trees.main()
+    bench_rsync.main()

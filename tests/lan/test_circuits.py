@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.lan.lab import open_lab
-from tests.lan.test_nodes import Machine, _linked, _until
+from tests.lan.machines import Machine, linked, until
 
 
 @pytest.mark.soak
@@ -23,8 +23,8 @@ def test_two_subnets_joined_by_one_node(tmp_path: Path) -> None:
             machine.up()
         for machine in (ana, mini):
             machine.ask("join", both.ask("invite")["link"])
-            _until("linked by address", lambda machine=machine: _linked(both, machine) and _linked(machine, both))
-        _until("a circuit stands", lambda: ana.peer("mini").get("link") == mini.peer("ana").get("link") == "circuit")
+            until("linked by address", lambda machine=machine: linked(both, machine) and linked(machine, both))
+        until("a circuit stands", lambda: ana.peer("mini").get("link") == mini.peer("ana").get("link") == "circuit")
         (link,) = [link for link in ana.ask("status")["links"] if link["name"] == "mini"]
         assert link["via"] == "both"
         mini.ask("config", "set", "runs", "mine")

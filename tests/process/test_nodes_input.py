@@ -6,6 +6,7 @@ import hashlib
 import os
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -104,6 +105,34 @@ def test_ctrl_c_cancels_a_command_whose_input_is_incomplete(laptop: Node, tmp_pa
     command.send_signal(signal.SIGINT)
     assert command.wait(60) == 130
     assert not (tmp_path / "all").exists(), "part of the input must not look complete"
+
+
+def test_ctrl_c_that_also_ends_the_writer_of_a_pipeline_does_not_complete_the_input(laptop: Node, tmp_path: Path) -> None:
+    words = laptop.words("run", "-i", "mini", "--", "sh", "-c", f"read line; touch {tmp_path}/began; read rest; : >{tmp_path}/all")
+    with (
+        subprocess.Popen(["sh", "-c", "printf 'BEGIN;\nDELETE'; exec sleep 600"], stdout=subprocess.PIPE, process_group=0) as writer,
+        subprocess.Popen(words, env=laptop.environ, cwd=laptop.user, stdin=writer.stdout, process_group=writer.pid) as command,
+    ):
+        try:
+            until("it has the beginning", (tmp_path / "began").exists)
+        finally:
+            os.killpg(writer.pid, signal.SIGINT)
+        assert command.wait(60) == 130
+    assert not (tmp_path / "all").exists()
+
+
+def test_an_agent_sends_input_to_its_own_tasks_only(laptop: Node, tmp_path: Path) -> None:
+    command = laptop.begin("run", "-i", "mini", "--", "sh", "-c", f"touch {tmp_path}/began; cat")
+    until("it runs", (tmp_path / "began").exists)
+    script = "import sys; from node.cli.client import call; from node.home.paths import find_home; call(find_home(sys.argv[1], {}), 'input', {'task': sys.argv[2], 'offset': 0}, timeout_s=20)"
+    words = [sys.executable, "-c", script, str(laptop.home), laptop.ask("tasks")[0]["task"]]
+    tried = subprocess.run(words, env=laptop.environ | {"CLAUDECODE": "1"}, capture_output=True, text=True, check=False)
+    assert "an agent can send input only to tasks that it started" in tried.stderr
+    assert laptop.finish(command, stdin="mine").out == "mine"
+    command = laptop.begin("run", "-i", "mini", "--", "cat", CLAUDECODE="1")
+    mini = laptop.network.nodes[1]
+    mini.run("allow", until("it needs approval without a sandbox", lambda: mini.ask("inbox"))[0]["id"])
+    assert laptop.finish(command, stdin="its own").out == "its own"
 
 
 def test_input_is_stored_nowhere(laptop: Node, mini: Node) -> None:

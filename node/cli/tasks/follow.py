@@ -147,6 +147,7 @@ class _Input:
     def __init__(self, console: Console, *, wanted: bool) -> None:
         self._console = console
         self._wanted = wanted
+        self._interrupted = False
         self._sender: InputSender | None = None
 
     def begin(self, task: str) -> None:
@@ -155,7 +156,14 @@ class _Input:
             from node.cli.tasks.send_input import InputSender
 
             self._sender = InputSender(self._console, task)
+            self._sender.interrupted |= self._interrupted
             self._sender.start()
+
+    def interrupt(self) -> None:
+        """Keep the input from being completed, because Ctrl-C may have cut it off."""
+        self._interrupted = True
+        if self._sender is not None:
+            self._sender.interrupted = True
 
     @property
     def is_missing(self) -> bool:
@@ -363,6 +371,7 @@ def _interrupts(conversation: Conversation, console: Console, known: Mapping[str
         raise Detached("stopped following; the task continues" if task or not cancels else "stopped before the task was created", hint=hint)
 
     def interrupt(number: int, frame: FrameType | None) -> None:
+        given.interrupt()
         pressed.append(time.monotonic())
         line.interrupt()
         if not cancels or len(pressed) > 2:

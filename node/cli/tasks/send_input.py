@@ -8,9 +8,11 @@ from __future__ import annotations
 import json
 import os
 import select
+import signal
 import threading
 import time
-from contextlib import closing
+from contextlib import closing, suppress
+from queue import Empty, SimpleQueue
 
 from mesh.base.errors import MeshError
 from node.cli.client import call, connect
@@ -31,6 +33,7 @@ class InputSender(threading.Thread):
 
     Attributes:
         over: The command has all of its input, or needs no more.
+        interrupted: The user pressed Ctrl-C; the end of the input is then never sent.
 
     Args:
         console: The console.
@@ -39,7 +42,9 @@ class InputSender(threading.Thread):
 
     def __init__(self, console: Console, task: str) -> None:
         super().__init__(daemon=True)
-        self.over = False
+        self.over = self.interrupted = False
+        self._signals_handled = SimpleQueue[int]()
+        signal.signal(signal.SIGURG, lambda number, frame: self._signals_handled.put(number))
         self._console = console
         self._task = task
         self._start = 0
@@ -52,6 +57,7 @@ class InputSender(threading.Thread):
 
     def run(self) -> None:
         """Send everything, through as many connections as it takes. Input that cannot be read cancels the task, because it must not look complete."""
+        signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGALRM))
         while not self.over:
             try:
                 with closing(connect(self._console.home)) as connection:
@@ -93,7 +99,7 @@ class InputSender(threading.Thread):
             return
         at = self._sent - self._start
         piece = bytes(self._kept[at : at + DATA_BYTES_MAX])
-        if piece or self._at_end:
+        if piece or (self._at_end and not self.interrupted):
             self._unsent, self._said_end = len(piece).to_bytes(4, "big") + piece, not piece
             self._sent += len(piece)
 
@@ -116,6 +122,22 @@ class InputSender(threading.Thread):
             raise _Unreadable(error.strerror) from None
         self._kept += data
         self._at_end = not data
+        if self._at_end:
+            self._wait_for_signals()
+
+    def _wait_for_signals(self) -> None:
+        """Wait until the main thread has handled a pending Ctrl-C, by sending it a signal that Python handles after that one.
+
+        Ctrl-C also ends the program that writes into the pipe, which looks just like the end of its output.
+        """
+        main = threading.main_thread().ident
+        assert main is not None
+        while True:
+            # Repeated: a signal that arrives just before a blocking call does not interrupt it.
+            signal.pthread_kill(main, signal.SIGURG)
+            with suppress(Empty):
+                self._signals_handled.get(timeout=PAUSE_S)
+                return
 
 
 class _Unreadable(Exception):

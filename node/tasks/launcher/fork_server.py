@@ -89,7 +89,10 @@ class ForkServer:
     def _is_ready(self) -> bool:
         """Check whether the process has started; one that ended is forgotten."""
         assert self._socket is not None
-        if select.select([self._socket], [], [], 0)[0]:
+        # Not select(), which fails for descriptors above 1023.
+        readable = select.poll()
+        readable.register(self._socket, select.POLLIN)
+        if readable.poll(0):
             with suppress(OSError):
                 self._ready = self._socket.recv(ANSWER_BYTES_MAX) == READY
             if not self._ready:

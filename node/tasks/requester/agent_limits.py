@@ -52,8 +52,7 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
     if agent is None:
         yield dataclasses.replace(task, agent_depth=0, agent_caller=b"")
         return
-    parent = next((one for one in context.store.live(WORKED) if one.text_id == agent.task), None)
-    caller = parent.key.task if parent else TaskId(digest(b"%d %d" % agent.process, person=b"hivemesh-caller")[:16])
+    parent, caller = _own_task(context, agent), caller_id(context, agent)
     async with context.locks.hold(Key(REQUESTED, context.me, caller, 1)):
         depth = parent.agent_depth + 1 if parent else 1
         if depth > DEPTH_MAX:
@@ -65,6 +64,16 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
         if spec.agent is not None:
             spec = dataclasses.replace(spec, agent=_limited_agent(spec.agent, await _budget_left_cents(context, parent)))
         yield dataclasses.replace(task, spec=spec, agent_depth=depth, agent_caller=caller)
+
+
+def caller_id(context: TaskContext, agent: CallingAgent) -> TaskId:
+    """Return the id that is recorded with an agent's tasks: that of the task in which it works, or a hash of its process."""
+    parent = _own_task(context, agent)
+    return parent.key.task if parent else TaskId(digest(b"%d %d" % agent.process, person=b"hivemesh-caller")[:16])
+
+
+def _own_task(context: TaskContext, agent: CallingAgent) -> Task | None:
+    return next((one for one in context.store.live(WORKED) if one.text_id == agent.task), None)
 
 
 def limits_note(task: Task) -> str:

@@ -156,14 +156,16 @@ class _Import:
             return ""
         if len(parents[left[0]]) < 2 or not (await self._run("log", "--max-count=1", "--format=%s", f"{left[0]}^2")).startswith(b"index on "):
             return left[0]
-        return await self._unstash(left[0], untracked=len(parents[left[0]]) == 3)
+        return await self._unstash(left[0], untracked=parents[left[0]][2:3])
 
-    async def _unstash(self, stash: str, *, untracked: bool) -> str:
+    async def _unstash(self, stash: str, *, untracked: list[str]) -> str:
         """Create a commit with the changes of a stash; the third parent of a stash has its untracked files."""
         env = {"GIT_DIR": str(self._back), "GIT_INDEX_FILE": str(self._back / "stash")}
+        for commit in (stash, *untracked):
+            await count_tree(self._git, self._back, commit)
         await self._run("read-tree", stash, **env)
-        if untracked:
-            files = await self._run("ls-tree", "-r", "-z", f"{stash}^3")
+        for commit in untracked:
+            files = await self._run("ls-tree", "-r", "-z", commit)
             await self._git.run(["update-index", "-z", "--index-info"], cwd=self._back, env=env, feed=files)
         tree = (await self._run("write-tree", **env)).decode().strip()
         made = await self._run("commit-tree", tree, "-p", f"{stash}^1", "-m", "what the run left in a stash", GIT_AUTHOR_EMAIL=COLLECTOR_EMAIL)

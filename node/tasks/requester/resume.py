@@ -25,6 +25,7 @@ from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.snapshot import setup_in
 from node.tasks.requester.submit import TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker
+from node.tasks.requester.tree_refs import copy_tree_refs
 from node.tasks.state.agent_spec import AgentRequest, check_prompt, checked_agent_request
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, Key, Task
@@ -142,6 +143,7 @@ async def _prepare_tree(context: TaskContext, before: Task, folder: Path) -> str
         make_bare(folder / "sent", sha256=repository.sha256, alternates=[repository.objects])
         copy_objects(sent_tree(context, before), folder / "sent")
         copy_alternates(sent_tree(context, before), folder / "sent")
+        copy_tree_refs(sent_tree(context, before), folder / "sent")
         await context.isolated_git.run(["cat-file", "-e", f"{tip or sent}^{{tree}}"], cwd=folder, env={"GIT_DIR": str(folder / "sent")})
     except GitFailed as failed:
         raise Refused("the agent's changes are no longer in the repository", reason="no_tree", hint="start a new task with hivemesh delegate") from failed

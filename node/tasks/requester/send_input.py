@@ -10,8 +10,9 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from mesh.base.errors import PeerFault, Unreachable, Usage
+from mesh.base.errors import PeerFault, Refused, Unreachable, Usage
 from mesh.base.ports import Channel
+from node.control.caller import CallingAgent
 from node.messages.tasks import (
     INPUT_BYTES_MAX,
     KIND_INPUT,
@@ -22,6 +23,7 @@ from node.messages.tasks import (
     InputTaken,
 )
 from node.system.open_at import open_file, read_file
+from node.tasks.requester.agent_limits import caller_id
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.state.channels import closing, receive_message
 from node.tasks.state.context import TaskContext
@@ -51,15 +53,15 @@ class InputSender:
             now_s = trio.current_time()
             waiting = {task.key for task in self._context.store.live(REQUESTED) if task.spec.kind == KIND_INPUT and not self._is_complete(task)}
             self._last_seen_s = {key: self._last_seen_s.get(key, now_s) for key in waiting}
-            for key, seen_s in self._last_seen_s.items():
-                if now_s - seen_s > self._context.times.abandoned_s:
+            for key in waiting:
+                if now_s - self._last_seen_s[key] > self._context.times.abandoned_s:
                     await self._tracker.cancel(key)
 
     def _is_complete(self, task: Task) -> bool:
         with self._context.opened(task) as at:
             return bool(read_file(at, "input-sent", 1))
 
-    async def send(self, key: Key, offset: int, receive: Receive, report: Report) -> bool:
+    async def send(self, key: Key, offset: int, receive: Receive, report: Report, agent: CallingAgent | None = None) -> bool:
         """Send input as it arrives from the command line.
 
         Args:
@@ -68,6 +70,7 @@ class InputSender:
             receive: Returns the next piece of input; empty at its end.
             report: Called first with the offset at which to begin, then with each offset up to which the worker has the input, and
                 whether the command needs no more.
+            agent: Agent that sends the input; None for a user.
 
         Returns:
             True if the command needs no more input; False if the connection to the worker was lost, and the input must be sent again
@@ -75,10 +78,13 @@ class InputSender:
 
         Raises:
             Usage: The task takes no input from here.
+            Refused: The agent did not start the task.
         """
         task = self._context.store.get(key)
         if task is None or key.side != REQUESTED or task.spec.kind != KIND_INPUT:
             raise Usage("that task takes no input from this machine")
+        if agent is not None and caller_id(self._context, agent) != task.agent_caller:
+            raise Refused("an agent can send input only to tasks that it started", reason="agent_limit")
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._keep_seen, key)
             nursery.start_soon(self._wait_final, key, nursery.cancel_scope)

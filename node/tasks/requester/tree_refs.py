@@ -73,6 +73,11 @@ def stored_tree_refs(sent: Path) -> PackEnd:
     return PackEnd()
 
 
+def copy_tree_refs(sent: Path, into: Path) -> None:
+    """Give a snapshot the refs and the identity of the one that it continues."""
+    (into / STORED).write_bytes(encode(stored_tree_refs(sent)))
+
+
 async def _tags(git: Git, top: Path, commit: str) -> list[TreeRef]:
     """List the newest tags in the history of a commit, oldest first."""
     count = f"--count={REFS_MAX - len(_BASES) - 1}"

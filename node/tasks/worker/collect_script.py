@@ -57,7 +57,9 @@ add_changes() {
     git add -A --ignore-errors 2>"$scratch/errors"
     code=$?
     # Git only warns about a directory that it cannot read.
-    [ ! -s "$scratch/errors" ] || sed -n "s/^error: unable to index file '*\([^']*\)'*\$/\1/p; s/^warning: could not open directory '\(.*\)': .*/\1/p" "$scratch/errors" >>"$scratch/left"
+    [ ! -s "$scratch/errors" ] || sed -n "s/^error: unable to index file '\(.*\)'\$/\1/p; s/^warning: could not open directory '\(.*\)': .*/\1/p
+        s/^error: '\(.*\)' does not have a commit checked out\$/\1/p" "$scratch/errors" | uniq >>"$scratch/left"
+    [ "$code" -ne 1 ] || left="${left}left files\n"
     [ "$code" -gt 1 ] || return 0
     eval "$clean"
     { git diff-files --name-only -z && git ls-files -o -z --exclude-standard; } >"$scratch/names" || fail changes
@@ -128,7 +130,7 @@ make_tip() {
 collect_other_branches() {
     [ -d "$repo/refs/heads" ] || [ -f "$repo/refs/stash" ] || [ -f "$repo/packed-refs" ] || return 0
     commits='%(if:equals=commit)%(objecttype)%(then)%(objectname)%(end)'
-    for one in $(git for-each-ref --count=64 --format="$commits" refs/heads refs/stash); do
+    for one in $(git for-each-ref --count=64 --format="$commits" refs/heads refs/stash; git rev-list -g --skip=1 --max-count=64 refs/stash -- 2>/dev/null); do
         git merge-base --is-ancestor "$one" "${tip:-$sent}" || set -- "$@" -p "$one"
     done
     [ $# -eq 0 ] || strays=$(git commit-tree "$sent^{tree}" -p "$sent" "$@" -m 'branches that the run left') || fail changes
@@ -191,8 +193,6 @@ printf 'hivemesh-result 1\n'
 printf "$left\n"
 [ -z "$tip$strays$artifacts" ] || cat "$scratch/pack"
 """
-
-
 
 
 def collect_command(spec: TaskSpec, folder: str, start: str) -> tuple[bytes, ...]:

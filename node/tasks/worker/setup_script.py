@@ -16,8 +16,8 @@ LOCKS_MAX = 16
 """Lock files that a setup script can name; further ones do not influence the cache."""
 INSIDE_TREE, INSIDE_HOME = "/tree", "/home/task"
 """Fixed paths of the tree and home in the sandbox of an agent or a task with a setup script. Caches and conversations contain absolute paths, which later tasks use."""
-_LOCK_LINE = re.compile(rb"^# hivemesh: lock[ \t]+(.+?)[ \t\r]*$", re.MULTILINE)
-_FIRST_WORD = re.compile(rb"(?m)(?:^|[;&|(])[ \t]*(?:(?:exec|if|then|else|do|!|[A-Za-z_]+=\S*)[ \t]+)*([A-Za-z0-9_][A-Za-z0-9_.+-]*)(?=[ \t;&|)\r]|$)")
+_LOCK_LINE = re.compile(rb"^# hivemesh: lock[ \t](.*)", re.MULTILINE)
+_FIRST_WORD = re.compile(rb"(?m)(?:^|[;&|(])[ \t]*(?:(?:exec|if|then|else|do|!|[A-Za-z_]+=[^\s;&|(]*)[ \t]+)*([A-Za-z0-9_][A-Za-z0-9_.+-]*)(?=[ \t;&|)\r]|$)")
 _PROGRAMS_MAX = 50
 
 SCRIPT = r"""

@@ -71,6 +71,8 @@ async def test_only_a_missing_link_is_looked_for_every_second(tmp_path: Path):
         two.cut()
         await until(lambda: not one.overlay.links)
         assert not settled()
+        scheduler._connecting.add(two.replica.me.node)
+        assert not settled(), "an attempt to connect may still fail"
 
 
 async def test_a_member_announced_under_twenty_names_is_one_machine_with_one_link(tmp_path: Path):

@@ -292,6 +292,7 @@ async def test_callers_over_the_limit_get_an_error_until_others_finish(tmp_path,
             await stream.send_all(request("wait"))
             await stream.receive_some(100)
         assert "already serving" in (await ask(address, "echo"))["error"]["message"]
+        assert b'"result"' in await say(address, b'{"v":1,"verb":"echo","args":{},"data":true}\n'), "a running command can send its input"
         for stream in held:
             await stream.aclose()
         with trio.fail_after(30):

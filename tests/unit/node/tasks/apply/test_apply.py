@@ -133,6 +133,18 @@ async def test_the_ref_of_an_applied_result_is_deleted_with_its_task(tmp_path: P
         assert git(p.shop, "for-each-ref", "--format=%(refname)", "refs/hivemesh") == other.result.ref
 
 
+async def test_an_applied_task_is_deleted_although_its_repository_cannot_be_entered(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        applied = await p.run("echo x > x")
+        await apply(p, applied)
+        p.shop.rename(tmp_path / "moved")
+        p.shop.touch()
+        context = p.asks._context
+        await context.store.put(dataclasses.replace(applied, ended_ms=1))
+        await sweep_old(context)
+        assert context.store.get(applied.key) is None
+
+
 async def test_files_that_run_later_are_named_for_a_branch_too(tmp_path: Path):
     async with pair(tmp_path) as p:
         over = await p.run("mkdir -p .github/workflows; touch .github/workflows/ci.yml CLAUDE.md notes.txt")

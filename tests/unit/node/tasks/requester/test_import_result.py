@@ -133,6 +133,18 @@ async def test_a_single_stash_or_branch_is_the_result_if_there_is_no_other_chang
         assert git(p.shop, "for-each-ref", "--format=%(refname)", "refs/hivemesh") == over.result.ref
 
 
+@pytest.mark.parametrize("stash", ["$tree -p HEAD -p $index", "HEAD^{tree} -p HEAD -p $index -p $(git commit-tree $tree -m untracked)"])
+async def test_a_stash_is_measured_before_git_expands_it(tmp_path: Path, stash: str):
+    """Six small trees stand for a million files."""
+    script = f"""git config user.name r; git config user.email r@r; entry="100644 blob $(git rev-parse HEAD:a.txt)"
+        for level in 1 2 3 4 5 6; do tree=$(printf "$entry\\t%s\\n" 0 1 2 3 4 5 6 7 8 9 | git mktree); entry="040000 tree $tree"; done
+        index=$(git commit-tree HEAD^{{tree}} -p HEAD -m 'index on x'); git update-ref refs/stash $(git commit-tree {stash} -m WIP)"""
+    async with pair(tmp_path) as p:
+        over = await p.run(script)
+        assert (over.result, "the limit is 200000" in over.detail) == (None, True), over.detail
+        assert not (p.asks._context.folder_of(over.key) / "back" / "stash").exists()
+
+
 async def test_a_task_without_changes_creates_no_commit(tmp_path: Path):
     """O-X25: the result reports that nothing changed, so that the end of a task is not mistaken for success."""
     async with pair(tmp_path) as p:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from node.tasks.requester.resume import _prepare_tree
+from node.tasks.requester.tree_refs import stored_tree_refs
 from tests.fakes.trees import git, write
 from tests.unit.node.tasks.requester.test_import_result import pair
 
@@ -42,3 +44,14 @@ async def test_a_broken_tag_costs_only_the_tags(tmp_path: Path):
         over = await p.run("git log -1 --format=%s > out.txt")
         assert over.result is not None, over.detail
         assert git(p.shop, "show", f"{over.result.ref}:out.txt") == "one"
+
+
+async def test_the_next_turn_of_a_conversation_has_them_too(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        git(p.shop, "tag", "v1")
+        git(p.shop, "config", "user.name", "Ana")
+        first = await p.run("true")
+        await _prepare_tree(p.asks._context, first, tmp_path / "next")
+        sent = stored_tree_refs(tmp_path / "next" / "sent")
+        assert sent == stored_tree_refs(p.asks._context.folder_of(first.key) / "sent")
+        assert [ref.name for ref in sent.refs] == ["refs/tags/v1"]

@@ -187,6 +187,20 @@ def test_nested_repositories_are_left_out_and_reported(left: Left):
     assert collect(left).tip == ""
 
 
+def test_a_nested_repository_without_a_commit_is_named(left: Left):
+    git(left.tree, "init", "-q", "it's new")
+    write(left.tree, {"it's new/work.txt": "w\n"})
+    assert (collect(left).left, left_out(left)) == ({"files"}, ["it's new/"])
+
+
+def test_every_stash_is_collected(left: Left):
+    for text in ("first", "second"):
+        write(left.tree, {"a.txt": text})
+        git(left.tree, "stash", "-q")
+    stashes = parents(left, collect(left).unmerged)[1:]
+    assert [git(left.folder / "shop", "show", f"{one}:a.txt") for one in stashes] == ["second", "first"]
+
+
 def left_out(left: Left) -> list[str]:
     return (left.folder / "repo" / "LEFT_OUT").read_text().splitlines()
 
@@ -235,7 +249,7 @@ def test_a_file_that_git_cannot_convert_is_left_out_and_named(left: Left, attrib
 def test_unreadable_files_and_directories_are_named(left: Left, monkeypatch: pytest.MonkeyPatch):
     """Root can read everything, so a git before the real one adds what git prints for other users."""
     (left.folder / "bin").mkdir()
-    messages = "warning: could not open directory 'deep/er/': Permission denied\nerror: open(\"a b\"): Permission denied\nerror: unable to index file 'a b'\n"
+    messages = "warning: could not open directory 'deep/er/': Permission denied\nerror: open(\"a b\"): Permission denied\nerror: unable to index file 'a's b'\n"
     (left.folder / "messages").write_text(messages)
     script = f'#!/bin/sh\n{shutil.which("git")} "$@" || exit\n[ "$*" != "add -A --ignore-errors" ] || {{ cat {left.folder}/messages >&2; exit 1; }}\n'
     (left.folder / "bin" / "git").write_text(script)
@@ -243,7 +257,7 @@ def test_unreadable_files_and_directories_are_named(left: Left, monkeypatch: pyt
     monkeypatch.setitem(GIT._own, "PATH", f"{left.folder}/bin:{os.environ['PATH']}")  # type: ignore[arg-type]
     write(left.tree, {"new.txt": "n\n"})
     head = collect(left)
-    assert (head.left, left_out(left)) == ({"files"}, ["deep/er/", "a b"])
+    assert (head.left, left_out(left)) == ({"files"}, ["deep/er/", "a's b"])
     assert "new.txt" in files(left, head.tip)
 
 

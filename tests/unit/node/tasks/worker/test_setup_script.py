@@ -43,3 +43,10 @@ def test_a_script_with_windows_line_ends_fails_with_the_reason(tmp_path: Path, m
 def test_the_programs_of_a_script_are_its_first_words():
     script = b"#!/bin/sh\nset -e\n# uv is needed\nif [ -f uv.lock ]; then\n  uv sync && npm ci\nfi\n(cd web; pnpm install)\nX=1 make\nexec ./tool\n"
     assert [name for name in programs_in(script) if name not in ("set", "fi", "cd", "if", "then", "exec")] == ["uv", "npm", "pnpm", "make"]
+
+
+@pytest.mark.parametrize("script", [b";a=" * 500_000, b"# hivemesh: lock a" + b" " * 1_500_000 + b"b", b"a=b " * 400_000], ids=["commands", "locks", "variables"])
+def test_a_script_is_read_in_linear_time(script: bytes):
+    """The node reads it in its event loop. At this size, quadratic work would take hours."""
+    assert programs_in(script) == []
+    assert lock_files(script) in ([], [b"a", b"b"])
