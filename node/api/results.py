@@ -69,7 +69,7 @@ async def apply_change(runs: Tasks, call: Call, task: Task) -> object:
         # A confirmation is valid only for the changes that were shown; if they differ by now, they are shown again.
         yes = call.flag("yes") or call.optional_text("seen", bytes_max=64) == job.plan.after
         try:
-            check_plan(job.plan, undo=undo, yes=yes, yes_executes=call.flag("yes_executes"))
+            check_plan(job.plan, task.text_id, undo=undo, yes=yes, yes_executes=call.flag("yes_executes"))
         except Refused as refused:
             if undo or refused.reason not in ("conflict", "needs_yes"):
                 raise

@@ -117,8 +117,10 @@ class Results:
         waits = task.result_bytes and (task.result is None or (task.result.tip and not task.result.ref))
         # Undoing an applied result needs the objects in ``back``, which an import would delete.
         if waits and self._note(task) is None:
-            imported = await import_result(self._context, task)
-            detail = ". ".join(filter(None, (task.detail.partition(WAITS)[0].rstrip(" .;"), imported.note)))
+            imported = await import_result(self._context, task, task.detail)
+            # The detail ends with the note of the previous import, which the new one replaces.
+            detail, repeated = (text.partition(WAITS)[0].rstrip(" .;") for text in (task.detail, imported.note))
+            detail = ". ".join(filter(None, (detail.removesuffix(repeated).rstrip(" .;"), imported.note)))
             task = dataclasses.replace(task, result=imported.result or task.result, detail=detail)
             await self._context.store.put(task)
         if task.result is None or not task.result.tip:
@@ -382,7 +384,8 @@ def _change_file(job: ApplyJob, change: FileChange, tree: WorkTree, stage: Path,
     Raises:
         FileChanged: The file was changed meanwhile.
     """
-    path, seen = change.path, job.seen[change.path]
+    # Where a file is new, the plan saw at most a directory, which the deletions have removed since.
+    path, seen = change.path, job.seen[change.path] if change.before else None
     restored = job.undo and path in job.exact
     if change.after is None or (restored and originals.was_absent(path) and path in job.left_out):
         tree.remove(path, seen)
@@ -396,4 +399,4 @@ def _change_file(job: ApplyJob, change: FileChange, tree: WorkTree, stage: Path,
             adopt_line_ends(file.read(), stage / "before" / os.fsdecode(path), source)
         # With core.fileMode=false the permissions on disk are not those in git.
         mode = seen.mode & 0o777 if change.before[0] == change.after[0] else None
-    tree.put(path, source, seen if change.before else None, mode)
+    tree.put(path, source, seen, mode)

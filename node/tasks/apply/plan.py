@@ -105,11 +105,12 @@ def runs_later(path: bytes, known: Iterable[str] = ()) -> bool:
     return any(any(part.startswith(pattern) for part in below) if pattern.endswith("/") else fnmatchcase(name, pattern) for pattern in RUNS_LATER)
 
 
-def check_plan(plan: MergePlan, *, undo: bool = False, yes: bool = False, yes_executes: bool = False) -> None:
+def check_plan(plan: MergePlan, task: str, *, undo: bool = False, yes: bool = False, yes_executes: bool = False) -> None:
     """Refuse a plan that has conflicts or needs the user's consent.
 
     Args:
         plan: Planned changes.
+        task: Id of the task, for hints.
         undo: Whether the plan undoes an applied result.
         yes: The user agrees although the work tree was changed since it was sent.
         yes_executes: The user agrees although a program runs changed files later.
@@ -127,7 +128,7 @@ def check_plan(plan: MergePlan, *, undo: bool = False, yes: bool = False, yes_ex
         raise Refused(
             f"the result changes files that programs run later without asking: {_named(plan.later)}",
             reason="runs_later",
-            hint="check these files first (hivemesh diff ID), then add --yes-executes",
+            hint=f"check these files first (hivemesh diff {task[:12]}), then add --yes-executes",
         )
     if plan.merged and plan.changes and not yes:
         raise Refused(

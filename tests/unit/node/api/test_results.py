@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.base.errors import Refused
-from node.api.results import apply_change
+from mesh.base.errors import Refused, Usage
+from node.api.results import apply_change, show_change
 from node.control.call import Call, Caller, Request
 from node.messages.agents import AgentSpec
 from node.tasks.state.task import Task
@@ -70,3 +70,23 @@ async def test_a_conflict_comes_with_the_command_that_resolves_it(tmp_path: Path
         found = await apply_change(p.asks, SilentCall(branch="theirs"), over)
         assert isinstance(found, dict)
         assert found["command"].endswith("..theirs")
+
+
+async def test_the_reason_for_a_missing_result_is_given_once(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        over = await p.run("echo theirs > a.txt")
+        context = p.asks._context
+        await context.store.put(dataclasses.replace(over, result=None, detail="it ran"))
+        (context.folder_of(over.key) / "result").unlink(missing_ok=True)
+        for _ in range(3):
+            with pytest.raises(Usage) as refused:
+                await show_change(p.asks, SilentCall(), over)
+            assert refused.value.message == "that task has no changes to show or apply: it ran. the downloaded result is no longer in the task's directory"
+
+
+async def test_the_advice_on_files_that_run_later_names_the_task(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        over = await p.run("echo obey > CLAUDE.md")
+        with pytest.raises(Refused) as refused:
+            await apply_change(p.asks, SilentCall(), over)
+        assert f"(hivemesh diff {over.text_id[:12]})" in refused.value.hint

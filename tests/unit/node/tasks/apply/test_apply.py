@@ -28,7 +28,7 @@ async def apply(p: Pair, task: Task, cwd: Path | None = None, *, undo: bool = Fa
     """As the verb does it."""
     results = p.asks.results
     job = await results.plan(await results.load(task.key, cwd), cwd, undo=undo)
-    check_plan(job.plan, yes=yes, yes_executes=yes_executes)
+    check_plan(job.plan, task.text_id, yes=yes, yes_executes=yes_executes)
     await results.carry_out(job)
     return job
 
@@ -343,3 +343,18 @@ async def test_the_advice_on_a_conflict_brings_changes_into_a_submodule(tmp_path
         assert state.splitlines() == [' M "a lib"', "UU a.txt"]
         assert (p.shop / "a lib" / "lib.txt").read_text() == TEXT + "more\n"
         assert (p.shop / "a lib" / "new").read_text() == "n\n"
+
+
+async def test_a_file_that_became_a_directory_and_the_reverse_are_applied_and_undone(tmp_path: Path):
+    """Both are renames too, which the result and `apply` must count alike."""
+    async with pair(tmp_path) as p:
+        write(p.shop, {"lib/only": TEXT})
+        git(p.shop, "add", "lib")
+        before = tree(p.shop)
+        over = await p.run("mv a.txt t; mkdir a.txt; mv t a.txt/inner; mv lib/only t; rmdir lib; mv t lib")
+        job = await apply(p, over)
+        assert set(tree(p.shop)) == {".gitignore", "a.txt/inner", "b.txt", "lib"}
+        assert over.result is not None
+        assert over.result.files_changed == len(job.plan.changes) == 4
+        await apply(p, over, undo=True)
+        assert tree(p.shop) == before

@@ -38,18 +38,18 @@ def test_ordinary_files_are_not_taken_for_run_ones(path: bytes):
 )
 def test_a_plan_needs_the_matching_consent(plan: MergePlan, yes: bool, yes_executes: bool, reason: str):
     with pytest.raises(Refused) as refused:
-        check_plan(plan, yes=yes, yes_executes=yes_executes)
+        check_plan(plan, "k7", yes=yes, yes_executes=yes_executes)
     assert refused.value.reason == reason
     assert refused.value.message.isprintable()
 
 
 def test_an_undo_with_conflicts_does_not_suggest_a_branch():
     with pytest.raises(Refused) as refused:
-        check_plan(MergePlan("b", "a", ONE, True, (b"a",), ()), undo=True)
+        check_plan(MergePlan("b", "a", ONE, True, (b"a",), ()), "k7", undo=True)
     assert "--branch" not in refused.value.hint
 
 
 def test_a_plan_that_needs_no_further_consent_is_accepted():
-    check_plan(MergePlan("b", "a", ONE, False, (), ()), yes=False, yes_executes=False)
-    check_plan(MergePlan("b", "a", (), True, (), ()), yes=False, yes_executes=False)
-    check_plan(MergePlan("b", "a", ONE, True, (), (b"a",)), yes=True, yes_executes=True)
+    check_plan(MergePlan("b", "a", ONE, False, (), ()), "k7", yes=False, yes_executes=False)
+    check_plan(MergePlan("b", "a", (), True, (), ()), "k7", yes=False, yes_executes=False)
+    check_plan(MergePlan("b", "a", ONE, True, (), (b"a",)), "k7", yes=True, yes_executes=True)
