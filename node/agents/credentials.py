@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import json
 import re
+import tomllib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -25,6 +26,7 @@ _PREFIX = re.compile(r"sk-[a-z]{2,8}-([a-z]{2,8}[0-9]{2}-)?")
 """Prefix of an API key, by which agents recognise its type."""
 NOBODY, RUN_OUT = "nobody is logged in", "its login has expired"
 KEY_HELPER = "its API key comes from a program (apiKeyHelper), which tasks cannot run"
+KEYRING = "it keeps its login in the system's keyring, which tasks cannot read"
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +106,14 @@ def claude_settings(data: bytes) -> tuple[Mapping[str, str], bool]:
         return env, bool(found.get("apiKeyHelper"))
     except (ValueError, AttributeError, RecursionError):
         return {}, False
+
+
+def uses_keyring(data: bytes) -> bool:
+    """Return whether Codex's ``config.toml`` lets it keep its login in the system's keyring."""
+    try:
+        return tomllib.loads(data.decode()).get("cli_auth_credentials_store") in ("keyring", "auto")
+    except (ValueError, RecursionError):
+        return False
 
 
 def console_key(data: bytes) -> str:

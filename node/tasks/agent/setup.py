@@ -7,7 +7,7 @@ import os
 import re
 import shlex
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from glob import escape, glob
@@ -16,15 +16,27 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import OurFault, Refused
-from node.agents.catalog import AGENTS, CLAUDE, KNOWN, PLACES, command_of, environment_of, home_files, key_of
+from node.agents.catalog import (
+    AGENTS,
+    CLAUDE,
+    CODEX,
+    KNOWN,
+    PLACES,
+    command_of,
+    environment_of,
+    home_files,
+    key_of,
+)
 from node.agents.credentials import (
     KEY_HELPER,
+    KEYRING,
     LOGIN_BYTES_MAX,
     RUN_OUT,
     Login,
     claude_settings,
     console_key,
     task_login,
+    uses_keyring,
     with_placeholder_keys,
     works_with_placeholders,
 )
@@ -43,6 +55,13 @@ HEAD_BYTES = 8192
 """Number of bytes of a program that are read to find its interpreter, or the program that a shim starts."""
 VERSION_MANAGERS = ("mise", "volta-shim")
 """Programs of version managers. Links to them start another program by the name of the link, which does not work in a sandbox."""
+INSTALLATIONS = (
+    ("ASDF_DATA_DIR", ".asdf", "installs/*/*"),
+    ("NODENV_ROOT", ".nodenv", "versions/*"),
+    ("VOLTA_HOME", ".volta", "tools/image/packages/@*/*"),
+    ("VOLTA_HOME", ".volta", "tools/image/node/*"),
+)
+"""Where version managers keep the programs behind their shims: variable for the directory, its default in the home, pattern below it."""
 _PNPM_TARGET = re.compile(rb'"\$basedir/([^"$\n]+)"[ \t]+"\$@"')
 PATIENCE_S = 60.0
 """Time that an agent waits for an answer beyond the node's own limit, so that it still receives the node's denial with the reason."""
@@ -91,11 +110,17 @@ def find_program(name: str, own: Mapping[str, str]) -> AgentProgram | None:
         name: Name of the program.
         own: Environment of the node.
     """
-    for folder in _folders(own):
-        path = os.path.join(folder, name)
-        if os.path.isfile(path) and os.access(path, os.X_OK) and (found := _inspect_program(path, own)) is not None:
-            return found
-    return None
+    return next(filter(None, (_inspect_program(path, own) for path in _executables(name, _folders(own)))), None)
+
+
+def _executables(name: str, folders: Iterable[str]) -> Iterator[str]:
+    paths = (os.path.join(folder, name) for folder in folders)
+    return (path for path in paths if os.path.isfile(path) and os.access(path, os.X_OK))
+
+
+def _is_shim(real: str) -> bool:
+    """Return whether a path without links is a version manager or one of its scripts, which asdf, nodenv and others keep in ``shims``."""
+    return os.path.basename(real) in VERSION_MANAGERS or os.path.basename(os.path.dirname(real)) == "shims"
 
 
 def _folders(own: Mapping[str, str]) -> Iterator[str]:
@@ -106,12 +131,14 @@ def _folders(own: Mapping[str, str]) -> Iterator[str]:
         yield from sorted(glob(f"{escape(home)}/.nvm/versions/node/*/bin"), reverse=True)
         data = own.get("MISE_DATA_DIR") or os.path.join(own.get("XDG_DATA_HOME") or os.path.join(home, ".local/share"), "mise")
         yield from sorted(glob(f"{escape(data)}/installs/*/*/bin"), reverse=True)
+        for variable, default, pattern in INSTALLATIONS:
+            yield from sorted(glob(f"{escape(own.get(variable) or os.path.join(home, default))}/{pattern}/bin"), reverse=True)
 
 
 def _inspect_program(path: str, own: Mapping[str, str]) -> AgentProgram | None:
-    """Determine the files of a program: itself, the packages around it, and its interpreter. Returns None for a shim of a version manager."""
+    """Determine the files of a program: itself, the packages around it, and its interpreter. Returns None for a shim, or if the interpreter is missing."""
     real = os.path.realpath(path)
-    if os.path.basename(real) in VERSION_MANAGERS:
+    if _is_shim(real):
         return None
     try:
         with open(real, "rb") as file:
@@ -121,9 +148,10 @@ def _inspect_program(path: str, own: Mapping[str, str]) -> AgentProgram | None:
     if head.startswith(b"#!/bin/sh") and (targets := _PNPM_TARGET.findall(head)):
         target = os.path.join(os.path.dirname(real), os.fsdecode(targets[-1]))
         return None if os.path.realpath(target) == real else _inspect_program(target, own)
-    words: tuple[str, ...] = (real,)
-    if head.startswith(b"#!") and (reader := _interpreter(head, os.path.dirname(path), own)):
-        words = (reader, real)
+    reader = _interpreter(head, os.path.dirname(path), own) if head.startswith(b"#!") else ""
+    if reader is None:
+        return None
+    words = (reader, real) if reader else (real,)
     # pnpm keeps each package in a directory of its own below .pnpm, with links between them.
     around = next((folder for folder in ("/.pnpm/", "/node_modules/") if folder in real), "")
     packages = real.split(around)[0] + around.rstrip("/") if around else real
@@ -131,16 +159,14 @@ def _inspect_program(path: str, own: Mapping[str, str]) -> AgentProgram | None:
     return AgentProgram(words, tuple(one for one in needs if not any(is_below(one, folder) for folder in SYSTEM_FOLDERS)))
 
 
-def _interpreter(head: bytes, folder: str, own: Mapping[str, str]) -> str:
-    """Find the interpreter of a script that starts with ``env``: in PATH, or beside the script as with Node.js. Empty if there is none."""
+def _interpreter(head: bytes, folder: str, own: Mapping[str, str]) -> str | None:
+    """Find the interpreter of a script that starts with ``env``: beside it, as with Node.js, or like a program. None if it is missing; empty for other scripts."""
     words = shlex.split(os.fsdecode(head[2:].split(b"\n")[0]))
     named = [word for word in words[1:] if not word.startswith("-")]
-    if not words or os.path.basename(words[0]) != "env" or not named:
+    if not words or os.path.basename(words[0]) != "env" or not named or "=" in named[0]:
         return ""
-    places = [folder, *own.get("PATH", "").split(":")]
-    found = (os.path.join(place, named[0]) for place in places if place.startswith("/"))
-    programs = (os.path.realpath(path) for path in found if os.access(path, os.X_OK))
-    return next((program for program in programs if os.path.basename(program) not in VERSION_MANAGERS), "")
+    programs = map(os.path.realpath, _executables(named[0], (folder, *_folders(own))))
+    return next((program for program in programs if not _is_shim(program)), None)
 
 
 def login_of(agent: str, own: Mapping[str, str], now_ms: int) -> Login:
@@ -166,6 +192,8 @@ def login_of(agent: str, own: Mapping[str, str], now_ms: int) -> Login:
         return Login(login_file, why_not=why_not)
     if agent == CLAUDE and (own_key := console_key(_read(own.get(known.folder_variable) or home, ".claude.json"))):
         return Login(env={"ANTHROPIC_API_KEY": own_key})
+    if agent == CODEX and uses_keyring(_read(folder, "config.toml")):
+        why_not = KEYRING
     return Login(env=key, why_not="" if key else KEY_HELPER if has_helper else why_not)
 
 
@@ -185,6 +213,9 @@ def why_unavailable(agent: str, own: Mapping[str, str], now_ms: int, machine: st
         return "no_agent", f"{machine} does not know the agent {agent}; update hivemesh there"
     known = KNOWN[agent]
     if find_program(agent, own) is None:
+        if any(_executables(agent, _folders(own))):
+            why = "only a shim of a version manager was found, or a script without its interpreter"
+            return "no_agent", f"{known.title} cannot start on {machine}: {why}; start its node with the real programs in PATH"
         return "no_agent", f"{known.title} is not installed on {machine}; there: {known.install}"
     why_not = login_of(agent, own, now_ms).why_not
     if why_not == RUN_OUT:
@@ -192,7 +223,11 @@ def why_unavailable(agent: str, own: Mapping[str, str], now_ms: int, machine: st
     if why_not:
         keys = " or ".join(variable for variable, _ in known.keys)
         remedy = f"start its node with {keys}"
-        return "no_login", f"{known.title} on {machine}: {why_not}; {remedy if why_not == KEY_HELPER else f'run `{known.enter}` there, or {remedy}'}"
+        if why_not != KEY_HELPER:
+            remedy = f"run `{known.enter}` there, or {remedy}"
+        if why_not == KEYRING:
+            remedy = f'set cli_auth_credentials_store = "file" in its config.toml and {remedy}'
+        return "no_login", f"{known.title} on {machine}: {why_not}; {remedy}"
     return None
 
 

@@ -198,3 +198,37 @@ def test_claude_is_logged_in_by_the_console_or_by_settings(tmp_path: Path, own: 
     put(settings, b"[]")
     put(Path(own["HOME"], ".claude.json"), json.dumps({"primaryApiKey": "sk-ant-1", "projects": "x" * 300_000}).encode())
     assert login_of("claude", own, NOW_MS) == Login(env={"ANTHROPIC_API_KEY": "sk-ant-1"})
+
+
+@pytest.mark.parametrize(
+    ("shims", "package", "runtime"),
+    [
+        (".asdf/shims", ".asdf/installs/nodejs/22.1.0", ".asdf/installs/nodejs/22.1.0"),
+        (".nodenv/shims", ".nodenv/versions/22.1.0", ".nodenv/versions/22.1.0"),
+        (".volta/bin", ".volta/tools/image/packages/@openai/codex", ".volta/tools/image/node/22.1.0"),
+    ],
+)
+def test_shims_of_an_agent_and_of_its_interpreter_are_passed_over(own: dict[str, str], shims: str, package: str, runtime: str):
+    home = Path(own["HOME"])
+    for name in ("codex", "test-node"):
+        if "volta" in shims:
+            (home / shims / name).symlink_to(put(home / shims / "volta-shim"))
+        else:
+            put(home / shims / name, b'#!/bin/bash\nexec manager exec "${0##*/}" "$@"\n')
+    own["PATH"] = str(home / shims)
+    reason, sentence = why_unavailable("codex", own, NOW_MS, "mini") or ("", "")
+    assert (reason, "version manager" in sentence) == ("no_agent", True)
+    script = put(home / package / "bin/codex", b"#!/usr/bin/env test-node\n")
+    assert find_program("codex", own) is None, "it cannot start without its interpreter"
+    interpreter = put(home / runtime / "bin/test-node")
+    found = find_program("codex", own)
+    assert found is not None
+    assert found.words == (str(interpreter), str(script))
+
+
+@pytest.mark.parametrize(("store", "named"), [(b'"keyring"', True), (b"'auto'", True), (b'"file"', False), (b"[\xff", False)])
+def test_a_login_of_codex_in_the_keyring_is_named_as_the_cause(tmp_path: Path, own: dict[str, str], store: bytes, named: bool):
+    put(tmp_path / "bin/codex")
+    put(Path(own["HOME"], ".codex/config.toml"), b"cli_auth_credentials_store = " + store)
+    reason, sentence = why_unavailable("codex", own, NOW_MS, "mini") or ("", "")
+    assert (reason, "keyring" in sentence, 'cli_auth_credentials_store = "file"' in sentence) == ("no_login", named, named)
