@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from node.agents.pricing import ModelTotal, PriceTable, cost_of
+from node.agents.pricing import ModelTotal, PriceTable, estimate_micro
 
 DOCUMENT_BYTES_MAX = 4 << 20
 """Bytes of one event or JSON document in a response; a longer one is not parsed, and as its cost is unknown, it uses
@@ -85,7 +85,6 @@ class UsageMeter:
     def __init__(self, prices: PriceTable, budget_cents: int) -> None:
         self._prices = prices
         self._budget_micro = budget_cents * MICRO_A_CENT
-        self._dearest = max(prices.models, key=lambda name: prices.models[name].output or 0)
         self.spent_micro = 0
 
     @property
@@ -102,6 +101,4 @@ class UsageMeter:
         total = count.total()
         if not count.whole:
             self.spent_micro = max(self.spent_micro, self._budget_micro)
-        known = self._prices.of(total.model) is not None
-        model = total.model if known else self._dearest
-        self.spent_micro += cost_of([ModelTotal(model, total.input, total.output, total.cache_read, total.write_5m, 0)], self._prices).known_micro
+        self.spent_micro += estimate_micro(total, self._prices, high=True)

@@ -122,6 +122,18 @@ def cost_of(totals: Iterable[ModelTotal], table: PriceTable, stated: Iterable[St
     return Cost(nano // NANO, tuple(sorted(unpriced)))
 
 
+def estimate_micro(total: ModelTotal, table: PriceTable, *, high: bool) -> int:
+    """Return the cost of tokens for a budget, in millionths of a dollar; a missing price counts as the highest or lowest of its kind."""
+    own, nano = table.of(total.model), 0
+    for kind in ("input", "output", "cache_read", "write_5m", "write_1h"):
+        price = getattr(own, kind, None)
+        if price is None:
+            known = [getattr(prices, kind) for prices in table.models.values() if getattr(prices, kind)]
+            price = max(known, default=0) if high else min(known, default=0)
+        nano += getattr(total, kind) * price
+    return nano // NANO
+
+
 def _priced(total: ModelTotal, prices: Prices | None) -> tuple[int, bool]:
     """Return the cost of one model's tokens, and whether every price was known."""
     if prices is None:

@@ -20,7 +20,7 @@ from node.agents.event_stream import (
     SessionStarted,
     ToolUsed,
 )
-from node.agents.pricing import PRICES, ModelTotal, PriceTable, cost_of
+from node.agents.pricing import PRICES, ModelTotal, PriceTable, estimate_micro
 from node.messages.agents import COST_MICRO_MAX, MESSAGE_BYTES_MAX, TOKENS_MAX, AgentReport
 from node.tasks.agent.conversations import earlier_usage, save_conversation
 from node.tasks.executor.credential_proxy import COST_LIMIT_REACHED
@@ -57,9 +57,12 @@ class AgentAccount:
     Args:
         prices: Prices of models.
         before: Total of the conversation before this task.
+        high: Count a model without a price at the highest known prices. By default the lowest count, so that no agent
+            is ended within its budget.
     """
 
-    def __init__(self, prices: PriceTable, before: AgentReport = EMPTY_REPORT) -> None:
+    def __init__(self, prices: PriceTable, before: AgentReport = EMPTY_REPORT, *, high: bool = False) -> None:
+        self._high = high
         self._prices = prices
         self._before = before
         self._replies: dict[str, int] = {}
@@ -72,7 +75,9 @@ class AgentAccount:
         self.steps = 0
         """Number of tools that the agent has used."""
         self.spent_micro = 0
-        """Lower bound of the cost so far, in millionths of a dollar."""
+        """Cost so far, in millionths of a dollar."""
+        self.estimated = False
+        """Whether that includes a model without a price."""
 
     def take(self, events: Iterable[Event]) -> None:
         """Add events."""
@@ -82,6 +87,7 @@ class AgentAccount:
             elif isinstance(event, AgentFinished):
                 self._finished = event
                 self._denials = max(self._denials, event.denials)
+                self._count_stated()
             elif isinstance(event, SessionStarted):
                 self.session = event.session
             elif isinstance(event, ModelReply):
@@ -93,11 +99,19 @@ class AgentAccount:
         """Add the cost of a model reply. The same reply may be reported again with more tokens."""
         if reply.message not in self._replies and len(self._replies) >= REPLIES_MAX:
             return
-        micro = cost_of([ModelTotal(reply.model, reply.tokens[0], reply.tokens[4], *reply.tokens[1:4])], self._prices).known_micro
+        micro = estimate_micro(ModelTotal(reply.model, reply.tokens[0], reply.tokens[4], *reply.tokens[1:4]), self._prices, high=self._high)
+        self.estimated |= micro > 0 and self._prices.of(reply.model) is None
         before = self._replies.get(reply.message, 0)
         self._replies[reply.message] = max(before, micro)
         self._newest = reply.message
         self.spent_micro += max(0, micro - before)
+
+    def _count_stated(self) -> None:
+        """Raise an estimate to the agent's own figure. The difference counts for the newest reply, since the agent may end here."""
+        more = (self.report.cost_micro or 0) - self.spent_micro
+        if self.estimated and more > 0:
+            self._replies[self._newest] += more
+            self.spent_micro += more
 
     def is_overspent(self, budget_cents: int) -> bool:
         """Return whether the agent continued after its budget was used up. An agent that keeps to it ends after the reply that used it up."""
@@ -135,6 +149,8 @@ class AgentAccount:
                 word, text = _BUDGET_USED
             if LOGIN_EXPIRED in finished.error:
                 word, text = _LOGIN_OVER
+            if word == "budget":
+                text += f" after ${(self.report.cost_micro or self.spent_micro) / 1_000_000:.2f}; `hivemesh say` lets it continue with the same budget again"
             return "failed", word, f"the agent reports: {finished.error}. " if finished.error and not text else f"{text or 'the agent failed; see the output'}. "
         denied = f"the agent was denied {'one action' if self._denials == 1 else f'{self._denials} actions'}. " if self._denials else ""
         if self.report.message.rstrip().endswith("?"):
@@ -149,10 +165,11 @@ class AgentMonitor:
         at: Open directory of the task.
         agent: Name of the agent.
         before: Total of the conversation before this task.
+        high: As for :class:`AgentAccount`.
     """
 
-    def __init__(self, at: int, agent: str, before: AgentReport = EMPTY_REPORT) -> None:
-        self.account = AgentAccount(PRICES, before)
+    def __init__(self, at: int, agent: str, before: AgentReport = EMPTY_REPORT, *, high: bool = False) -> None:
+        self.account = AgentAccount(PRICES, before, high=high)
         self._reader = LogReader(at)
         self._parser = EventParser(agent)
 
@@ -171,9 +188,9 @@ class AgentMonitor:
         return self.account
 
     def progress_json(self) -> dict[str, object]:
-        """Read on and return the number of steps, and the dollars spent so far at least (None if nothing was spent yet)."""
+        """Read on and return the number of steps, and the dollars spent so far at least (None if nothing was spent yet, or a price is missing)."""
         self.read()
-        return {"steps": self.account.steps, "cost_usd": self.account.spent_micro / 1_000_000 or None}
+        return {"steps": self.account.steps, "cost_usd": None if self.account.estimated else self.account.spent_micro / 1_000_000 or None}
 
     def close(self) -> None:
         """Close the log."""
@@ -220,7 +237,7 @@ async def enforce_budget(context: TaskContext, task: Task, end: Callable[[], Awa
     if task.spec.agent is None or not budget_cents:
         return
     with context.opened(task) as at:
-        monitor = AgentMonitor(at, task.spec.agent.agent)
+        monitor = AgentMonitor(at, task.spec.agent.agent, earlier_usage(context, task))
         try:
             while not monitor.account.is_overspent(max(1, budget_cents - reserved_cents(context, task))):
                 news = context.signals.next_output(task.key)

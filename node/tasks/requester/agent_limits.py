@@ -18,6 +18,7 @@ from mesh.base.names import TaskId
 from node.agents.catalog import KEEPS_BUDGET
 from node.control.caller import CallingAgent
 from node.messages.agents import AgentSpec
+from node.tasks.agent.conversations import earlier_usage
 from node.tasks.agent.monitor import MICRO_A_CENT, AgentMonitor, reserved_cents
 from node.tasks.policy.rules import duration_text
 from node.tasks.state.agent_spec import limit_budget
@@ -104,7 +105,7 @@ async def _budget_left_cents(context: TaskContext, parent: Task | None) -> int |
     budget_cents = limit_budget(own, parent.caps).budget_cents if own else 0
     if own is None or not budget_cents:
         return 0 if parent.agent_depth else None
-    with context.opened(parent) as at, closing(AgentMonitor(at, own.agent)) as monitor:
+    with context.opened(parent) as at, closing(AgentMonitor(at, own.agent, earlier_usage(context, parent), high=True)) as monitor:
         spent_micro = (await trio.to_thread.run_sync(monitor.read_all)).spent_micro
     return max(0, budget_cents - reserved_cents(context, parent) - spent_micro // MICRO_A_CENT) // 2
 

@@ -69,3 +69,20 @@ def test_a_budget_is_exceeded_by_the_reply_after_the_one_that_used_it_up():
     assert kept.is_overspent(2)
     assert not kept.is_overspent(3)
     assert not kept.is_overspent(0)
+
+
+def test_a_model_without_a_price_counts_at_the_lowest_prices_or_as_the_agent_states():
+    first, second = (ModelReply(name, "new-model", (1000, 0, 0, 0, 1000)) for name in ("m1", "m2"))
+    kept = AgentAccount(PRICES, AgentReport(cost_micro=100_000))
+    kept.take([first])
+    assert kept.spent_micro == 6_000
+    kept.take([over(cost=150_000)])
+    assert kept.spent_micro == 50_000
+    assert not kept.is_overspent(2), "it has not continued"
+    kept.take([second])
+    assert kept.is_overspent(2)
+
+
+def test_a_used_up_budget_is_reported_with_the_cost_and_the_way_to_continue():
+    for ending in (over("Reached maximum budget", cost=61_000, kind="error_max_budget_usd"), over(COST_LIMIT_REACHED, cost=61_000)):
+        assert account(ending).final_state(1)[2] == "the agent's budget is used up after $0.06; `hivemesh say` lets it continue with the same budget again. "

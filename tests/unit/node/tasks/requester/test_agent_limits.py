@@ -13,10 +13,17 @@ from mesh.base.names import TaskId
 from node.control.caller import CallingAgent, ProcessKey
 from node.messages.agents import AgentReport, AgentSpec
 from node.messages.tasks import TaskSpec
-from node.tasks.requester.agent_limits import BUDGET_CENTS, OPEN_MAX, TIMEOUT_S, limited_task
+from node.tasks.requester.agent_limits import (
+    BUDGET_CENTS,
+    OPEN_MAX,
+    TIMEOUT_S,
+    _budget_left_cents,
+    limited_task,
+)
 from node.tasks.requester.submit import RunRequest
 from node.tasks.state.task import WORKED, Key, Task
 from tests.fakes.machines import Fleet
+from tests.unit.node.tasks.agent.test_monitor import delegate, pair, reply
 
 SESSION = CallingAgent(ProcessKey(50, 500))
 
@@ -77,3 +84,10 @@ async def test_a_chain_of_agents_ends_at_the_sum_and_depth_of_the_first(tmp_path
             await asks.start(dataclasses.replace(asked, calling_agent=CallingAgent(ProcessKey(60, 600), command.text_id)))
         with pytest.raises(Refused, match="ends after 2 tasks"):
             await asks.start(dataclasses.replace(asked, agent=None, calling_agent=CallingAgent(ProcessKey(60, 600), last.text_id), argv=["true"]))
+
+
+async def test_a_model_without_a_price_lowers_the_budget_that_can_be_passed_on(tmp_path: Path):
+    """A million input tokens count at the highest known price, $5."""
+    async with pair(tmp_path, f"echo '{reply('a').replace('claude-opus-5-5', 'new-model')}'") as (asks, mini):
+        task = await delegate(asks, mini, budget_cents=900)
+        assert await _budget_left_cents(asks._context, task) == (900 - 500) // 2
