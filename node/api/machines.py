@@ -120,8 +120,7 @@ class MachineHandlers:
         found = [*self.settings_warnings(), *self._standing()]
         if self.discovery is not None and self.discovery.state[0] != "on" and self.discovery.state[1] != "starting":
             found.append(f"discovery is off: {self.discovery.state[1]}")
-        if self.replica.clock_ahead_ms > CLOCK_WARN_MS:
-            found.append("this machine's clock was far ahead, so other machines do not accept its records; set the clock, then run: hivemesh mesh rotate-key")
+        found += self._clock_warnings()
         for alike in namesakes([self.replica.me, *self.replica.members()]).values():
             found.append("machines with the same name: " + ", ".join(title(m) for m in alike))
         found += self.overlay.duplicates.warnings(self._title)
@@ -131,6 +130,17 @@ class MachineHandlers:
             frozen = self.replica.member(node)
             found.append(f"two certificates name different owners of {title(frozen) if frozen else node.hex()}")
         return found
+
+    def _clock_warnings(self) -> list[str]:
+        """Warn if this machine's records are ahead of its clock. Only linked machines can show which of the two is wrong."""
+        ahead_ms = self.replica.clock_ahead_ms
+        if ahead_ms <= CLOCK_WARN_MS:
+            return []
+        hours = f"{ahead_ms / 3_600_000:.1f} h"
+        held = f"other machines hold back its records for up to {hours}; wait, or end that now: hivemesh mesh rotate-key"
+        if self.overlay.links and abs(self.replica.clock_difference_ms) < CLOCK_WARN_MS:
+            return [f"this machine's clock was ahead and is right again, but {held}"]
+        return [f"this machine's clock went back by {hours}. If the clock is wrong, set it. If it is right, {held}"]
 
     def _title(self, node: NodeId) -> str:
         member = self.replica.member(node)

@@ -35,3 +35,17 @@ def test_doctor_compares_the_clock_with_the_linked_machines():
     assert found(15 * 60_000) == []
     assert found(24 * 3_600_000) == ["warn 24.0 h ahead of the machines that this one is linked to"]
     assert found(-3_600_000) == ["warn 1.0 h behind the machines that this one is linked to"]
+
+
+def test_a_clock_that_is_right_again_need_not_be_set():
+    def found(ahead_ms: int, difference_ms: int, links: int) -> str:
+        replica = SimpleNamespace(clock_ahead_ms=ahead_ms, clock_difference_ms=difference_ms)
+        handlers: Any = SimpleNamespace(replica=replica, overlay=SimpleNamespace(links=[None] * links))
+        return "".join(MachineHandlers._clock_warnings(handlers))
+
+    day_ms = 86_400_000
+    assert found(0, 0, 3) == ""
+    right = found(day_ms, 0, 3)
+    assert ("right again" in right, "24.0 h" in right, "mesh rotate-key" in right, "set it" in right) == (True, True, True, False)
+    for unsure in (found(day_ms, -day_ms, 3), found(day_ms, 0, 0)):
+        assert "If the clock is wrong, set it" in unsure
