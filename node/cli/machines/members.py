@@ -70,5 +70,7 @@ def _show_plan(console: Console, plan: dict[str, Any]) -> None:
     for issued in plan["issued"]:
         outcome = "stays a member" if issued["kept"] else "is expelled too"
         console.note(f"  {shown(issued['name'])}, which it let in, {outcome} (first seen {local_time(issued['first_seen'])})")
-    if lost := [shown(issued["name"]) for issued in plan["issued"] if not issued["kept"]]:
-        console.note(f"to keep machines that are yours: hivemesh expel {name} {' '.join(f'--keep {other}' for other in lost)}")
+    if not all(issued["kept"] for issued in plan["issued"]):
+        # --keep replaces the default, so it must name the machines that would stay too.
+        keep = " ".join(f"--keep {shown(issued['name'])}" for issued in plan["issued"])
+        console.note(f"to keep machines that are yours: hivemesh expel {name} {keep}")

@@ -47,7 +47,8 @@ def _inbox(arguments: argparse.Namespace, console: Console) -> int:
 def _print_inbox(console: Console, found: list[dict[str, Any]]) -> None:
     now = datetime.now(UTC)
     rows = [(str(row["id"])[:12], row["kind"], machine(row), age((now - datetime.fromisoformat(row["since"])).total_seconds())) for row in found]
-    print_table(console, ("ID", "KIND", "MACHINE", "SINCE"), rows, empty="nothing waits for you", below=[_asked(console, row) for row in found])
+    empty = "no task waits for you; for sessions that do: hivemesh fleet --status needs_you"
+    print_table(console, ("ID", "KIND", "MACHINE", "SINCE"), rows, empty=empty, below=[_asked(console, row) for row in found])
 
 
 def _asked(console: Console, row: Mapping[str, Any]) -> list[str]:
