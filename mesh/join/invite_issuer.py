@@ -204,13 +204,13 @@ class InviteIssuer:
             raise Refused(
                 "only an admin machine can invite",
                 reason="role",
-                hint="run `invite` on the machine that founded this mesh",
+                hint=f"run `invite` on an admin machine; or let the one with the root key promote this one, there: hivemesh mesh promote {own.name}",
             )
         if mine and self._identity.owner is None:
             raise Refused(
                 f"{own.owner_name}'s owner key is not on this machine",
                 reason="owner_key",
-                hint="run `invite` on the machine that founded this mesh, or name a person with --for",
+                hint=f"run `invite` on a machine that has the key; or send the key from it, there: hivemesh mesh promote {own.name}",
             )
 
     async def serve(self, pipe: JoinPipe, admitted: Callable[[], None] = lambda: None) -> None:

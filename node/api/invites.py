@@ -82,7 +82,7 @@ class InviteHandlers:
         """Create an invite; returns its link, and a code or phrase if requested."""
         person = call.optional_text("for", bytes_max=63)
         words = [w for text in call.texts("roles", count_max=8) for w in text.replace(",", " ").split()]
-        roles = roles_named(words or ["member", "worker", "relay"])
+        roles = roles_named([word for word in words if word != "admin"] or ["member", "worker", "relay"])
         if roles is None or roles & Role.ADMIN:
             raise Usage(
                 "an invite can have the roles viewer, member, worker and relay",
@@ -114,6 +114,7 @@ class InviteHandlers:
             asks=call.flag("approve"),
         )
         minted = await self.pairing.codes.mint(link, body.invite, address) if coded else None
+        await self._warn(call, body, admin="admin" in words)
         return {
             "id": base32(body.invite),
             "link": link,
@@ -128,6 +129,18 @@ class InviteHandlers:
             "ephemeral_s": body.life_s,
             "asks": call.flag("approve"),
         }
+
+    async def _warn(self, call: Call, invite: InviteBody, *, admin: bool) -> None:
+        """Name what an invite does not do although its options suggest it."""
+        if admin:
+            text = "an invite can leak, so the machine joins without the role admin; once it has joined: hivemesh mesh promote NODE"
+            await call.event({"kind": "warning", "text": text})
+        name = invite.owner_name
+        known = next((m for m in (self.replica.me, *self.replica.members()) if m.is_in and m.owner_name.casefold() == name.casefold()), None)
+        if known is not None and not invite.mine:
+            instead = "for a machine of your own, leave out --for" if known.mine else f"{name} can add machines after: hivemesh mesh promote {known.name}"
+            text = f"this invite makes a second person called {name}, who has none of the rights and sessions of the first; {instead}"
+            await call.event({"kind": "warning", "text": text})
 
     def _code_address(self) -> tuple[str, int] | None:
         """Return the IPv4 address that a code must contain; None if the joining machine can find this one on the LAN.
@@ -389,5 +402,6 @@ def _join_failure(failures: list[MeshError], invite: InviteBody) -> MeshError:
     detail = f" ({failures[-1].message})" if failures else ""
     return Unreachable(
         f"the machine that created this invite was not reached at {where}{detail}",
-        hint="check that hivemesh runs there, and try again; the invite was not used",
+        hint="check that hivemesh runs there, and try again; the invite was not used. Across networks, get an invite from an admin machine that this one can reach; "
+        "or give the inviting machine a reachable address, restart its node and invite again, there: hivemesh config set advertise HOST:PORT",
     )

@@ -193,7 +193,7 @@ class KeyRotationHandlers:
 
     def _asked(self, call: Call) -> PendingRotation:
         if not self.replica.may(Role.ADMIN):
-            raise Refused("only an admin machine can approve a new key", reason="role", hint="run the command on the machine that founded this mesh")
+            raise Refused("only an admin machine can approve a new key", reason="role", hint="run the command on an admin machine (`mesh show` lists them)")
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         return only_one(self.rotating.asking(member.node), member.name, call.optional_text("key", bytes_max=64) or "")
 

@@ -121,7 +121,7 @@ class MemberHandlers:
     async def renew(self, call: Call) -> object:
         """Renew a machine's certificate, even if it expired long ago."""
         if not self.replica.may(Role.ADMIN):
-            raise Refused("only an admin machine can renew a certificate", reason="role", hint="run the command on the machine that founded this mesh")
+            raise Refused("only an admin machine can renew a certificate", reason="role", hint="run the command on an admin machine (`mesh show` lists them)")
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         certified = self._certified(member)
         if not self.replica.members_now.may_renew(certified):
@@ -160,7 +160,7 @@ class MemberHandlers:
 
     def _victim(self, call: Call) -> Member:
         if not self.replica.may(Role.ADMIN):
-            raise Refused("only an admin machine can expel", reason="role", hint="run `expel` on the machine that founded this mesh")
+            raise Refused("only an admin machine can expel", reason="role", hint="run `expel` on an admin machine (`mesh show` lists them)")
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         if self._certified(member).lineage == self._certified(self.replica.me).lineage:
             raise Refused("this is an earlier key of this machine", reason="self")

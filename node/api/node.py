@@ -74,6 +74,7 @@ class NodeHandlers:
             checks.append(_check("work", not why, why or f"other machines can delegate to {agent} here", mend))
         checks.extend(self._check_clock())
         checks.extend(self._check_admins())
+        checks.extend(self._check_root())
         checks.extend(_check("warning", False, text, "") for text in status["warnings"])
         return checks
 
@@ -89,11 +90,21 @@ class NodeHandlers:
         """Check that another machine of the owner is an admin too, in case this one is lost."""
         replica = self.machines.replica
         own = [member for member in replica.members() if member.mine and member.is_in]
-        if "admin" not in replica.me.roles or not own:
+        if "admin" not in replica.me.roles:
             return []
+        if not own:
+            found = "this is your only machine; if it is lost, no other one of yours can invite, approve, expel and renew"
+            return [_advice("admins", found, "when a second one has joined: hivemesh mesh promote NODE")]
         names = [member.name for member in own if "admin" in member.roles]
         found = f"{', '.join(names)} can also invite, approve, expel and renew" if names else "only this machine can invite, approve, expel and renew; if it is lost, the others cannot replace it"
         return [_check("admins", bool(names), found, f"hivemesh mesh promote {own[0].name}")]
+
+    def _check_root(self) -> list[dict[str, str]]:
+        """Replace the command's warning about the root key by advice while there is no other machine that a thief could expel."""
+        if any(member.is_in for member in self.machines.replica.members()) or not (self.home.identity_dir / "root.key").exists():
+            return []
+        found = "the key that overrules all admins is here; a thief of this machine could take over the mesh"
+        return [_advice("root", found, "after `mesh promote`, move it to paper: hivemesh mesh root export")]
 
     def _sessions_advice(self) -> str:
         return "check the disk and the permissions of the directories" if self.watcher.disk_trouble else "the other sessions are not affected; node.log has the error"
@@ -105,3 +116,7 @@ class NodeHandlers:
 
 def _check(name: str, good: bool, found: str, mend: str) -> dict[str, str]:
     return {"check": name, "state": "ok" if good else "warn", "found": found, "mend": "" if good else mend}
+
+
+def _advice(name: str, found: str, later: str) -> dict[str, str]:
+    return {"check": name, "state": "ok", "found": found, "mend": later}

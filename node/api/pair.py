@@ -173,7 +173,7 @@ class PairHandlers:
             raise Refused(
                 f"this machine cannot invite others, and cannot join another mesh, because it is in a mesh with {obstacles}",
                 reason="role",
-                hint="run `pair` on the machine that founded this mesh; or, to join another mesh, run `leave` first",
+                hint="run `pair` on an admin machine (`mesh show` lists them); or, to join another mesh, run `leave` first",
             )
         return mine
 

@@ -231,6 +231,13 @@ class Console:
         except OSError:
             _discard(sys.stderr)
 
+    def show_event(self, event: Mapping[str, object]) -> None:
+        """Print an event of the node if it is a note or a warning."""
+        if event.get("kind") == "note":
+            self.note(shown(event.get("text")))
+        elif event.get("kind") == "warning":
+            self.warn(f"warning: {shown(event.get('text'))}")
+
     def advice(self, text: str, program: str = "") -> str:
         """Add this call's ``--home`` to the commands in a text, so that they can be pasted.
 

@@ -39,9 +39,10 @@ def flipped(link: str, at: int) -> str:
 
 
 def test_one_more_machine_of_mine(network: Network, laptop: Node) -> None:
+    """SECURITY-NEXT 4: whoever uses a link first gets neither the role admin nor the owner's key, even with `--role admin`."""
     mini = network.node("mini").up()
     before = mini.ask("mesh", "identity")
-    invite = laptop.ask("invite")
+    invite = laptop.ask("invite", "--role", "admin")
     joined = mini.ask("join", "-", stdin=f'  "{invite["link"][:50]}\n{invite["link"][50:]}"\n')
     identity = laptop.ask("mesh", "identity")
     expected = {"mesh": identity["mesh"], "node": mini.id, "name": "mini", "via": "laptop", "owner": identity["owner"]}
@@ -90,7 +91,7 @@ def test_a_changed_a_used_and_an_expired_invite_are_refused_and_change_nothing(n
     assert spare.fault("join", link, code=5)["reason"] == "used", "now that a door is there, the issuer says why"
     assert spare.ask("mesh", "identity") == before
     assert all(peer["name"] != "spare" for peer in laptop.ask("peers"))
-    for words in (("--role", "admin"), ("--uses", "0"), ("--ttl", "never"), ("--ttl", "52w")):
+    for words in (("--role", "chief"), ("--uses", "0"), ("--ttl", "never"), ("--ttl", "52w")):
         assert laptop.fault("invite", *words, code=2)
 
 

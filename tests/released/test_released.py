@@ -212,6 +212,9 @@ def test_released_and_new_machines_are_one_fleet(fleet: Fleet) -> None:
     refused = laptop.run("--json", "run", "-i", "mini", "--", "cat", code=125, stdin="x").out
     assert '"reason":"kind"' in refused
     assert "update hivemesh there" in refused
+    assert laptop.fault("mesh", "promote", "mini", "--yes", code=5)["hint"] == "update hivemesh there"
+    assert "admin" not in laptop.peer(mini)["roles"]
+    assert not (mini.home / "identity" / "owner.key").exists()
     for other in (laptop, mini):
         until("its sessions are seen", lambda: sessions(laptop, other) == sessions(mini, other) != {})
     for node in (laptop, mini, fleet.tower, attic):

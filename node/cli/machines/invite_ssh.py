@@ -61,7 +61,7 @@ def _open_invite(args: Mapping[str, object], console: Console) -> Iterator[Mappi
     for number in ends:
         if signal.getsignal(number) != signal.SIG_IGN:  # as under nohup
             signal.signal(number, signal.default_int_handler)
-    found: Any = call(console.home, "invite", {**args, "uses": 1, "ttl": INVITE_TTL})
+    found: Any = call(console.home, "invite", {**args, "uses": 1, "ttl": INVITE_TTL}, on_event=console.show_event)
     try:
         yield found
     except KeyboardInterrupt:

@@ -38,7 +38,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         parser.set_defaults(act=_join)
         return
     parser.add_argument("--ssh", metavar="USER@HOST", help="add this machine at once: install hivemesh there over ssh, start its node and join it")
-    parser.add_argument("--for", dest="person", metavar="PERSON", help="the machine belongs to this person; default: to you")
+    parser.add_argument("--for", dest="person", metavar="PERSON", help="the machine belongs to a new person of this name; default: to you")
     parser.add_argument("--role", metavar="R", action="append", help="viewer, member, worker or relay; repeatable")
     parser.add_argument("--uses", metavar="N", type=int, default=1, help="how many machines can join with it")
     parser.add_argument("--ttl", metavar="24h", help="how long it is valid")
@@ -83,7 +83,7 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
         from node.cli.machines.invite_ssh import invite_by_ssh
 
         return invite_by_ssh(arguments, args, console)
-    found: Any = call(console.home, "invite", args)
+    found: Any = call(console.home, "invite", args, on_event=console.show_event)
     if console.as_json:
         console.json(found)
         return 0
@@ -203,7 +203,7 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     if PREFIX not in text and console.may_ask() and not console.ask("Join it?", default=True):
         console.note("not joined")
         return 5
-    found: Any = call(console.home, "join", args, timeout_s=JOIN_S, on_event=lambda event: _show_note(event, console))
+    found: Any = call(console.home, "join", args, timeout_s=JOIN_S, on_event=console.show_event)
     if console.as_json:
         console.json(found)
     else:
@@ -230,13 +230,8 @@ def _opened(text: str, console: Console) -> dict[str, object]:
     read_code_untrusted(text)
     start_node(console)
     console.note("looking for the machine that created this code; this can take half a minute")
-    found: Any = call(console.home, "join.open", {"code": text}, timeout_s=JOIN_S, on_event=lambda event: _show_note(event, console))
+    found: Any = call(console.home, "join.open", {"code": text}, timeout_s=JOIN_S, on_event=console.show_event)
     return {"invite": found["link"], "address": found["address"]}
-
-
-def _show_note(event: Mapping[str, object], console: Console) -> None:
-    if event.get("kind") == "note":
-        console.note(shown(event.get("text")))
 
 
 def _code(argument: str, console: Console) -> str:

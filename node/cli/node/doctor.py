@@ -43,7 +43,7 @@ class Check(NamedTuple):
         check: Name of the check.
         state: ``ok``, ``warn`` (a part of the product does not work) or ``fail``.
         found: The result in one line.
-        mend: How to fix it, or empty.
+        mend: How to fix it, or empty; with ``ok``, what to do later.
     """
 
     check: str
@@ -67,7 +67,7 @@ def _doctor(arguments: argparse.Namespace, console: Console) -> int:
         settings = load_settings(console.home, console.environ)
         checks += [check_settings(settings), check_kept(console.home, settings), *check_agents(settings)]
         of_node = _node_checks(console, settings)
-        # The node compares its clock with other machines, so its result replaces the one above.
+        # The node knows the other machines, so its results for clock and root key replace those above.
         checks = [check for check in checks if check.check not in {one.check for one in of_node}] + of_node
     except MeshError as error:
         checks.append(Check("config", "fail", error.message, error.hint))
@@ -76,7 +76,7 @@ def _doctor(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json:
         console.json([check._asdict() for check in checks])
     else:
-        below = [[f"to fix: {check.mend}"] if check.mend else [] for check in checks]
+        below = [[f"{'later' if check.state == 'ok' else 'to fix'}: {check.mend}"] if check.mend else [] for check in checks]
         rows = [(_SHOWN.get(check.check, check.check), check.state, check.found) for check in checks]
         print_table(console, ("CHECK", "STATE", "FOUND"), rows, empty="", below=below)
     return 1 if any(check.state == "fail" for check in checks) else 0
@@ -172,7 +172,7 @@ def check_clock(home: Home) -> Check:
         newest_s = 0.0
     ahead_s = newest_s - time.time()
     if ahead_s > CLOCK_AHEAD_S:
-        return Check("clock", "warn", f"files of the home are {ahead_s:.0f} s in the future", "set the clock of this machine; it was fast before, or is slow now")
+        return Check("clock", "warn", f"files of the home are {ahead_s:.0f} s in the future", "if the clock is wrong, set it; if it is right, it was fast before, and this warning ends by itself")
     return Check("clock", "ok", time.strftime("%Y-%m-%d %H:%M:%S %z"))
 
 

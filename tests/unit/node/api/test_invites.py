@@ -132,8 +132,10 @@ async def test_join_tries_for_a_while_to_reach_a_machine_that_is_down(autojump_c
     with pytest.raises(BadInvite, match="reached"):
         await issuer.join()
     assert issuer.notes == ["the inviting machine does not answer yet; trying for up to 45 s"]
-    with pytest.raises(Unreachable, match="connection refused"):
+    with pytest.raises(Unreachable, match="connection refused") as failed:
         await Issuer(2 * JOIN_TIMEOUT_S).join()
+    assert "hivemesh config set advertise HOST:PORT" in failed.value.hint
+    assert "an admin machine that this one can reach" in failed.value.hint
 
 
 async def test_the_issuer_is_found_behind_one_that_guesses():
