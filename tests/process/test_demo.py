@@ -64,6 +64,8 @@ def test_all_seven_steps_pass_in_a_hostile_environment(tmp_path: Path) -> None:
     for word in ("pair", "fleet", "run the tests", "uncommitted", "learned", "outsider", "revoke"):
         assert word in titles
     assert "packaged sample" in err
+    lessons = [line.partition("(")[2].rpartition(")")[0] for line in err.splitlines() if "x, denied " in line]
+    assert len(lessons) == len(set(lessons)) > 0
     assert list(other.iterdir()) == []
     assert not Path(nowhere).exists()
     assert "hmg_" not in out + err, "the token is shown to nobody"

@@ -113,6 +113,10 @@ def test_site_packages_gains_one_name(program: Path) -> None:
     assert names == {"dependencies.pth", "hivemesh"}
 
 
+def test_the_manual_is_installed(program: Path, tmp_path: Path) -> None:
+    assert subprocess.check_output([program, "help", "cli"], cwd=tmp_path) == (ROOT / "docs/CLI.md").read_bytes()
+
+
 def test_nodes_runs_and_the_outsiders_server_load_nothing_of_the_current_folder(program: Path, tmp_path: Path) -> None:
     """SECURITY-NEXT 7: neither modules nor programs, wherever PYTHONPATH and PATH lead."""
     path = {"PATH": f".::{os.environ['PATH']}"}

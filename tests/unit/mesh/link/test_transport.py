@@ -363,3 +363,13 @@ def test_payload_buffers_are_not_mapped_again_each_time() -> None:
     before, after = map(int, subprocess.run([sys.executable, "-c", FAULTS], capture_output=True, text=True, check=True).stdout.split())
     assert before > 5_000
     assert after < 500
+
+
+async def test_a_listener_that_hangs_up_is_not_said_to_use_another_protocol():
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    ours = await trio.open_tcp_stream(*listener.socket.getsockname())
+    async with listener, await listener.accept() as theirs:
+        await theirs.send_eof()
+        with pytest.raises(PipeLost, match="may be overloaded"):
+            async with open_client_pipe(ours, host="mini", path="/join", headers=[], bytes_max=1024):
+                pass

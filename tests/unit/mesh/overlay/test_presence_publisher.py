@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 import trio
 
+from mesh.base.errors import Refused
 from mesh.overlay import presence_publisher as room
+from mesh.overlay.presence_publisher import LocalPresence, PresencePublisher
 from mesh.records.kinds import PRESENCE
 from mesh.records.presence import PERIOD_S_MIN
+from tests.fakes.meshes import NOW
 from tests.fakes.overlays import founder, open_machine, until
 
 
@@ -68,3 +72,13 @@ async def test_quick_changes_are_published_together_and_then_rarely(tmp_path: Pa
         # The first word and three changes in a row; from then on one a quarter of a period.
         quarters = (trio.current_time() - began_s) * room.BURSTS_A_PERIOD / PERIOD_S_MIN
         assert len(versions) <= 2 + room.PRESENCE_BURST + quarters
+
+
+async def test_a_presence_that_is_refused_again_and_again_is_logged_once(caplog: pytest.LogCaptureFixture, autojump_clock: trio.abc.Clock):
+    replica = MagicMock(publish=AsyncMock(side_effect=Refused("expelled", reason="role")))
+    replica.members_now.certificates = {b"me": None}
+    place = LocalPresence(boot=bytes(8), name=lambda: "mini", software="0.1.0", addresses=tuple, loopback=True, load=lambda: (0, 1))
+    with trio.move_on_after(120):
+        await PresencePublisher(replica, place, dict, lambda: NOW, lambda: 0.5).run()
+    assert replica.publish.await_count > 1
+    assert caplog.text.count("presence was not published") == 1

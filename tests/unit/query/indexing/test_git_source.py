@@ -153,3 +153,14 @@ def test_a_git_that_ends_is_a_fault_of_ours(kettle):
         blobs._input = nowhere
         with pytest.raises(OurFault, match="git ended"):
             blobs.read("0" * 40)
+
+
+def test_a_git_without_path_format_gives_the_same_project(kettle, tmp_path, monkeypatch):
+    """Git 2.30 prints that option as if it were a path."""
+    old = tmp_path / "bin/git"
+    old.parent.mkdir()
+    old.write_text(f'#!/bin/sh\n: > "$0.ran"\ncase "$*" in *--path-format*) echo --path-format=absolute;; esac\nexec {shutil.which("git")} "$@"\n')
+    old.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{old.parent}:{os.environ['PATH']}")
+    assert project_of(find_repository(kettle / "docs")) == "kettle"
+    assert old.with_suffix(".ran").exists()

@@ -126,6 +126,7 @@ def test_the_foreground_says_the_same_and_ends_by_a_signal(home):
 def test_a_start_that_is_refused_says_why_in_one_line(home, words):
     ran = small(home, *words, SMALLNODE="refused")
     assert ran.code == 5
+    assert ran.out == "", "nothing reads as if it had started"
     assert ran.err.splitlines() == ["hivemesh: port 9847 is in use by sshd (pid 1)", "  choose another"]
     ran = small(home, *words, "--json", SMALLNODE="refused")
     assert json.loads(ran.out)["error"]["kind"] == "refused"

@@ -19,8 +19,11 @@ from node.home.paths import find_home
 from node.system.launchd import LaunchdService
 from node.system.systemd import parse_unit
 from tests.fakes.commands import PROGRAM, ROOT, call_here
+from tests.fakes.daemon import FakeDaemon
 from tests.fakes.screens import Terminal
 from tests.fakes.service_managers import ServiceManagers
+from tests.unit.node.api.test_invites import CODE
+from tests.unit.node.cli.machines.test_invites import JOINED, make_link
 from tests.unit.node.system.test_user_service import listing
 
 UNIT = ".config/systemd/user/hivemesh.service"
@@ -218,3 +221,15 @@ def test_a_tool_that_only_the_terminal_finds_is_named(tmp_path, quick):
     assert "codex" in call_here(tmp_path / "h", "service", "status", environ=environ).out
     call_here(tmp_path / "h", "service", "install", environ=environ)
     assert json.loads(call_here(tmp_path / "h", "--json", "service", "status", environ=environ).out)["missing"] == []
+
+
+def test_join_on_a_terminal_offers_it_too(machine):
+    here = machine()
+    script = {"join.open": {"link": make_link(mine=False), "address": "127.0.0.1:1"}, "join": JOINED}
+    with FakeDaemon(here.home, script), here.terminal("join", CODE) as screen:
+        screen.until("Join it? [Y/n] ")
+        screen.say("\n")
+        screen.until("at every login? [Y/n] ")
+        screen.say("n\n")
+        assert screen.end() == 0
+        assert screen.text.count("looking for") == 1

@@ -64,6 +64,11 @@ def test_events_are_printed_as_notes(capfd: pytest.CaptureFixture[str], event, p
     assert capfd.readouterr().err == f"{printed}\n"
 
 
+def test_untracked_files_that_were_sent_before_are_not_mentioned(capfd: pytest.CaptureFixture[str]):
+    _print_event(Console(None, {}), {"kind": "untracked", "files": [], "count": 2, "bytes": 12}, {})
+    assert capfd.readouterr().err == ""
+
+
 @given(st.one_of(st.binary(), st.text().map(str.encode)), st.integers(0, 1 << 40))
 def test_output_lines_hold_every_byte_at_its_offset(data, offset):
     lines = output_lines("stdout", offset, data)

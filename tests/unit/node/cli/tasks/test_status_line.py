@@ -20,6 +20,7 @@ from node.cli.tasks.status_line import LiveLine, elapsed, status_text
         ({"state": "running", "elapsed_s": 7, "asks": "aaaa"}, "mini  the agent waits for an answer  7s"),
         ({"state": "accepted", "ahead": 3, "elapsed_s": 61}, "mini  queued behind 3  1m01s"),
         ({"state": "running", "elapsed_s": 3600, "unheard_s": 125}, "mini  running  1h00m  unreachable for 2m; the task continues"),
+        ({"state": "running", "steps": 3, "output_bytes": 9_700, "cost_usd": 0.5}, "mini  running  3 steps  $0.50"),
         ({}, "mini"),
     ],
 )
@@ -63,3 +64,13 @@ def test_it_goes_away_before_output_and_waits_for_the_end_of_a_line(capsys: pyte
     assert "status" in capsys.readouterr().err
     line.show("x" * 1_000)
     assert len(capsys.readouterr().err) < 1_000, "one line of the terminal at most"
+
+
+@pytest.mark.parametrize(("output", "ending"), [("a line\n", "\r\x1b[K"), ("half a line", "\n")])
+def test_the_message_after_ctrl_c_starts_on_an_empty_line(capsys: pytest.CaptureFixture[str], output: str, ending: str):
+    line = LiveLine(Console(None, {}))
+    line.wanted = True
+    line.wrote(output)
+    line.show("status")
+    line.interrupt()
+    assert capsys.readouterr().err.endswith(ending)

@@ -21,7 +21,8 @@ from tests.unit.node.tasks.agent.test_monitor import pair
 async def test_a_conversation_is_continued(tmp_path: Path):
     async with pair(tmp_path, SCRIPT) as (asks, mini):
         before = await say(asks, mini, "one")
-        begun = await asks.say(before, FollowUp(" two"))
+        begun = await asks.say(before, FollowUp(" two", rules=["Bash(make *)"]))
+        assert begun.spec.agent.rules == ("Bash(make *)",)
         after = await asks.wait_final(begun.key)
         assert after.agent is not None
         assert (after.state, after.agent.message) == ("done", "one two")

@@ -273,3 +273,9 @@ def test_a_requester_with_every_report_ends_in_the_workers_state(events: list[ob
         here = apply_requester_event(here, WorkerReported(report_of(there), there.output_bytes), now_ms).task
     if there.state != "offered":
         assert (here.state, here.exit_code, here.reason) == (there.state, there.exit_code, there.reason)
+
+
+@pytest.mark.parametrize(("signalled", "detail"), [(True, "killed (SIGKILL)."), (False, "this code usually means SIGKILL.")])
+def test_the_signal_behind_an_exit_code_is_named(signalled: bool, detail: str):
+    task, _ = run_worker(JUDGED, SlotFree(), Started(), Exited("exited", 137, 150, 160, 0, "", signalled=signalled))
+    assert task.detail == detail

@@ -7,7 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from node.tasks.requester.submit import RunRequest
 from node.tasks.worker.setup_script import LOCKS_MAX, blob_id, lock_files, programs_in, setup_command
+from tests.fakes.launched import real_sandbox
+from tests.fakes.trees import write
+from tests.unit.node.tasks.requester.test_import_result import pair
 
 
 @pytest.mark.parametrize("content", [b"", b"#!/bin/sh\necho a\n", bytes(range(256))])
@@ -50,3 +54,17 @@ def test_a_script_is_read_in_linear_time(script: bytes):
     """The node reads it in its event loop. At this size, quadratic work would take hours."""
     assert programs_in(script) == []
     assert lock_files(script) in ([], [b"a", b"b"])
+
+
+async def test_a_program_of_the_script_that_the_sandbox_hides_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    write(tmp_path, {"tools/bin/tool": "#!/bin/sh\n"})
+    (tmp_path / "tools/bin/tool").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path / "tools/bin"), prepend=":")
+    sandbox = await real_sandbox(tmp_path)
+    async with pair(tmp_path) as p:
+        p.mini.sandbox = sandbox
+        await p.works.refresh_sandbox()
+        write(p.shop, {".hivemesh/setup": "#!/bin/sh\ntool sync\n"})
+        begun = await p.asks.start(RunRequest(p.mini.node, ["true"], cwd=p.shop, yes=True, setup_yes=True))
+        over = await p.asks.wait_final(begun.task.key)
+        assert (over.reason, "tasks.sandbox_read" in over.detail) == ("setup", True), over.detail
