@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from pathlib import Path
+from unittest.mock import AsyncMock
 
 import trio
 
 from node.api.tasks import TaskHandlers
 from node.messages.tasks import AnswerRecord
+from node.tasks.policy.settings import RunSettings
+from node.tasks.requester.submit import RunRequest
 from node.tasks.state.output_reader import Frame
+from tests.fakes.machines import Fleet
+from tests.fakes.overlays import until
 from tests.unit.node.api.test_results import SilentCall
 
 
@@ -44,3 +50,14 @@ async def test_logs_show_answers_between_the_lines_that_they_divide():
         call = RecordingCall()
         await TaskHandlers(None, EndedTask(), None)._tell_output(call, None, since, wait=False)  # type: ignore[arg-type]
         assert call.sent == expected
+
+
+async def test_a_detached_task_says_that_it_waits_for_approval(tmp_path: Path):
+    fleet = Fleet(tmp_path)
+    laptop, mini = fleet.machine("laptop"), fleet.machine("mini", settings=RunSettings(runs="ask"))
+    call = AsyncMock()
+    async with laptop.up() as asks, mini.up():
+        task = (await asks.start(RunRequest(mini.node, ["true"], tree=False, detach=True))).task
+        await until(lambda: asks.task(task.text_id).state == "asking")
+        await TaskHandlers(None, asks, None)._tell_approval(call, task.key)  # type: ignore[arg-type]
+    call.event.assert_awaited_once_with({"kind": "state", "state": "asking"})
