@@ -1,10 +1,16 @@
-"""Shared by all tests: the flag for long runs, and commands that obey Ctrl-C."""
+"""Shared by all tests: the flag for long runs, and commands that behave as in a user's shell."""
 
 from __future__ import annotations
 
+import os
 import signal
 
 import pytest
+
+# readline exports the first two to pytest's workers, where they would override the size of a test's terminal. With the last one,
+# every command that a test starts would compile its modules again.
+for name in ("COLUMNS", "LINES", "PYTHONDONTWRITEBYTECODE"):
+    os.environ.pop(name, None)
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # A shell starts background jobs so, and every command that a test starts would ignore Ctrl-C too.

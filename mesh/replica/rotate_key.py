@@ -269,7 +269,7 @@ class KeyRotation:
                 hint=f"hivemesh mesh root sign rotation {old.name} --out FILE, with the words of the root key; then hivemesh mesh root apply FILE",
             )
         if not is_root and not self._replica.may(Role.ADMIN):
-            raise Refused("only an admin machine can approve a new key", reason="role", hint="run it on the machine that founded this mesh")
+            raise Refused("only an admin machine can approve a new key", reason="role", hint="run it on an admin machine")
         issuer = root if is_root and root is not None else self._identity.node
         signature = self._owner_signature(asked, old)
         wire = successor(old, asked.said.new_key, signature, issuer, mesh, serial=self._entropy(8), now_s=now_ms // 1000)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import aclosing
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -213,11 +214,12 @@ class TaskHandlers:
     async def _tell_approval(self, call: Call, key: Key) -> None:
         """Wait shortly for the worker's reply to a detached task, and send an event if the task needs approval there."""
         with trio.move_on_after(REPLY_S):
-            async for task in self.runs.watch(key):
-                if task.state == "asking":
-                    await call.event({"kind": "state", "state": task.state})
-                if task.state not in ("queued", "offered"):
-                    return
+            async with aclosing(self.runs.watch(key)) as states:
+                async for task in states:
+                    if task.state == "asking":
+                        await call.event({"kind": "state", "state": task.state})
+                    if task.state not in ("queued", "offered"):
+                        return
 
     async def _take_signals(self, call: Call, key: Key) -> None:
         async for word in call.signals:

@@ -96,6 +96,7 @@ class Call:
         self.signals = signals
         """Signals from the caller while the operation runs, such as ``cancel``; at most SIGNALS_MAX wait."""
         self._stream = stream
+        self._has_data = request.has_data
         self._received = bytearray(received)
         self._sending = trio.Lock()
 
@@ -185,9 +186,11 @@ class Call:
         """Wait for the next piece of data that the caller sends; empty at its end.
 
         Raises:
-            Usage: The piece is longer than DATA_BYTES_MAX.
+            Usage: The request announced no data, or the piece is longer than DATA_BYTES_MAX.
             BrokenResourceError: The caller has disconnected before the end.
         """
+        if not self._has_data:
+            raise Usage(f"the request for {self.verb} does not announce its data")
         size = int.from_bytes(await self._receive(4), "big")
         if size > DATA_BYTES_MAX:
             raise Usage(f"a piece of data is longer than {DATA_BYTES_MAX} bytes")

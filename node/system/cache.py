@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import secrets
+import time
 from collections.abc import Iterable, Mapping, Set
 from contextlib import suppress
 from dataclasses import dataclass
@@ -44,7 +45,10 @@ def kept_at(folder: Path) -> CacheEntry:
             for entry in entries:
                 size_bytes += _size(entry)
                 rest += [entry.path] if entry.is_dir(follow_symlinks=False) else []
-    return CacheEntry(folder, folder.stat().st_mtime, size_bytes)
+    try:
+        return CacheEntry(folder, folder.stat().st_mtime, size_bytes)
+    except FileNotFoundError:
+        return CacheEntry(folder, time.time(), 0)
 
 
 def _size(entry: os.DirEntry[str]) -> int:
@@ -75,7 +79,8 @@ def superfluous(kept: Iterable[CacheEntry], *, bytes_max: int, before_s: float) 
 
 def set_aside(folder: Path) -> None:
     """Rename a directory so that it is no longer used; :func:`remove_aside` deletes it, which can take a while."""
-    folder.rename(folder.with_name(f"{ASIDE}{secrets.token_hex(8)}"))
+    with suppress(FileNotFoundError):
+        folder.rename(folder.with_name(f"{ASIDE}{secrets.token_hex(8)}"))
 
 
 async def remove_aside(folder: Path) -> None:

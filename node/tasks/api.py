@@ -8,7 +8,7 @@ from __future__ import annotations
 import dataclasses
 import os
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing, contextmanager
 from functools import partial
 from pathlib import Path
@@ -235,7 +235,7 @@ class Tasks:
         finally:
             reader.close()
 
-    async def watch(self, key: Key) -> AsyncIterator[Task]:
+    async def watch(self, key: Key) -> AsyncGenerator[Task, None]:
         """Follow a task's state.
 
         Yields:

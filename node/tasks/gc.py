@@ -37,14 +37,16 @@ _log = logging.getLogger(__name__)
 
 
 async def run_sweeps(context: TaskContext) -> None:
-    """Delete old tasks and unused caches now and every hour.
+    """Delete old tasks and unused caches now and every hour. After an error, the rest waits for the next time.
 
     If cancelled: some may be left for the next run.
     """
     while True:
-        await sweep_old(context)
-        await sweep_uncollected(context)
-        await sweep_caches(context)
+        for sweep in (sweep_old, sweep_uncollected, sweep_caches):
+            try:
+                await sweep(context)
+            except (MeshError, OSError) as fault:
+                _log.warning("old files of tasks were not all deleted: %s", fault)
         await trio.sleep(SWEEP_S)
 
 

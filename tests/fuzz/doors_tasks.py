@@ -78,7 +78,7 @@ def inbox() -> Inbox:
     """What judges answers, of a machine where nothing is asked for."""
     database = Database(folder("tasks") / "tasks.db", SCHEMA, durable=False)
     OPEN.callback(database.close)
-    member = SimpleNamespace(public_key=KEY.public)
+    member = SimpleNamespace(public_key=KEY.public, mine=True)
     directory = SimpleNamespace(member=lambda node: member if node == node_id(KEY.public) else None, me=member)
     context = SimpleNamespace(directory=directory, mesh=MESH, me=ME, store=TaskStore(database), now_ms=lambda: 1_000)
     return Inbox(context)  # type: ignore[arg-type]

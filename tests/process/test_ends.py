@@ -157,8 +157,8 @@ async def test_exit_codes_are_the_same_inside(tmp_path: Path, argv: list[str], c
 
 @pytest.mark.parametrize(("end", "status"), [("kill -9 $$", -9), ("exit 137", 137)])
 async def test_a_signal_in_a_sandbox_is_not_an_exit(tmp_path: Path, end: str, status: int):
-    """Since Linux 6.15; before, both are exits."""
-    ran = await run_command(tmp_path, ["sh", "-c", f"sleep 0.3; {end}"], sandboxed=True)
+    """Since Linux 6.15; before, both are exits. The command writes more than its pipe holds, so it lives until the executor has looked for it."""
+    ran = await run_command(tmp_path, ["sh", "-c", f"head -c 2000000 /dev/zero; {end}"], sandboxed=True)
     assert ran.exit.code == 137
     release = tuple(int(part) for part in os.uname().release.split("-")[0].split(".")[:2])
     assert ran.exit.status == (status if release >= (6, 15) else 137)

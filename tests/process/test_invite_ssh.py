@@ -60,12 +60,15 @@ def test_a_machine_is_added_in_one_command_which_can_be_repeated(laptop: Node, m
 
 def test_ctrl_c_leaves_no_invite_and_no_half_installation(laptop: Node, mini: SshHost) -> None:
     begun = mini.folder / "begun"
-    mini.program("python3", mini.python.replace('"-m venv "*)', f'"-m venv "*) touch {begun}; sleep 1;'))
+    mini.program("python3", mini.python.replace('"-m venv "*)', f'"-m venv "*) touch {begun}; while [ -e {begun} ]; do sleep 0.05; done;'))
     command = laptop.begin("invite", "--ssh", "mini")
     until("it installs", begun.exists)
     assert len(laptop.ask("invite", "list")) == 1
     command.send_signal(signal.SIGINT)
-    ended = laptop.finish(command, code=130)
+    try:
+        ended = laptop.finish(command, code=130)
+    finally:
+        begun.unlink()
     assert "the same command continues" in ended.err
     assert laptop.ask("invite", "list") == []
     until("the rest is deleted", lambda: not list((mini.home / ".local/lib").iterdir()))

@@ -57,7 +57,7 @@ def circuit(at: Node, other: Node) -> bool:
 def test_status_and_peers_say_through_whom(line: Line) -> None:
     (link,) = [link for link in line.laptop.ask("status")["links"] if link["name"] == "tower"]
     assert (link["kind"], link["via"], link["address"]) == ("circuit", "between", None)
-    assert "laptop circuit via between" in line.tower.run("status").out
+    assert "laptop via between" in line.tower.run("status").out
     assert line.laptop.peer("tower")["state"] == "live"
     assert {link["kind"] for link in line.between.ask("status")["links"]} == {"direct"}
 

@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 READ_BYTES = 240 * 1024
 PIPE_BYTES = 1 << 20
 CLOSE_LOOK_MS = 20
-LOOK_INSIDE_S = 1.0
+LOOK_INSIDE_S = 30.0
+"""Longest search for the command in its sandbox; then only its exit code will be known."""
 LEFTOVER_TERM_S = 1.0
 """Processes that a command left running get SIGTERM, and are killed after this long."""
 UNKILLABLE_S = 30.0

@@ -45,17 +45,21 @@ class InputSender:
         self._context = context
         self._tracker = tracker
         self._last_seen_s: dict[Key, float] = {}
+        self._connected: list[Key] = []
 
     async def run(self) -> None:
         """Cancel tasks whose input was cut off, because a command must not take part of its input for all of it. Runs until cancelled."""
         while True:
             await trio.sleep(self._context.times.abandoned_s / 4)
-            now_s = trio.current_time()
-            waiting = {task.key for task in self._context.store.live(REQUESTED) if task.spec.kind == KIND_INPUT and not self._is_complete(task)}
-            self._last_seen_s = {key: self._last_seen_s.get(key, now_s) for key in waiting}
-            for key in waiting:
-                if now_s - self._last_seen_s[key] > self._context.times.abandoned_s:
-                    await self._tracker.cancel(key)
+            await self.cancel_abandoned(trio.current_time())
+
+    async def cancel_abandoned(self, now_s: float) -> None:
+        """Cancel the tasks with incomplete input to which no command has been connected for too long."""
+        waiting = {task.key for task in self._context.store.live(REQUESTED) if task.spec.kind == KIND_INPUT and not self._is_complete(task)}
+        self._last_seen_s = {key: self._last_seen_s.get(key, now_s) for key in waiting}
+        for key in waiting:
+            if key not in self._connected and now_s - self._last_seen_s[key] > self._context.times.abandoned_s:
+                await self._tracker.cancel(key)
 
     def _is_complete(self, task: Task) -> bool:
         with self._context.opened(task) as at:
@@ -85,18 +89,17 @@ class InputSender:
             raise Usage("that task takes no input from this machine")
         if agent is not None and caller_id(self._context, agent) != task.agent_caller:
             raise Refused("an agent can send input only to tasks that it started", reason="agent_limit")
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._keep_seen, key)
-            nursery.start_soon(self._wait_final, key, nursery.cancel_scope)
-            is_over = await self._send(task, offset, receive, report)
-            nursery.cancel_scope.cancel()
-            return is_over
-        return True
-
-    async def _keep_seen(self, key: Key) -> None:
-        while True:
+        self._connected.append(key)
+        is_over = True
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._wait_final, key, nursery.cancel_scope)
+                is_over = await self._send(task, offset, receive, report)
+                nursery.cancel_scope.cancel()
+        finally:
+            self._connected.remove(key)
             self._last_seen_s[key] = trio.current_time()
-            await trio.sleep(self._context.times.abandoned_s / 4)
+        return is_over
 
     async def _wait_final(self, key: Key, scope: trio.CancelScope) -> None:
         while (task := self._context.store.get(key)) is not None and not task.final:

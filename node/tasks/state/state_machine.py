@@ -272,7 +272,7 @@ def _finish(task: Task, event: Exited | ExecutorLost, now_ms: int) -> Transition
 
 _ENDED_BY_WORKER = {
     "partition": ("cancelled", "partition", "the requester was unreachable for too long; the processes were ended. "),
-    "budget": ("failed", "budget", "the agent continued although its budget was used up; its processes were ended. "),
+    "budget": ("failed", "budget", "the agent continued although its budget was used up; its processes were ended. `hivemesh say` lets it continue. "),
 }
 """Final state, reason and detail of a task that this worker ended itself, by the reason stored with it."""
 _LIMITS_EXCEEDED = {

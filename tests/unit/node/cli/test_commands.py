@@ -449,10 +449,10 @@ def test_the_inbox_says_whole_who_wants_what_and_what_would_run(tmp_path):
         lines = call_here(tmp_path, "inbox").out.splitlines()
         assert lines[0].split() == ["ID", "KIND", "MACHINE", "SINCE"]
         assert lines[2:4] == [f"    {what}", f"    $ {command}"]
-        assert lines[4] == "    hivemesh allow wait-1, or hivemesh deny wait-1"
-        assert "itself can allow it" in lines[5]
-        assert lines[6].startswith("wait-2")
-        assert len(lines) == 10
+        assert lines[4].startswith("    hivemesh deny wait-1; the command is cut here")
+        assert "itself can allow it" in lines[4]
+        assert lines[5].startswith("wait-2")
+        assert lines[8:] == ["    hivemesh allow wait-2, or hivemesh deny wait-2"]
         ran = call_here("/elsewhere", "--home", str(tmp_path), "allow", "wait-1")
         assert command in ran.err, "what would run is shown as it is, commands in it too"
         ours, theirs = pty.openpty()

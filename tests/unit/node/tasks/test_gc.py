@@ -7,6 +7,7 @@ import os
 import time
 from pathlib import Path
 
+import pytest
 import trio
 
 from mesh.base.names import NodeId, TaskId
@@ -88,8 +89,9 @@ async def test_orphaned_directories_are_deleted_at_the_start(tmp_path: Path):
         assert (folder / "a-file").exists()
 
 
-async def test_caches_stay_within_their_limit_and_used_ones_are_kept(tmp_path: Path):
+async def test_caches_stay_within_their_limit_and_used_ones_are_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """O-X31: the cache that was unused for longest is deleted first, and caches that a task needs are kept."""
+    monkeypatch.setattr("node.tasks.api.run_sweeps", sweep_old)  # No second sweep of the caches beside that of the test.
     mini = Fleet(tmp_path).machine("mini", settings=RunSettings(runs="mine", kept_bytes_max=250_000))
     async with mini.up() as works:
         context, now_s = works._context, time.time()
@@ -109,3 +111,19 @@ async def test_caches_stay_within_their_limit_and_used_ones_are_kept(tmp_path: P
         await sweep_caches(context)
         assert [path.name for path in (owner / "new.env").iterdir()] == ["objects"]
         assert {path.name for path in owner.iterdir()} == {used.folder.name, "new.env", "newer.git"}
+
+
+async def test_an_error_of_one_sweep_ends_neither_the_node_nor_the_other_sweeps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    swept = trio.Event()
+
+    async def fail(context: object) -> None:
+        raise PermissionError
+
+    async def sweep(context: object) -> None:
+        swept.set()
+
+    monkeypatch.setattr("node.tasks.gc.sweep_old", fail)
+    monkeypatch.setattr("node.tasks.gc.sweep_caches", sweep)
+    with trio.fail_after(60):
+        async with Fleet(tmp_path).machine("mini").up():
+            await swept.wait()

@@ -133,10 +133,16 @@ async def test_an_answer_can_hold_until_the_task_ends(tmp_path: Path):
 async def test_a_time_limit_names_the_open_question(tmp_path: Path):
     fleet = Fleet(tmp_path)
     mini, laptop = machine(fleet, "ask make >&2; say Done"), fleet.machine("laptop")
-    with trio.fail_after(60):
+    with trio.fail_after(90):
         async with mini.up(), laptop.up() as asks:
-            begun = await asks.start(RunRequest(mini.node, [], agent=AgentSpec("claude", "fix it"), timeout_s=2))
-            task = await asks.wait_final(begun.task.key)
+            # The long limit is for a machine on which the agent did not get to its question within the short one.
+            for timeout_s in (2, 40):
+                begun = await asks.start(RunRequest(mini.node, [], agent=AgentSpec("claude", "fix it"), timeout_s=timeout_s))
+                with trio.move_on_after(timeout_s * 0.75) as asking:
+                    await item(asks)
+                task = await asks.wait_final(begun.task.key)
+                if not asking.cancelled_caught:
+                    break
             assert (task.state, "waiting for a person's answer" in task.detail) == ("timed_out", True)
 
 

@@ -66,7 +66,7 @@ def test_the_task_of_an_agent_needs_a_sandbox_or_an_approval():
     [
         (RunSettings(runs="mine"), member("mini", roles=("member",)), SPEC, "not_a_worker"),
         (RunSettings(runs="mine", sandbox="require"), member("mini"), SPEC, "sandbox"),
-        (RunSettings(runs="mine"), member("mini"), TaskSpec(3, (b"x",), "", None, None, 60), "kind"),
+        (RunSettings(runs="mine"), member("mini"), TaskSpec(255, (b"x",), "", None, None, 60), "kind"),
         (RunSettings(runs="mine"), member("mini"), TaskSpec(1, (b"x",), "", None, None, 60, ("UNLISTED",)), "env"),
         (RunSettings(), member("mini"), SPEC, None),
     ],

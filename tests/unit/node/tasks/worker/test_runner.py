@@ -122,7 +122,8 @@ async def test_accepted_tasks_start_after_a_restart(tmp_path: Path):
 def test_further_events_are_added_to_the_detail():
     exit_ = ExitStatus("exited", 0, 0, 1, 2, 9, 3, 4, 5, 6)
     note = _exited(exit_).note
-    assert [word in note for word in ("5 processes it left", "6 processes could not", "3 bytes of output were lost", "4 bytes were cut")] == [True] * 4
+    assert [word in note for word in ("5 processes it left", "6 processes could not", "3 bytes of output were lost")] == [True] * 3
+    assert "cut" not in note, "the requester may have all output that the worker no longer has"
     assert _exited(ExitStatus("exited", 0, 0, 1, 2, 9, 0, 0, 0, 0)).note == ""
 
 
