@@ -19,6 +19,7 @@ import trio
 
 from mesh.base.errors import OurFault, Refused
 from mesh.base.git_environment import git_environment
+from node.tasks.git.tree_check import TreeTotals
 
 OLDEST = (2, 31)
 STDERR_BYTES_MAX = 64 * 1024
@@ -70,6 +71,7 @@ class Git:
 
     Attributes:
         roots: Cache of ``repository``: for each folder, a commit and its root commits.
+        measured: Cache of ``unpack``: the totals of valid trees, by their ids.
     """
 
     def __init__(self, own: Mapping[str, str], *, time_limit_s: float, trusted_home: bool) -> None:
@@ -78,6 +80,7 @@ class Git:
         # Files in the user's repository get the usual permissions, although the daemon's own files are private.
         self._umask = 0o022 if trusted_home else -1
         self.roots: dict[Path, tuple[str, bytes]] = {}
+        self.measured: dict[bytes, TreeTotals] = {}
         self._own = own
         self._trusted_home = trusted_home
 

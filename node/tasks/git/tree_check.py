@@ -124,13 +124,14 @@ def is_git_name(name: bytes) -> bool:
     return folded in (".git", "git~1")
 
 
-def measure(root: bytes, trees: Mapping[bytes, list[TreeEntry]], sizes: Mapping[bytes, int]) -> TreeTotals:
+def measure(root: bytes, trees: Mapping[bytes, list[TreeEntry]], sizes: Mapping[bytes, int], totals: dict[bytes, TreeTotals] | None = None) -> TreeTotals:
     """Measure a tree by adding up its distinct parts.
 
     Args:
         root: Id of the tree.
         trees: All distinct trees below it, and itself.
         sizes: Size in bytes of each distinct file.
+        totals: Trees that were measured before, which ``trees`` may leave out; the others are added to it.
 
     Returns:
         The totals.
@@ -138,8 +139,8 @@ def measure(root: bytes, trees: Mapping[bytes, list[TreeEntry]], sizes: Mapping[
     Raises:
         BadTree: A part is missing, or a limit is exceeded.
     """
-    totals: dict[bytes, TreeTotals] = {}
-    path = [(root, _subtrees(root, trees))]
+    totals = {} if totals is None else totals
+    path = [] if root in totals else [(root, _subtrees(root, trees))]
     while path:
         tree, rest = path[-1]
         below = next((child for child in rest if child not in totals), None)

@@ -9,8 +9,10 @@ from __future__ import annotations
 import os
 import re
 import sys
+from binascii import hexlify, unhexlify
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 
 import trio
@@ -37,6 +39,8 @@ UNPACK_CPU_S_MAX = 300
 """Processor time that git may use to check a received pack; with more, git is killed and the tree is refused."""
 TREES_BYTES_MAX = 64 << 20
 """Total size of the tree objects of a received tree; a tree with more is refused."""
+MEASURED_MAX = 20_000
+"""Folders whose totals are remembered, so that only changed ones are parsed for the next task; with more, all are forgotten."""
 ARRIVAL_S_MAX = 6 * 3600.0
 """Longest time to receive a pack, enough for slow connections; the receiver gives up much sooner if no more data arrives."""
 _HARMLESS = (
@@ -171,7 +175,7 @@ async def count_tree(git: Git, repo: Path, top: str, *, kind: bytes = b"commit")
     # A commit is listed first, then its tree with everything in it.
     ids = await git.run(["rev-list", "--objects", "--no-object-names", "--no-walk", top], cwd=repo, env=env, stdout_bytes_max=listed_max)
     form = "--batch-check=%(objectname) %(objecttype) %(objectsize)"
-    lines = await git.run(["cat-file", form], cwd=repo, env=env, feed=ids, stdout_bytes_max=2 * listed_max)
+    lines = await git.run(["cat-file", "--buffer", form], cwd=repo, env=env, feed=ids, stdout_bytes_max=2 * listed_max)
     first, *rest = lines.splitlines()
     if not first.startswith(top.encode() + b" " + kind + b" "):
         raise BadTree(f"{top} is not a {kind.decode()}")
@@ -180,12 +184,18 @@ async def count_tree(git: Git, repo: Path, top: str, *, kind: bytes = b"commit")
     for line in rest if kind == b"commit" else [first, *rest]:
         name, what, size = line.split(b" ")
         if what == b"tree":
-            trees.append(name)
-        sizes[bytes.fromhex(name.decode())] = int(size)
-    if sum(sizes[bytes.fromhex(name.decode())] for name in trees) > TREES_BYTES_MAX:
+            trees.append(unhexlify(name))
+        sizes[unhexlify(name)] = int(size)
+    if sum(sizes[tree] for tree in trees) > TREES_BYTES_MAX:
         raise BadTree("the tree's folders are too large")
-    content = await git.run(["cat-file", "--batch"], cwd=repo, env=env, feed=b"\n".join(trees) + b"\n", stdout_bytes_max=2 * TREES_BYTES_MAX)
-    return await trio.to_thread.run_sync(lambda: measure(bytes.fromhex(trees[0].decode()), _read_trees_untrusted(content, id_bytes), sizes))
+    totals = {tree: git.measured[tree] for tree in trees if tree in git.measured}
+    new = b"".join(hexlify(tree) + b"\n" for tree in trees if tree not in totals)
+    content = await git.run(["cat-file", "--buffer", "--batch"], cwd=repo, env=env, feed=new, stdout_bytes_max=2 * TREES_BYTES_MAX)
+    found = await trio.to_thread.run_sync(lambda: measure(trees[0], _read_trees_untrusted(content, id_bytes), sizes, totals))
+    if len(git.measured) + len(totals) > MEASURED_MAX:
+        git.measured.clear()
+    git.measured.update(islice(((tree, one) for tree, one in totals.items() if not one.clashes), MEASURED_MAX))
+    return found
 
 
 def _read_trees_untrusted(content: bytes, id_bytes: int) -> dict[bytes, list[TreeEntry]]:

@@ -304,7 +304,7 @@ class _Import:
     async def _list_missing(self, tip: str, sent: str) -> list[bytes]:
         """List the objects that the user's repository needs for the commit, objects of submodules included, which are stored elsewhere."""
         ids = await self._list(tip, "--not", f"{sent}^@")
-        known = await self._own_git.run(["cat-file", "--batch-check"], cwd=self._top, feed=ids, stdout_bytes_max=2 * LISTED_BYTES_MAX)
+        known = await self._own_git.run(["cat-file", "--buffer", "--batch-check"], cwd=self._top, feed=ids, stdout_bytes_max=2 * LISTED_BYTES_MAX)
         return [line.split(b" ")[0] for line in known.splitlines() if line.endswith(b" missing")]
 
     async def _create_ref(self, ref: str, tip: str) -> None:

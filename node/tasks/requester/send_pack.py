@@ -157,7 +157,7 @@ async def _list_new(git: Git, sent: Path, env: dict[str, str], commit: str, know
     """List the objects that the given commits do not reach, as input of pack-objects; None if none of them is complete here."""
     if not (feed := b"".join(one.hex().encode() + b"\n" for one in known)):
         return None
-    found = await git.run(["cat-file", "--batch-check"], cwd=sent, env=env, feed=feed)
+    found = await git.run(["cat-file", "--buffer", "--batch-check"], cwd=sent, env=env, feed=feed)
     common = [line.split(b" ")[0] for line in found.splitlines() if b" commit " in line]
     if not common:
         return None

@@ -99,7 +99,7 @@ collect_changes() {
     git ls-files -s >/dev/null 2>&1 || { rm -f "$scratch/index"; git read-tree "$sent"; } || fail changes
     add_changes
     base=$head
-    git merge-base --is-ancestor "$sent" "$head" || base=$sent
+    [ "$head" = "$sent" ] || git merge-base --is-ancestor "$sent" "$head" || base=$sent
     make_tip
 }
 
@@ -108,15 +108,15 @@ make_tip() {
     git diff-index --cached --no-renames --no-abbrev "$sent" >"$scratch/changed" || fail changes
     [ -s "$scratch/changed" ] || [ "$head" != "$sent" ] || return 0
     # A nested repository would be returned as the id of a commit that the requester does not have.
-    zero=$(printf %s "$sent" | tr 0-9a-f 0)
-    sed -n "s/^:[0-7]* 160000 [0-9a-f]* [0-9a-f]* [A-Z]$(printf '\t')/0 $zero$(printf '\t')/p" "$scratch/changed" >"$scratch/nested"
-    if [ -s "$scratch/nested" ]; then
+    if grep -q '^:[0-7]* 160000 ' "$scratch/changed"; then
+        zero=$(printf %s "$sent" | tr 0-9a-f 0)
+        sed -n "s/^:[0-7]* 160000 [0-9a-f]* [0-9a-f]* [A-Z]$(printf '\t')/0 $zero$(printf '\t')/p" "$scratch/changed" >"$scratch/nested"
         left="${left}left repositories\n"
         cut -f 2- "$scratch/nested" >>"$scratch/repositories"
         git update-index --index-info <"$scratch/nested" || fail changes
     fi
     files=$(git write-tree) || fail changes
-    if git merge-base --is-ancestor "$sent" "$head"; then
+    if [ "$base" = "$head" ]; then
         tip=$head
         [ "$files" = "$(git rev-parse "$head^{tree}")" ] || tip=$(commit -p "$head") || fail changes
     elif git merge-base --is-ancestor "$head" "$sent"; then

@@ -7,6 +7,7 @@ by a single task. Tasks with a setup script do not use it: build tools compare t
 from __future__ import annotations
 
 import logging
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -77,17 +78,25 @@ async def prepare_spare_tree(context: TaskContext, task: Task) -> None:
     mirror, commit = context.mirror_of(task), task.spec.tree
     if mirror is None or commit is None or not mirror.has_tree(commit) or (mirror.folder / SPARE).exists():
         return
-    name = f"{HALF}{context.entropy(8).hex()}"
+    name = f"{HALF}{SPARE}"
     fresh = mirror.folder / name
+    try:
+        # Of tasks that end together, only the first one makes a spare.
+        fresh.mkdir(mode=0o700)
+    except OSError:
+        return
     env = {"GIT_DIR": str(mirror.folder), "GIT_INDEX_FILE": str(fresh / "index"), "GIT_WORK_TREE": str(fresh / "tree")}
     with context.mirrors.keeping(mirror.folder):
         try:
             bytes_max = min(TREE_BYTES_MAX, context.free_bytes(mirror.folder) - 2 * DISK_FREE_BYTES_MIN)
             if await _tree_bytes(context, mirror.folder, commit) > bytes_max:
                 return
-            (fresh / "tree").mkdir(mode=0o700, parents=True)
+            (fresh / "tree").mkdir(mode=0o700)
             async with context.isolated_git.open(["read-tree", "-u", "--reset", commit], cwd=fresh / "tree", env=env, config=TAKE_CONFIG, wrap=("nice",)):
                 pass
+            # Git reads all files again that are as new as the index, in case they changed in the same second. Nothing changes a spare.
+            later_s = (fresh / "index").stat().st_mtime + 2
+            os.utime(fresh / "index", (later_s, later_s))
             fresh.rename(mirror.folder / SPARE)
         except (GitFailed, Refused, OSError) as fault:
             _log.info("no spare work tree was made in %s: %s", mirror.folder, fault)

@@ -65,3 +65,12 @@ async def test_a_damaged_spare_is_repaired(tmp_path: Path):
         found = await spare(p)
         shutil.rmtree(found / "tree")
         assert await output(p, "cat a.txt b.txt; git status --porcelain") == "one\ntwo\nthree\nb\n"
+
+
+async def test_a_change_that_keeps_size_and_time_of_a_new_spares_file_comes_back(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        await p.run("true")
+        await spare(p)
+        over = await p.run("cp -p b.txt $HOME/b; echo B > b.txt; touch -r $HOME/b b.txt")
+        assert over.result is not None
+        assert git(p.shop, "show", f"{over.result.ref}:b.txt") == "B"
