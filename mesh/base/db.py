@@ -88,6 +88,7 @@ def _prepare(connection: apsw.Connection, path: Path, schema: Sequence[str], *, 
     connection.execute(f"PRAGMA fullfsync={int(durable)}")  # On macOS, a plain fsync leaves data in the disk's cache.
     connection.execute(f"PRAGMA journal_size_limit={JOURNAL_BYTES_MAX}")
     connection.execute(f"PRAGMA cache_size=-{CACHE_KIB}")
+    connection.execute("PRAGMA temp_store=MEMORY")  # Otherwise the pages that a savepoint changes are copied to a file.
     connection.execute("PRAGMA foreign_keys=ON")
     connection.execute("PRAGMA trusted_schema=OFF")
     connection.execute("PRAGMA secure_delete=ON")
@@ -301,7 +302,8 @@ class Database:
     def _erase_deleted(self) -> None:
         with self._turn:
             try:
-                self._writer.execute("VACUUM")
+                # The temporary copy of a whole database does not belong in memory.
+                self._writer.execute("PRAGMA temp_store=FILE; VACUUM; PRAGMA temp_store=MEMORY")
                 busy = self._writer.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()[0][0]
             except apsw.Error as error:
                 raise fault_of(error, self.path) from error

@@ -20,14 +20,14 @@ and more leaves the caches."""
 
 TICK_S = 1.0
 """Interval at which :meth:`Liveness.tick` is called."""
-QUIET_S = 3.0
-"""After this long without data from the peer, the side that connected sends a ping. Ping and answer show
-both sides that the peer lives. With the tick this is a ping every 4 s, and 3 s are left for the answer."""
-QUIET_FAR_S = 4.5
+QUIET_S = 4.5
+"""After this long without data in one of the directions, the side that connected sends a ping. Ping and answer show
+both sides that the peer lives. With the tick this is a ping every 5 s, and 2.5 s are left for the answer."""
+QUIET_FAR_S = 5.2
 """After this long without data from the peer, the side that accepted the connection sends a ping. It is longer than
-QUIET_S, so that this side pings only if the other one does not."""
-SILENT_S = 6.0
-"""After this long without data the peer counts as gone. With the tick, this is noticed within 7 s."""
+the time between two pings of the other side, so that this side pings only if that one does not."""
+SILENT_S = 7.5
+"""After this long without data the peer counts as gone."""
 LAG_S = 1.0
 """Tolerated delay of a tick. After a later one this machine slept or was busy, so missing data does
 not count against the peer."""
@@ -85,15 +85,23 @@ class Liveness:
     def __init__(self, now: Now, *, initiator: bool = True) -> None:
         self._last_tick = now
         self._received_s = self._whole_s = now.steady_s
-        self._quiet_s = QUIET_S if initiator else QUIET_FAR_S
+        self._initiator = initiator
         self._asked = False
 
-    def tick(self, now: Now, *, received: bool, arriving: bool = False, writing_s: float = 0.0) -> LivenessAction:
+    @property
+    def left_s(self) -> float:
+        """Time from the last tick until the peer counts as gone; the next tick should not be later."""
+        return self._received_s + SILENT_S - self._last_tick.steady_s
+
+    def tick(
+        self, now: Now, *, received_ago_s: float | None, sent_ago_s: float = 0.0, arriving: bool = False, writing_s: float = 0.0
+    ) -> LivenessAction:
         """Check the peer; called every TICK_S.
 
         Args:
             now: The clock.
-            received: True if a payload arrived since the last tick.
+            received_ago_s: Age of the newest payload that arrived since the last tick; None if there is none.
+            sent_ago_s: Age of the newest payload that was sent.
             arriving: True if bytes of an incomplete payload arrived since the last tick.
             writing_s: Time for which the payload being sent has been waiting; 0 if there is none.
 
@@ -104,20 +112,21 @@ class Liveness:
         wall_s = (now.wall_ms - self._last_tick.wall_ms) / 1000
         unsure = steady_s > TICK_S + LAG_S or abs(wall_s - steady_s) > JUMP_S
         self._last_tick = now
-        if received or unsure:
-            self._received_s = self._whole_s = now.steady_s
+        age_s = 0.0 if unsure else received_ago_s
+        if age_s is not None:
+            self._received_s = self._whole_s = now.steady_s - age_s
             self._asked = False
         elif arriving and now.steady_s - self._whole_s < WRITE_S:
             self._received_s = now.steady_s
-        return LivenessAction.PING if unsure else self._judge(now.steady_s, writing_s)
+        return LivenessAction.PING if unsure else self._judge(now.steady_s - self._received_s, sent_ago_s, writing_s)
 
-    def _judge(self, steady_s: float, writing_s: float) -> LivenessAction:
-        silence_s = steady_s - self._received_s
+    def _judge(self, silence_s: float, sent_ago_s: float, writing_s: float) -> LivenessAction:
         if silence_s >= SILENT_S:
             return LivenessAction.SILENT
         if writing_s >= WRITE_S:
             return LivenessAction.TOO_SLOW
-        if silence_s >= self._quiet_s and not self._asked:
+        quiet = max(silence_s, sent_ago_s) >= QUIET_S if self._initiator else silence_s >= QUIET_FAR_S
+        if quiet and not self._asked:
             self._asked = True
             return LivenessAction.PING
         return LivenessAction.REST

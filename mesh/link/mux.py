@@ -366,9 +366,9 @@ class Mux:
         return True
 
     def _owe(self, flow: Flow, cost: int) -> None:
-        """Return flow-control credit to the peer in large steps, which takes few frames; the peer always keeps credit for at least half a window."""
+        """Return flow-control credit to the peer in steps of a fifth of the window: few frames, but early enough for it to keep sending."""
         flow.owed += cost
-        if flow.owed >= flow.window // 2 and not flow.ended:
+        if flow.owed >= flow.window // 5 and not flow.ended:
             flow.granted += flow.owed
             self._grants[flow.number] = self._grants.get(flow.number, 0) + flow.owed
             flow.owed = 0

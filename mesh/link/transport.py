@@ -48,8 +48,8 @@ JOIN_BYTES_MAX = 64 * 1024
 """The largest message from a machine that joins."""
 CLOSE_S = 2.0
 """Time that closing waits for the peer's answer; after that the socket is reset."""
-RECEIVE_BUFFER_BYTES = 192 * 1024
-"""Size of a read: a whole large message. The library's 4 KiB reads would cost three times as much."""
+RECEIVE_BUFFER_BYTES = 512 * 1024
+"""Size of a read: two large messages. The library's 4 KiB reads would cost three times as much."""
 KEPT_BYTES = 4 * 1024 * 1024
 """Size of the block that :func:`keep_freed_memory` frees: more than the buffers of a few payloads in progress."""
 FRAMES_A_TURN_MAX = 8

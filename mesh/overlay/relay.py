@@ -22,6 +22,7 @@ from mesh.link.dial import HandshakeInitiator
 from mesh.link.handshake import Session
 from mesh.link.link import Link, confirm_link, run_link
 from mesh.link.messages import CIRCUIT_MESSAGES, CIRCUIT_PURPOSE, CircuitAnswer, CircuitOpen, CircuitRefused
+from mesh.link.ticks import next_tick
 from mesh.overlay.relay_routes import (
     WORDS,
     Circuit,
@@ -181,7 +182,7 @@ class RelayService:
                     nursery.start_soon(self._open, target, routes)
                 elif self._openings.asked(target, now_s):
                     self._openings.failed(target, now_s, self._draw())
-            await trio.sleep(LOOK_S)
+            await trio.sleep_until(next_tick(LOOK_S))
 
     def _apart(self, now_s: float) -> list[NodeId]:
         """List the machines that this one needs a link to, but has none."""

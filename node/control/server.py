@@ -11,7 +11,7 @@ import os
 import socket
 import stat
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import trio
 
@@ -29,7 +29,7 @@ from node.control.call import (
     post_signal_untrusted,
 )
 from node.control.caller import CallingAgent
-from node.control.protocol import REQUEST_BYTES_MAX, SIGNAL_BYTES_MAX, peer_of
+from node.control.protocol import OUTPUT_BYTES_MAX, REQUEST_BYTES_MAX, SIGNAL_BYTES_MAX, peer_of
 
 CONNECTIONS_MAX = 64
 """Commands served at one time; a further one gets an error. Each may open a second connection to send data."""
@@ -154,6 +154,8 @@ class _Connections:
         if uid not in (os.getuid(), 0):
             _log.warning("refused a connection to the control socket by uid %d", uid)
             return
+        with suppress(OSError):
+            stream.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 * OUTPUT_BYTES_MAX)
         try:
             self._check_count(2 * CONNECTIONS_MAX)
             with trio.fail_after(REQUEST_S):

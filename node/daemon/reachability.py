@@ -9,6 +9,7 @@ import trio
 
 from mesh.base.errors import Usage
 from mesh.discovery.interfaces import LocalAddress, choose_announced, read_addresses
+from mesh.link.ticks import next_tick
 from node.config.addresses import Endpoint
 
 LOOK_S = 5.0
@@ -91,7 +92,7 @@ class Reachability:
             changed: Called after each change.
         """
         while True:
-            await trio.sleep(LOOK_S)
+            await trio.sleep_until(next_tick(LOOK_S))
             own = choose_announced(await trio.to_thread.run_sync(self._look))
             if own != self._own:
                 self._own = own

@@ -310,6 +310,8 @@ class Tasks:
 
     def agent_sessions(self) -> list[SessionState]:
         """List the agents that run tasks here as sessions."""
+        if self._queue.is_idle:
+            return []
         asked = {body.task: body for body in reversed(self._inbox.prompts.waiting())}
         running = [task for task in self._context.store.live(WORKED) if task.state == "running" and task.spec.agent is not None]
         return [session_of(task, asked.get(task.key.task)) for task in running]

@@ -83,6 +83,8 @@ def ssh(folder: Path) -> Iterator[tuple[list[str], list[str]] | None]:
     config.write_text(
         f"Port {port}\nListenAddress 127.0.0.1\nHostKey {folder}/host\nAuthorizedKeysFile {folder}/authorized\n"
         f"StrictModes no\nUsePAM no\nPidFile {folder}/pid\nPermitRootLogin yes\n"
+        # The user's own start files can take the shell longer than all the rest.
+        + ("" if os.environ.get("BENCH_SHELL_FILES") else f"SetEnv HOME={folder}\n")
     )
     os.makedirs("/run/sshd", exist_ok=True)
     server = subprocess.Popen([sshd, "-D", "-f", str(config)], stderr=subprocess.DEVNULL)

@@ -37,13 +37,12 @@ from node.home.paths import find_home
 from tests.fakes.overlays import WORKING, Machine, founder, open_machine
 from tests.lan.lab import Lab, missing, open_lab
 from tests.process.nodes import Network, Node, until
-from tests.unit.mesh.replica.test_reconcile import item, level, pair
 
 FLEET = 17
 RECORDS = 50
 STORED = 10_000
 MISSED = 100
-IDLE_S = 20.0
+IDLE_S = 60.0
 SETTLE_S = 12.0
 CALM_S = 30.0
 """So long after the last change an idle node is idle: it said its presence thrice and compared with everybody."""
@@ -396,6 +395,9 @@ def count_of(path: Path) -> int:
 
 
 def bench_join(table: Table) -> None:
+    # Not at the top: the joining process would spend measured time on loading the test libraries.
+    from tests.unit.mesh.replica.test_reconcile import item, level, pair
+
     with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text:
         took_s = trio.run(join_with_many, Path(text))
     table.row(f"joining with {STORED} records, start of the process included", "< 4 s", f"{took_s:.1f} s", took_s < 4)

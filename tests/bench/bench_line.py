@@ -12,6 +12,7 @@ import struct
 import sys
 import time
 from contextlib import suppress
+from pathlib import Path
 
 import trio
 
@@ -22,9 +23,9 @@ from tests.fakes.links import Machines, open_port
 from tests.lan.lab import missing, open_slow_lab
 
 BITS_PER_S, DELAY_S = 10e6, 0.020
-SECONDS = 12.0
+SECONDS = 25.0
 WARM_S = 3.0
-EVERY_S = 0.1
+EVERY_S = 0.02
 
 
 async def serve() -> None:
@@ -72,16 +73,24 @@ def main() -> None:
     if reason is not None:
         print(f"control beside bulk on a slow line: not measured, {reason}")
         return
+    print(f"control message beside saturated bulk, 10 Mb/s, one way, of which the line takes {DELAY_S * 1000:.0f} ms; goal p99 < 50 ms")
+    for algorithm in Path("/proc/sys/net/ipv4/tcp_available_congestion_control").read_text().split():
+        if algorithm in ("cubic", "bbr"):
+            measure(algorithm)
+
+
+def measure(algorithm: str) -> None:
+    """Measure with one congestion control of the system. Most use cubic; bbr almost stops for 0.2 s in every 10 s to measure the line."""
     module = [sys.executable, "-m", "tests.bench.bench_line"]
     with open_slow_lab("near", "far", delay_s=DELAY_S, bits_per_s=BITS_PER_S) as lab:
+        lab.run("far", "ip", "route", "add", "10.98.0.1/32", "dev", "eth0", "congctl", algorithm)
         server = lab.start("near", *module, "serve")
         assert server.stdout is not None
         port = server.stdout.readline().strip()
         lab.run("far", *module, "pour", port, timeout_s=SECONDS + 30)
         lab.stop(server)
         delays = sorted(float(line) for line in server.stdout)
-    print(f"control message beside saturated bulk, 10 Mb/s, 40 ms there and back, {len(delays)} messages, one way:")
-    print(f"  p50 {statistics.median(delays):.0f} ms, p99 {delays[int(len(delays) * 0.99)]:.0f} ms, of which the line {DELAY_S * 1000:.0f} ms; goal p99 < 50 ms")
+    print(f"  {algorithm}: p50 {statistics.median(delays):.0f} ms, p99 {delays[int(len(delays) * 0.99)]:.0f} ms of {len(delays)} messages")
 
 
 if __name__ == "__main__":

@@ -53,7 +53,7 @@ def queue(home: Path, name: str) -> None:
     assert all(task["state"] == "done" for task in mine)
     print(
         f"  {TASKS} tasks of {TASK_S} s on {SLOTS} slots: {spent_s:.2f} s, ideal {ideal_s:.2f} s, ratio {spent_s / ideal_s:.2f};"
-        f" {(spent_s - ideal_s) / TASKS * 1000:.0f} ms a task (goal < 100); asking took {asked_s / TASKS * 1000:.0f} ms each"
+        f" {(spent_s - ideal_s) / TASKS * 1000:.0f} ms a task (goal <= 40); asking took {asked_s / TASKS * 1000:.0f} ms each"
     )
 
 

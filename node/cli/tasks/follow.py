@@ -197,14 +197,14 @@ class _Output:
             self._agent = AgentOutput(self._console, str(task["agent"]), answers=self._answers)
 
     def show(self, event: Mapping[str, object], data: bytes) -> str:
-        """Print a piece of output; returns its text if the task is a command, and an empty string for an agent."""
+        """Print a piece of output; returns its last character if the task is a command, and an empty string for an agent."""
         self.at = _offset(event) + len(data)
         if self._console.as_json:
             self._show_json(str(event.get("stream")), _offset(event), data)
             return ""
         if self._agent is None:
             self._console.output(str(event.get("stream")), data)
-            return data.decode("utf-8", "replace")
+            return data[-1:].decode("utf-8", "replace")
         self._agent.take(str(event.get("stream")), data)
         return ""
 

@@ -147,9 +147,9 @@ class LogWriter:
             payload: Any number of bytes; more than 48 KiB become several frames.
         """
         for at in range(0, len(payload), PAYLOAD_BYTES_MAX):
-            self._append_frame(stream, payload[at : at + PAYLOAD_BYTES_MAX])
+            self._append_frame(stream, memoryview(payload)[at : at + PAYLOAD_BYTES_MAX])
 
-    def _append_frame(self, stream: int, payload: bytes) -> None:
+    def _append_frame(self, stream: int, payload: memoryview) -> None:
         frame = bytes((stream,)) + len(payload).to_bytes(4, "big") + payload
         try:
             self._roll_for(len(frame))

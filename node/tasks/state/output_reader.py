@@ -20,7 +20,7 @@ from node.tasks.executor.output_log import (
     segment_starts,
 )
 
-READ_BYTES = 256 * 1024
+READ_BYTES = 512 * 1024
 """Number of bytes read at once: several frames, but little enough not to block the event loop."""
 
 
@@ -75,7 +75,7 @@ class LogReader:
         self._payload_at = 0
 
     def read(self) -> list[Piece]:
-        """Read the available output, up to about 256 KiB.
+        """Read the available output, up to READ_BYTES.
 
         Returns:
             Frames and gaps in order, with adjacent frames of one stream joined; empty at the present end of the

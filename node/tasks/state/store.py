@@ -92,6 +92,7 @@ _COLUMNS = (
     " started_ms, ended_ms, output_bytes, until_ms, offer, request, inode, caps, agent,"
     " result_bytes, fetched_ms, result, origin, agent_depth, agent_caller, answers"
 )
+_TASK_COLUMNS = ", ".join(f"task.{column.strip()}" for column in _COLUMNS.split(","))
 
 
 def put_task(connection: Connection, task: Task) -> None:
@@ -189,7 +190,7 @@ def live_tasks(connection: Connection, side: str) -> list[Task]:
     The queue reads them at every change, so a single query also returns all their transitions.
     """
     rows = connection.execute(
-        f"SELECT {', '.join(f'task.{column.strip()}' for column in _COLUMNS.split(','))}, hop.state, hop.at_ms"
+        f"SELECT {_TASK_COLUMNS}, hop.state, hop.at_ms"
         " FROM task LEFT JOIN hop USING (side, requester, task, attempt)"
         " WHERE side = ? AND final = 0 ORDER BY created_ms, task.task, attempt, place",
         (side,),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import trio
 
 from mesh.base.names import NodeId
+from mesh.link.ticks import next_tick
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.events import CancelAsked, RequesterUnreachable
 from node.tasks.state.lease import LastSeen, partition_s
@@ -50,7 +51,7 @@ async def end_unreachable(context: TaskContext, queue: TaskQueue) -> None:
                 wait_s = partition_s(task.spec, context.settings)
                 if wait_s and not task.cancel_asked and last_seen.unreachable_s(task.key.requester, now_s) >= wait_s:
                     nursery.start_soon(queue.advance, task.key, RequesterUnreachable(wait_s))
-            await trio.sleep(context.times.liveness_s)
+            await trio.sleep_until(next_tick(context.times.liveness_s))
 
 
 def _is_reachable(context: TaskContext, node: NodeId) -> bool:

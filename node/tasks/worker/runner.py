@@ -84,6 +84,11 @@ class TaskRunner:
         self._setups: dict[Key, SetupState | None] = {}
         self._asking: set[Key] = set()
 
+    @property
+    def is_idle(self) -> bool:
+        """True if no executor is being followed."""
+        return not self._executors
+
     async def run(self, key: Key) -> None:
         """Start a task and wait until it has ended."""
         await self._contain(key, self._run_task)

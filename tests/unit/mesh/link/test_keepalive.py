@@ -65,13 +65,15 @@ class Peer:
         seconds: float = TICK_S,
         *,
         received: bool = False,
+        ago_s: float = 0,
+        sent_ago_s: float = 0,
         arriving: bool = False,
         writing_s: float = 0,
         wall_s: float | None = None,
     ) -> LivenessAction:
         wall_ms = self.now.wall_ms + int((seconds if wall_s is None else wall_s) * 1000)
         self.now = Now(wall_ms, self.now.steady_s + seconds)
-        return self.liveness.tick(self.now, received=received, arriving=arriving, writing_s=writing_s)
+        return self.liveness.tick(self.now, received_ago_s=ago_s if received else None, sent_ago_s=sent_ago_s, arriving=arriving, writing_s=writing_s)
 
 
 def test_a_talking_peer_is_not_asked() -> None:
@@ -79,28 +81,34 @@ def test_a_talking_peer_is_not_asked() -> None:
     assert {peer.tick(received=True) for _ in range(60)} == {LivenessAction.REST}
 
 
-def test_a_quiet_link_costs_one_ping_in_four_ticks_by_the_initiator() -> None:
+def test_the_initiator_gives_a_sign_of_life_while_it_only_receives() -> None:
+    assert Peer().tick(received=True, sent_ago_s=QUIET_S) is LivenessAction.PING
+    assert Peer(initiator=False).tick(received=True, sent_ago_s=60) is LivenessAction.REST
+
+
+@given(st.lists(st.floats(-0.02, 0.02), min_size=60, max_size=60))
+def test_a_quiet_link_costs_one_ping_in_five_ticks_by_the_initiator(jitters_s: list[float]) -> None:
     """The question is a sign of life for the other side, which does not ask by itself."""
     near, far = Peer(), Peer(initiator=False)
     asked = False
     asks = 0
-    for _ in range(60):
-        asked, was = near.tick(received=asked) is LivenessAction.PING, asked
+    for jitter_s in jitters_s:
+        asked, was = near.tick(TICK_S + jitter_s, received=asked, ago_s=0.95) is LivenessAction.PING, asked
         asks += asked
-        assert far.tick(received=was) is LivenessAction.REST
-    assert asks == 60 / (QUIET_S + TICK_S)
+        assert far.tick(TICK_S + jitter_s, received=was, ago_s=0.95) is LivenessAction.REST
+    assert asks == 60 / 5
 
 
-def test_a_silent_peer_is_asked_once_and_gone_within_7_s_on_both_sides() -> None:
+@given(st.floats(0, TICK_S), st.booleans())
+def test_a_silent_peer_is_asked_once_and_gone_within_8_s_on_both_sides(ago_s: float, initiator: bool) -> None:
     """O-T4: half-open after sleep of the other side, a pulled cable, dropped packets."""
-    for initiator, quiet_s in ((True, QUIET_S), (False, QUIET_FAR_S)):
-        peer = Peer(initiator=initiator)
-        peer.tick(received=True)
-        verdicts = []
-        while LivenessAction.SILENT not in verdicts:
-            verdicts.append(peer.tick())
-        assert len(verdicts) * TICK_S == SILENT_S <= 7 - TICK_S
-        assert [n * TICK_S >= quiet_s for n, verdict in enumerate(verdicts, 1) if verdict is LivenessAction.PING] == [True]
+    peer = Peer(initiator=initiator)
+    peer.tick(received=True, ago_s=ago_s)
+    last_s, asked_s = peer.now.steady_s - ago_s, []
+    while (verdict := peer.tick(min(TICK_S, peer.liveness.left_s + 0.01))) is not LivenessAction.SILENT:
+        asked_s += [peer.now.steady_s - last_s] * (verdict is LivenessAction.PING)
+    assert SILENT_S <= peer.now.steady_s - last_s < 7.6
+    assert [at_s >= (QUIET_S if initiator else QUIET_FAR_S) for at_s in asked_s] == [True]
 
 
 def test_a_payload_on_its_way_is_a_sign_of_life_but_not_for_ever() -> None:
@@ -117,7 +125,7 @@ def test_waking_asks_at_once_and_gives_the_peer_time_to_answer() -> None:
     for away_s in (300, SILENT_S + 1, TICK_S + LAG_S + 0.1):
         peer = Peer()
         assert peer.tick(away_s) is LivenessAction.PING
-        verdicts = [peer.tick() for _ in range(int(SILENT_S / TICK_S))]
+        verdicts = [peer.tick() for _ in range(int(SILENT_S / TICK_S) + 1)]
         assert verdicts[-1] is LivenessAction.SILENT
         assert LivenessAction.SILENT not in verdicts[:-1]
 
