@@ -194,6 +194,8 @@ class InviteIssuer:
             Refused: It may not invite.
         """
         own = self._replica.me
+        if own.state == "expelled":
+            raise Refused("this machine was expelled from its mesh, so it cannot invite", reason="expelled", hint="run `invite` on an admin machine")
         if self._suspended():
             raise Refused(
                 "this node was restored from a backup; new machines cannot join until it has synced with another member",

@@ -83,6 +83,9 @@ class MemberHandlers:
         lineage = self._certified(member).lineage
         body = Expulsion(lineage, tuple(issued.certified.fingerprint for issued in kept))
         await self.keyring.publish_with_new_keys([(EXPULSION, lineage, encode(body))], gate=True, fleet=member.mine)
+        # Not checked before: an admin that another admin expelled can still expel that one.
+        if self.replica.me.state == "expelled" and (after := self.replica.member(member.node)) is not None and after.is_in:
+            raise Refused(f"this machine was expelled, so it cannot expel {title(member)}", reason="expelled", hint="run `expel` on an admin machine")
         log.warning("%s was expelled from the mesh", title(member))
         return plan
 

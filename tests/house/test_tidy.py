@@ -56,11 +56,10 @@ def test_every_module_has_a_test():
         name = str(module.relative_to(ROOT))
         if WIRING_ONLY.search("/" + name):
             continue
-        named = re.search(rf"test_(\w+_)?{module.stem}\.py", tests)
         dotted = name[:-3].replace("/", ".")
         parent, stem = dotted.rsplit(".", 1)
-        imported = re.search(rf"\b{re.escape(dotted)}\b|from {re.escape(parent)} import [^\n]*\b{stem}\b", bodies)
-        if not named and not imported:
+        imported = rf"\b{re.escape(dotted)}\b|from {re.escape(parent)} import [^\n]*\b{stem}\b"
+        if not re.search(rf"test_(\w+_)?{stem}\.py", tests) and not re.search(imported, bodies):
             missing.append(name)
     assert not missing, "modules that no test names"
 

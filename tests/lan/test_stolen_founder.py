@@ -38,8 +38,8 @@ def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -
         lab.heal()
         until("tower is back", lambda: linked(tower, laptop) and linked(laptop, tower) and linked(tower, desk))
         until("the thief knows that he is out", lambda: "expelled" in mini.command("status")[1] + mini.command("status")[2])
-        mini.command("expel", "tower", "--yes")
-        mini.command("invite")
+        assert (mini.command("expel", "tower", "--yes")[0], mini.peer("tower")["state"] == "expelled") in ((5, False), (0, True))
+        assert mini.command("invite")[0] == 5
         assert desk.command("run", "tower", "--no-tree", "--", "echo", "ran")[1] == "ran\n"
         for machine in (laptop, tower, desk):
             rows = {peer["name"]: (peer["state"], peer["mine"]) for peer in machine.ask("peers")}
