@@ -14,6 +14,7 @@ import time
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+from mesh.overlay.peer_selection import FULL_MESH_MAX
 from tests.bench.bench_fleet import CALM_S, NearNode, asked, carried_bytes, cpu_s, pid_of
 from tests.lan.lab import missing, open_lab
 from tests.process.nodes import ROOT, Network, until
@@ -52,7 +53,7 @@ def counted(pids: list[int]) -> list[float]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.split("\n", maxsplit=1)[0])
     parser.add_argument("checkouts", nargs="*", type=Path)
-    parser.add_argument("--nodes", type=int, default=9)
+    parser.add_argument("--nodes", type=int, default=9, choices=range(2, FULL_MESH_MAX + 1))
     parser.add_argument("--seconds", type=float, default=60)
     options = parser.parse_args()
     if reason := missing():
