@@ -127,7 +127,7 @@ class Link:
         self._written = trio.Event()
         self._notify_peer = False
         self._received_s: float | None = None
-        self._sent_s = trio.current_time()
+        self._sent_s = self.opened_at.steady_s
         self._writing_since: float | None = None
         self._pinged: tuple[bytes, float] = (b"", 0.0)
         self._pings = 0
@@ -292,7 +292,8 @@ class Link:
     async def _send_payload(self, payload: bytes) -> None:
         for number in self._mux.take_writable():
             self._give_room(number)
-        started = self._sent_s = self._writing_since = trio.current_time()
+        self._sent_s = self._clock().steady_s
+        started = self._writing_since = trio.current_time()
         await self._pipe.send(self._sealer.push(payload))
         self._writing_since = None
         self._send_window.sent(len(payload))
@@ -330,7 +331,7 @@ class Link:
 
     def _take_untrusted(self, payload: bytes) -> None:
         """Process one authenticated payload. The peer is a member, but the content is still untrusted."""
-        self._received_s = trio.current_time()
+        self._received_s = self._clock().steady_s
         for event in self._mux.receive_untrusted(payload):
             self._dispatch(event)
         if self._mux.has_output():
@@ -371,14 +372,14 @@ class Link:
         received_bytes = 0
         while True:
             await trio.sleep_until(min(next_tick(TICK_S), trio.current_time() + max(liveness.left_s, TICK_S / 20)))
-            now_s = trio.current_time()
+            now = self._clock()
             before, received_bytes = received_bytes, self._pipe.received_bytes
             verdict = liveness.tick(
-                self._clock(),
-                received_ago_s=None if self._received_s is None else now_s - self._received_s,
-                sent_ago_s=now_s - self._sent_s,
+                now,
+                received_ago_s=None if self._received_s is None else now.steady_s - self._received_s,
+                sent_ago_s=now.steady_s - self._sent_s,
                 arriving=received_bytes > before,
-                writing_s=0.0 if self._writing_since is None else now_s - self._writing_since,
+                writing_s=0.0 if self._writing_since is None else trio.current_time() - self._writing_since,
             )
             self._received_s = None
             if verdict is LivenessAction.PING:
