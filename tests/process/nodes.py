@@ -25,6 +25,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from node.cli.client import call
 from node.home.paths import find_home
+from tests.fakes.files import at_rest
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = (sys.executable, "-m", "node.cli.entry")
@@ -226,7 +227,7 @@ class Node:
 
     def bytes_at_rest(self) -> bytes:
         """Every byte of every file of the home."""
-        return b"".join(path.read_bytes() for path in sorted(self.home.rglob("*")) if path.is_file())
+        return at_rest(self.home)
 
 
 class Network:

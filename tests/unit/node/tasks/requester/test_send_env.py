@@ -18,6 +18,7 @@ from node.tasks.state.env_values import ENV_LOST
 from node.tasks.state.output_reader import Frame
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker.receive_env import HELD_MAX
+from tests.fakes.files import at_rest
 from tests.fakes.machines import Fleet, Machine
 from tests.fakes.overlays import until
 from tests.unit.node.tasks.worker.test_server import Rogue
@@ -38,10 +39,6 @@ async def begin(asks: Tasks, mini: Machine, script: str, *, env: dict[str, bytes
 
 async def said(runs: Tasks, task: Task) -> bytes:
     return b"".join([piece.data async for piece in runs.follow(task.key) if isinstance(piece, Frame)])
-
-
-def at_rest(folder: Path) -> bytes:
-    return b"".join(path.read_bytes() for path in folder.rglob("*") if path.is_file())
 
 
 async def test_a_value_reaches_the_command_and_is_stored_nowhere(tmp_path: Path):
