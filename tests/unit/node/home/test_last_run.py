@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -17,7 +18,8 @@ BROKEN = ExceptionGroup("nursery", [ExceptionGroup("inner", [ValueError("a surro
 
 def run(path: Path, *texts: str, broken: bool = False) -> None:
     """Write the log of one run."""
-    with open_log(path, "info", 1 << 20):
+    # Without pytest's handlers: its workers cannot send a report that contains a surrogate.
+    with patch.object(logging.getLogger(), "handlers", []), open_log(path, "info", 1 << 20):
         log = logging.getLogger("node")
         for text in ("starting, pid 12", *texts):
             log.info("%s", text)
