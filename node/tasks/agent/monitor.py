@@ -77,7 +77,7 @@ class AgentAccount:
         self.spent_micro = 0
         """Cost so far, in millionths of a dollar."""
         self.estimated = False
-        """Whether that includes a model without a price."""
+        """True if a model without a known price was counted."""
 
     def take(self, events: Iterable[Event]) -> None:
         """Add events."""
