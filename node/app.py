@@ -75,6 +75,8 @@ from node.daemon.restore import RestoreRecovery
 from node.daemon.restore_mark import RestoreMarkFile
 from node.home.lock import choose_control_address
 from node.home.paths import Home
+from node.journal import store as journal_store
+from node.journal.journal import open_journal
 from node.messages.sessions import PURPOSE_RECENT
 from node.sessions import store as sessions_store
 from node.sessions.watcher import Watcher, run_watch
@@ -258,6 +260,7 @@ async def open_node(
         kept = partial(open_kept, database)
         hive_db = stack.enter_context(closes(kept(home.hive_db, partial(Database, home.hive_db, hive_store.SCHEMA))))
         tasks_db = stack.enter_context(closes(kept(home.tasks_db, partial(Database, home.tasks_db, task_store.SCHEMA))))
+        journal_db = stack.enter_context(closes(kept(home.journal_db, partial(Database, home.journal_db, journal_store.SCHEMA))))
         register = stack.enter_context(closes(kept(home.grants_db, partial(Register, home.grants_db))))
         sessions = partial(Database, home.sessions_db, sessions_store.SCHEMA, durable=False)
         sessions_db = stack.enter_context(closes(open_rebuilt(home.sessions_db, sessions)))
@@ -280,6 +283,7 @@ async def open_node(
             sessions_db, settings.sessions_claude_dir, settings.sessions_codex_dir, settings.sessions_listed_h, redact, read_clock
         )
         async with (
+            open_journal(journal_db, read_clock) as journal,
             _maybe_discovery(settings, reach, gatehouse, replica) as discovery,
             open_curator(hive_db, replica, replica, sealer, read_clock) as curator,
             _open_runs(home, live, tasks_db, overlay, replica, identity, addressed) as (runs, notices),
@@ -301,7 +305,7 @@ async def open_node(
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
             machines = MachineHandlers(
                 identity, replica, overlay, database, discovery, gatehouse.knows_tag, boot, started, VERSION, reach.addresses,
-                reach.listening, lambda: (*live.warnings(replica.member), *recovery.warnings(), *access.warnings(), *pairing.warnings(), *rotation.warnings()), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica),
+                reach.listening, lambda: (*live.warnings(replica.member), *recovery.warnings(), *access.warnings(), *pairing.warnings(), *rotation.warnings(), *journal.warnings()), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica),
             )  # fmt: skip
             move = MeshMove(identity, replica, keyring, overlay, partial(decide_move, Path(home.data_dir))).move
             letting_in = InviteHandlers(

@@ -15,7 +15,10 @@ from node.system.power import PowerState
 from node.tasks.launcher.bwrap import refused_path
 from node.tasks.policy.settings import RunSettings
 
-LIVE_KEYS = frozenset({"name", "relay", "relay_on_battery", "runs", "policy", "answer_from", "notify"}) | {s.key for s in SETTINGS if s.key.startswith("tasks.")}
+LIVE_KEYS = frozenset(
+    {"name", "relay", "relay_on_battery", "runs", "policy", "answer_from", "notify", "rules", "danger", "sessions.answer_from", "sessions.codex_wait_s"}
+    | {setting.key for setting in SETTINGS if setting.key.startswith("tasks.")}
+)
 """Settings whose changes apply at once; other settings change at the next start."""
 KEY_FOLDERS = ("~/.ssh", "~/.gnupg", "~/.aws", "~/.config/gh", "~/.kube", "~/.docker", "~/.netrc")
 
@@ -23,6 +26,10 @@ KEY_FOLDERS = ("~/.ssh", "~/.gnupg", "~/.aws", "~/.config/gh", "~/.kube", "~/.do
 def machine_name(settings: Settings) -> str:
     """Return this machine's name: the configured one, else its host name."""
     return clean_name(settings.name or socket.gethostname().split(".")[0])
+
+
+def _machine_ids(machines: tuple[str, ...]) -> tuple[NodeId, ...]:
+    return tuple(NodeId(unbase32(text.rpartition("~")[2])) for text in machines)
 
 
 class LiveSettings:
@@ -39,6 +46,20 @@ class LiveSettings:
         self._home = home
         self._settings = settings
         self._overrides = overrides
+        self._listeners: list[Callable[[], None]] = []
+
+    @property
+    def current(self) -> Settings:
+        """The settings as last read."""
+        return self._settings
+
+    def on_reload(self, listener: Callable[[], None]) -> None:
+        """Call a function whenever the settings have been read again."""
+        self._listeners.append(listener)
+
+    def session_answerers(self) -> tuple[NodeId, ...]:
+        """Return the machines that may allow the prompts of sessions here and speak to them."""
+        return _machine_ids(self._settings.sessions_answer_from)
 
     def name(self) -> str:
         """Return this machine's display name."""
@@ -79,7 +100,7 @@ class LiveSettings:
             carry_folder=os.path.join(self._home.config_dir, "carry"),
             kept=self._hidden_folders(),
             policy=now.policy,
-            answer_from=tuple(NodeId(unbase32(text.rpartition("~")[2])) for text in now.answer_from),
+            answer_from=_machine_ids(now.answer_from),
             env=now.tasks_env,
         )
 
@@ -101,9 +122,22 @@ class LiveSettings:
         """
         kept = self._hidden_folders()
         refused = ((path, refused_path(os.path.realpath(path), kept)) for path in self._settings.tasks_sandbox_read)
-        named = zip(self._settings.answer_from, self.run_settings().answer_from, strict=True)
-        gone = [text for text, node in named if (found := member(node)) is None or found.state in ("expelled", "expired")]
-        return (*self._settings.warnings, *(f"answer_from: {text} is not a machine of this mesh and cannot answer" for text in gone), *(f"tasks.sandbox_read: tasks cannot see {path}: {reason}" for path, reason in refused if reason))
+        gone = [
+            f"{key}: {text} is not a machine of this mesh and cannot answer"
+            for key, machines in (("answer_from", self._settings.answer_from), ("sessions.answer_from", self._settings.sessions_answer_from))
+            for text, node in zip(machines, _machine_ids(machines), strict=True)
+            if (found := member(node)) is None or found.state in ("expelled", "expired")
+        ]
+        return (*self._settings.warnings, *gone, *(f"tasks.sandbox_read: tasks cannot see {path}: {reason}" for path, reason in refused if reason))
+
+    def add_rule(self, line: str) -> None:
+        """Add a line to the setting ``rules`` and apply it at once.
+
+        Raises:
+            Usage, Damaged, OurFault: The line could not be written.
+        """
+        add_to_setting(self._home, "rules", line)
+        self.reload(lambda: None)
 
     def add_line(self, line: str, place: int) -> None:
         """Add a line to the setting ``policy`` and apply it at once.
@@ -131,5 +165,6 @@ class LiveSettings:
             Usage, Damaged: The file is invalid; the previous settings stay.
         """
         self._settings = load_settings(self._home, os.environ, self._overrides)
-        changed()
+        for listener in (changed, *self._listeners):
+            listener()
         return LIVE_KEYS - self._overrides.keys()

@@ -23,10 +23,12 @@ PATH_BYTES_MAX = 1024
 """Bytes of a path in a setting; a longer one is refused."""
 MACHINES_MAX = 8
 """Machines in the setting ``answer_from``; more are refused."""
+RULES_MAX = 2_000
+"""Lines of the setting ``rules``; more are refused."""
 PATHS_MAX = 32
 """Files and folders in one setting; more are refused."""
 
-Kind = Literal["text", "switch", "number", "choice", "addresses", "address or off", "folders", "paths", "places", "policy", "variables", "machines", "names"]
+Kind = Literal["text", "switch", "number", "choice", "addresses", "address or off", "folders", "paths", "places", "policy", "rules", "variables", "machines", "names"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +100,7 @@ _EXPECTED = {
     "machines": f"a list of at most {MACHINES_MAX} machines as NAME~ID; while the node runs, `hivemesh config add` looks the id up",
     "names": f"a list of at most {PATHS_MAX} names or paths of a tree, or ~/ and a path of a task's home, without blanks",
     "policy": f"a list of at most {LINES_MAX} lines such as `allow owner=NAME project=P`",
+    "rules": f'a list of at most {RULES_MAX} lines such as `deny command="git push --force*"`',
 }
 
 
@@ -178,6 +181,13 @@ def _check_policy(setting: Setting, raw: object) -> Value | None:
     return list(found) if len(found) == len(texts) else None
 
 
+def _check_rules(setting: Setting, raw: object) -> Value | None:
+    texts = [raw] if isinstance(raw, str) else raw
+    if not isinstance(texts, list) or len(texts) > RULES_MAX:
+        return None
+    return list(texts) if all(isinstance(text, str) for text in texts) else None
+
+
 def _check_variables(setting: Setting, raw: object) -> Value | None:
     texts = [raw] if isinstance(raw, str) else raw
     if not isinstance(texts, list) or len(texts) > VARIABLES_MAX:
@@ -217,13 +227,14 @@ _CHECKS = {
     "paths": _check_paths,
     "places": _check_places,
     "policy": _check_policy,
+    "rules": _check_rules,
     "variables": _check_variables,
     "machines": _check_machines,
     "names": _check_names,
 }
 SINGLE_WORDS = ("switch", "number", "choice", "address or off")
 """Kinds of settings whose value is one word or number; letter case and quotation marks make no difference."""
-LISTS = ("addresses", "paths", "places", "policy", "variables", "machines", "names")
+LISTS = ("addresses", "paths", "places", "policy", "rules", "variables", "machines", "names")
 """Kinds of settings that contain a list of values."""
 
 

@@ -45,6 +45,8 @@ SETTINGS: tuple[Setting, ...] = (
         stops=True,
     ),
     Setting("answer_from", "machines", [], "Machines that may answer this machine's approval requests and questions; empty means all machines of its owner.", stops=True),
+    Setting("rules", "rules", [], "Rules for what agents may do here and for notices, one per line. deny beats ask beats allow, in any order.", stops=True),
+    Setting("danger", "choice", "ask", "Verdict for a dangerous call of an agent, such as a force push: ask or deny.", choices=("ask", "deny"), stops=True),
     Setting("tasks.slots", "number", 2, "Number of tasks that run at the same time.", 1, 64),
     Setting("tasks.timeout_s", "number", 14_400, "Longest running time of a task, in seconds.", 1, 604_800),
     Setting(
@@ -109,6 +111,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("sessions.claude_dir", "folders", "", "Folders of Claude Code's files, one for each CLAUDE_CONFIG_DIR in use; empty uses its default."),
     Setting("sessions.codex_dir", "folders", "", "Folders of Codex's files, one for each CODEX_HOME in use; empty uses its default."),
     Setting("sessions.listed_h", "number", 24, "Hours after its last activity during which a session is listed.", 1, 720),
+    Setting("sessions.answer_from", "machines", [], "Machines that may allow the prompts of sessions here and speak to them; empty means none.", stops=True),
+    Setting("sessions.codex_wait_s", "number", 2, "Seconds that Codex waits for an answer from another machine before it shows its own dialog.", 0, 600),
     Setting("query.allowed_hosts", "places", [], "Further host names that requests to query serve may be for, such as that of a TLS proxy in front of it."),
     Setting("log.level", "choice", "info", "Lowest level of messages that are logged.", choices=("debug", "info", "warning", "error")),
     Setting("log.bytes_max", "number", 32 << 20, "Total size of all log files, in bytes.", 1 << 20, _GIB),
@@ -135,6 +139,8 @@ class Settings:
     runs: str
     policy: tuple[PolicyRule, ...]
     answer_from: tuple[str, ...]
+    rules: tuple[str, ...]
+    danger: str
     tasks_slots: int
     tasks_timeout_s: int
     tasks_output_bytes_max: int
@@ -158,6 +164,8 @@ class Settings:
     sessions_claude_dir: tuple[Path, ...]
     sessions_codex_dir: tuple[Path, ...]
     sessions_listed_h: int
+    sessions_answer_from: tuple[str, ...]
+    sessions_codex_wait_s: int
     query_allowed_hosts: tuple[str, ...]
     log_level: str
     log_bytes_max: int
@@ -215,7 +223,7 @@ def _with_types(values: Mapping[str, Value], environ: Mapping[str, str], warning
         elif setting.kind == "policy":
             assert isinstance(value, list)
             typed[setting.field] = tuple(read_line(text) for text in value)
-        elif setting.kind in ("paths", "places", "variables", "machines", "names"):
+        elif setting.kind in ("paths", "places", "rules", "variables", "machines", "names"):
             assert isinstance(value, list)
             typed[setting.field] = tuple(value)
         else:

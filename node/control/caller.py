@@ -48,6 +48,14 @@ PRIVILEGED = frozenset(
         "hive.learn",
         "hive.forget",
         "session.recent",
+        "session.say",
+        "session.say.list",
+        "session.say.drop",
+        "fleet.looked",
+        "rules.remove",
+        "rules.import",
+        "notify.test",
+        "down",
     }
 )
 """Operations of the control socket that grant access, change what the hive believes, or return prompts from other machines."""
@@ -57,6 +65,7 @@ USER_OPTIONS: Mapping[str, Mapping[str, str]] = {
     **dict.fromkeys(("run", "run_with_input", "delegate", "say", "retry"), _SUBMITTING),
     "apply": {"yes_executes": "--yes-executes"},
     "input": {},
+    "rules.add": {},
 }
 """Arguments that only a user may pass, with their options, by the operation; agents may call it without them."""
 

@@ -77,6 +77,16 @@ class Home:
         return self._data("sessions.db")
 
     @property
+    def journal_db(self) -> Path:
+        """Database of the journal."""
+        return self._data("journal.db")
+
+    @property
+    def gate_dir(self) -> str:
+        """Folder of the files from which the hook decides; a text, because the hook does not load ``pathlib``."""
+        return os.path.join(self.data_dir, "gate")
+
+    @property
     def grants_db(self) -> Path:
         """Database of outsiders' grants, their use and the audit log."""
         return self._data("grants.db")

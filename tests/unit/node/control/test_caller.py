@@ -182,7 +182,7 @@ def test_every_operation_is_listed_as_privileged_or_harmless():
     parts = [TaskHandlers(part, part, part) if name == "runs" else part for name in inspect.signature(_verbs).parameters]
     reading = "expel.plan mesh.rotate.plan mesh.approve.plan mesh.promote.plan status peers mesh.show mesh.identity invite.state invite.list discover fleet session.show"
     reading += " tasks task logs wait diff inbox hive.status hive.lessons hive.show access.list doctor"
-    working = "run run_with_input input delegate say retry cancel apply down"
+    working = "run run_with_input input delegate say retry cancel apply"
     assert set(_verbs(*parts)) - PRIVILEGED == {*reading.split(), *working.split()}
 
 

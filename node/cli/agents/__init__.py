@@ -1,0 +1,1 @@
+"""Commands around coding agents: their set-up, their rules and the journal."""

@@ -1,0 +1,1 @@
+"""Journal: the append-only record of what happened on this machine."""

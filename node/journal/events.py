@@ -1,0 +1,42 @@
+"""The closed list of event names, and the form in which an event's fields are stored.
+
+Scripts rely on the names, so names are added and never changed.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from itertools import islice
+from typing import Any
+
+from hive.redaction.redact import redact
+from node.agents.transcript import encodable, fit
+
+_TASK_STATES = ("queued", "offered", "asking", "accepted", "starting", "running", "done", "failed", "cancelled", "timed_out", "refused", "lost")
+EVENTS = (
+    *("session.started", "session.status", "session.ended"),
+    *("gate.decided", "rule.added", "rule.removed"),
+    *("inbox.asked", "inbox.answered", "inbox.expired"),
+    *(f"task.{state}" for state in _TASK_STATES),
+)
+TEXT_BYTES_MAX = 1_024
+"""Bytes of one text in the journal; the rest is cut off."""
+ITEMS_MAX = 32
+"""Items of one list or object in the journal; further ones are left out."""
+DEPTH_MAX = 3
+"""Levels of lists and objects in the journal; deeper ones become null."""
+
+
+def stored(value: object, depth: int = 0) -> Any:
+    """Convert a field to a JSON value of limited size without secrets."""
+    if isinstance(value, str):
+        # Redacted before the last cut, which could leave the start of a secret that is no longer recognised.
+        return fit(redact(encodable(value[: 8 * TEXT_BYTES_MAX])), TEXT_BYTES_MAX)
+    if isinstance(value, int) or (isinstance(value, float) and math.isfinite(value)):
+        return value
+    if isinstance(value, Mapping) and depth < DEPTH_MAX:
+        return {fit(str(name), 64): stored(item, depth + 1) for name, item in islice(value.items(), ITEMS_MAX)}
+    if isinstance(value, (list, tuple)) and depth < DEPTH_MAX:
+        return [stored(item, depth + 1) for item in value[:ITEMS_MAX]]
+    return None

@@ -1,0 +1,169 @@
+"""Writes and reads the journal.
+
+Most events are only observed, and nothing waits for their rows. A person's act is committed before it is acknowledged.
+Both kinds pass one queue, so the rows have the order of the events.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
+from functools import partial
+
+import trio
+
+from mesh.base.clock import Now
+from mesh.base.db import Connection, Database
+from mesh.base.errors import Damaged, OurFault
+from node.journal import store
+from node.journal.events import EVENTS, stored
+from node.journal.store import Entry
+
+KEPT_MS = 90 * 86_400_000
+"""Age of a row; older ones are deleted."""
+ROWS_MAX = 1_000_000
+"""Rows of the journal; the oldest are deleted."""
+QUEUED_MAX = 10_000
+"""Events that wait to be written, for example while the disk is full; further ones are dropped and counted."""
+PAGE_ROWS = 500
+"""Rows that are read or deleted in one step, so that other work goes on in between."""
+BATCH_S = 0.1
+"""Pause after a write, in which further events collect, because each write waits for the disk."""
+RETRY_S = 10.0
+"""Pause after a write that failed."""
+PRUNE_PERIOD_S = 3_600.0
+"""Seconds between two deletions of old rows."""
+
+_log = logging.getLogger(__name__)
+
+
+class Journal:
+    """The journal of this machine.
+
+    Args:
+        database: ``journal.db``, opened with :data:`node.journal.store.SCHEMA`.
+        clock: Reads this machine's clocks.
+    """
+
+    def __init__(self, database: Database, clock: Callable[[], Now]) -> None:
+        self._database = database
+        self._clock = clock
+        self._queued: list[Entry] = []
+        self._writing = trio.Lock()
+        self._recorded = trio.Event()
+        self._written = trio.Event()
+        self._dropped = 0
+        self._trouble = ""
+
+    def record(self, event: str, /, **fields: object) -> None:
+        """Add an event without waiting for the disk; its texts are redacted and cut."""
+        if len(self._queued) >= QUEUED_MAX:
+            self._dropped += 1
+            return
+        self._queued.append(self._entry(event, fields))
+        self._recorded.set()
+
+    async def commit(self, event: str, /, **fields: object) -> None:
+        """Add an event; returns once it is on disk.
+
+        Raises:
+            StorageFull, Damaged, OurFault: It was not written, and will not be.
+        """
+        await self._write(self._entry(event, fields))
+
+    def latest(self, event: str, /, *, since_ms: int = 0, limit: int = 1, **equal: str) -> list[Entry]:
+        """Read the written rows of one event whose fields have the given values, newest first."""
+        return store.read_latest(self._database.reader, event, since_ms, equal, limit)
+
+    async def read(self, since_ms: int | None, send: Callable[[list[Entry]], Awaitable[None]], *, follow: bool) -> None:
+        """Pass rows to a reader, oldest first; a slow reader holds nothing up.
+
+        Args:
+            since_ms: Time of the oldest row that is wanted; None for new rows only.
+            send: Receives some rows.
+            follow: Go on with new rows until cancelled.
+        """
+        await self.flush()
+        reader = self._database.reader
+        last = store.last_number(reader)
+        first = None if since_ms is None else store.first_number_since(reader, since_ms)
+        number = last if first is None else first - 1
+        while follow or number < last:
+            if page := store.read_after(reader, number, PAGE_ROWS):
+                number = page[-1].number
+                await send([entry for entry in page if entry.number > last or entry.at_ms >= (since_ms or 0)])
+            elif follow:
+                await self._written.wait()
+            else:
+                return
+
+    def warnings(self) -> tuple[str, ...]:
+        """Say why rows are late or missing."""
+        late = (f"the journal cannot be written: {self._trouble}",) if self._trouble else ()
+        return (*late, f"{self._dropped} events are missing from the journal, because too many waited to be written") if self._dropped else late
+
+    async def flush(self) -> None:
+        """Write the events that wait; after an error they stay queued, and :meth:`warnings` has the reason."""
+        try:
+            await self._write()
+        except (OurFault, Damaged) as error:
+            if error.message != self._trouble:
+                _log.error("the journal cannot be written: %s", error.message)
+            self._trouble = error.message
+
+    async def run_writing(self) -> None:
+        """Write recorded events until cancelled."""
+        while True:
+            if not self._queued:
+                self._recorded = trio.Event()
+                await self._recorded.wait()
+            await self.flush()
+            await trio.sleep(RETRY_S if self._trouble else BATCH_S)
+
+    async def run_pruning(self) -> None:
+        """Delete old rows until cancelled."""
+        while True:
+            delete = partial(store.delete_before, before_ms=self._clock().wall_ms - KEPT_MS, limit=PAGE_ROWS)
+            try:
+                if await self._database.write(delete) == PAGE_ROWS:
+                    continue
+            except (OurFault, Damaged) as error:
+                _log.error("old rows of the journal were not deleted: %s", error.message)
+            await trio.sleep(PRUNE_PERIOD_S)
+
+    def _entry(self, event: str, fields: Mapping[str, object]) -> Entry:
+        assert event in EVENTS, f"{event} is not in the list of events"
+        return Entry(self._clock().wall_ms, event, stored(fields))
+
+    async def _write(self, *more: Entry) -> None:
+        async with self._writing:
+            count = len(self._queued)
+            if not count and not more:
+                return
+            with trio.CancelScope(shield=True):  # A cancelled write may have happened, and its rows would be written twice.
+                await self._database.write(partial(_append, [*self._queued, *more]))
+            del self._queued[:count]
+            self._trouble = ""
+            self._written.set()
+            self._written = trio.Event()
+
+
+def _append(entries: list[Entry], connection: Connection) -> None:
+    store.append(connection, entries)
+    store.delete_beyond(connection, ROWS_MAX)
+
+
+@asynccontextmanager
+async def open_journal(database: Database, clock: Callable[[], Now]) -> AsyncIterator[Journal]:
+    """Open the journal; events that still wait are written when it closes."""
+    journal = Journal(database, clock)
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(journal.run_writing)
+            nursery.start_soon(journal.run_pruning)
+            yield journal
+            nursery.cancel_scope.cancel()
+    finally:
+        with trio.CancelScope(shield=True):
+            await journal.flush()
