@@ -77,6 +77,7 @@ from node.home.lock import choose_control_address
 from node.home.paths import Home
 from node.journal import store as journal_store
 from node.journal.journal import open_journal
+from node.messages.purposes import refusal
 from node.messages.sessions import PURPOSE_RECENT
 from node.sessions import store as sessions_store
 from node.sessions.watcher import Watcher, run_watch
@@ -277,7 +278,7 @@ async def open_node(
         addressed = AddressedSealer(sealer, identity.node, identity.node_id, replica.member, entropy=secrets.token_bytes)
         pairing = InviteIssuer(database, identity, replica, read_clock, secrets.token_bytes, keyring, lambda: keeper.restored)
         place = LocalPresence(live.name, f"hivemesh {VERSION}", boot, reach.addresses, reach.loopback, partial(_load, tasks_db, live))
-        overlay = Overlay(replica, database, place, gatehouse.initiator, read_clock, secrets.token_bytes, links, gatehouse.responder, live.relays, keyring)
+        overlay = Overlay(replica, database, place, gatehouse.initiator, read_clock, secrets.token_bytes, links, gatehouse.responder, live.relays, keyring, refusal)
         doors = ListenerHandlers(gatehouse.responder, pairing.is_open, pairing.serve, lambda: reach.host_names, gatehouse.leaving_notice)
         watcher = Watcher(
             sessions_db, settings.sessions_claude_dir, settings.sessions_codex_dir, settings.sessions_listed_h, redact, read_clock

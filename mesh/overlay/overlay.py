@@ -18,7 +18,7 @@ from mesh.base.crypto import Entropy
 from mesh.base.db import Database
 from mesh.base.errors import Unreachable
 from mesh.base.names import NodeId, suffix
-from mesh.base.ports import Channel, Incoming
+from mesh.base.ports import NOT_SERVED, Channel, Incoming, Member
 from mesh.link.link import Link
 from mesh.link.messages import CIRCUIT_PURPOSE
 from mesh.overlay.clone_guard import ANSWER_S, CloneGuard
@@ -97,6 +97,7 @@ class Overlay:
         responders: Makes the accepting side of handshakes inside circuits.
         relays: Returns whether this machine's settings allow it to relay.
         keyring: The network and group keys.
+        refusal: Returns the reason why a machine may not open a channel for a purpose, or an empty text.
     """
 
     def __init__(
@@ -111,11 +112,13 @@ class Overlay:
         responders: Callable[[], Responder],
         relays: Callable[[], bool],
         keyring: GroupKeys,
+        refusal: Callable[[int, Member | None], str],
     ) -> None:
         self._replica = replica
         self._me = replica.me.node
         self._read_clock = read_clock
         self._entropy = entropy
+        self._refusal = refusal
         self.links = links
         self._routes: list[tuple[range, trio.MemorySendChannel[Incoming]]] = []
         self._arrivals = InboundLimit()
@@ -292,16 +295,18 @@ class Overlay:
             try:
                 if reduced := held.exchange.reduced:
                     await incoming.channel.aclose(f"this link carries control records only: {reduced}")
+                elif refused := self._refusal(incoming.purpose, self._replica.member(incoming.channel.peer)):
+                    await incoming.channel.aclose(refused)
                 elif incoming.purpose == CIRCUIT_PURPOSE:
                     self.relaying.take_nowait(incoming, direct=held.is_direct)
                 elif target is None:
-                    await incoming.channel.aclose("this machine does not serve such requests")
+                    await incoming.channel.aclose(NOT_SERVED)
                 else:
                     target.send_nowait(incoming)
             except trio.WouldBlock:
                 await incoming.channel.aclose("busy")
             except trio.BrokenResourceError:
-                await incoming.channel.aclose("this machine does not serve such requests")
+                await incoming.channel.aclose(NOT_SERVED)
 
     def _links_changed(self) -> None:
         self._publisher.publish_soon()

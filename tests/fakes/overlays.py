@@ -110,6 +110,7 @@ async def open_machine(
     addresses: tuple[str, ...] | None = None,
     port: int = 0,
     relays: bool = True,
+    refusal: Callable[..., str] = lambda *_: "",
 ) -> AsyncIterator[Machine]:
     """Run a machine while the block lasts.
 
@@ -121,6 +122,7 @@ async def open_machine(
         addresses: What it says of where it is; None: the truth.
         port: Where it listens; 0 takes a free one.
         relays: Whether it relays circuits.
+        refusal: Says why a machine may not open a channel; by default all may.
     """
     if goods is not None:
         folder.mkdir()  # noqa: ASYNC240
@@ -150,7 +152,7 @@ async def open_machine(
                 raise Unreachable("cut off")
             return gatehouse.responder()
 
-        overlay = Overlay(replica, database, place, initiator, clock, secrets.token_bytes, links, responder, lambda: relays, keyring)
+        overlay = Overlay(replica, database, place, initiator, clock, secrets.token_bytes, links, responder, lambda: relays, keyring, refusal)
         pairing = InviteIssuer(database, identity, replica, clock, secrets.token_bytes, keyring)
         doors = ListenerHandlers(responder, pairing.is_open, pairing.serve, lambda: (), gatehouse.leaving_notice)
         sealer = FleetSealer(identity.node_id, keyring.fleet, partial(_is_mine, replica), entropy=secrets.token_bytes)

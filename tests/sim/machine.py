@@ -136,7 +136,7 @@ class Machine:
         place = LocalPresence(lambda: self.name, "hivemesh 1", boot, lambda: (self.address,), False, lambda: (0, 1))
         gates = self.gatehouse
         self.overlay: Any = Overlay(
-            self.replica, database, place, gates.initiator, self.now, self.entropy, links, gates.responder, lambda: True, self.keyring
+            self.replica, database, place, gates.initiator, self.now, self.entropy, links, gates.responder, lambda: True, self.keyring, lambda *_: ""
         )
         self.pairing = InviteIssuer(database, self.identity, self.replica, self.now, self.entropy, self.keyring)
         self.sealer = FleetSealer(self.id, self.keyring.fleet, self._is_mine, entropy=self.entropy)

@@ -6,7 +6,7 @@ transaction, so a state always has its time.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Any
@@ -95,8 +95,8 @@ _COLUMNS = (
 _TASK_COLUMNS = ", ".join(f"task.{column.strip()}" for column in _COLUMNS.split(","))
 
 
-def put_task(connection: Connection, task: Task) -> None:
-    """Write a task and its transitions."""
+def put_task(connection: Connection, task: Task) -> list[str]:
+    """Write a task and its transitions; returns the states that it has entered since it was last written."""
     key = task.key
     connection.execute(
         f"INSERT INTO task ({_COLUMNS}, text_id, spec_digest, final) VALUES ({', '.join('?' * 31)})"
@@ -118,19 +118,19 @@ def put_task(connection: Connection, task: Task) -> None:
             *(task.text_id, spec_digest(task.spec), int(task.final)),
         ),
     )
-    connection.executemany(
-        "INSERT INTO hop (side, requester, task, attempt, state, at_ms, place) VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING",
+    added = connection.executemany(
+        "INSERT INTO hop (side, requester, task, attempt, state, at_ms, place) VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING RETURNING state",
         [
             (key.side, key.requester, key.task, key.attempt, STATES[hop.state], hop.at_ms, place)
             for place, hop in enumerate(task.hops)
         ],
     )
+    return [str(state) for (state,) in added]
 
 
-def put_tasks(connection: Connection, tasks: Iterable[Task]) -> None:
-    """Write several tasks."""
-    for task in tasks:
-        put_task(connection, task)
+def put_tasks(connection: Connection, tasks: Iterable[Task]) -> list[tuple[Task, str]]:
+    """Write several tasks; returns each new state with its task."""
+    return [(task, state) for task in tasks for state in put_task(connection, task)]
 
 
 def put_agreed_setup(connection: Connection, setup: bytes) -> None:
@@ -347,9 +347,11 @@ class TaskStore:
 
     Args:
         database: ``tasks.db``, opened with :data:`SCHEMA` and durable writes.
+        entered: Called once for each state that a task has entered, after it is on disk.
     """
 
-    def __init__(self, database: Database) -> None:
+    def __init__(self, database: Database, entered: Callable[[Task, str], None] = lambda task, state: None) -> None:
+        self._entered = entered
         self._database = database
 
     async def put(self, *tasks: Task) -> None:
@@ -358,7 +360,8 @@ class TaskStore:
         Raises:
             StorageFull, OurFault: Nothing was written.
         """
-        await self._database.write(lambda connection: put_tasks(connection, tasks))
+        for task, state in await self._database.write(lambda connection: put_tasks(connection, tasks)):
+            self._entered(task, state)
 
     async def put_early_cancel(self, task: Task, *, before_ms: int, count_max: int) -> bool:
         """Record a task that was cancelled before its offer arrived; returns whether there was room for the record."""

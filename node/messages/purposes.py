@@ -1,0 +1,60 @@
+"""The closed table of channel purposes, with who may open a channel for each.
+
+It is applied before a handler sees a channel, so a handler that forgets to ask whose machine it is gives nothing away.
+Handlers may ask for more, as the policy does for tasks. A purpose without a row is refused.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from mesh.base.ports import NOT_SERVED, Member
+
+
+@dataclass(frozen=True, slots=True)
+class Purpose:
+    """One row of the table.
+
+    Attributes:
+        own_only: Only machines of this machine's owner may open it; else every member.
+        role: Role that such a machine needs, or empty.
+    """
+
+    name: str
+    own_only: bool = True
+    role: str = ""
+
+
+PURPOSES = {
+    20: Purpose("circuit", own_only=False),
+    32: Purpose("key rotation", own_only=False),
+    34: Purpose("owner's key", role="admin"),
+    64: Purpose("task offer", own_only=False),
+    65: Purpose("task output", own_only=False),
+    66: Purpose("task cancellation", own_only=False),
+    67: Purpose("answer", own_only=False),
+    92: Purpose("capacity", own_only=False),
+    94: Purpose("task environment", own_only=False),
+    97: Purpose("task input", own_only=False),
+    100: Purpose("session events"),
+    102: Purpose("session prompt"),
+    110: Purpose("session message", role="member"),
+    116: Purpose("session turns"),
+}
+
+
+def refusal(purpose: int, opener: Member | None) -> str:
+    """Return the reason why a machine may not open a channel, or an empty text if it may.
+
+    Args:
+        purpose: Purpose of the channel.
+        opener: The linked machine, whose handshake proved that it is a member; None if its records are missing.
+    """
+    row = PURPOSES.get(purpose)
+    if row is None:
+        return NOT_SERVED
+    if row.own_only and not (opener is not None and opener.mine and opener.is_in):
+        return f"{row.name}: only for machines of the same owner"
+    if row.role and not (opener is not None and row.role in opener.roles):
+        return f"{row.name}: only for machines with the role {row.role}"
+    return ""
