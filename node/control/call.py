@@ -10,7 +10,7 @@ from typing import NoReturn
 import trio
 
 from mesh.base.errors import MeshError, Refused, Usage, outside
-from node.control.caller import CallingAgent
+from node.control.caller import RUN_IT_YOURSELF, CallingAgent
 from node.control.protocol import DATA_BYTES_MAX, OUTPUT_BYTES_MAX, REQUEST_BYTES_MAX, VERSION
 
 STALL_S = 6 * 3600.0
@@ -92,13 +92,31 @@ class Call:
         self.args = request.args
         self.caller = caller
         self.agent: CallingAgent | None = None
-        """Agent that the caller belongs to; known only for operations that agents may call with limits."""
+        """Agent that the caller belongs to; None for a person."""
         self.signals = signals
         """Signals from the caller while the operation runs, such as ``cancel``; at most SIGNALS_MAX wait."""
         self._stream = stream
         self._has_data = request.has_data
         self._received = bytearray(received)
         self._sending = trio.Lock()
+
+    def may_read(self, project: object) -> bool:
+        """Return whether the caller may read the texts of a project: a person those of all, an agent those of its own."""
+        return self.agent is None or (self.agent.project is not None and project == self.agent.project)
+
+    def check_read(self, project: object, what: str) -> None:
+        """Refuse an agent the texts of another project.
+
+        Args:
+            project: Name of the project that the texts belong to, or None.
+            what: Names the texts in the message, such as ``this session``.
+
+        Raises:
+            Refused: The caller is an agent that does not work in this project.
+        """
+        if self.agent is not None and not self.may_read(project):
+            own = f"{what} is not of {self.agent.project}" if self.agent.project else "the project of the calling one is not known"
+            raise Refused(f"an agent reads only its own project, and {own}", reason="agent_caller", hint=RUN_IT_YOURSELF)
 
     def text(self, name: str, *, bytes_max: int = 1024) -> str:
         """Return a required text argument.

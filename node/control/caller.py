@@ -2,7 +2,10 @@
 
 The control socket shows only the user id of a caller, and the agents on this machine have the same one. So an
 operation that grants access is refused if the calling process or one of its parents is a delegated task or an agent's
-session. Operations that submit work are allowed to agents, but not with the options that grant rights. Agents are recognised by process id and start time, or by environment variables that agents set for the
+session. Operations that submit work are allowed to agents, but not with the options that grant rights. Operations that
+read are told the calling agent, and give it only its own project.
+
+Agents are recognised by process id and start time, or by environment variables that agents set for the
 commands they start. This is no security boundary: a process that clears its environment and detaches from its parents
 is not recognised (see ``docs/THREATS.md``). On a platform without ``/proc`` only the user id is checked.
 
@@ -15,7 +18,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from mesh.base.errors import Refused
@@ -64,10 +67,11 @@ _SUBMITTING = {"allow": "--allow", "env": "--env", "yes": "--yes", "may_send": "
 USER_OPTIONS: Mapping[str, Mapping[str, str]] = {
     **dict.fromkeys(("run", "run_with_input", "delegate", "say", "retry"), _SUBMITTING),
     "apply": {"yes_executes": "--yes-executes"},
-    "input": {},
-    "rules.add": {},
 }
 """Arguments that only a user may pass, with their options, by the operation; agents may call it without them."""
+
+UNCHECKED = frozenset({"status", "peers"})
+"""Operations that scripts poll and that answer all callers alike, so that the caller's parents are not read."""
 
 TYPED = {
     "invite.answer": "invite --approve",
@@ -78,7 +82,10 @@ TYPED = {
 }
 """Commands of privileged operations, where they differ from the operation's name with spaces instead of dots."""
 
+RUN_IT_YOURSELF = "run it yourself, in a terminal that no agent started"
+
 TASK_MARK = "HIVEMESH_TASK"
+SESSION_MARK = "CODEX_THREAD_ID"
 AGENT_MARKS = frozenset({"CLAUDECODE", "AI_AGENT", "CODEX_SANDBOX", "CODEX_THREAD_ID", "GEMINI_CLI", "OPENCODE"})
 """Environment variables that agents, and nothing else, set for the commands they start."""
 AGENT_PROGRAMS = frozenset({b"claude", b"codex", b"gemini", b"opencode"})
@@ -110,12 +117,14 @@ class Process:
         marked: Its environment contains the variable of a task or agent.
         task: Id of the task in that variable, or empty.
         agent: Its program name is that of an agent.
+        session: Id of the agent's session in its environment, or empty.
     """
 
     key: ProcessKey
     marked: bool
     task: str = ""
     agent: bool = False
+    session: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,10 +134,17 @@ class CallingAgent:
     Attributes:
         process: Its process; the topmost one if an agent started another.
         task: Id of the delegated task to which the caller belongs; empty for an agent's session on this machine.
+        folder: Working folder of the agent's own process, which a ``cd`` in its shell does not change. Empty for a
+            task, and if the agent's process has ended.
+        session: Id of the session as the caller's environment states it, which is no proof.
+        project: The only project whose texts it may read; None if that is not known, and it may read none.
     """
 
     process: ProcessKey
     task: str = ""
+    folder: str = ""
+    session: str = ""
+    project: str | None = None
 
 
 def agents_behind(chain: Sequence[Process], known: Collection[ProcessKey] = ()) -> frozenset[ProcessKey]:
@@ -175,13 +191,13 @@ class CallerGuard:
             known: Returns the processes of running agent sessions; called only for operations that are checked.
 
         Returns:
-            The agent that calls an operation of ``USER_OPTIONS``; None for a user, and for all other operations.
+            The calling agent, without its project; None for a user, and for operations in ``UNCHECKED``.
 
         Raises:
             Refused: The operation or one of its arguments is only for users, and an agent or task started the caller,
                 or the caller has ended.
         """
-        if verb not in PRIVILEGED and verb not in USER_OPTIONS:
+        if verb in UNCHECKED:
             return None
         chain, readable = read_chain(pid, self.proc), _readable(self.proc)
         sessions = known()
@@ -189,10 +205,22 @@ class CallerGuard:
             judge(verb, chain, sessions, self.own_agents, readable=readable)
             return None
         agent = find_agent(chain, sessions, self.own_agents) if readable else None
-        option = next((option for name, option in USER_OPTIONS[verb].items() if args.get(name)), "")
-        if agent is not None and option:
+        if agent is None:
+            return None
+        option = next((option for name, option in USER_OPTIONS.get(verb, {}).items() if args.get(name)), "")
+        if option:
             judge(f"{verb} {option}", chain, sessions, self.own_agents)
-        return agent
+        return replace(agent, folder=self._folder(agent, chain, sessions))
+
+    def _folder(self, agent: CallingAgent, chain: Sequence[Process], known: Collection[ProcessKey]) -> str:
+        """Return the working folder of an agent's process; empty if that is a task's executor, or a command whose agent has ended."""
+        process = next((process for process in chain if process.key == agent.process), None)
+        if process is None or not (process.agent or process.key in known or not (process.marked or agent.task)):
+            return ""
+        try:
+            return os.readlink(f"{self.proc}/{process.key.pid}/cwd")
+        except OSError:
+            return ""
 
 
 def find_agent(chain: Sequence[Process], known: Collection[ProcessKey], excused: frozenset[ProcessKey]) -> CallingAgent | None:
@@ -211,7 +239,8 @@ def find_agent(chain: Sequence[Process], known: Collection[ProcessKey], excused:
         return None
     topmost = next((process.key for process in reversed(chain) if process.key in found), ProcessKey(0, 0))
     # A task can change the variable for the processes that it starts, but not for the topmost one.
-    return CallingAgent(topmost, next((process.task for process in reversed(chain) if process.task), ""))
+    task = next((process.task for process in reversed(chain) if process.task), "")
+    return CallingAgent(topmost, task, session=next((process.session for process in reversed(chain) if process.session), ""))
 
 
 def judge(
@@ -236,14 +265,13 @@ def judge(
     """
     if not readable:
         return
-    hint = "run it yourself, in a terminal that no agent started"
     typed = TYPED.get(verb, verb.replace(".", " "))
     if not chain:
-        raise Refused(f"{typed} was refused: the calling process cannot be identified", reason="caller_unknown", hint=hint)
+        raise Refused(f"{typed} was refused: the calling process cannot be identified", reason="caller_unknown", hint=RUN_IT_YOURSELF)
     if agents_behind(chain, known) <= excused:
         return
     who = "a delegated task" if any(process.task for process in chain) else "an agent's session"
-    raise Refused(f"{typed} was refused: it was called from within {who}", reason="agent_caller", hint=hint)
+    raise Refused(f"{typed} was refused: it was called from within {who}", reason="agent_caller", hint=RUN_IT_YOURSELF)
 
 
 def read_chain(pid: int, proc: str = "/proc", *, depth_max: int = DEPTH_MAX) -> list[Process]:
@@ -270,7 +298,7 @@ def read_chain(pid: int, proc: str = "/proc", *, depth_max: int = DEPTH_MAX) -> 
         variables = _variables(f"{proc}/{pid}/environ")
         agent = head.partition(b"(")[2] in AGENT_PROGRAMS
         marked = TASK_MARK in variables or not AGENT_MARKS.isdisjoint(variables)
-        chain.append(Process(ProcessKey(pid, start_ticks), marked, variables.get(TASK_MARK, ""), agent))
+        chain.append(Process(ProcessKey(pid, start_ticks), marked, variables.get(TASK_MARK, ""), agent, variables.get(SESSION_MARK, "")))
         pid = parent
     return chain
 

@@ -139,8 +139,8 @@ def test_a_ring_of_parents_ends(tmp_path):
     assert len(read_chain(5, proc)) == DEPTH_MAX
 
 
-def test_only_privileged_operations_are_checked(tmp_path):
-    """The answer, the invite, the grants, the settings and what the hive believes; reading is free."""
+def test_privileged_operations_are_refused_and_the_others_are_told_the_agent(tmp_path):
+    """The answer, the invite, the grants, the settings and what the hive believes."""
     proc = make_proc(tmp_path, (1, 0, b""), (5, 1, b"CLAUDECODE=1\0"))
     guard = CallerGuard(frozenset(), proc)
     for verb in PRIVILEGED:
@@ -149,8 +149,10 @@ def test_only_privileged_operations_are_checked(tmp_path):
         guard.admit(verb, {}, 1, tuple)
         with pytest.raises(Refused):
             guard.admit(verb, {}, 1, lambda: [ProcessKey(1, 10)])
-    for verb in ("status", "fleet", "inbox", "hive.lessons"):
-        guard.admit(verb, {}, 5, lambda: pytest.fail("asked for nothing"))
+    for verb in ("fleet", "inbox", "hive.lessons"):
+        assert guard.admit(verb, {}, 5, tuple) == CallingAgent(ProcessKey(5, 50))
+        assert guard.admit(verb, {}, 1, tuple) is None
+    guard.admit("status", {}, 5, lambda: pytest.fail("asked for nothing"))
     assert {"invite", "answer", "access.grant", "access.revoke", "config.set", "connect", "join", "hive.forget", "hive.learn"} <= PRIVILEGED
 
 
