@@ -1,0 +1,1 @@
+"""Rule lines: their grammar, and the files that hold them."""

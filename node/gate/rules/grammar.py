@@ -1,0 +1,227 @@
+"""Grammar of rule lines: an action, then ``name=value`` pairs (docs/RULES.md).
+
+A line has the same text in the setting ``rules``, in a repository's file and in an explanation::
+
+    deny command="git push --force*" say="ask Ana"
+    when status=needs_you for=30s then=notify
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Callable, Mapping
+
+from mesh.base.errors import Usage
+from mesh.base.printable import escaped
+
+LINE_CHARS_MAX = 2000
+"""Characters of a rule; a longer line is invalid."""
+LINES_MAX = 2000
+"""Rules of the setting, or of one repository; more are an invalid setting, or make the repository's file count as broken."""
+ACTIONS = ("deny", "ask", "allow", "when")
+STATUSES = ("needs_you", "your_turn", "working", "limited", "stuck", "ended", "unknown")
+HEALTH = ("context", "loop", "errors", "spike", "no_edits", "rereads", "cache", "stuck", "conflict", "retrying", "died", "unguarded")
+
+_FACTS = ("status", "health", "cost_usd", "context_pct", "errors", "conflict")
+_SCOPE = ("project", "branch", "agent")
+_CONDITIONS = ("tool", "command", "path", "url", *_SCOPE, *_FACTS)
+_NAMES = {
+    "deny": (*_CONDITIONS, "exact", "say"),
+    "ask": (*_CONDITIONS, "exact", "say"),
+    "allow": (*_CONDITIONS, "exact", "say", "danger"),
+    "when": (*_FACTS, *_SCOPE, "for", "times", "then"),
+}
+_YES_OR_NO = ("yes|no", "yes or no")
+_FORMS = {
+    "status": ("|".join(STATUSES), f"one of {', '.join(STATUSES)}"),
+    "health": ("|".join(HEALTH), f"one of {', '.join(HEALTH)}"),
+    "cost_usd": (r"[0-9]{1,7}(\.[0-9]{1,6})?", "an amount such as 5 or 2.50"),
+    "context_pct": (r"100|[0-9]{1,2}", "a whole number from 0 to 100"),
+    "errors": (r"[0-9]{1,6}", "a whole number"),
+    "times": (r"[1-9][0-9]{0,5}", "a whole number above 0"),
+    "for": (r"[0-9]{1,6}[smhd]?", "a duration such as 30s, 5m or 2h"),
+    "project": (r"[a-z0-9._*-]{1,66}", "a project's name as `hivemesh fleet` shows it"),
+    "agent": ("claude|codex|gemini|opencode", "claude, codex, gemini or opencode"),
+    "conflict": _YES_OR_NO,
+    "exact": _YES_OR_NO,
+    "danger": _YES_OR_NO,
+}
+"""Pairs whose case means nothing: the valid values as a regular expression, and in words."""
+_QUOTED = r""""(?:[^"\\]|\\.)*+"|'[^']*+'"""
+_WORD = re.compile(rf"""\s*+((?:[^\s"']|{_QUOTED})++)""")
+_SECRET = re.compile(rf"""(?i)(["']?)((?:webhook|ntfy)[:=])\s*+(?:{_QUOTED}|\S)*+|\bhttps?://[^\s"']*+""")
+
+
+class Rule:
+    """A parsed rule; ``str`` gives the line as it was written, without a comment.
+
+    Attributes:
+        action: One of ``ACTIONS``.
+        pairs: Checked values by name, without quotes.
+    """
+
+    __slots__ = ("action", "pairs", "text")
+
+    def __init__(self, action: str, pairs: dict[str, str], text: str) -> None:
+        self.action = action
+        self.pairs = pairs
+        self.text = text
+
+    def __str__(self) -> str:
+        return self.text
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Rule) and (self.action, self.pairs) == (other.action, other.pairs)
+
+    def __hash__(self) -> int:
+        return hash((self.action, frozenset(self.pairs.items())))
+
+
+class InvalidRule(Usage):
+    """A line is not a rule; ``why`` is the cause without the line."""
+
+    def __init__(self, line: str, why: str) -> None:
+        shown = escaped(masked(line[:LINE_CHARS_MAX].strip()))[:120]
+        super().__init__(f"the rule `{shown}` is not valid: {why}", hint='for example: deny command="git push --force*"')
+        self.why = why
+
+
+def parse_rule_untrusted(line: str) -> Rule:
+    """Parse one rule.
+
+    Raises:
+        InvalidRule: The message names the line, with its secrets masked, and the cause.
+    """
+    try:
+        words, text = _split(line)
+        action = words[0].lower() if words else ""
+        if action not in ACTIONS:
+            raise ValueError("it must begin with deny, ask, allow or when")
+        pairs = _pairs(action, words[1:])
+        _check_together(action, pairs)
+    except ValueError as error:
+        raise InvalidRule(line, str(error)) from None
+    return Rule(action, pairs, text)
+
+
+def format_rule(action: str, pairs: Mapping[str, str]) -> str:
+    """Write a line that :func:`parse_rule_untrusted` reads as these pairs."""
+    return " ".join([action, *(f"{name}={quoted(value)}" for name, value in pairs.items())])
+
+
+def quoted(value: str) -> str:
+    """Quote a value where it needs it."""
+    if re.fullmatch(r"[\w@%+=:,./~-]+", value):
+        return value
+    return '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'
+
+
+def masked(line: str) -> str:
+    """Hide the URLs and topics of notices in a line, also in one that does not parse."""
+    if re.match(r"(?i)\s*(deny|ask|allow)\s", line) and not re.search(r"(?i)\bthen\s*=", line):
+        return line
+    return _SECRET.sub(lambda found: f"{found[1]}{found[2]}***{found[1]}" if found[2] else "***", line)
+
+
+def pattern_commands(pattern: str) -> list[list[str]]:
+    """Split the value of ``command=`` into commands, and those into words.
+
+    Raises:
+        ValueError: It is not a list of simple commands; the message is the cause.
+    """
+    lexer = shlex.shlex(pattern, posix=True, punctuation_chars=";&|<>")
+    lexer.whitespace_split, lexer.commenters = True, ""
+    try:
+        words = list(lexer)
+    except ValueError:
+        raise ValueError("a quotation mark inside command is not closed") from None
+    commands: list[list[str]] = [[]]
+    for word in words:
+        if not word or word.strip(";&|<>"):
+            commands[-1].append(word)
+        elif word.strip(";&|"):
+            raise ValueError("command cannot hold a redirection; name the file with path=, or add exact=yes")
+        else:
+            commands.append([])
+    if not any(commands):
+        raise ValueError("command names no program")
+    return [command for command in commands if command]
+
+
+def _split(line: str) -> tuple[list[str], str]:
+    """Split a line into unquoted words; also returns its text without the comment."""
+    if len(line) > LINE_CHARS_MAX:
+        raise ValueError(f"it has more than {LINE_CHARS_MAX} characters")
+    line = line.replace("\t", " ").replace("\xa0", " ").strip()
+    if not line.isprintable():
+        raise ValueError("it contains a line break or an invisible character")
+    words, at = [], 0
+    while at < len(line) and not line[at:].lstrip().startswith("#"):
+        found = _WORD.match(line, at)
+        if found is None:
+            raise ValueError("a quotation mark is not closed")
+        if re.match(r"\w+=[“”„‘’«]", found[1]):
+            raise ValueError('it has typographic quotation marks; use "')
+        words.append(re.sub(_QUOTED, _unquoted, found[1]))
+        at = found.end()
+    return words, line[:at]
+
+
+def _unquoted(found: re.Match[str]) -> str:
+    inner = found[0][1:-1]
+    return re.sub(r'\\([\\"])', r"\1", inner) if found[0][0] == '"' else inner
+
+
+def _pairs(action: str, words: list[str]) -> dict[str, str]:
+    pairs: dict[str, str] = {}
+    for word in words:
+        name, _, value = word.partition("=")
+        name = name.lower()
+        if not value.strip() or not name.isidentifier():
+            raise ValueError("the first word must be followed by name=value pairs, with no space around = and quotes around several words")
+        if name not in _NAMES[action]:
+            raise ValueError(f"{action} has no {name[:20]}=; use {', '.join(_NAMES[action])}")
+        if name in pairs:
+            raise ValueError(f"{name}= is given twice; write two lines")
+        if name in _FORMS:
+            value = value.lower()
+            if not re.fullmatch(_FORMS[name][0], value):
+                raise ValueError(f"{name} must be {_FORMS[name][1]}")
+        pairs[name] = _READERS.get(name, str)(value)
+    return pairs
+
+
+def _tool(value: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9_.:*-]{1,128}", value):
+        raise ValueError("tool must be one name such as Bash, Edit or mcp__github__*")
+    return value
+
+
+def _then(value: str) -> str:
+    kind, colon, rest = value.partition(":")
+    kind = kind.lower()
+    if kind in ("webhook", "ntfy"):
+        if not re.fullmatch(r"(?i)https?://[^\s/?#]\S*", rest):
+            raise ValueError(f"{kind} needs a URL that begins with https:// or http://")
+    elif not ((kind == "notify" and not colon) or (kind in ("run", "say") and rest.strip())):
+        raise ValueError('then must be notify, webhook:URL, ntfy:URL, run:"COMMAND" or say:"TEXT"')
+    return kind + colon + rest
+
+
+_READERS: dict[str, Callable[[str], str]] = {"tool": _tool, "then": _then}
+
+
+def _check_together(action: str, pairs: dict[str, str]) -> None:
+    if action == "when":
+        if "then" not in pairs or not pairs.keys() & _FACTS:
+            raise ValueError(f"when needs then= and one of {', '.join(_FACTS)}")
+        return
+    if not pairs.keys() & _CONDITIONS:
+        raise ValueError("it needs a condition such as command=, path= or tool=")
+    if "exact" in pairs and not pairs.keys() & {"command", "path", "url"}:
+        raise ValueError("exact needs command=, path= or url=")
+    if action == "allow" and len(pairs.keys() & {"command", "path", "url"}) > 1:
+        raise ValueError("allow takes only one of command=, path= and url=")
+    if "command" in pairs and pairs.get("exact") != "yes" and len(pattern_commands(pairs["command"])) > 1 and action == "allow":
+        raise ValueError("allow names one command; write a line for each, or add exact=yes")
