@@ -24,12 +24,33 @@ _NO_PLACE = Workspace(None, None)
 
 
 @dataclass(frozen=True, slots=True)
+class StoredSubagent:
+    """A sub-agent with a transcript of its own.
+
+    Attributes:
+        id: The agent's id of it, as in the ``agent_id`` of hook events.
+        parent: Id of the sub-agent that started it; None if the session did.
+        kind: The agent's name for its role, such as ``Explore``.
+        seen: State of its transcript.
+        ended: Its files say that it has finished or was stopped.
+    """
+
+    id: str
+    parent: str | None
+    kind: str | None
+    title: str | None
+    seen: TranscriptState
+    ended: bool
+
+
+@dataclass(frozen=True, slots=True)
 class StoredSession:
     """A session as stored in the database.
 
     Attributes:
         seen: State of the session's own transcript.
         deleted: The transcript file does not exist any more.
+        subagents: The most recently active sub-agents that have a transcript.
     """
 
     agent: str
@@ -40,6 +61,7 @@ class StoredSession:
     helpers: int
     bad_lines: int
     deleted: bool
+    subagents: tuple[StoredSubagent, ...] = ()
 
 
 class Listing:

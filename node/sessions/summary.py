@@ -7,11 +7,11 @@ contain secrets just as commands can.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated, Any
 
 from mesh.base.clock import rfc3339
-from mesh.base.codec import Count, Range, Size, decode_untrusted
+from mesh.base.codec import LATER, Count, Range, Size, decode_untrusted
 from node.agents.pricing import ModelTotal, PriceTable, cost_of
 from node.agents.transcript import one_line
 from node.sessions.status import STATUSES, Status
@@ -26,12 +26,36 @@ ENDED_PUBLISHED_MAX = 50
 PUBLISHED_MAX = 200
 """Sessions that a machine publishes to the others; further ones are listed on that machine only, the least recently
 active first."""
+SUBAGENTS_MAX = 32
+"""Sub-agents listed for one session, running ones first; further ones are only counted."""
 NO_PROJECT = "-"
 """Published project of a session without a folder; no project has this name."""
 
 _TIME = Range(0, (1 << 47) - 1)
 _TOKENS = Range(0, 1 << 53)
-_BOUNDS = {"session": 64, "agent": 16, "project": 64, "cwd": 256, "branch": 128, "model": 64, "title": 120, "waiting": 240}
+_BOUNDS = {
+    "session": 64, "agent": 16, "project": 64, "cwd": 256, "branch": 128, "model": 64, "title": 120, "waiting": 240,
+    "doing": 120, "words": 240, "kind": 32, "brief": 60,
+}  # fmt: skip
+
+
+@dataclass(frozen=True, slots=True)
+class SubagentBody:
+    """Sub-agent of a published session.
+
+    Attributes:
+        parent: Id of the sub-agent that started it, which precedes it in the list; None if the session did.
+        kind: The agent's name for its role, such as ``Explore``.
+        status: ``working``, ``needs_you`` or ``ended``.
+    """
+
+    id: Annotated[str, Size(1, 64)]
+    parent: Annotated[str, Size(1, 64)] | None
+    kind: Annotated[str, Size(0, 32)] | None
+    title: Annotated[str, Size(0, 60)] | None
+    status: Annotated[str, Size(1, 16)]
+    since_ms: Annotated[int, _TIME] | None
+    doing: Annotated[str, Size(0, 60)] | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +71,13 @@ class SessionBody:
         cost_micro: Cost in millionths of a dollar.
         context_pct: Percentage of the model's context that is used.
         task: The delegated run that this session belongs to.
+        source: Evidence that the status is based on; see :class:`node.sessions.status.Status`.
+        doing: The tool call that is running, in one line.
+        last_words: Start of the agent's last message.
+        subagents: Its sub-agents, each after its parent.
+        subagents_omitted: Number of sub-agents for which there was no room.
+        errors: Number of tool calls that failed.
+        typing: Somebody has just typed in its terminal.
     """
 
     session: Annotated[str, Size(1, 64)]
@@ -69,6 +100,13 @@ class SessionBody:
     health: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(HEALTH_MAX)]
     task: Annotated[str, Size(1, 64)] | None
     last_active_ms: Annotated[int, _TIME]
+    source: Annotated[str, Size(1, 16)] | None = field(default=None, metadata=LATER)
+    doing: Annotated[str, Size(0, 120)] | None = field(default=None, metadata=LATER)
+    last_words: Annotated[str, Size(0, 240)] | None = field(default=None, metadata=LATER)
+    subagents: Annotated[tuple[SubagentBody, ...], Count(SUBAGENTS_MAX)] = field(default=(), metadata=LATER)
+    subagents_omitted: Annotated[int, _TOKENS] = field(default=0, metadata=LATER)
+    errors: Annotated[int, _TOKENS] | None = field(default=None, metadata=LATER)
+    typing: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +202,7 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         health=_health(facts),
         task=None,
         last_active_ms=_time(facts.last_active_ms) or 0,
+        source=facts.status.source,
     )
     return SessionState(body, facts.alive, facts.status.source, facts.helpers, facts.bad_lines, cost.unpriced)
 
@@ -248,24 +287,28 @@ def fleet_row(body: SessionBody, *, node: str, node_name: str, heard_ms: int | N
     Returns:
         One row of ``fleet --json``.
     """
-
-    def text(value: str | None, bound: str) -> str | None:
-        return None if value is None else one_line(value, _BOUNDS[bound])
-
     limit = body.limit
     return {
         "node": node,
         "name": node_name,
-        "session": text(body.session, "session"),
-        "agent": text(body.agent, "agent"),
-        "project": None if body.project == NO_PROJECT else text(body.project, "project"),
-        "title": text(body.title, "title"),
-        "cwd": text(body.cwd, "cwd"),
-        "branch": text(body.branch, "branch"),
-        "model": text(body.model, "model"),
+        "session": _shown(body.session, "session"),
+        "agent": _shown(body.agent, "agent"),
+        "project": None if body.project == NO_PROJECT else _shown(body.project, "project"),
+        "title": _shown(body.title, "title"),
+        "cwd": _shown(body.cwd, "cwd"),
+        "branch": _shown(body.branch, "branch"),
+        "model": _shown(body.model, "model"),
         "status": body.status if body.status in STATUSES else "unknown",
+        "status_source": _shown(body.source, "agent"),
         "since": rfc3339(body.since_ms),
-        "waiting_for": text(body.waiting_for, "waiting"),
+        "waiting_for": _shown(body.waiting_for, "waiting"),
+        "doing": _shown(body.doing, "doing"),
+        "last_words": _shown(body.last_words, "words"),
+        "last_active": rfc3339(body.last_active_ms),
+        "subagents": _subagent_rows(body.subagents),
+        "subagents_omitted": body.subagents_omitted,
+        "errors": body.errors,
+        "typing": body.typing,
         "tokens": {
             "input": body.input,
             "output": body.output,
@@ -276,7 +319,30 @@ def fleet_row(body: SessionBody, *, node: str, node_name: str, heard_ms: int | N
         "context_pct": body.context_pct,
         "limit": limit and {"window": limit.window, "used_pct": limit.used_pct, "resets_at": rfc3339(limit.resets_at_ms)},
         "health": [one_line(word, 32) for word in body.health],
-        "task": text(body.task, "session"),
+        "task": _shown(body.task, "session"),
         "age_s": None if heard_ms is None else max(0, (now_ms - heard_ms) // 1000),
         "stale": stale,
     }
+
+
+def _shown(value: str | None, bound: str) -> str | None:
+    return None if value is None else one_line(value, _BOUNDS[bound])
+
+
+def _subagent_rows(subagents: Iterable[SubagentBody]) -> list[dict[str, Any]]:
+    depths: dict[str | None, int] = {}
+    rows = []
+    for sub in subagents:
+        parent = sub.parent if sub.parent in depths else None
+        depths[sub.id] = depths.get(parent, 0) + 1
+        rows.append({
+            "id": _shown(sub.id, "session"),
+            "parent": _shown(parent, "session"),
+            "depth": depths[sub.id],
+            "kind": _shown(sub.kind, "kind"),
+            "title": _shown(sub.title, "brief"),
+            "status": sub.status if sub.status in STATUSES else "unknown",
+            "since": rfc3339(sub.since_ms),
+            "doing": _shown(sub.doing, "brief"),
+        })  # fmt: skip
+    return rows

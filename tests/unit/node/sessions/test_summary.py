@@ -56,6 +56,14 @@ def row(of, **more):
 
 def test_the_row_of_fleet_json():
     assert row(body(limit=Quota("5h", 41, 60_000), waiting_for="permission prompt: Bash make", health=("retrying",))) == {
+        "status_source": "transcript",
+        "doing": None,
+        "last_words": None,
+        "last_active": "1970-01-01T00:00:02.000Z",
+        "subagents": [],
+        "subagents_omitted": 0,
+        "errors": None,
+        "typing": False,
         "node": "abcd",
         "name": "mini",
         "session": "s-1",
@@ -175,7 +183,7 @@ def test_the_latest_times_can_be_shown():
 def test_every_field_of_a_body_is_shown():
     names = {field.name for field in fields(SessionBody)}
     shown = set(row(body())) | {"since_ms", "input", "output", "cache_read", "cache_write", "cost_micro", "last_active_ms"}
-    assert names <= shown
+    assert names <= shown | {"source"}
 
 
 def states(count, **more):

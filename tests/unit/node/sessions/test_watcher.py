@@ -12,7 +12,7 @@ from mesh.base.db import Database, StorageFull
 from mesh.base.errors import OurFault
 from node.agents.transcript import LINE_BYTES_MAX
 from node.sessions import reader, store
-from node.sessions import watcher as watch
+from node.sessions import transcripts as watch
 from node.sessions.status import UNKNOWN_MS
 from node.sessions.summary import ENDED_PUBLISHED_MAX, fleet_row, published
 from node.sessions.watcher import Watcher, run_watch
