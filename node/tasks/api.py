@@ -398,6 +398,7 @@ async def open_tasks(
     look: Callable[[], Awaitable[Sandbox]] | None = None,
     holder: list[str] | None = None,
     ended: Callable[[Task], None] = lambda _: None,
+    entered: Callable[[Task, str], None] = lambda task, state: None,
     add_line: Callable[[str, int], object],
 ) -> AsyncIterator[Tasks]:
     """Create the task code, resume the tasks of earlier runs of the node, and serve new ones during the block.
@@ -422,6 +423,7 @@ async def open_tasks(
         look: Detects the supported sandbox; None uses the real detection.
         holder: Command that keeps this machine awake; None uses the one of this system, an empty list none.
         ended: Called for each requested task that has ended.
+        entered: Called for each state that a task has entered.
         add_line: Inserts a line into this machine's policy, at an index from 0, and applies it.
 
     Yields:
@@ -434,7 +436,7 @@ async def open_tasks(
     context = TaskContext(
         read_settings=read_settings,
         times=times,
-        store=TaskStore(database),
+        store=TaskStore(database, entered),
         channels=channels,
         directory=directory,
         records=records,
