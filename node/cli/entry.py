@@ -42,6 +42,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "expel": ("machines.members", "remove a machine from the mesh for good"),
     "mesh": ("machines.machines", "show and manage the members of the mesh and their keys"),
     "session": ("node.session", "show one agent session"),
+    "events": ("agents.events", "print what happened on this machine, one event a line"),
     "tasks": ("tasks.tasks", "list tasks, newest first"),
     "task": ("tasks.tasks", "show one task"),
     "logs": ("tasks.run", "print the output of a task"),

@@ -76,23 +76,23 @@ class Journal:
         """Read the written rows of one event whose fields have the given values, newest first."""
         return store.read_latest(self._database.reader, event, since_ms, equal, limit)
 
-    async def read(self, since_ms: int | None, send: Callable[[list[Entry]], Awaitable[None]], *, follow: bool) -> None:
+    async def read(self, since_ms: int, send: Callable[[list[Entry]], Awaitable[None]], *, follow: bool) -> None:
         """Pass rows to a reader, oldest first; a slow reader holds nothing up.
 
         Args:
-            since_ms: Time of the oldest row that is wanted; None for new rows only.
+            since_ms: Time of the oldest row that is wanted.
             send: Receives some rows.
             follow: Go on with new rows until cancelled.
         """
         await self.flush()
         reader = self._database.reader
         last = store.last_number(reader)
-        first = None if since_ms is None else store.first_number_since(reader, since_ms)
+        first = store.first_number_since(reader, since_ms)
         number = last if first is None else first - 1
         while follow or number < last:
             if page := store.read_after(reader, number, PAGE_ROWS):
                 number = page[-1].number
-                await send([entry for entry in page if entry.number > last or entry.at_ms >= (since_ms or 0)])
+                await send([entry for entry in page if entry.number > last or entry.at_ms >= since_ms])
             elif follow:
                 await self._written.wait()
             else:

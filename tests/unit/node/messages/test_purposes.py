@@ -1,0 +1,50 @@
+"""The table of channel purposes is complete, and decides before any handler does."""
+
+from __future__ import annotations
+
+import itertools
+import re
+
+import pytest
+import trio
+
+from mesh.base.errors import Unreachable
+from mesh.base.ports import NOT_SERVED, Member
+from mesh.records.kinds import ROLES_ALL, Role, role_names
+from node.messages.purposes import PURPOSES, refusal
+from tests.fakes.overlays import founder, open_machine, until
+from tests.process.nodes import ROOT
+
+FOR_OTHER_PEOPLE = {20, 32, 64, 65, 66, 67, 92, 94, 97}
+"""Circuits, new keys, and tasks, about which the worker's policy decides."""
+ROLES_NEEDED = {34: "admin", 110: "member"}
+
+
+def test_next_20_every_purpose_in_the_code_has_a_row():
+    sources = (path.read_text() for package in ("mesh", "node", "hive", "query") for path in (ROOT / package).rglob("*.py"))
+    assert {int(number) for text in sources for number in re.findall(r"^\w*PURPOSE\w* = (\d+)$", text, re.M)} == set(PURPOSES)
+
+
+def test_next_20_all_purposes_roles_and_owners():
+    for roles, mine, state in itertools.product(range(ROLES_ALL + 1), (True, False), ("live", "expelled")):
+        names = frozenset(role_names(Role(roles)))
+        opener = Member(bytes(16), bytes(32), "mini", bytes(16), "ana", mine, names, state, None, True, (), None)
+        own = {purpose for purpose in PURPOSES if mine and state == "live" and ROLES_NEEDED.get(purpose) in (None, *names)}
+        assert {purpose for purpose in range(256) if not refusal(purpose, opener)} == FOR_OTHER_PEOPLE | own
+    assert {purpose for purpose in range(256) if not refusal(purpose, None)} == FOR_OTHER_PEOPLE
+
+
+async def test_next_20_a_handler_never_sees_a_channel_that_the_table_refuses(tmp_path):
+    async with (
+        open_machine(tmp_path / "ana", founder(), refusal=refusal) as ana,
+        open_machine(tmp_path / "ben", await ana.invited("ben", for_person="ben")) as ben,
+    ):
+        await until(lambda: ana.linked(ben) and ben.linked(ana))
+        careless = ana.overlay.incoming(range(256))
+        with trio.fail_after(30):
+            for purpose in (*PURPOSES.keys() - FOR_OTHER_PEOPLE, 255):
+                channel = await ben.overlay.open_channel(ana.id, purpose, b"hello")
+                with pytest.raises(Unreachable, match="same owner" if purpose in PURPOSES else NOT_SERVED):
+                    await channel.receive()
+            await ben.overlay.open_channel(ana.id, 64, b"hello")
+            assert (await careless.receive()).purpose == 64
