@@ -1,8 +1,18 @@
 """A stand-in for the model services that coding agents speak to, so that the real agents run without any.
 
 It speaks as much of two protocols as Claude Code and Codex need for a conversation with tools. What the model "decides" stands
-in the prompt, one step a line: ``DO command`` has a shell run it, ``READ path`` opens a file, ``SAY text`` is the last word (else ``done``). A step is played
-for every tool result that came back since the prompt.
+in the prompt, one step a line. A step is played for every tool result that came back since the prompt.
+
+    DO command                   the shell runs it
+    ESCALATE command             the same; Codex asks to leave its sandbox for it
+    READ path                    opens a file
+    WRITE path text              creates a file: Claude's Write, Codex's apply_patch
+    EDIT path old => new         replaces a line: Claude's Edit (after a READ), Codex's apply_patch
+    ASK Which? / This / That     asks the user; Codex's default model does not wait for the answer, gpt-5-codex does
+    AGENT step ;; step           starts a sub-agent with these steps, in the background
+    TOOL name {"json": 1}        calls any tool
+    HOLD name                    the next reply waits for ``Models.release(name)``
+    SAY text                     the last words (else ``done``)
 """
 
 from __future__ import annotations
@@ -11,24 +21,59 @@ import json
 import re
 import threading
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-STEP = re.compile(r"^(DO|ASK|READ|SAY) (.*)$", re.M)
+STEP = re.compile(r"^(DO|ESCALATE|READ|WRITE|EDIT|ASK|AGENT|TOOL|HOLD|SAY) (.*)$", re.M)
 HOST = "127.0.0.2"
 """Of the loopback, yet not the address that sandboxed programs go to without their proxy."""
 
 
 class Models(ThreadingHTTPServer):
-    """The service; ``seen`` has every request with its headers and body."""
+    """The service.
+
+    Attributes:
+        seen: Every request: path, headers and body.
+        error: HTTP status with which every request for a reply fails; 0 for none.
+        failed: Number of requests that failed so.
+        holding: Names of the ``HOLD`` steps that a request has reached.
+    """
 
     daemon_threads = True
 
     def __init__(self) -> None:
         super().__init__((HOST, 0), _Talk)
         self.seen: list[tuple[str, Mapping[str, str], Any]] = []
+        self.error = 0
+        self.failed = 0
+        self.holding: set[str] = set()
+        self._released: set[str] = set()
+        self._closing = False
+        self._changed = threading.Condition()
+
+    def hold(self, name: str) -> None:
+        """Keep the calling request until its name is released."""
+        with self._changed:
+            self.holding.add(name)
+            self._changed.wait_for(lambda: self._closing or name in self._released)
+
+    def release(self, name: str) -> None:
+        """Let the replies behind ``HOLD name`` go, now and from now on."""
+        with self._changed:
+            self._released.add(name)
+            self._changed.notify_all()
+
+    def heard(self, text: str) -> bool:
+        """Tell whether any request so far contains a text."""
+        return any(json.dumps(text)[1:-1] in json.dumps(body) for _, _, body in reversed(self.seen))
+
+    def server_close(self) -> None:
+        with self._changed:
+            self._closing = True
+            self._changed.notify_all()
+        super().server_close()
 
     def handle_error(self, request: object, client_address: object) -> None:
         """Let an agent hang up whenever it likes."""
@@ -53,30 +98,36 @@ def models() -> Iterator[Models]:
         server.server_close()
 
 
-def decide(turns: list[tuple[str, int]]) -> tuple[str, str]:
+def decide(turns: list[tuple[str, int]], hold: Callable[[str], None]) -> tuple[str, str]:
     """Play the next step.
 
     Args:
         turns: The text and the number of tool results of every message so far.
+        hold: Waits for the release of a name.
 
     Returns:
-        ``DO``, ``ASK``, ``READ`` or ``SAY``, and its text.
+        The step's word and its text.
     """
     start = max((at for at, (text, _) in enumerate(turns) if STEP.search(text)), default=None)
     if start is None:
         return "SAY", "done"
     steps = STEP.findall(turns[start][0])
-    tools = [step for step in steps if step[0] != "SAY"]
     played = sum(results for _, results in turns[start + 1 :])
-    if played < len(tools):
-        return tools[played]
+    for word, text in steps:
+        if word == "HOLD":
+            hold(text)
+        elif word != "SAY":
+            if not played:
+                return word, text
+            played -= 1
     return "SAY", next((text for word, text in steps if word == "SAY"), "done")
 
 
 def _text(content: Any) -> str:
     if isinstance(content, str):
         return content
-    return "\n".join(part["text"] for part in content or [] if isinstance(part, dict) and isinstance(part.get("text"), str))
+    parts = [part.get("text") or part.get("encrypted_content") for part in content or [] if isinstance(part, dict)]
+    return "\n".join(part for part in parts if isinstance(part, str))
 
 
 class _Talk(BaseHTTPRequestHandler):
@@ -106,10 +157,13 @@ class _Talk(BaseHTTPRequestHandler):
         self.server.seen.append((path, {name.lower(): value for name, value in self.headers.items()}, body))
         if path.endswith("/count_tokens"):
             self._answer({"input_tokens": 10})
+        elif status := self.server.error:
+            self.server.failed += 1
+            self._answer({"type": "error", "error": {"type": "api_error", "message": "the service is down"}}, status)
         elif path.endswith("/messages"):
-            self._stream(_messages(body))
+            self._stream(_messages(body, self.server.hold))
         elif path.endswith("/responses"):
-            self._stream(_responses(body))
+            self._stream(_responses(body, self.server.hold))
         else:
             self._answer({"error": {"type": "not_found_error", "message": path}}, 404)
 
@@ -137,19 +191,18 @@ def _question(text: str) -> dict[str, Any]:
     return {"questions": [{"question": question, "header": "Choice", "multiSelect": False, "options": choices}]}
 
 
-def _messages(body: Any) -> list[dict[str, Any]]:
+def _messages(body: Any, hold: Callable[[str], None]) -> list[dict[str, Any]]:
     """Answer as Anthropic's Messages do."""
     turns = []
     for message in body["messages"]:
         content = message["content"]
         results = sum(part.get("type") == "tool_result" for part in content if isinstance(part, dict)) if isinstance(content, list) else 0
         turns.append((_text(content), results))
-    word, text = decide(turns) if body.get("tools") else ("SAY", "done")
+    word, text = decide(turns, hold) if body.get("tools") else ("SAY", "done")
     usage = {"input_tokens": 1000, "cache_creation_input_tokens": 0, "cache_read_input_tokens": 0, "output_tokens": 1}
     message = {"id": f"msg_{uuid.uuid4().hex}", "type": "message", "role": "assistant", "model": body["model"], "content": [], "stop_reason": None, "stop_sequence": None, "usage": usage}
     if word != "SAY":
-        tools = {"DO": ("Bash", {"command": text, "description": "a step"}), "READ": ("Read", {"file_path": text}), "ASK": ("AskUserQuestion", _question(text))}
-        name, given = tools[word]
+        name, given = _claude_call(word, text)
         block: dict[str, Any] = {"type": "tool_use", "id": f"toolu_{uuid.uuid4().hex}", "name": name, "input": {}}
         delta = {"type": "input_json_delta", "partial_json": json.dumps(given)}
     else:
@@ -165,16 +218,18 @@ def _messages(body: Any) -> list[dict[str, Any]]:
     ]
 
 
-def _responses(body: Any) -> list[dict[str, Any]]:
+def _responses(body: Any, hold: Callable[[str], None]) -> list[dict[str, Any]]:
     """Answer as OpenAI's Responses do."""
     turns = []
     for item in body["input"]:
         kind = item.get("type", "message")
-        turns.append((_text(item.get("content")) if kind == "message" else "", int(kind.endswith("_output"))))
-    word, text = decide(turns)
+        turns.append((_text(item.get("content")) if kind.endswith("message") else "", int(kind.endswith("_output"))))
+    tools = _codex_tools(body)
+    wants_title = "format" in (body.get("text") or {})
+    word, text = decide(turns, hold) if tools and not wants_title else ("SAY", "done")
     name = uuid.uuid4().hex
-    if word == "DO":
-        item = _call(name, {tool.get("name") or tool.get("type") for tool in body.get("tools") or []}, text)
+    if word != "SAY":
+        item = _codex_item(name, tools, *_codex_call(word, text))
     else:
         content = [{"type": "output_text", "text": text, "annotations": []}]
         item = {"type": "message", "id": f"msg_{name}", "role": "assistant", "status": "completed", "content": content}
@@ -188,10 +243,60 @@ def _responses(body: Any) -> list[dict[str, Any]]:
     ]
 
 
-def _call(name: str, tools: set[str], command: str) -> dict[str, Any]:
-    """Call the shell by whichever tool this version of the agent has for it."""
-    if "exec" in tools and "exec_command" not in tools:
-        text = f"const r = await tools.exec_command({{cmd: {json.dumps(command)}}}); text(r.output);"
-        return {"type": "custom_tool_call", "id": f"ct_{name}", "call_id": name, "name": "exec", "input": text}
-    tool, word = ("exec_command", "cmd") if "exec_command" in tools else ("shell_command", "command")
-    return {"type": "function_call", "id": f"fc_{name}", "call_id": name, "name": tool, "arguments": json.dumps({word: command})}
+def _claude_call(word: str, text: str) -> tuple[str, Any]:
+    """Translate a step into a tool of Claude Code and its input."""
+    first, _, rest = text.partition(" ")
+    if word == "TOOL":
+        return first, json.loads(rest)
+    old, _, new = rest.partition(" => ")
+    task = {"description": "a part", "prompt": text.replace(" ;; ", "\n"), "subagent_type": "general-purpose", "run_in_background": True}
+    return {
+        "READ": ("Read", {"file_path": text}),
+        "WRITE": ("Write", {"file_path": first, "content": f"{rest}\n"}),
+        "EDIT": ("Edit", {"file_path": first, "old_string": old, "new_string": new}),
+        "ASK": ("AskUserQuestion", _question(text)),
+        "AGENT": ("Agent", task),
+    }.get(word, ("Bash", {"command": text, "description": "a step"}))
+
+
+def _codex_call(word: str, text: str) -> tuple[str, Any]:
+    """Translate a step into a tool of Codex and its input."""
+    first, _, rest = text.partition(" ")
+    if word == "TOOL":
+        return first, json.loads(rest)
+    old, _, new = rest.partition(" => ")
+    question = {key: value for key, value in _question(text)["questions"][0].items() if key != "multiSelect"}
+    return {
+        "DO": ("exec_command", {"cmd": text}),
+        "ESCALATE": ("exec_command", {"cmd": text, "sandbox_permissions": "require_escalated", "justification": "a step"}),
+        "READ": ("exec_command", {"cmd": f"cat {text}"}),
+        "WRITE": ("apply_patch", f"*** Begin Patch\n*** Add File: {first}\n+{rest}\n*** End Patch"),
+        "EDIT": ("apply_patch", f"*** Begin Patch\n*** Update File: {first}\n@@\n-{old}\n+{new}\n*** End Patch"),
+        "ASK": ("request_user_input", {"questions": [{"id": "choice", **question}]}),
+        "AGENT": ("spawn_agent", {"message": text.replace(" ;; ", "\n")}),
+    }[word]
+
+
+def _codex_tools(body: Any) -> dict[str, Any]:
+    """Collect the tools on offer by name, each with its ``namespace``; some models get them among the input."""
+    offered = [tool for part in (body, *body["input"]) for tool in part.get("tools") or []]
+    found = {tool.get("name"): tool for tool in offered}
+    return found | {tool["name"]: tool | {"namespace": group["name"]} for group in offered for tool in group.get("tools", [])}
+
+
+def _codex_item(name: str, tools: dict[str, Any], tool: str, given: Any) -> dict[str, Any]:
+    """Call a tool the way that this model has: by its name, from an ``exec`` script, or a patch through the shell."""
+    if tool == "request_user_input" and tool not in tools:
+        questions = [{"title": one["question"], "options": [option["label"] for option in one["options"]]} for one in given["questions"]]
+        tool, given = "request_user_input_async", {"questions": questions}
+    elif tool not in tools and "exec" in tools:
+        tool, given = "exec", f"const r = await tools.{tool}({json.dumps(given)}); text(r.output ?? r);"
+    elif tool == "apply_patch" and tool not in tools:
+        tool, given = "exec_command", {"cmd": f"apply_patch <<'EOF'\n{given}\nEOF"}
+    offered = tools.get(tool, {})
+    if "task_name" in offered.get("parameters", {}).get("properties", {}):
+        given = {"task_name": f"part_{name[:6]}", "fork_turns": "none"} | given
+    item = {"call_id": name, "name": tool} | {key: offered[key] for key in ("namespace",) if key in offered}
+    if isinstance(given, str):
+        return item | {"type": "custom_tool_call", "id": f"ct_{name}", "input": given}
+    return item | {"type": "function_call", "id": f"fc_{name}", "arguments": json.dumps(given)}
