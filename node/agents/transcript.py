@@ -1,4 +1,4 @@
-"""Data types for the lines of agents' transcripts, shared by the parsers for Claude Code and Codex.
+"""Data types for the lines of agents' transcripts, shared by the parsers of all agents.
 
 Transcripts are internal files of other programs: formats change with versions, crashes leave incomplete lines, and
 models choose the text. So the parsers convert each line to a few typed values, ignore unknown kinds, and count
@@ -11,7 +11,7 @@ import itertools
 import json
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Annotated, Any
 
@@ -22,7 +22,11 @@ from mesh.base.errors import PeerFault
 LINE_BYTES_MAX = 8 << 20
 """Bytes of one line of a transcript; a longer one is skipped and counted, and only its time is read if possible."""
 TEXT_CHARS_MAX = 2_000
-"""Characters of a prompt, a reply or a tool's argument that are read; the rest is cut off."""
+"""Characters of a tool's main argument or result that are read; the rest is cut off."""
+PROSE_CHARS_MAX = 16_000
+"""Characters of a prompt or a reply that are read; the rest is cut off."""
+PATH_CHARS_MAX = 4_096
+"""Characters of a path in a transcript that are read; the rest is cut off."""
 CALLS_MAX = 64
 """Tool calls or results read from one line of a transcript; further ones are ignored."""
 TOKENS_MAX = 1 << 40
@@ -66,6 +70,19 @@ class Kind(Enum):
     """A command has finished, with its start and end time."""
     TITLE = "title"
     """The session's title."""
+
+
+@dataclass(frozen=True, slots=True)
+class Owner:
+    """The session of a transcript, as far as its path shows.
+
+    Attributes:
+        session: Id of the session; empty if only the lines contain it.
+        helper: The transcript is a sub-agent's.
+    """
+
+    session: str
+    helper: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +130,8 @@ class ToolCall:
         subject: The command, file path or URL, as written by the model.
         asks: The call requests a permission from the user, as far as the line shows.
         question: The tool itself asks the user a question.
+        edits: Files that the call changes, as written by the model.
+        input: All arguments as parsed JSON, unchecked.
     """
 
     call_id: str
@@ -120,6 +139,8 @@ class ToolCall:
     subject: str
     asks: bool = False
     question: bool = False
+    edits: tuple[str, ...] = ()
+    input: dict[str, Any] = field(default_factory=dict, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,10 +149,18 @@ class ToolResult:
 
     Attributes:
         verdict: ``approve`` or ``deny`` if the line proves that the user answered a prompt, else None.
+        failed: The call ended with an error, or was refused.
+        text: Start of the output, not redacted.
+        subagent: Id of the sub-agent that the call started.
+        ran: False if the agent dropped the call before its hooks, as with invalid input or an unknown tool.
     """
 
     call_id: str
     verdict: str | None = None
+    failed: bool = False
+    text: str = ""
+    subagent: str | None = None
+    ran: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,6 +200,7 @@ class Row:
         waited_ms: Time that a command waited before it ran.
         ran_ms: Time that a command has run which still goes on.
         costs: Cost of the whole session so far, by model.
+        subagent: Id of the sub-agent that wrote the line.
     """
 
     kind: Kind
@@ -198,6 +228,7 @@ class Row:
     waited_ms: int | None = None
     ran_ms: int | None = None
     costs: tuple[StatedCost, ...] = ()
+    subagent: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -295,6 +326,14 @@ def instant_ms(value: Any, unit_ms: int) -> int | None:
 def mapping(value: Any) -> dict[str, Any]:
     """Return a value from parsed JSON if it is an object, else an empty one."""
     return value if type(value) is dict else {}
+
+
+def text_of(content: Any, chars_max: int) -> str:
+    """Return the text of a message's content, which is a string or a list of blocks with a field ``text``."""
+    if type(content) is list:
+        texts = [block.get("text") for block in content[:CALLS_MAX] if type(block) is dict]
+        content = "\n".join([text[:chars_max] for text in texts if type(text) is str and text])
+    return word(content, chars_max) or ""
 
 
 _SUBJECT_KEYS = ("command", "cmd", "file_path", "notebook_path", "path", "url", "query", "pattern", "description")

@@ -12,8 +12,8 @@ from typing import Any
 from mesh.base.clock import rfc3339
 from mesh.base.db import Connection
 from mesh.base.errors import Usage
-from node.agents import claude_transcript as claude
-from node.agents import codex_transcript as codex
+from node.agents.claude import transcript as claude
+from node.agents.codex import transcript as codex
 from node.agents.pricing import ModelTotal, PriceTable, cost_of
 from node.agents.transcript import BadLine, Kind, Row, StatedCost, one_line
 from node.messages.sessions import EVENT_BYTES_MAX, EVENTS_MAX

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from mesh.base.clock import Now
-from node.agents.claude_transcript import NOTE_BYTES_MAX, parse_note_untrusted
+from node.agents.claude.transcript import NOTE_BYTES_MAX, parse_note_untrusted
 from node.agents.transcript import ProcessNote
 from node.sessions.status import Life
 from node.sessions.store import Key

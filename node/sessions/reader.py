@@ -11,14 +11,13 @@ import hashlib
 import os
 import re
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import BinaryIO, cast
 
 from mesh.base.clock import parse_rfc3339_ms
-from node.agents import claude_transcript as claude
-from node.agents import codex_transcript as codex
+from node.agents.formats import FORMATS
 from node.agents.transcript import LINE_BYTES_MAX, BadLine, Row, TokenUsage, salvage
 from node.sessions.store import ReadPosition
 from node.sessions.transcript_state import PromptOutcome, Redact, TranscriptReducer, TranscriptState
@@ -38,10 +37,6 @@ PACKED_BYTES_MAX = 1 << 30
 """Unpacked bytes that are read of a transcript that Codex has compressed; the rest is ignored."""
 
 _STAMP = re.compile(rb'"timestamp" ?: ?"([^"]{10,40})"')
-_PARSERS: dict[str, Callable[[bytes], Row | None]] = {
-    "claude": claude.parse_line_untrusted,
-    "codex": codex.parse_line_untrusted,
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +81,7 @@ class _Progress:
     """Intermediate results while one file is read."""
 
     reducer: TranscriptReducer
-    parse: Callable[[bytes], Row | None]
+    parse: Callable[[bytes], Sequence[Row]]
     usages: dict[str, TokenUsage] = field(default_factory=dict)
     answers: list[PromptOutcome] = field(default_factory=list)
     lines: int = 0
@@ -99,23 +94,10 @@ class _Progress:
         if not line.strip():
             return
         self.lines += 1
-        try:
-            row = self.parse(line)
-        except BadLine:
-            self.bad += 1
-            row = self._salvaged(line)
-        if row is not None:
+        rows, valid = _parse_line(self.parse, line)
+        self.bad += not valid
+        for row in rows:
             self._apply(row)
-
-    def _salvaged(self, line: bytes) -> Row | None:
-        for part in salvage(line):
-            try:
-                row = self.parse(part)
-            except BadLine:
-                continue
-            if row is not None and row.at_ms is not None:
-                return row
-        return None
 
     def _apply(self, row: Row) -> None:
         answer = self.reducer.apply(row)
@@ -132,6 +114,25 @@ class _Progress:
         self.lines += 1
         for stamp in _STAMP.findall(ends):
             self.last_ms = max(self.last_ms, parse_rfc3339_ms(stamp.decode(errors="replace")) or 0)
+
+
+def _parse_line(parse: Callable[[bytes], Sequence[Row]], line: bytes) -> tuple[Sequence[Row], bool]:
+    """Return the events of a line and whether it is valid; of an invalid one, those of a complete record at its end."""
+    with suppress(BadLine):
+        return parse(line), True
+    for part in salvage(line):
+        with suppress(BadLine):
+            rows = parse(part)
+            if rows and rows[0].at_ms is not None:
+                return rows, False
+    return (), False
+
+
+def last_rows(agent: str, path: str, bytes_max: int) -> list[Row]:
+    """Read the events in the last bytes of a transcript, oldest first and not redacted; empty if it cannot be read."""
+    data = read_end(path, bytes_max)
+    lines = data.split(b"\n")[len(data) == bytes_max :]
+    return [row for line in lines for row in _parse_line(FORMATS[agent].parse, line)[0]]
 
 
 def read_new(found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, redact: Redact) -> ReadOutcome | None:
@@ -198,7 +199,7 @@ def _read(
     if not fresh and position is not None:
         checked += min(position.offset, TAIL_BYTES)
     start = _start(found, None if fresh else position)
-    progress = _Progress(TranscriptReducer(found.agent, start.state), _PARSERS[found.agent])
+    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper), FORMATS[found.agent].parse)
     offset, skipping, count, more = _read_lines(file, start.offset, start.skipping, progress, budget_bytes)
     more = more and not (isinstance(file, zstd.ZstdFile) and offset >= PACKED_BYTES_MAX)
     reducer = progress.reducer

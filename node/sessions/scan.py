@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import heapq
 import os
-import re
 import stat
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from mesh.base.clock import Now
+from node.agents.formats import FORMATS
 from node.sessions.reader import TranscriptFile
 
 DEPTH_MAX = 5
@@ -29,7 +29,6 @@ WALK_PERIOD_S = 5.0
 """Least time between two full scans, in seconds; after a slow one the pause is longer."""
 WALK_REST = 100
 """Pause after a full scan, as a multiple of its duration."""
-_ROLLOUT = re.compile(r"rollout-.*-([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})\.jsonl(?:\.zst)?\Z")
 _INODE_MASK = (1 << 63) - 1
 
 
@@ -101,17 +100,8 @@ def look(agent: str, root: str, path: str) -> TranscriptFile | None:
 def _session_in_path(agent: str, root: str, path: str) -> tuple[str | None, bool]:
     """Return the session id from a file's path (empty if only its lines contain it), and whether it is a helper's."""
     parts = os.path.relpath(path, root).encode(errors="backslashreplace").decode().split(os.sep)
-    stem = parts[-1].removesuffix(".jsonl")
-    if agent == "codex":
-        rollout = _ROLLOUT.match(parts[-1])
-        return (rollout[1], False) if rollout else (None, False)
-    if not parts[-1].endswith(".jsonl"):
-        return None, False
-    if "subagents" in parts[2:-1]:
-        return parts[parts.index("subagents", 2) - 1], True
-    if stem.startswith("agent-"):
-        return "", True
-    return (stem, False) if len(parts) == 2 else (None, False)
+    owner = FORMATS[agent].owner_of(parts)
+    return (None, False) if owner is None else (owner.session, owner.helper)
 
 
 class TranscriptScan:

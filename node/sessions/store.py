@@ -139,6 +139,24 @@ class SessionRow:
     bad: int
 
 
+@dataclass(frozen=True, slots=True)
+class Subagent:
+    """A sub-agent of a session, at any depth.
+
+    Attributes:
+        parent: Id of the sub-agent that started it; None if the session itself did.
+        path: Its transcript.
+        ended_ms: Time when it finished or was stopped; None if its transcript ends in the middle of its work.
+    """
+
+    id: str
+    parent: str | None
+    path: str
+    last_ms: int
+    ended_ms: int | None
+    state: TranscriptState
+
+
 def source_id(agent: str, call_id: str) -> bytes:
     """Return the id of a decision, derived from its tool call, so that copies of a transcript do not count twice."""
     return hashlib.blake2b(f"{agent}\0{call_id}".encode(errors="replace"), digest_size=16).digest()
@@ -218,6 +236,20 @@ def files_of(connection: Connection, agent: str, session: str, limit: int) -> li
         (agent, session, limit),
     )
     return [(row[0], bool(row[1]), *row[2:]) for row in rows]
+
+
+def subagents_of(connection: Connection, agent: str, session: str, limit: int) -> list[Subagent]:
+    """List the sub-agents of a session whose transcripts exist, the most recently active first."""
+    rows = connection.execute(
+        f"SELECT {_POSITION_COLUMNS} FROM files WHERE id IN "
+        "(SELECT id FROM files WHERE agent=? AND session=? AND helper=1 AND gone_ms IS NULL ORDER BY last_ms DESC LIMIT ?) ORDER BY last_ms DESC",
+        (agent, session, limit),
+    )
+    return [
+        Subagent(state.subagent, state.started_by, found.path, found.last_ms, found.last_ms if state.turn_over else None, state)
+        for found in map(_position, rows)
+        if (state := found.state).subagent is not None
+    ]
 
 
 def session_row(connection: Connection, agent: str, session: str) -> SessionRow | None:

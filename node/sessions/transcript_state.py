@@ -6,12 +6,24 @@ kept as they are while lines are read, and redacted when the state is stored.
 
 from __future__ import annotations
 
+import posixpath
+from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Annotated
 
 from mesh.base.codec import Count, Range, Size
-from node.agents.transcript import MODELS_MAX, Kind, QuotaNote, Row, StatedCost, ToolCall, fit, one_line
+from node.agents.transcript import (
+    MODELS_MAX,
+    Kind,
+    QuotaNote,
+    Row,
+    StatedCost,
+    ToolCall,
+    ToolResult,
+    fit,
+    one_line,
+)
 
 Redact = Callable[[str], str]
 """Function that removes secrets and personal data from a text."""
@@ -20,7 +32,13 @@ PENDING_MAX = 32
 """Open tool calls remembered for one transcript; beyond it the oldest are dropped."""
 SUBJECT_BYTES_MAX = 2_048
 """Bytes of the command, path or URL of an open tool call; the rest is cut off."""
-STATE_BYTES_MAX = 128 << 10
+RECENT_CALLS_MAX = 16
+"""Finished tool calls remembered for one transcript; beyond it the oldest are dropped."""
+EDITS_MAX = 32
+"""Edited files remembered for one transcript; beyond it those edited longest ago are dropped."""
+WORDS_BYTES_MAX = 400
+"""Bytes of an agent's last words that are stored; the rest is cut off."""
+STATE_BYTES_MAX = 256 << 10
 """Bytes of the stored state of one transcript; if it is larger or unreadable, it is dropped and the transcript is read
 again from the start."""
 WAITED_MS_MIN = 250
@@ -50,6 +68,35 @@ class PendingCall:
 
 
 @dataclass(frozen=True, slots=True)
+class FinishedCall:
+    """A tool call with a result.
+
+    Attributes:
+        ran: False if the agent dropped the call before its hooks, as with invalid input or an unknown tool.
+    """
+
+    call_id: Annotated[str, Size(1, 800)]
+    tool: Annotated[str, Size(1, 800)]
+    at_ms: Annotated[int, TIME]
+    ended_ms: Annotated[int, TIME]
+    ran: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Edit:
+    """A file that a tool call has changed.
+
+    Attributes:
+        path: Absolute if the working folder is known; not redacted, and links are not resolved.
+        call_id: The call, as long as it has no result; it may still be refused.
+    """
+
+    path: Annotated[str, Size(0, 1_024)]
+    at_ms: Annotated[int, TIME]
+    call_id: Annotated[str, Size(1, 800)] | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class Quota:
     """The last reported state of a usage quota."""
 
@@ -73,6 +120,19 @@ class TranscriptState:
         folder: First working folder, which determines the project; ``cwd`` is the last one.
         project: Project of that folder when its repository was last there.
         costs: The agent's own figures for the cost of the session.
+        title: The agent's or user's title for the session, else its first prompt.
+        last_words: Start of the last prose of the model, in one line.
+        finished: The latest calls that have a result, oldest first.
+        edits: The latest edit of each file, oldest first.
+        planned: Edits of calls that have no result yet.
+        errors: Number of tool calls that failed, without those that the user refused.
+        closed: The user has closed the session, as with ``/exit``, and nothing has happened since.
+        failure: Error with which the agent gave up its last turn, such as an API that stayed down.
+        subagent: Id of the sub-agent whose transcript this is.
+        started_by: Id of the sub-agent that started this one; None if the session itself did.
+        started_in: Id of the tool call that started this sub-agent.
+        role: Type of this sub-agent, such as ``Explore``.
+        turn_ms: Time of the latest prompt.
     """
 
     session: Annotated[str, Size(0, 64)] | None = None
@@ -101,6 +161,23 @@ class TranscriptState:
     folder: Annotated[str, Size(0, 4_096)] | None = None
     project: Annotated[str, Size(0, 64)] | None = None
     costs: Annotated[tuple[StatedCost, ...], Count(MODELS_MAX)] = ()
+    last_words: Annotated[str, Size(0, WORDS_BYTES_MAX)] | None = None
+    finished: Annotated[tuple[FinishedCall, ...], Count(RECENT_CALLS_MAX)] = ()
+    edits: Annotated[tuple[Edit, ...], Count(EDITS_MAX)] = ()
+    planned: Annotated[tuple[Edit, ...], Count(EDITS_MAX)] = ()
+    errors: Annotated[int, TOKENS] = 0
+    closed: bool = False
+    failure: Annotated[str, Size(0, 200)] | None = None
+    subagent: Annotated[str, Size(0, 64)] | None = None
+    started_by: Annotated[str, Size(0, 64)] | None = None
+    started_in: Annotated[str, Size(0, 800)] | None = None
+    role: Annotated[str, Size(0, 800)] | None = None
+    turn_ms: Annotated[int, TIME] | None = None
+
+    @property
+    def turn_over(self) -> bool:
+        """True if the last event ends a turn."""
+        return self.event in (Kind.ENDED.value, Kind.INTERRUPTED.value) or (self.final and not self.open_calls)
 
     @property
     def open_calls(self) -> tuple[PendingCall, ...]:
@@ -133,11 +210,12 @@ class TranscriptReducer:
     """Updates the state of one transcript with each new line.
 
     Args:
-        agent: ``claude`` or ``codex``.
+        agent: Name of the agent.
         state: State to continue from; None for a new transcript.
+        helper: The transcript is a sub-agent's own; elsewhere a sub-agent's lines do not say what the session does.
     """
 
-    def __init__(self, agent: str, state: TranscriptState | None = None) -> None:
+    def __init__(self, agent: str, state: TranscriptState | None = None, *, helper: bool = False) -> None:
         state = state or TranscriptState()
         self.agent = agent
         self.session, self.parent, self.cwd, self.branch = state.session, state.parent, state.cwd, state.branch
@@ -149,6 +227,12 @@ class TranscriptReducer:
         self.totals, self.forked = state.totals, state.forked
         self.asked, self.reviewed, self.ruled = state.asked, state.reviewed, state.ruled
         self.folder, self.project, self.costs = state.folder or state.cwd, state.project, state.costs
+        self.helper, self.subagent, self.started_by, self.started_in = helper, state.subagent, state.started_by, state.started_in
+        self.last_words, self.errors, self.closed, self.failure = state.last_words, state.errors, state.closed, state.failure
+        self.finished = deque(state.finished, RECENT_CALLS_MAX)
+        self.turn_ms, self.role = state.turn_ms, state.role
+        self.edits = {edit.path: edit.at_ms for edit in state.edits}
+        self.planned = deque(state.planned, EDITS_MAX)
 
     def apply(self, row: Row) -> PromptOutcome | None:
         """Update the state with one line.
@@ -162,7 +246,7 @@ class TranscriptReducer:
         self._update_context(row)
         self._update_usage(row)
         answer = self._update_calls(row)
-        if row.kind in _EVENT_KINDS and not row.helper:
+        if row.kind in _EVENT_KINDS and (self.helper or not row.helper):
             self._update_event(row)
         if row.kind is Kind.TITLE:
             self.title = row.text
@@ -177,6 +261,8 @@ class TranscriptReducer:
             return
         self.session = self.session or row.session
         self.parent = self.parent or row.parent
+        if self.helper or self.parent:
+            self.subagent = self.subagent or row.subagent
         self.folder = self.folder or row.cwd
         self.cwd = row.cwd or self.cwd
         self.branch = row.branch or self.branch
@@ -210,6 +296,7 @@ class TranscriptReducer:
             return self._note_ran(row)
         answer = None
         for result in row.results:
+            self._finish(result, row.at_ms or 0)
             for call_id in [call_id for call_id in self.pending if call_id.partition("#")[0] == result.call_id]:
                 asked = self.pending.pop(call_id)
                 if row.ran_ms is not None and row.at_ms is not None:
@@ -222,11 +309,26 @@ class TranscriptReducer:
                     answer = self._outcome(asked, verdict, row) or answer
         return answer
 
+    def _finish(self, result: ToolResult, at_ms: int) -> None:
+        """Record the end of a call; its edits count only if it succeeded."""
+        if call := self.pending.get(result.call_id):
+            self.finished.append(FinishedCall(call.call_id, call.tool, _time(call.at_ms) or 0, _time(at_ms) or 0, result.ran))
+        self.errors += result.failed and result.verdict != "deny"
+        for edit in [edit for edit in self.planned if edit.call_id == result.call_id]:
+            self.planned.remove(edit)
+            if not result.failed:
+                self.edits.pop(edit.path, None)
+                self.edits[edit.path] = at_ms
+                if len(self.edits) > EDITS_MAX:
+                    del self.edits[next(iter(self.edits))]
+
     def _outcome(self, asked: PendingCall, verdict: str | None, row: Row) -> PromptOutcome | None:
         at_ms = row.at_ms if row.at_ms is not None else asked.at_ms
         return (verdict and PromptOutcome(asked.call_id, asked.tool, asked.subject, verdict, row.cwd or self.cwd, at_ms)) or None
 
     def _open(self, call: ToolCall, at_ms: int) -> None:
+        for path in call.edits:
+            self.planned.append(Edit(fit(posixpath.normpath(posixpath.join(self.cwd or "", path)), 1_024), 0, call.call_id))
         if call.call_id not in self.pending and len(self.pending) >= PENDING_MAX:
             self.pending.pop(next(iter(self.pending)))
         self.pending[call.call_id] = PendingCall(
@@ -270,6 +372,10 @@ class TranscriptReducer:
         if row.kind is Kind.RETRY and self.event == Kind.ENDED.value:
             return
         self._count_turn(row)
+        if row.text and row.kind is Kind.REPLY:
+            self.last_words = row.text
+        elif row.kind is Kind.PROMPT:
+            self.turn_ms = row.at_ms
         self.event = row.kind.value
         self.event_ms = row.at_ms if row.at_ms is not None else self.event_ms
         self.final = row.final
@@ -316,6 +422,18 @@ class TranscriptReducer:
             folder=_fit(self.folder, 4_096),
             project=self.project,
             costs=self.costs,
+            last_words=self.last_words and one_line(redact(self.last_words[:2_000]), WORDS_BYTES_MAX),
+            finished=tuple(self.finished),
+            edits=tuple(Edit(path, _time(at_ms) or 0) for path, at_ms in self.edits.items()),
+            planned=tuple(self.planned),
+            errors=self.errors,
+            closed=self.closed,
+            failure=self.failure and one_line(redact(self.failure), 200),
+            subagent=_fit(self.subagent, 64),
+            started_by=_fit(self.started_by, 64),
+            started_in=self.started_in,
+            role=self.role,
+            turn_ms=_time(self.turn_ms),
         )
 
 

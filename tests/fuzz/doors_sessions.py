@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from mesh.base.codec import encode
 from mesh.base.names import NodeId, OwnerId
 from mesh.base.ports import Entry
-from node.agents import claude_transcript as claude
-from node.agents import codex_transcript as codex
+from node.agents.claude import transcript as claude
+from node.agents.codex import transcript as codex
 from node.agents.transcript import BadLine, load_object_untrusted, salvage
 from node.control.call import parse_request_untrusted, post_signal_untrusted
 from node.sessions.session_records import remote_bodies_untrusted
@@ -145,9 +145,9 @@ def take_signal(data: bytes) -> None:
 
 
 SESSIONS = {
-    "node.agents.claude_transcript.parse_line_untrusted": transcript("claude"),
-    "node.agents.codex_transcript.parse_line_untrusted": transcript("codex"),
-    "node.agents.claude_transcript.parse_note_untrusted": Door(claude.parse_note_untrusted, (json.dumps(NOTE).encode(),), near=NOTES),
+    "node.agents.claude.transcript.parse_line_untrusted": transcript("claude"),
+    "node.agents.codex.transcript.parse_line_untrusted": transcript("codex"),
+    "node.agents.claude.transcript.parse_note_untrusted": Door(claude.parse_note_untrusted, (json.dumps(NOTE).encode(),), near=NOTES),
     "node.agents.transcript.load_object_untrusted": Door(load_object_untrusted, (b'{"type":"user"}',)),
     "node.sessions.summary.body_untrusted": Door(take_body, (encode(BODY),)),
     "node.sessions.session_records.remote_bodies_untrusted": Door(take_bodies, (encode(BODY),)),

@@ -2,7 +2,7 @@ import json
 
 import pytest
 
-from node.agents.claude_transcript import is_bookkeeping, parse_line_untrusted, parse_note_untrusted
+from node.agents.claude.transcript import is_bookkeeping, parse_line_untrusted, parse_note_untrusted
 from node.agents.transcript import BadLine, Kind
 from tests.fakes.transcripts import START_MS, STEP_MS, Claude, claude_usage, compact, process_note
 

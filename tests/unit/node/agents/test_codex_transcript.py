@@ -2,7 +2,7 @@ import json
 
 import pytest
 
-from node.agents.codex_transcript import is_bookkeeping, parse_line_untrusted
+from node.agents.codex.transcript import is_bookkeeping, parse_line_untrusted
 from node.agents.transcript import BadLine, Kind
 from tests.fakes.transcripts import Codex, compact
 

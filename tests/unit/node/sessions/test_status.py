@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.agents import claude_transcript as claude
+from node.agents.claude import transcript as claude
 from node.sessions.status import SETTLE_MS, STATUSES, STUCK_MS, UNKNOWN_MS, Life, judge
 from node.sessions.transcript_state import Quota, TranscriptReducer, TranscriptState
 from tests.fakes.transcripts import Claude

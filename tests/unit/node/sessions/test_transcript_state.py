@@ -3,8 +3,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.base.codec import decode_untrusted, encode
-from node.agents import claude_transcript as claude
-from node.agents import codex_transcript as codex
+from node.agents.claude import transcript as claude
+from node.agents.codex import transcript as codex
 from node.sessions.transcript_state import (
     PENDING_MAX,
     STATE_BYTES_MAX,

@@ -8,15 +8,19 @@ from __future__ import annotations
 
 import itertools
 import re
+from collections.abc import Sequence
 from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms
+from node.agents.calls import edited_paths
 from node.agents.transcript import (
     CALLS_MAX,
     MODELS_MAX,
+    PROSE_CHARS_MAX,
     TEXT_CHARS_MAX,
     BadLine,
     Kind,
+    Owner,
     ProcessNote,
     QuotaNote,
     Row,
@@ -29,6 +33,7 @@ from node.agents.transcript import (
     load_object_untrusted,
     mapping,
     subject_of,
+    text_of,
     word,
 )
 
@@ -50,6 +55,17 @@ _USER_SOURCES = frozenset({"user_temporary", "user_permanent"})
 _LIMIT_TEXT = re.compile(r"(?:usage|session|weekly|[0-9]+-hour) limit|hit your limit", re.IGNORECASE)
 _LIMIT_RESET = re.compile(r"\|([0-9]{10})\b")
 _SYNTHETIC = "<synthetic>"
+
+
+def owner_of(parts: Sequence[str]) -> Owner | None:
+    """Return the session of a file, given the parts of its path below ``projects``; None if it is no transcript."""
+    if not parts[-1].endswith(".jsonl"):
+        return None
+    if "subagents" in parts[2:-1]:
+        return Owner(parts[parts.index("subagents", 2) - 1], helper=True)
+    if parts[-1].startswith("agent-"):
+        return Owner("", helper=True)
+    return Owner(parts[-1].removesuffix(".jsonl")) if len(parts) == 2 else None
 
 
 def is_bookkeeping(line: bytes) -> bool:
@@ -96,6 +112,7 @@ def _row(kind: Kind, row: dict[str, Any], **more: Any) -> Row:
         branch=word(row.get("gitBranch")),
         person=None if entrypoint is None else entrypoint == "cli",
         helper=row.get("isSidechain") is True or word(row.get("agentId")) is not None,
+        subagent=word(row.get("agentId"), 64),
         **more,
     )
 
@@ -108,10 +125,7 @@ def _blocks(message: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def _text(message: dict[str, Any]) -> str:
-    content = message.get("content")
-    if type(content) is str:
-        return word(content, TEXT_CHARS_MAX) or ""
-    return next((text for block in _blocks(message) if (text := word(block.get("text"), TEXT_CHARS_MAX))), "")
+    return text_of(message.get("content"), PROSE_CHARS_MAX)
 
 
 def _usage(row: dict[str, Any], message: dict[str, Any], model: str | None) -> TokenUsage | None:
@@ -135,8 +149,8 @@ def _calls(message: dict[str, Any]) -> tuple[ToolCall, ...]:
     for block in _blocks(message):
         call_id, tool = word(block.get("id")), word(block.get("name"))
         if block.get("type") == "tool_use" and call_id and tool:
-            question = tool in QUESTION_TOOLS
-            calls.append(ToolCall(call_id, tool, subject_of(mapping(block.get("input"))), question=question))
+            given = mapping(block.get("input"))
+            calls.append(ToolCall(call_id, tool, subject_of(given), False, tool in QUESTION_TOOLS, edited_paths(tool, given), given))
     return tuple(calls)
 
 
@@ -193,8 +207,13 @@ def _user_line(row: dict[str, Any]) -> Row | None:
     answered = [b for b in _blocks(message) if b.get("type") == "tool_result"]
     if answered:
         verdict = _verdict(row) if len(answered) == 1 else None
-        ids = [word(block.get("tool_use_id")) for block in answered]
-        return _row(Kind.RESULTS, row, results=tuple(ToolResult(i, verdict) for i in ids if i))
+        started = word(mapping(row.get("toolUseResult")).get("agentId"), 64) if len(answered) == 1 else None
+        results = [
+            ToolResult(call_id, verdict, block.get("is_error") is True, text_of(block.get("content"), TEXT_CHARS_MAX), started)
+            for block in answered
+            if (call_id := word(block.get("tool_use_id")))
+        ]
+        return _row(Kind.RESULTS, row, results=tuple(results))
     text = _text(message)
     if text.startswith(_INTERRUPTED):
         return _row(Kind.INTERRUPTED, row)

@@ -10,13 +10,16 @@ from __future__ import annotations
 import itertools
 import json
 import re
+from collections.abc import Sequence
 from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms
+from node.agents.calls import edited_paths
 from node.agents.transcript import (
     TEXT_CHARS_MAX,
     BadLine,
     Kind,
+    Owner,
     QuotaNote,
     Row,
     TokenUsage,
@@ -27,9 +30,11 @@ from node.agents.transcript import (
     load_object_untrusted,
     mapping,
     subject_of,
+    text_of,
     word,
 )
 
+_ROLLOUT = re.compile(r"rollout-.*-([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})\.jsonl(?:\.zst)?\Z")
 _RECORD = b'{"timestamp"'
 _HEAD_BYTES = 400
 _TYPES = re.compile(rb'"type" ?: ?"([a-z_]+)"')
@@ -70,6 +75,12 @@ SCRIPT_CHARS_MAX = 64 << 10
 """Characters of a script of the tool ``exec`` that are searched for commands; the rest is ignored."""
 SCRIPT_CALLS_MAX = 16
 """Commands read from one script of the tool ``exec``; further ones are ignored."""
+
+
+def owner_of(parts: Sequence[str]) -> Owner | None:
+    """Return the session of a file, given the parts of its path below ``sessions``; None if it is no rollout."""
+    rollout = _ROLLOUT.match(parts[-1])
+    return Owner(rollout[1]) if rollout else None
 
 
 def is_bookkeeping(line: bytes) -> bool:
@@ -122,6 +133,7 @@ def _meta(payload: dict[str, Any], at_ms: int | None) -> Row:
         person=(source == "cli" or (source == "vscode" and payload.get("originator") == _TERMINAL))
         and payload.get("thread_source", "user") == "user",
         helper=helper,
+        subagent=session if helper else None,
         forked=payload.get("forked_from_id") is not None,
     )
 
@@ -166,7 +178,7 @@ def _item(payload: dict[str, Any], at_ms: int | None) -> Row | None:
         stopped = _ABORTED.search(text[-200:].rstrip()) is not None
         runs = _STILL_RUNS.search(text[:400])
         ran_ms = int(float(runs[1]) * 1000) if runs else None
-        return Row(Kind.RESULTS, at_ms, results=(ToolResult(call_id, "deny" if stopped else None),), ran_ms=ran_ms)
+        return Row(Kind.RESULTS, at_ms, results=(ToolResult(call_id, "deny" if stopped else None, stopped, text_of(output, TEXT_CHARS_MAX)),), ran_ms=ran_ms)
     if kind not in ("function_call", "custom_tool_call", "local_shell_call"):
         return None
     written = payload.get("input")
@@ -177,7 +189,8 @@ def _item(payload: dict[str, Any], at_ms: int | None) -> Row | None:
             return Row(Kind.REPLY, at_ms, calls=calls)
     arguments = _arguments(payload)
     asks = arguments.get("sandbox_permissions") == "require_escalated" or arguments.get("with_escalated_permissions") is True
-    call = ToolCall(call_id, word(payload.get("name")) or "shell", subject_of(arguments) or word(written, 2000) or "", asks=asks)
+    tool, given = word(payload.get("name")) or "shell", arguments or {"input": written}
+    call = ToolCall(call_id, tool, subject_of(arguments) or word(written, 2000) or "", asks, False, edited_paths(tool, given), given)
     return Row(Kind.REPLY, at_ms, calls=(call,))
 
 
