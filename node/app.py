@@ -11,8 +11,8 @@ import logging
 import os
 import secrets
 import signal
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import ExitStack, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from contextlib import closing as closes
 from dataclasses import dataclass
 from functools import partial
@@ -21,7 +21,7 @@ from pathlib import Path
 import trio
 
 from hive.knowledge import store as hive_store
-from hive.knowledge.curator import open_curator
+from hive.knowledge.curator import Curator, open_curator
 from hive.redaction.redact import redact
 from mesh.base.clock import Now, read_clock, version_ms
 from mesh.base.db import Database
@@ -49,6 +49,7 @@ from mesh.replica.rotate_key import PURPOSE as ROTATION_PURPOSE
 from mesh.replica.rotate_key import KeyRotation
 from node import VERSION
 from node.api.access import AccessHandlers
+from node.api.events import EventHandlers, record_task
 from node.api.fleet import FleetHandlers
 from node.api.hive import HiveHandlers
 from node.api.invites import InviteHandlers
@@ -76,7 +77,7 @@ from node.daemon.restore_mark import RestoreMarkFile
 from node.home.lock import choose_control_address
 from node.home.paths import Home
 from node.journal import store as journal_store
-from node.journal.journal import open_journal
+from node.journal.journal import Journal, open_journal
 from node.messages.purposes import refusal
 from node.messages.sessions import PURPOSE_RECENT
 from node.sessions import store as sessions_store
@@ -235,6 +236,48 @@ def _sealer(identity: Identity, keyring: GroupKeys, replica: Replica) -> FleetSe
     return FleetSealer(identity.node_id, keyring.fleet, is_mine, entropy=secrets.token_bytes)
 
 
+@dataclass(frozen=True, slots=True)
+class _Stores:
+    """The open databases beside ``mesh.db``."""
+
+    hive: Database
+    tasks: Database
+    journal: Database
+    grants: Register
+    sessions: Database
+
+
+@contextmanager
+def _open_stores(home: Home, mesh_db: Database) -> Iterator[_Stores]:
+    with ExitStack() as stack:
+
+        def kept(path: Path, schema: Sequence[str]) -> Database:
+            return stack.enter_context(closes(open_kept(mesh_db, path, partial(Database, path, schema))))
+
+        sessions = partial(Database, home.sessions_db, sessions_store.SCHEMA, durable=False)
+        yield _Stores(
+            hive=kept(home.hive_db, hive_store.SCHEMA),
+            tasks=kept(home.tasks_db, task_store.SCHEMA),
+            journal=kept(home.journal_db, journal_store.SCHEMA),
+            grants=stack.enter_context(closes(open_kept(mesh_db, home.grants_db, partial(Register, home.grants_db)))),
+            sessions=stack.enter_context(closes(open_rebuilt(home.sessions_db, sessions))),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class _Base:
+    """The parts from which the systems of tasks and of sessions are built; it is not passed beyond this module."""
+
+    home: Home
+    live: LiveSettings
+    stores: _Stores
+    identity: Identity
+    replica: Replica
+    overlay: Overlay
+    sealer: FleetSealer
+    addressed: AddressedSealer
+
+
 @asynccontextmanager
 async def open_node(
     home: Home, settings: Settings, overrides: Mapping[str, Value], ending: trio.Event
@@ -256,15 +299,7 @@ async def open_node(
     over, started = trio.Event(), read_clock()
     live = LiveSettings(home, settings, overrides)
     identity, database = _identity(home, settings)
-    with ExitStack() as stack:
-        stack.callback(database.close)
-        kept = partial(open_kept, database)
-        hive_db = stack.enter_context(closes(kept(home.hive_db, partial(Database, home.hive_db, hive_store.SCHEMA))))
-        tasks_db = stack.enter_context(closes(kept(home.tasks_db, partial(Database, home.tasks_db, task_store.SCHEMA))))
-        journal_db = stack.enter_context(closes(kept(home.journal_db, partial(Database, home.journal_db, journal_store.SCHEMA))))
-        register = stack.enter_context(closes(kept(home.grants_db, partial(Register, home.grants_db))))
-        sessions = partial(Database, home.sessions_db, sessions_store.SCHEMA, durable=False)
-        sessions_db = stack.enter_context(closes(open_rebuilt(home.sessions_db, sessions)))
+    with closes(database), _open_stores(home, database) as stores:
         keeper = RestoreMarkFile(home.mark_file, base32(identity.node_id), [home.mesh_db, home.hive_db, home.tasks_db, home.grants_db])
         listeners, bound = await _listen(settings)
         reach = Reachability(bound, settings.advertise)
@@ -277,17 +312,16 @@ async def open_node(
         sealer = _sealer(identity, keyring, replica)
         addressed = AddressedSealer(sealer, identity.node, identity.node_id, replica.member, entropy=secrets.token_bytes)
         pairing = InviteIssuer(database, identity, replica, read_clock, secrets.token_bytes, keyring, lambda: keeper.restored)
-        place = LocalPresence(live.name, f"hivemesh {VERSION}", boot, reach.addresses, reach.loopback, partial(_load, tasks_db, live))
+        place = LocalPresence(live.name, f"hivemesh {VERSION}", boot, reach.addresses, reach.loopback, partial(_load, stores.tasks, live))
         overlay = Overlay(replica, database, place, gatehouse.initiator, read_clock, secrets.token_bytes, links, gatehouse.responder, live.relays, keyring, refusal)
         doors = ListenerHandlers(gatehouse.responder, pairing.is_open, pairing.serve, lambda: reach.host_names, gatehouse.leaving_notice)
-        watcher = Watcher(
-            sessions_db, settings.sessions_claude_dir, settings.sessions_codex_dir, settings.sessions_listed_h, redact, read_clock
-        )
+        base = _Base(home, live, stores, identity, replica, overlay, sealer, addressed)
         async with (
-            open_journal(journal_db, read_clock) as journal,
+            open_journal(stores.journal, read_clock) as journal,
             _maybe_discovery(settings, reach, gatehouse, replica) as discovery,
-            open_curator(hive_db, replica, replica, sealer, read_clock) as curator,
-            _open_runs(home, live, tasks_db, overlay, replica, identity, addressed) as (runs, notices),
+            open_curator(stores.hive, replica, replica, sealer, read_clock) as curator,
+            _open_runs(base, journal) as (runs, notices),
+            _open_sessions(base, journal, runs, notices, curator) as sessions,
             trio.open_nursery() as nursery,
         ):
             arrivals_in, arrivals = trio.open_memory_channel[Link](ARRIVALS_WAITING_MAX)
@@ -295,18 +329,15 @@ async def open_node(
             nursery.start_soon(overlay.run, arrivals)
             nursery.start_soon(_run_sightings, discovery, gatehouse, overlay)
             nursery.start_soon(reach.run_look, overlay.network_changed)
-            nursery.start_soon(run_watch, watcher)
             nursery.start_soon(_run_ending, ending, over)
-            fleet = FleetHandlers(replica, watcher, sealer, read_clock, overlay, runs.agent_sessions)
-            knowledge = HiveHandlers(curator, watcher, trio.Lock())
-            access = AccessHandlers(replica, register)
-            recovery = RestoreRecovery(keeper, replica, register, links, partial(_signed_until, replica, boot, started), access.apply)
-            _start_sessions(nursery, watcher, fleet, knowledge)
+            access = AccessHandlers(replica, stores.grants)
+            recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(_signed_until, replica, boot, started), access.apply)
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
+            warnings = _joined(partial(live.warnings, replica.member), *(part.warnings for part in (recovery, access, pairing, rotation, journal, sessions)))
             machines = MachineHandlers(
                 identity, replica, overlay, database, discovery, gatehouse.knows_tag, boot, started, VERSION, reach.addresses,
-                reach.listening, lambda: (*live.warnings(replica.member), *recovery.warnings(), *access.warnings(), *pairing.warnings(), *rotation.warnings(), *journal.warnings()), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica),
+                reach.listening, warnings, live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica),
             )  # fmt: skip
             move = MeshMove(identity, replica, keyring, overlay, partial(decide_move, Path(home.data_dir))).move
             letting_in = InviteHandlers(
@@ -317,11 +348,15 @@ async def open_node(
             )  # fmt: skip
             for run in (machines.forgotten.run, recovery.run, access.run_revocations, membership.run_fleet_epochs, membership.run_renewals):
                 nursery.start_soon(run)
-            itself = NodeHandlers(home, machines, watcher, runs.refresh_sandbox, partial(live.reload, overlay.speak), ending.set)
-            verbs = _verbs(machines, letting_in, PairHandlers(letting_in), fleet, TaskHandlers(replica, runs, notices, watcher.listed), knowledge, access, membership, rotation, promotion, itself, recovery)
-            yield Inside(verbs, partial(_agents, watcher), partial(_facts, machines), over)
+            itself = NodeHandlers(home, machines, sessions.watcher, runs.refresh_sandbox, partial(live.reload, overlay.speak), ending.set)
+            verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)
+            yield Inside({**verbs, **sessions.verbs}, partial(_agents, sessions.watcher), partial(_facts, machines), over)
             overlay.close_nowait("the node is stopping")
             nursery.cancel_scope.cancel()
+
+
+def _joined(*sources: Callable[[], Sequence[str]]) -> Callable[[], tuple[str, ...]]:
+    return lambda: tuple(text for source in sources for text in source())
 
 
 def _signed_until(replica: Replica, boot: bytes, started: Now) -> int:
@@ -337,27 +372,20 @@ def _load(tasks_db: Database, live: LiveSettings) -> tuple[int, int]:
 
 
 @asynccontextmanager
-async def _open_runs(
-    home: Home,
-    live: LiveSettings,
-    database: Database,
-    overlay: Overlay,
-    replica: Replica,
-    identity: Identity,
-    sealer: AddressedSealer,
-) -> AsyncIterator[tuple[Tasks, Notifier]]:
+async def _open_runs(base: _Base, journal: Journal) -> AsyncIterator[tuple[Tasks, Notifier]]:
     """Open the task system, with desktop notifications for tasks that end while no command follows them."""
+    home, live, identity, replica = base.home, base.live, base.identity, base.replica
     notices = Notifier(live.notify, os.environ, replica)
     async with (
         open_tasks(
             read_settings=live.run_settings,
-            database=database,
-            channels=overlay,
+            database=base.stores.tasks,
+            channels=base.overlay,
             directory=replica,
             records=replica,
             signing_key=identity.node,
             mesh=identity.mesh,
-            sealer=sealer,
+            sealer=base.addressed,
             add_line=live.add_line,
             folder=home.tasks_dir,
             repositories=home.repos_dir,
@@ -366,6 +394,7 @@ async def _open_runs(
             clock=read_clock,
             entropy=secrets.token_bytes,
             ended=notices.notify,
+            entered=partial(record_task, journal, replica),
         ) as runs,
         trio.open_nursery() as nursery,
     ):
@@ -392,14 +421,46 @@ def _start_promotion(
     return PromoteHandlers(folder, database, identity, replica, overlay, sealer)
 
 
-def _start_sessions(nursery: trio.Nursery, watcher: Watcher, fleet: FleetHandlers, knowledge: HiveHandlers) -> None:
-    """Publish session changes to the mesh, answer requests for recent events, and transfer new decisions to the hive."""
-    nursery.start_soon(run_recent, fleet.channels.incoming(range(PURPOSE_RECENT, PURPOSE_RECENT + 1)), fleet.replica, watcher.recent_events)
-    to_fleet, for_fleet = trio.open_memory_channel[None](1)
-    to_hive, for_hive = trio.open_memory_channel[None](1)
-    nursery.start_soon(_run_wakes, watcher.changed, to_fleet, to_hive)
-    nursery.start_soon(fleet.run_publishing, for_fleet)
-    nursery.start_soon(knowledge.run_learning, for_hive)
+@dataclass(frozen=True, slots=True)
+class _Sessions:
+    """The opened parts around agents' sessions."""
+
+    watcher: Watcher
+    verbs: Mapping[str, VerbHandler]
+    warnings: Callable[[], tuple[str, ...]]
+
+
+@asynccontextmanager
+async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: Notifier, curator: Curator) -> AsyncIterator[_Sessions]:
+    """Open the watcher of this machine's sessions, and all that builds on it."""
+    settings, replica, overlay = base.live.current, base.replica, base.overlay
+    watcher = Watcher(base.stores.sessions, settings.sessions_claude_dir, settings.sessions_codex_dir, settings.sessions_listed_h, redact, read_clock)
+    async with (
+        trio.open_nursery() as nursery,
+    ):
+        nursery.start_soon(run_watch, watcher)
+        fleet = FleetHandlers(replica, watcher, base.sealer, read_clock, overlay, runs.agent_sessions)
+        knowledge = HiveHandlers(curator, watcher, trio.Lock())
+        nursery.start_soon(run_recent, overlay.incoming(range(PURPOSE_RECENT, PURPOSE_RECENT + 1)), replica, watcher.recent_events)
+        to_fleet, for_fleet = trio.open_memory_channel[None](1)
+        to_hive, for_hive = trio.open_memory_channel[None](1)
+        nursery.start_soon(_run_wakes, watcher.changed, to_fleet, to_hive)
+        nursery.start_soon(fleet.run_publishing, for_fleet)
+        nursery.start_soon(knowledge.run_learning, for_hive)
+        verbs = {
+            "fleet": fleet.fleet,
+            "session.show": fleet.session_show,
+            "session.recent": fleet.session_recent,
+            "hive.status": knowledge.status,
+            "hive.lessons": knowledge.lessons,
+            "hive.show": knowledge.show,
+            "hive.learn": knowledge.learn,
+            "hive.forget": knowledge.forget,
+            **TaskHandlers(replica, runs, notices, watcher.listed).by_name(),
+            **EventHandlers(journal, replica).by_name(),
+        }
+        yield _Sessions(watcher, verbs, _joined())
+        nursery.cancel_scope.cancel()
 
 
 def _agents(watcher: Watcher) -> list[ProcessKey]:
@@ -420,7 +481,7 @@ def _facts(machines: MachineHandlers) -> dict[str, object]:
 
 
 def _verbs(
-    machines: MachineHandlers, letting_in: InviteHandlers, pair: PairHandlers, fleet: FleetHandlers, runs: TaskHandlers, knowledge: HiveHandlers, access: AccessHandlers,
+    machines: MachineHandlers, letting_in: InviteHandlers, pair: PairHandlers, access: AccessHandlers,
     membership: MemberHandlers, rotation: KeyRotationHandlers, promotion: PromoteHandlers, itself: NodeHandlers, recovery: RestoreRecovery,
 ) -> Mapping[str, VerbHandler]:
     return {
@@ -450,15 +511,6 @@ def _verbs(
         "join.open": letting_in.join_open,
         "discover": machines.discover,
         "connect": machines.connect,
-        "fleet": fleet.fleet,
-        "session.show": fleet.session_show,
-        "session.recent": fleet.session_recent,
-        **runs.by_name(),
-        "hive.status": knowledge.status,
-        "hive.lessons": knowledge.lessons,
-        "hive.show": knowledge.show,
-        "hive.learn": knowledge.learn,
-        "hive.forget": knowledge.forget,
         "access.grant": access.grant,
         "access.list": access.list_grants,
         "access.revoke": access.revoke,

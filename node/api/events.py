@@ -42,20 +42,22 @@ class EventHandlers:
         head = {"at": rfc3339(entry.at_ms), "event": entry.event, "node": base32(me.node), "name": me.name}
         return {**head, "session": None, "task": None, "project": None, **entry.fields, **head}
 
-    def record_task(self, task: Task, state: str) -> None:
-        """Add the row for a state that a task has entered; its command or prompt stays in the task store."""
-        end = {"exit_code": task.exit_code, "reason": task.reason or None} if task.final and state == task.state else {}
-        self.journal.record(
-            f"task.{state}",
-            task=task.text_id,
-            project=task.spec.project or None,
-            attempt=task.key.attempt,
-            side=task.key.side,
-            requester=self._name(task.key.requester),
-            worker=self._name(task.worker),
-            **end,
-        )
 
-    def _name(self, node: NodeId) -> str:
-        member = self.directory.member(node)
+def record_task(journal: Journal, directory: Directory, task: Task, state: str) -> None:
+    """Add the row for a state that a task has entered; its command or prompt stays in the task store."""
+
+    def name(node: NodeId) -> str:
+        member = directory.member(node)
         return base32(node) if member is None else member.name
+
+    end = {"exit_code": task.exit_code, "reason": task.reason or None} if task.final and state == task.state else {}
+    journal.record(
+        f"task.{state}",
+        task=task.text_id,
+        project=task.spec.project or None,
+        attempt=task.key.attempt,
+        side=task.key.side,
+        requester=name(task.key.requester),
+        worker=name(task.worker),
+        **end,
+    )
