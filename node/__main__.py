@@ -23,6 +23,10 @@ def main() -> int:
     here = os.path.dirname(os.path.abspath(__file__))
     # Last the directory of this installation: with ``pip install --target`` it has the dependencies, and only PYTHONPATH names it.
     sys.path[:] = [_find_packages(here), *sys.path, os.path.dirname(here)]
+    if (words := _hook_arguments(sys.argv[1:])) is not None:
+        from node.hooks.program import run_hook
+
+        run_hook(words)
     try:
         from node.cli.entry import main as run_command
 
@@ -38,6 +42,15 @@ def main() -> int:
             return code
         os._exit(code & 0xFF)
     return code
+
+
+def _hook_arguments(words: list[str]) -> list[str] | None:
+    """Return the arguments of ``hook EVENT``, which has no time to load the argument parser; None for anything else."""
+    first = words[0] if words else ""
+    at = 2 if first == "--home" else 1 if first.startswith("--home=") else 0
+    if len(words) < at + 2 or words[at] != "hook" or words[at + 1].startswith("-") or "-h" in words or "--help" in words or os.isatty(0):
+        return None
+    return words[:at] + words[at + 1 :]
 
 
 def _ignore_python_path() -> None:

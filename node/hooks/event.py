@@ -5,11 +5,20 @@ An event is the agent's own claim: any process of the user can send one, so it n
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import math
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from mesh.base.codec import Malformed
 from node.control.caller import ProcessKey
+from node.hooks.protocol import EVENTS, LINE_BYTES_MAX, PARENTS_MAX, TEXT_CHARS_MAX
+from node.hooks.report import TEXT_FIELDS, parse_object_untrusted, text_of
+
+DEPTH_MAX = 32
+"""Levels of a tool's input; deeper ones become null, and the input counts as incomplete."""
+ID_CHARS_MAX = 128
+"""Characters of an id or a tool's name; a report with a longer session id is dropped, the others are cut."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,11 +31,11 @@ class HookEvent:
         at_ms: Start of the hook; events can arrive in another order.
         process: The agent's process, found among the parents of the hook.
         interactive: A person sits in front of the session; None if unknown.
-        complete: ``tool_input`` is whole; False if it was too large to send.
+        complete: ``tool_input`` is whole; False if it was too large to send, or had to be repaired.
         subagent: Id of the sub-agent that the event belongs to.
         text: The prompt, the last reply, the error or the notification.
         reason: Source of a start, reason of an end, or type of a notification.
-        background_tasks: Tasks that still run at the end of a turn.
+        background_tasks: Sub-agents that still run at the end of a turn.
         decision: The gate's decision about the tool call.
     """
 
@@ -58,8 +67,72 @@ class HookReply:
         verdict: ``allow``, ``deny``, or ``none`` to leave the decision to the agent.
         text: Reason of a denial, or a message for the agent at the end of a turn.
         tool_input: Input that replaces the call's own, with the answers to a question.
+        on_taken: Called once: with True if the hook got this reply, with False if it had stopped waiting.
     """
 
     verdict: str = "none"
     text: str = ""
     tool_input: Mapping[str, Any] | None = None
+    on_taken: Callable[[bool], None] | None = field(default=None, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """A line from the hooks' socket.
+
+    Attributes:
+        parents: Process ids of the hook's parents, nearest first.
+        waits: The hook waits for a reply.
+    """
+
+    event: HookEvent
+    parents: tuple[int, ...]
+    waits: bool
+
+
+def parse_report_untrusted(line: bytes, now_ms: int) -> Report:
+    """Parse a hook's report; a field of the wrong type counts as unknown.
+
+    Raises:
+        Malformed: The line is no report of a known event of a session.
+    """
+    raw = parse_object_untrusted(line) if len(line) <= LINE_BYTES_MAX else None
+    if raw is None:
+        raise Malformed("a hook's report is not a JSON object")
+    fields = _storable(raw, DEPTH_MAX)
+    agent, name, session = (text_of(fields, key) for key in ("agent", "name", "session"))
+    if name not in EVENTS.get(agent, ()) or not 0 < len(session) <= ID_CHARS_MAX or not session.isprintable():
+        raise Malformed("a hook's report names no known event of a session")
+
+    def typed(key: str, kind: type, default: object) -> Any:
+        return fields[key] if type(fields.get(key)) is kind else default
+
+    texts: dict[str, Any] = {
+        key: text_of(fields, key)[: TEXT_CHARS_MAX if key in ("cwd", "transcript", "text") else ID_CHARS_MAX].replace("\0", "?")
+        for key in TEXT_FIELDS
+    }
+    tool_input = typed("tool_input", dict, {})
+    event = HookEvent(
+        agent,
+        name,
+        at_ms=max(0, min(typed("at_ms", int, now_ms), now_ms)),
+        interactive=typed("interactive", bool, None),
+        tool_input=tool_input,
+        complete=typed("complete", bool, True) and tool_input == raw.get("tool_input", {}),
+        background_tasks=max(0, min(typed("background_tasks", int, 0), 10_000)),
+        decision=typed("decision", dict, None),
+        **texts,
+    )
+    parents = tuple(pid for pid in typed("parents", list, [])[:PARENTS_MAX] if type(pid) is int and 1 < pid < 1 << 31)
+    return Report(event, parents, typed("waits", bool, False))
+
+
+def _storable(value: Any, depth: int) -> Any:
+    """Copy a JSON value without half surrogates, and without numbers and depths that encoders refuse."""
+    if isinstance(value, str):
+        return value.encode(errors="replace").decode()
+    if isinstance(value, dict):
+        return {_storable(key, 0): _storable(inner, depth - 1) for key, inner in value.items()} if depth else None
+    if isinstance(value, list):
+        return [_storable(inner, depth - 1) for inner in value] if depth else None
+    return None if isinstance(value, float) and not math.isfinite(value) else value

@@ -1,0 +1,51 @@
+"""Finds the agent's process among the parents of a hook."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+
+from node.control.caller import ProcessKey
+from node.hooks.protocol import CLAUDE, PARENTS_MAX
+from node.system.process_table import ProcessTable
+from node.system.processes import LINUX, start_time
+
+_SHELLS = frozenset({"sh", "dash", "bash", "zsh", "fish", "ksh", "ash", "tcsh", "nu"})
+
+
+def find_agent_process(table: ProcessTable, agent: str, parents: Sequence[int]) -> tuple[ProcessKey | None, bool]:
+    """Find the nearest parent that is no shell, if it is the agent; a person's terminal must never count as one.
+
+    Args:
+        table: Reads processes.
+        agent: Name of the agent.
+        parents: The hook's parents, nearest first; the hook and its shell may have ended.
+
+    Returns:
+        The process or None, and True if its arguments show that it runs without a person.
+    """
+    for pid in parents if LINUX else _with_ancestors(parents):
+        name, words = table.name(pid), table.command(pid)[0]
+        if not words or name in _SHELLS:
+            continue
+        program = words[1] if name in ("node", "bun") and len(words) > 1 else words[0]
+        if not (name.startswith(agent) or os.path.basename(program).startswith(agent) or f"/{agent}/versions/" in program):
+            break
+        return ProcessKey(pid, start_time(pid)), _is_headless(agent, words[1:])
+    return None, False
+
+
+def _is_headless(agent: str, words: Sequence[str]) -> bool:
+    if agent == CLAUDE:
+        return ("-p" in words or "--print" in words) and not any(word.startswith("--permission-prompt-tool") for word in words)
+    return "exec" in words or "e" in words[:1]
+
+
+def _with_ancestors(parents: Sequence[int]) -> list[int]:
+    """Complete the parents on a system without ``/proc``, where a hook knows only the nearest."""
+    import psutil
+
+    try:
+        return [*parents, *(process.pid for pid in parents[-1:] for process in psutil.Process(pid).parents())][:PARENTS_MAX]
+    except psutil.Error:
+        return []

@@ -1,0 +1,50 @@
+"""Hook configuration for the agents: the events at which they start the hook, and its command line."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+from typing import Any
+
+from node.home.paths import Home
+from node.hooks.protocol import CLAUDE, CODEX, EVENTS, IDLE, PERMISSION_REQUEST, STOP
+from node.hooks.replies import WAKE_EXIT_CODE
+
+SCRIPT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "start.py")
+TIMEOUT_S = 30
+"""Seconds after which an agent ends a hook and runs the call unchecked; the hook gives up long before."""
+_WEEK_S = 7 * 86_400
+_TIMEOUTS_S = {
+    (CLAUDE, PERMISSION_REQUEST): _WEEK_S,
+    (CLAUDE, IDLE): _WEEK_S,
+    (CODEX, PERMISSION_REQUEST): 600 + TIMEOUT_S,
+    # Codex warns about a longer time for these two.
+    (CODEX, "SessionEnd"): 3,
+    (CODEX, "Interrupt"): 3,
+}
+
+
+def hook_argv(home: Home, agent: str, event: str) -> list[str]:
+    """Build the arguments that start the hook; they depend on no environment variable and no current directory."""
+    return [sys.executable, "-I", "-S", SCRIPT, event, "--agent", agent, "--home", home.data_dir]
+
+
+def hooks_config(home: Home, agent: str) -> dict[str, Any]:
+    """Build the content of an agent's ``hooks.json``.
+
+    It does not depend on the settings, because Codex stops trusting a hook that has changed.
+    """
+    hooks = {event: [_handler(home, agent, event)] for event in EVENTS[agent]}
+    waiter = hooks.pop(IDLE, [])
+    for event in ("SessionStart", STOP):
+        hooks[event] += waiter
+    return {"hooks": {event: [{"hooks": handlers}] for event, handlers in hooks.items()}}
+
+
+def _handler(home: Home, agent: str, event: str) -> dict[str, Any]:
+    # Python exits with 2 if the script is gone, and to an agent that means "block": uninstalling would break every prompt.
+    otherwise = f"{{ [ $? = {WAKE_EXIT_CODE} ] && [ -r {shlex.quote(SCRIPT)} ] && exit {WAKE_EXIT_CODE}; exit 0; }}" if event == IDLE else "exit 0"
+    command = f"{shlex.join(hook_argv(home, agent, event))} || {otherwise}"
+    handler = {"type": "command", "command": command, "timeout": _TIMEOUTS_S.get((agent, event), TIMEOUT_S)}
+    return {**handler, "asyncRewake": True} if event == IDLE else handler

@@ -1,0 +1,216 @@
+"""The hook program: reads an agent's event, decides about a tool call by the gate, and reports to the node.
+
+It runs at every tool call, so it imports only the standard library, and of that nothing slow. Its verdicts do not depend
+on the node. Agents run a call whose hook fails or times out, so a call that cannot be checked asks, whatever the cause.
+"""
+
+from __future__ import annotations
+
+import _signal  # type: ignore[import-not-found]  # ``signal`` imports ``enum``
+import os
+import select
+import sys
+import time
+
+from node.home.paths import control_address, find_home
+from node.hooks.client import NODE_S, NodeClient
+from node.hooks.heard import note_heard
+from node.hooks.protocol import (
+    CLAUDE,
+    CODEX,
+    EVENTS,
+    IDLE,
+    PERMISSION_REQUEST,
+    PRE_TOOL_USE,
+    PROBE_SESSION,
+    STOP,
+    TEXT_CHARS_MAX,
+    hooks_address,
+)
+from node.hooks.replies import WAKE_EXIT_CODE, build_reply
+from node.hooks.report import is_interactive, parse_object_untrusted, recognise_agent, report_fields, text_of
+from node.system.fast_json import dumps
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from typing import Any, NoReturn
+
+INPUT_BYTES_MAX = 16 << 20
+"""Bytes of an agent's input that are parsed; a larger tool call asks, another event is dropped."""
+INPUT_S = 0.2
+"""Seconds of silence on the standard input after which an incomplete input counts as unreadable."""
+REPLY_S = 0.2
+"""Seconds that the node has for a reply that needs no person."""
+STUCK_S = 5
+"""Seconds after which a hook that hangs, such as on a network drive, asks. It is long so that load changes no verdict."""
+RECONNECT_S = 2.0
+"""Seconds between the attempts of an idle session's hook to reach a node that restarts."""
+_FOREVER = float("inf")
+_IN_INBOX = "A person must allow this call first: it waits in `hivemesh inbox`. Tell your user, and repeat exactly this call after their yes."
+_NO_NODE = "A person must allow this call first, and HiveMesh's node does not answer. Tell your user to run `hivemesh up -d`."
+_TOO_LARGE = "A person must allow this call first, and it is too large to show. Split it into smaller calls."
+
+
+def run_hook(words: Sequence[str]) -> NoReturn:
+    """Run the hook and end the process.
+
+    Args:
+        words: ``EVENT [--agent NAME] [--home DIR]``; other options are ignored.
+    """
+    hook = Hook(parse_options(words))
+    sys.excepthook = lambda kind, *_: hook.give_up(f"the hook failed with {kind.__name__}")
+    _signal.signal(_signal.SIGALRM, lambda *_: hook.give_up(f"it took more than {STUCK_S} seconds"))
+    _signal.alarm(STUCK_S)
+    hook.run()
+    os._exit(0)
+
+
+def parse_options(words: Sequence[str]) -> dict[str, str]:
+    """Parse the hook's arguments into values by option; the first other word is the ``event``."""
+    options: dict[str, str] = {}
+    left = iter(words)
+    for word in left:
+        name, equals, value = word.partition("=")
+        if name in ("--agent", "--home", "--task"):
+            options[name] = value if equals else next(left, "")
+        else:
+            options.setdefault(word if word.startswith("-") else "event", word)
+    return options
+
+
+def _read_input() -> tuple[dict[str, Any] | None, bytes]:
+    """Read the agent's JSON object without waiting for the end of the input; returns it or None, and the first bytes."""
+    pieces, size = [], 0
+    while select.select([0], [], [], INPUT_S)[0] and (piece := os.read(0, 1 << 20)):
+        size += len(piece)
+        if size > INPUT_BYTES_MAX:
+            continue  # An agent that cannot write all its input takes the hook for failed.
+        pieces.append(piece)
+        if len(pieces) == 1 and (fields := parse_object_untrusted(piece)) is not None:
+            return fields, piece
+    return parse_object_untrusted(b"".join(pieces)) if len(pieces) > 1 else None, pieces[0] if pieces else b""
+
+
+def _write(descriptor: int, text: str) -> None:
+    data = text.encode(errors="replace")
+    while data:
+        select.select([], [descriptor], [])
+        data = data[os.write(descriptor, data) :]
+
+
+class Hook:
+    """One call of the hook; a method that prints a reply ends the process."""
+
+    def __init__(self, options: dict[str, str]) -> None:
+        self._options = options
+        self._event = options.get("event", "")
+        self._agent = options["--agent"] if options.get("--agent") in EVENTS else ""
+        self._home = find_home(options.get("--home"), os.environ)
+        self._dry = False
+        self._compiled: dict[str, Any] | None = None
+        self._node = NodeClient(hooks_address(control_address(self._home)))
+        self._fields: dict[str, Any] = {}
+        self._report: dict[str, Any] = {"at_ms": time.time_ns() // 1_000_000}
+
+    def run(self) -> None:
+        """Handle the event."""
+        fields, head = _read_input()
+        if fields is None:
+            if self._agent or head.lstrip().startswith(b"{"):
+                self.give_up(f"its description is not JSON of at most {INPUT_BYTES_MAX >> 20} MiB")
+            return
+        self._fields, self._agent = fields, self._agent or recognise_agent(fields)
+        if self._event not in EVENTS.get(self._agent, ()):
+            return
+        self._report.update(report_fields(fields), agent=self._agent, name=self._event, interactive=is_interactive(self._agent, os.environ))
+        if self._report["session"] == PROBE_SESSION:
+            self._dry, self._node = True, NodeClient("")
+        elif self._event != IDLE:
+            note_heard(self._home, self._agent, self._event)
+        handlers = {PRE_TOOL_USE: self._before_call, PERMISSION_REQUEST: self._at_prompt, STOP: self._at_stop, IDLE: self._while_idle}
+        handlers.get(self._event, self._tell)()
+
+    def give_up(self, why: str) -> NoReturn:
+        """End a hook that cannot do its work: a tool call asks, or is denied if it cannot; all else goes on."""
+        if decision := self._report.get("decision"):
+            self._reply(decision["verdict"] if self._event == PRE_TOOL_USE else "none", decision["reason"])
+        self._agent = self._agent or CODEX  # Both agents obey the denial that Codex gets.
+        self._reply("ask", f"HiveMesh could not check this call: {why}.")
+
+    def _reply(self, act: str, text: str = "", tool_input: object = None) -> NoReturn:
+        _signal.alarm(0)
+        try:
+            if reply := build_reply(self._agent, self._event, act, text, tool_input):
+                _write(1, dumps(reply) + "\n")
+        finally:
+            os._exit(0)
+
+    def _tell(self) -> None:
+        self._node.tell(self._report)
+        if self._event == "SessionStart" and not self._dry:
+            from node.gate.check import meet
+
+            meet(self._home.gate_dir, self._agent, self._report["session"], self._report["cwd"])
+
+    def _ask(self, taken_s: float, wait_s: float) -> dict[str, Any]:
+        _signal.alarm(0)
+        return self._node.ask(self._report, taken_s=taken_s, wait_s=wait_s) or {}
+
+    def _decide(self) -> tuple[str, str]:
+        """Ask the gate and add its decision to the report; returns the verdict and its reason."""
+        from node.gate.check import check_call
+        from node.gate.compiled import read_compiled
+
+        report, gate_dir, tool_input = self._report, self._home.gate_dir, self._fields.get("tool_input")
+        if not report["tool"]:
+            self.give_up("it names no tool")
+        self._compiled = read_compiled(gate_dir)
+        decision = check_call(
+            gate_dir, self._compiled, agent=self._agent, session=report["session"], cwd=report["cwd"] or os.getcwd(),
+            tool=report["tool"], tool_input=tool_input if isinstance(tool_input, dict) else {"input": tool_input}, remember=not self._dry,
+        )  # fmt: skip
+        report["decision"] = {name: value[:TEXT_CHARS_MAX] if isinstance(value, str) else value for name, value in decision.items()}
+        return text_of(decision, "verdict"), text_of(decision, "reason")
+
+    def _before_call(self) -> None:
+        verdict, reason = self._decide()
+        has_dialog = self._agent == CLAUDE and self._report["interactive"] is not False and self._fields.get("permission_mode") != "dontAsk"
+        if verdict != "ask" or has_dialog:
+            self._tell()
+            self._reply(verdict, reason)
+        if not self._report["complete"]:
+            self._tell()
+            self._reply("deny", f"{reason} {_TOO_LARGE}")
+        reply = self._ask(REPLY_S, REPLY_S)
+        if reply.get("verdict") == "allow":
+            self._reply("allow", "HiveMesh: a person allowed this call once.")
+        self._reply("deny", f"{reason} {text_of(reply, 'text') or (_IN_INBOX if self._node.reached else _NO_NODE)}")
+
+    def _at_prompt(self) -> None:
+        verdict, reason = self._decide()
+        # Claude Code had the allow before the call: if it still asks, its own settings or a question demand a person.
+        if verdict == "deny" or (verdict == "allow" and self._agent == CODEX):
+            self._reply(verdict, reason)
+        if self._report["interactive"] is False:
+            return
+        wait_s = _FOREVER if self._agent == CLAUDE else ((self._compiled or {}).get("hook") or {}).get("codex_wait_s", 0) + REPLY_S
+        # If it is unknown whether a dialog stands, a silent node must not hold the agent up for ever.
+        reply = self._ask(wait_s if self._report["interactive"] or self._agent == CODEX else REPLY_S, wait_s)
+        if reply.get("verdict") == "deny" or self._report["complete"]:
+            self._reply(text_of(reply, "verdict"), text_of(reply, "text"), reply.get("tool_input"))
+
+    def _at_stop(self) -> None:
+        if text := text_of(self._ask(NODE_S, REPLY_S), "text"):
+            self._reply("continue", text)
+
+    def _while_idle(self) -> None:
+        if not self._report["interactive"]:
+            return  # ``claude -p`` waits for its background hooks.
+        while not (reply := self._ask(_FOREVER, _FOREVER)):
+            # The node keeps one of these hooks per session. Those that never reached it must end, or they would pile up.
+            if not self._node.reached or not self._node.parents.wait(RECONNECT_S):
+                return
+        if text := text_of(reply, "text"):
+            _write(2, text)
+            os._exit(WAKE_EXIT_CODE)

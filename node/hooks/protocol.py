@@ -1,0 +1,38 @@
+"""Protocol of the hooks' socket between the hook program and the node.
+
+A connection has one report: a JSON line with the fields of ``HookEvent``, the hook's ``parents`` and ``waits``. To a
+hook that waits, the node sends an empty line at once and then one JSON line with the fields of ``HookReply``. Both
+sides ignore fields that they do not know, so their versions may differ.
+"""
+
+from __future__ import annotations
+
+import os
+
+CLAUDE, CODEX = "claude", "codex"
+PRE_TOOL_USE, PERMISSION_REQUEST, STOP = "PreToolUse", "PermissionRequest", "Stop"
+IDLE = "Idle"
+"""Name of the second hook at Claude Code's Stop and SessionStart, which waits in the background to wake the session."""
+_OF_BOTH = (
+    "SessionStart", "UserPromptSubmit", PRE_TOOL_USE, PERMISSION_REQUEST, "PostToolUse", "SubagentStart", "SubagentStop",
+    "PreCompact", "PostCompact", STOP, "SessionEnd",
+)  # fmt: skip
+EVENTS = {CLAUDE: (*_OF_BOTH, "PostToolUseFailure", "Notification", "StopFailure", IDLE), CODEX: (*_OF_BOTH, "Interrupt")}
+"""Events that are reported, by agent; all others are ignored."""
+PROBE_SESSION = "hivemesh-doctor"
+"""Id of a session whose calls are decided as usual, but neither reported nor remembered."""
+
+TOOL_INPUT_BYTES_MAX = 256 << 10
+"""Bytes of a tool's input in a report; a larger one is cut, and only the agent's own dialog can allow the call."""
+TEXT_CHARS_MAX = 4096
+"""Characters of every other text in a report; the rest is cut off."""
+LINE_BYTES_MAX = 1 << 20
+"""Bytes of a report or reply; after a longer one the connection is closed."""
+PARENTS_MAX = 4
+"""Parents of a hook among which the agent's process is searched."""
+
+
+def hooks_address(control_address: str) -> str:
+    """Return the address of the hooks' socket, which is beside the control socket; empty if that has none."""
+    folder, name = os.path.split(control_address)
+    return name and os.path.join(folder, "hooks.sock" if name == "control.sock" else f"h{name}")

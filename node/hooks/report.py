@@ -1,0 +1,70 @@
+"""Turns the JSON that an agent gives its hook into a report for the node, with the same bounded fields for all agents."""
+
+from __future__ import annotations
+
+from node.hooks.protocol import CLAUDE, CODEX, TEXT_CHARS_MAX, TOOL_INPUT_BYTES_MAX
+from node.system.fast_json import dumps, loads
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from typing import Any
+
+CUT_FIELDS_MAX = 8
+"""Texts that remain of a tool's input which is too large for a report."""
+_SOURCES = {
+    "session": ("session_id",),
+    "cwd": ("cwd",),
+    "transcript": ("transcript_path",),
+    "tool": ("tool_name",),
+    "call_id": ("tool_use_id",),
+    "subagent": ("agent_id",),
+    "subagent_type": ("agent_type",),
+    "text": ("prompt", "last_assistant_message", "message", "error"),
+    "reason": ("source", "reason", "notification_type", "trigger", "error"),
+}
+TEXT_FIELDS = tuple(_SOURCES)
+
+
+def parse_object_untrusted(data: bytes) -> dict[str, Any] | None:
+    """Parse a JSON object; None for anything else."""
+    try:
+        value = loads(data)
+    except ValueError:
+        return None
+    return value if isinstance(value, dict) else None
+
+
+def text_of(fields: Mapping[str, Any], *names: str) -> str:
+    """Return the first of some fields that is a text; empty if none is."""
+    return next((value for name in names if isinstance(value := fields.get(name), str)), "")
+
+
+def recognise_agent(fields: Mapping[str, Any]) -> str:
+    """Name the agent that wrote a hook's input; the environment cannot tell, because one agent may have started another."""
+    name = text_of(fields, "transcript_path").rpartition("/")[2]
+    if "turn_id" in fields or name.startswith("rollout-"):
+        return CODEX
+    return "gemini" if name.startswith("session-") and "timestamp" in fields else CLAUDE
+
+
+def is_interactive(agent: str, environ: Mapping[str, str]) -> bool | None:
+    """Tell from the hook's environment if a person sits in front of the session; None if it does not show."""
+    entrypoint = environ.get("CLAUDE_CODE_ENTRYPOINT", "") if agent == CLAUDE else ""
+    return True if entrypoint == "cli" else False if entrypoint.startswith("sdk-") else None
+
+
+def report_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Select the fields of a report from a hook's input; the output of a tool is not among them."""
+    report: dict[str, Any] = {name: text_of(fields, *sources)[:TEXT_CHARS_MAX] for name, sources in _SOURCES.items()}
+    if fields.get("is_interrupt") is True:
+        report["reason"] = "interrupt"
+    tasks, tool_input = fields.get("background_tasks"), fields.get("tool_input", {})
+    report["background_tasks"] = sum(isinstance(task, dict) and task.get("type") == "subagent" for task in tasks) if isinstance(tasks, list) else 0
+    if not isinstance(tool_input, dict):
+        tool_input = {"input": tool_input}
+    texts = [(name, value) for name, value in tool_input.items() if isinstance(value, str)]
+    complete = all(len(value) <= TOOL_INPUT_BYTES_MAX for _, value in texts) and len(dumps(tool_input)) <= TOOL_INPUT_BYTES_MAX
+    if not complete:
+        tool_input = {name[:64]: value[:TEXT_CHARS_MAX] for name, value in texts[:CUT_FIELDS_MAX]}
+    return {**report, "tool_input": tool_input, "complete": complete}

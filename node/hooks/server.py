@@ -1,0 +1,164 @@
+"""Server of the hooks' socket: passes each report to the parts of the node, and their replies to the hooks that wait.
+
+It is separate from the control socket so that neither can use up the other's connections.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import logging
+import os
+import socket
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+
+import trio
+
+from mesh.base.clock import Now
+from mesh.base.codec import Malformed
+from node.control.protocol import peer_of
+from node.control.server import open_control_socket
+from node.home.lock import choose_control_address
+from node.home.paths import Home
+from node.hooks.agent_process import find_agent_process
+from node.hooks.event import HookEvent, HookReply, parse_report_untrusted
+from node.hooks.protocol import IDLE, LINE_BYTES_MAX, PERMISSION_REQUEST, PRE_TOOL_USE, hooks_address
+from node.journal.journal import Journal
+from node.system.fast_json import dumps
+from node.system.process_table import process_table
+
+READING_MAX = 64
+"""Connections whose report is not complete; for a further one the oldest is closed."""
+WAITING_MAX = 128
+"""Hooks that wait for a reply, for each event; a further one is reported and told to go on."""
+BACKLOG = 1024
+"""Reports that the kernel keeps while the node is busy; further ones are lost."""
+LINE_S = 5.0
+"""Seconds that a hook has to send its report or to take its reply; then the connection is closed."""
+_DECISION_FIELDS = ("decision", "project", "subject", "verdict", "source", "confidence", "because", "took_ms")
+
+Responder = Callable[[HookEvent], Awaitable[HookReply]]
+
+_log = logging.getLogger(__name__)
+
+
+class Hooks:
+    """Hook events of this machine's agents, for the parts of the node that observe or answer them."""
+
+    def __init__(self, journal: Journal, clock: Callable[[], Now]) -> None:
+        self._journal = journal
+        self._clock = clock
+        self._table = process_table()
+        self._observers: list[Callable[[HookEvent], None]] = [self._record_decision]
+        self._responders: dict[str, Responder] = {}
+        self._reading: list[trio.CancelScope] = []
+        self._waiting: dict[str, dict[trio.CancelScope, HookEvent]] = {}
+
+    def observe(self, observer: Callable[[HookEvent], None]) -> None:
+        """Call a function with every event except ``Idle``, before the event's responder."""
+        self._observers.append(observer)
+
+    def respond(self, name: str, responder: Responder) -> None:
+        """Set the function that answers the hooks which wait at an event; it is cancelled when its hook stops waiting."""
+        assert name not in self._responders
+        self._responders[name] = responder
+
+    async def serve(self, stream: trio.SocketStream) -> None:
+        """Serve one hook; only a cancellation is passed on."""
+        with _logged_errors(), stream.socket, suppress(Malformed, trio.BrokenResourceError):
+            if peer_of(stream.socket)[0] != os.getuid():  # type: ignore[arg-type]
+                return
+            report = parse_report_untrusted(await self._read_line(stream), self._clock().wall_ms)
+            process, headless = find_agent_process(self._table, report.event.agent, report.parents)
+            event = dataclasses.replace(report.event, process=process, interactive=False if headless else report.event.interactive)
+            if headless and event.name in (PERMISSION_REQUEST, IDLE):
+                await _send_reply(stream, HookReply())  # There is no dialog, and a hook that waits would hang the run.
+                return
+            if report.waits:
+                with suppress(OSError):
+                    os.write(stream.socket.fileno(), b"\n")  # Without a checkpoint, which would let later events pass this one.
+            for observer in self._observers if event.name != IDLE else ():
+                with _logged_errors():
+                    observer(event)
+            if report.waits and event.name in self._responders:
+                await _send_reply(stream, await self._wait_reply(stream, event))
+
+    async def _read_line(self, stream: trio.SocketStream) -> bytes:
+        """Read a report, or as much of it as arrives within the limits."""
+        line = bytearray()
+        if len(self._reading) >= READING_MAX:
+            self._reading.pop(0).cancel()
+        with trio.move_on_after(LINE_S) as scope:
+            self._reading.append(scope)
+            try:
+                while not line.endswith(b"\n") and len(line) <= LINE_BYTES_MAX and (piece := await stream.receive_some()):
+                    line += piece
+            finally:
+                with suppress(ValueError):
+                    self._reading.remove(scope)
+        return bytes(line)
+
+    async def _wait_reply(self, stream: trio.SocketStream, event: HookEvent) -> HookReply:
+        reply, waiting = HookReply(), self._waiting.setdefault(event.name, {})
+        if event.name == IDLE:
+            # Claude Code starts one at the end of every turn and ends none. After /clear only the process is the same.
+            earlier = [scope for scope, other in waiting.items() if (other.process or other.session) == (event.process or event.session)]
+            if any(waiting[scope].at_ms > event.at_ms for scope in earlier):
+                return reply
+            for scope in earlier:
+                scope.cancel()
+        if len(waiting) >= WAITING_MAX:
+            return reply
+        async with trio.open_nursery() as nursery:
+            waiting[nursery.cancel_scope] = event
+            nursery.start_soon(_cancel_at_end, stream, nursery.cancel_scope)
+            try:
+                reply = await self._responders[event.name](event)
+            finally:
+                del waiting[nursery.cancel_scope]
+            nursery.cancel_scope.cancel()
+        return reply
+
+    def _record_decision(self, event: HookEvent) -> None:
+        if event.name == PRE_TOOL_USE and event.decision and event.decision.get("verdict") in ("allow", "ask", "deny"):
+            fields = {name: event.decision.get(name) for name in _DECISION_FIELDS}
+            self._journal.record("gate.decided", agent=event.agent, session=event.session, tool=event.tool, **fields)
+
+
+@contextmanager
+def _logged_errors() -> Iterator[None]:
+    try:
+        yield
+    except* Exception:  # Nothing that an agent sends may stop the node.
+        _log.exception("a hook's event could not be handled")
+
+
+async def _cancel_at_end(stream: trio.SocketStream, scope: trio.CancelScope) -> None:
+    with suppress(trio.BrokenResourceError):
+        await stream.receive_some(1)
+    scope.cancel()
+
+
+async def _send_reply(stream: trio.SocketStream, reply: HookReply) -> None:
+    fields = {"verdict": reply.verdict, "text": reply.text, "tool_input": None if reply.tool_input is None else dict(reply.tool_input)}
+    taken = False
+    with trio.move_on_after(LINE_S, shield=True), suppress(trio.BrokenResourceError):
+        await stream.send_all(dumps(fields).encode() + b"\n")
+        taken = True
+    if reply.on_taken:
+        reply.on_taken(taken)
+
+
+@asynccontextmanager
+async def open_hooks(home: Home, journal: Journal, clock: Callable[[], Now]) -> AsyncIterator[Hooks]:
+    """Listen on the hooks' socket; at the end, hooks that wait see their connection close.
+
+    Raises:
+        Refused, Damaged, OurFault: The socket cannot be created.
+    """
+    hooks = Hooks(journal, clock)
+    async with open_control_socket(hooks_address(choose_control_address(home, os.environ))) as listener, trio.open_nursery() as nursery:
+        listener.socket.listen(min(BACKLOG, socket.SOMAXCONN))
+        nursery.start_soon(trio.serve_listeners, hooks.serve, [listener])
+        yield hooks
+        nursery.cancel_scope.cancel()
