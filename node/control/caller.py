@@ -86,8 +86,8 @@ RUN_IT_YOURSELF = "run it yourself, in a terminal that no agent started"
 
 TASK_MARK = "HIVEMESH_TASK"
 SESSION_MARK = "CODEX_THREAD_ID"
-AGENT_MARKS = frozenset({"CLAUDECODE", "AI_AGENT", "CODEX_SANDBOX", "CODEX_THREAD_ID", "GEMINI_CLI", "OPENCODE"})
-"""Environment variables that agents, and nothing else, set for the commands they start."""
+AGENT_MARKS = frozenset({"CLAUDECODE", "AI_AGENT", "CODEX_SANDBOX", "CODEX_THREAD_ID", "GEMINI_CLI", "OPENCODE", "HIVEMESH_NOTICE"})
+"""Environment variables that agents, and nothing else, set for the commands they start, and the node for a rule's command."""
 AGENT_PROGRAMS = frozenset({b"claude", b"codex", b"gemini", b"opencode"})
 """Program names of agents, to recognise commands without the variables above."""
 DEPTH_MAX = 64
