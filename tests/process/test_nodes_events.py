@@ -4,6 +4,16 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
+from tests.process.nodes import open_network
+
+
+@pytest.fixture
+def network(tmp_path):
+    with open_network(tmp_path) as found:
+        yield found
+
 
 def test_agents_b10_events_has_each_state_of_a_task_once_and_follows(network):
     laptop, mini = network.mesh("laptop", "mini")
