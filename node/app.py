@@ -76,6 +76,7 @@ from node.daemon.restore import RestoreRecovery
 from node.daemon.restore_mark import RestoreMarkFile
 from node.home.lock import choose_control_address
 from node.home.paths import Home
+from node.hooks.server import open_hooks
 from node.journal import store as journal_store
 from node.journal.journal import Journal, open_journal
 from node.messages.purposes import refusal
@@ -436,6 +437,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
     settings, replica, overlay = base.live.current, base.replica, base.overlay
     watcher = Watcher(base.stores.sessions, settings.sessions_claude_dir, settings.sessions_codex_dir, settings.sessions_listed_h, redact, read_clock)
     async with (
+        open_hooks(base.home, journal, read_clock) as hooks,
         trio.open_nursery() as nursery,
     ):
         nursery.start_soon(run_watch, watcher)

@@ -58,6 +58,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "hive": ("node.hive", "show and delete lessons: what you allowed and denied in sessions"),
     "access": ("node.access", "create, list and revoke tokens for outsiders"),
     "query": ("node.query", "index a project, search it, and answer outsiders"),
+    "hook": ("agents.hook", "handle one event of an agent; its hooks call this"),
     "demo": ("node.demo", "show the product in a minute, with three nodes on this machine"),
     "completion": ("completion", "print a completion script for a shell"),
 }
