@@ -113,6 +113,8 @@ def _edit(path: Path, key: str, change: Callable[[dict[str, Any], str], None]) -
         written = tomlkit.dumps(document)
     except tomlkit.exceptions.TOMLKitError:
         raise Usage(f"{path} cannot be edited automatically", hint=f"change {key} in the file with an editor") from None
+    if len(written.encode(errors="replace")) > FILE_BYTES_MAX:
+        raise Usage(f"{path} would be larger than {FILE_BYTES_MAX} bytes", hint=f"remove values of {key} first")
     _replace_file(path, written)
 
 

@@ -11,6 +11,7 @@ from mesh.base.errors import Usage
 from mesh.base.names import NAME_BYTES_MAX, clean_name
 from node.config.addresses import read_endpoint
 from node.config.file import Value
+from node.gate.rules.grammar import parse_rule_untrusted
 from node.messages.tasks import VARIABLES_MAX
 from node.tasks.executor.egress_rules import is_place
 from node.tasks.launcher.bwrap import refused_path
@@ -183,9 +184,11 @@ def _check_policy(setting: Setting, raw: object) -> Value | None:
 
 def _check_rules(setting: Setting, raw: object) -> Value | None:
     texts = [raw] if isinstance(raw, str) else raw
-    if not isinstance(texts, list) or len(texts) > RULES_MAX:
-        return None
-    return list(texts) if all(isinstance(text, str) for text in texts) else None
+    if not isinstance(texts, list) or len(texts) > RULES_MAX or not all(isinstance(text, str) for text in texts):
+        raise Usage(f"{setting.key} must be {_expected(setting)}")  # Without the value, which may hold a secret URL.
+    for text in texts:
+        parse_rule_untrusted(text)
+    return list(texts)
 
 
 def _check_variables(setting: Setting, raw: object) -> Value | None:

@@ -196,7 +196,7 @@ def load_settings(home: Home, environ: Mapping[str, str], overrides: Mapping[str
             stated[key] = check_value(setting_of(key), raw)
         except Usage as error:
             if key in _BY_KEY and _BY_KEY[key].stops:
-                raise Usage(f"{home.config_file}: {error.message}", hint=f"hivemesh config set {key} VALUE") from None
+                raise Usage(f"{home.config_file}: {error.message}", hint=how_to_fix(key)) from None
             rest = "the default is used" if key in _BY_KEY else error.hint
             warnings.append(f"{home.config_file}: {error.message}; {rest}")
     for key, value in (overrides or {}).items():
@@ -205,6 +205,11 @@ def load_settings(home: Home, environ: Mapping[str, str], overrides: Mapping[str
     if "api.listen" not in stated and home.one_folder:
         values["api.listen"] = "127.0.0.1:0"
     return _with_types(values, environ, tuple(warnings), frozenset(stated))
+
+
+def how_to_fix(key: str) -> str:
+    """Return the command for a setting whose value is invalid."""
+    return "hivemesh rules check" if key == "rules" else f"hivemesh config set {key} VALUE"
 
 
 def _with_types(values: Mapping[str, Value], environ: Mapping[str, str], warnings: tuple[str, ...], stated: frozenset[str]) -> Settings:
@@ -333,6 +338,8 @@ def remove_from_setting(home: Home, key: str, text: str) -> Value:
         Usage: The list does not exist or does not contain the value.
         OurFault: The file cannot be written; the old one stays.
     """
+    if key == "rules":
+        return _remove_rule(home, text)
     setting, current = _list_of(home, key)
     added = check_value(setting, [text.strip()])
     assert isinstance(added, list)
@@ -343,6 +350,17 @@ def remove_from_setting(home: Home, key: str, text: str) -> Value:
     assert isinstance(whole, list)
     remove_item(home.config_file, key, place, whole)
     return whole
+
+
+def _remove_rule(home: Home, text: str) -> list[str]:
+    """Remove a rule without validating any, so that one which keeps the node from starting can be removed."""
+    stated = read_keys(home.config_file).get("rules", [])
+    lines = [str(line).strip() for line in (stated if isinstance(stated, list) else [stated])]
+    if text.strip() not in lines:
+        raise Usage("rules does not contain this line", hint="list them: hivemesh rules")
+    del lines[place := lines.index(text.strip())]
+    remove_item(home.config_file, "rules", place, lines)
+    return lines
 
 
 def _list_of(home: Home, key: str) -> tuple[Setting, list[str]]:
