@@ -196,7 +196,7 @@ class Agents:
 
     def codex_call(self, method: str, params: dict[str, Any]) -> Any:
         """Make one request of a Codex app server of its own."""
-        hello = {"id": 0, "method": "initialize", "params": {"clientInfo": {"name": "test", "version": "1"}}}
+        hello = {"id": 0, "method": "initialize", "params": {"clientInfo": {"name": "test", "version": "1"}, "capabilities": {"experimentalApi": True}}}
         lines = (hello, {"method": "initialized"}, {"id": 1, "method": method, "params": params})
         pipe = subprocess.PIPE
         with subprocess.Popen(["codex", "app-server"], env=self.environ, cwd=self.user, stdin=pipe, stdout=pipe, text=True) as server:
@@ -209,11 +209,12 @@ class Agents:
     def trust_hooks(self) -> None:
         """Trust all hooks that Codex finds, as its ``/hooks`` does."""
         for hook in self.codex_call("hooks/list", {"cwds": [str(self.user)]})["data"][0]["hooks"]:
-            self._set_codex(f"hooks.state.{json.dumps(hook['key'])}", f'trusted_hash = "{hook["currentHash"]}"')
+            hashes = zip(("trusted_hash", "trusted_content_hash"), hook["currentHash"].split("/"), strict=False)
+            self._set_codex(f"hooks.state.{json.dumps(hook['key'])}", "\n".join(f'{key} = "{value}"' for key, value in hashes))
 
     def _set_codex(self, table: str, line: str) -> None:
         path = self.user / ".codex/config.toml"
-        rest = re.sub(rf"\n\[{re.escape(table)}\]\n.*\n", "", path.read_text())
+        rest = re.sub(rf"\n\[{re.escape(table)}\]\n(trust.*\n)+", "", path.read_text())
         path.write_text(f"{rest}\n[{table}]\n{line}\n")
 
     def _trust_folder(self, agent: str, cwd: Path) -> None:

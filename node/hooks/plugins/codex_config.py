@@ -1,0 +1,140 @@
+"""Edits of Codex's ``config.toml``: adds and removes the plugin's tables, and keeps every other byte.
+
+Whole lines are edited, and the result is parsed and compared, so a file in an unexpected form is refused and never damaged.
+"""
+
+from __future__ import annotations
+
+import codecs
+import hashlib
+import json
+import re
+import tomllib
+from collections.abc import Iterator
+from typing import Any
+
+from mesh.base.errors import Usage
+
+PLUGIN_ID = "hivemesh@hivemesh"
+FILE_BYTES_MAX = 4 << 20
+"""Bytes of the file; a larger one is refused."""
+_REGISTRATION = rb"\[(marketplaces\.hivemesh|plugins\.hivemesh@hivemesh)\]"
+_TRUST = rb"\[hooks\.state\.hivemesh@hivemesh:"
+_EMPTY_STATE = re.compile(rb"(?m)(^\r?\n)?^\[hooks\.state\]\r?\n(?=\s*(\[|\Z))")
+
+
+def parse_config_untrusted(data: bytes) -> dict[tuple[str, ...], Any]:
+    """Parse the file into its values by their full keys.
+
+    Raises:
+        Usage: It is too large, not UTF-8 or not TOML; Codex does not read it either.
+    """
+    if len(data) > FILE_BYTES_MAX:
+        raise Usage(f"it is larger than {FILE_BYTES_MAX >> 20} MiB")
+    try:
+        return dict(_values(tomllib.loads(data.decode("utf-8-sig"), parse_float=str), ()))
+    except UnicodeDecodeError:
+        raise Usage("it is not UTF-8 text", hint="save it as UTF-8, which Codex needs too") from None
+    except (ValueError, RecursionError) as error:
+        raise Usage(f"it is not valid TOML: {error}", hint="fix that line, which Codex needs too") from None
+
+
+def _values(table: dict[str, Any], above: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], Any]]:
+    for key, value in table.items():
+        if isinstance(value, dict):
+            yield from _values(value, (*above, key))
+        else:
+            yield (*above, key), value
+
+
+def registration(source: str) -> str:
+    """Return the tables that make Codex load the plugin from the marketplace in a folder."""
+    path = json.dumps(source, ensure_ascii=False)
+    return f'[marketplaces.hivemesh]\nsource_type = "local"\nsource = {path}\n\n[plugins."{PLUGIN_ID}"]\nenabled = true\n'
+
+
+def digest_of(data: bytes) -> str:
+    """Return the digest by which the original file is recognised; it is not copied, because it can contain keys."""
+    return hashlib.sha256(data).hexdigest()
+
+
+def with_plugin(data: bytes, source: str) -> bytes:
+    """Add the plugin's tables, unless the file has them.
+
+    Raises:
+        Usage: The file is invalid, or no table can be added to it.
+    """
+    tables = registration(source).encode(errors="surrogateescape")
+    before, wanted = parse_config_untrusted(data), parse_config_untrusted(tables)
+    if all(before.get(key) == value for key, value in wanted.items()):
+        return data
+    rest = _without_tables(data, _REGISTRATION)
+    gap = b"" if not rest else b"\n" if rest.endswith(b"\n") else b"\n\n"
+    edited = rest + (gap + tables).replace(b"\n", b"\r\n" if b"\r\n" in data else b"\n")
+    if not _parses_to(edited, {key: value for key, value in before.items() if not _is_registration(key)} | wanted):
+        raise Usage("no table can be added to its `plugins` or `marketplaces`", hint="write them as [tables], not inline")
+    return edited
+
+
+def without_plugin(data: bytes, original_digest: str) -> bytes:
+    """Remove the plugin's tables, and Codex's trust in its hooks.
+
+    Args:
+        data: The file.
+        original_digest: Digest of the file before the plugin. If only line ends or a byte order mark differ from it, which
+            Codex changes when it saves its trust, the original is returned.
+
+    Raises:
+        Usage: The file is invalid, or has the plugin in another form than tables.
+    """
+    before = parse_config_untrusted(data)
+    others = {key: value for key, value in before.items() if not _is_registration(key) and not _is_trust(key)}
+    if others == before:
+        return data
+    rest = _without_tables(data, _REGISTRATION + b"|" + _TRUST)
+    valid = [text for text in (_EMPTY_STATE.sub(b"", rest), rest) if _parses_to(text, others)]
+    if not valid:
+        raise Usage("its tables for hivemesh have other lines or another form", hint="delete them with an editor, then repeat this command")
+    return next((form for text in valid for form in _saved_forms(text) if digest_of(form) == original_digest), valid[0])
+
+
+def has_trust(data: bytes) -> bool:
+    """Tell whether the user has trusted any hook of the plugin, in whichever version."""
+    return any(_is_trust(key) and key[-1] == "trusted_hash" for key in parse_config_untrusted(data))
+
+
+def _is_registration(key: tuple[str, ...]) -> bool:
+    return key[:2] == ("marketplaces", "hivemesh") or key == ("plugins", PLUGIN_ID, "enabled")
+
+
+def _is_trust(key: tuple[str, ...]) -> bool:
+    return len(key) > 2 and key[:2] == ("hooks", "state") and key[2].startswith(f"{PLUGIN_ID}:")
+
+
+def _parses_to(data: bytes, values: dict[tuple[str, ...], Any]) -> bool:
+    try:
+        return parse_config_untrusted(data) == values
+    except Usage:
+        return False
+
+
+def _saved_forms(data: bytes) -> Iterator[bytes]:
+    for text in (data, re.sub(rb"\r?\n", b"\r\n", data)):
+        for mark in (b"", codecs.BOM_UTF8):
+            yield mark + text
+            yield mark + text.removesuffix(b"\n").removesuffix(b"\r")
+
+
+def _without_tables(data: bytes, header: bytes) -> bytes:
+    """Remove the tables whose header matches, each with the empty line before it; comments stay."""
+    kept: list[bytes] = []
+    inside = False
+    for line in data.splitlines(keepends=True):
+        bare = re.sub(rb"[\s\"']", b"", line.removeprefix(codecs.BOM_UTF8))
+        if bare.startswith(b"["):
+            inside = re.match(header, bare) is not None
+            if inside and kept and not kept[-1].strip():
+                kept.pop()
+        if not inside or not bare or bare.startswith(b"#"):
+            kept.append(line)
+    return b"".join(kept)

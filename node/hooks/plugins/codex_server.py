@@ -1,0 +1,132 @@
+"""Client of Codex's app server, the JSON-RPC interface that Codex's own commands use.
+
+It replaces ``codex queue``, whose message would be an argument that every user of the machine can read, and it asks for the
+trust in hooks, which no command prints.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import trio
+from trio_websocket import ConnectionClosed, HandshakeError, wrap_client_stream
+
+from mesh.base.errors import OurFault
+from node import VERSION
+
+REPLY_S = 30.0
+"""Seconds that Codex has to start and to reply; then the request fails."""
+EXIT_S = 2.0
+"""Seconds that a server started here has to end by itself; then it is killed."""
+MESSAGE_BYTES_MAX = 4 << 20
+"""Bytes of one message from Codex; after a longer one the request fails."""
+_HELLO = {"clientInfo": {"name": "hivemesh", "version": VERSION}, "capabilities": {"experimentalApi": True}}
+_BROKEN = (OSError, ConnectionClosed, HandshakeError, trio.BrokenResourceError, trio.TooSlowError)
+
+Json = dict[str, Any]
+
+
+def parse_reply_untrusted(data: bytes | str, number: int) -> Json | None:
+    """Return the result in a message if it is the reply to a request, else None.
+
+    Raises:
+        OurFault: The reply is an error. Its text is left out, because it can quote the request.
+    """
+    try:
+        found = json.loads(data)
+    except (ValueError, RecursionError):
+        return None
+    if not isinstance(found, dict) or found.get("id") != number or "method" in found:
+        return None
+    if not isinstance(result := found.get("result"), dict):
+        raise OurFault("Codex refused the request")
+    return result
+
+
+async def _converse(send: Callable[[str], Awaitable[None]], receive: Callable[[], Awaitable[bytes | str]], method: str, params: Json) -> Json:
+    async def request(number: int, name: str, given: Json) -> Json:
+        await send(json.dumps({"id": number, "method": name, "params": given}))
+        while (result := parse_reply_untrusted(await receive(), number)) is None:
+            continue
+        return result
+
+    await request(1, "initialize", _HELLO)
+    await send(json.dumps({"method": "initialized"}))
+    return await request(2, method, params)
+
+
+async def ask_background_server(folder: Path, method: str, params: Json) -> Json:
+    """Make a request of the server in which the sessions of a Codex folder work.
+
+    Raises:
+        OurFault: It does not run, does not reply, or refuses.
+    """
+    address = os.path.realpath(folder / "app-server-control/app-server-control.sock")
+    why = "Codex's background server does not answer"
+    try:
+        with trio.fail_after(REPLY_S):
+            if os.stat(address).st_uid != os.getuid():
+                raise OurFault("the socket of Codex's background server belongs to another user")
+            async with await trio.open_unix_socket(address) as stream, trio.open_nursery() as nursery:
+                socket = await wrap_client_stream(nursery, stream, "localhost", "/", max_message_size=MESSAGE_BYTES_MAX)
+                result = await _converse(socket.send_message, socket.get_message, method, params)
+                nursery.cancel_scope.cancel()
+        return result
+    except* OurFault as group:
+        why = str(group.exceptions[0])
+    except* _BROKEN:
+        pass
+    raise OurFault(why)
+
+
+async def ask_new_server(folder: Path, environ: Mapping[str, str], method: str, params: Json) -> Json:
+    """Start a server on a Codex folder for one request.
+
+    Raises:
+        OurFault: Codex is not installed, does not reply, or refuses.
+    """
+    program = shutil.which("codex", path=environ.get("PATH"))
+    if program is None:
+        raise OurFault("codex is not on PATH")
+    try:
+        process = await trio.lowlevel.open_process(
+            [program, "app-server"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
+            cwd=folder, env={**environ, "CODEX_HOME": str(folder)}, start_new_session=True,
+        )  # fmt: skip
+        assert process.stdio is not None
+        try:
+            with trio.fail_after(REPLY_S):
+                async with process.stdio as stream:
+                    return await _converse(lambda text: stream.send_all(f"{text}\n".encode()), _line_reader(stream), method, params)
+        finally:
+            with trio.move_on_after(EXIT_S, shield=True):
+                await process.wait()
+            with suppress(OSError):
+                os.killpg(process.pid, signal.SIGKILL)
+            with trio.move_on_after(EXIT_S, shield=True):
+                await process.wait()
+    except _BROKEN:
+        raise OurFault("`codex app-server` does not answer") from None
+
+
+def _line_reader(stream: trio.abc.ReceiveStream) -> Callable[[], Awaitable[bytes]]:
+    buffer = bytearray()
+
+    async def receive() -> bytes:
+        while (end := buffer.find(b"\n")) < 0:
+            if len(buffer) > MESSAGE_BYTES_MAX or not (piece := await stream.receive_some()):
+                raise trio.BrokenResourceError
+            buffer.extend(piece)
+        line = bytes(buffer[:end])
+        del buffer[: end + 1]
+        return line
+
+    return receive

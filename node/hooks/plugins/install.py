@@ -1,0 +1,206 @@
+"""Installs, upgrades and removes the plugin in the agents' folders.
+
+Changes are planned before any is made, so that they can be shown and an invalid file stops all of them. The receipt is written
+first and deleted last, so a run that was interrupted can be repeated or undone.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import stat
+import tempfile
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from mesh.base.errors import OurFault, Refused, Usage
+from node import VERSION
+from node.home.paths import Home
+from node.hooks.plugins.codex_config import FILE_BYTES_MAX, digest_of, with_plugin, without_plugin
+from node.hooks.plugins.content import OWNER_FILE, ROOTS, plugin_files
+from node.hooks.plugins.receipts import Receipt, encode_receipts, read_receipts, receipts_file
+from node.hooks.protocol import CODEX
+from node.system.files import read_plain
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """A planned change of one file.
+
+    Attributes:
+        old: Its present content; None if it does not exist.
+        new: Its next content; None deletes it.
+    """
+
+    path: Path
+    old: bytes | None
+    new: bytes | None
+
+    @property
+    def action(self) -> str:
+        """``create``, ``change`` or ``delete``."""
+        return "delete" if self.new is None else "create" if self.old is None else "change"
+
+
+class Plugin:
+    """The plugin of a home in one folder of an agent, installed or not; its methods raise ``OurFault`` for errors of the disk."""
+
+    def __init__(self, home: Home, receipt: Receipt) -> None:
+        self.home = home
+        self.receipt = receipt
+        self.agent = receipt.agent
+        self.folder = Path(receipt.folder)
+        self.root = self.folder / ROOTS[self.agent][0]
+        self.config_file = self.folder / "config.toml"
+
+    def _owner(self) -> str:
+        return os.fsdecode(read_plain(self.root / OWNER_FILE, 4096) or b"")
+
+    def other_home(self) -> str:
+        """Return the other home whose plugin is in this folder, or an empty text."""
+        owner = self._owner()
+        exists = os.path.isabs(owner) and os.path.isdir(owner)
+        return owner if exists and os.path.realpath(owner) != os.path.realpath(self.home.data_dir) else ""
+
+    def is_installed(self) -> bool:
+        """Tell whether ``init`` wrote the plugin here for this home, or for one that is gone."""
+        return bool(self.receipt.since_ms or self._owner()) and not self.other_home()
+
+    def plan_install(self) -> list[Change]:
+        """List the changes that make the plugin complete and current.
+
+        Raises:
+            Refused: Something else has the plugin's place.
+            Usage: Codex's settings cannot be edited.
+        """
+        if other := self.other_home():
+            hint = f"an agent reports to one node; remove that plugin first: hivemesh --home {other} init --remove"
+            raise Refused(f"{self.root} is the plugin of another home", reason="other_home", hint=hint)
+        files = plugin_files(self.home, self.agent)
+        changes = self._plan(files)
+        if not self.is_installed() and (any(change.old is not None for change in changes) or os.path.lexists(self.root / "SKILL.md")):
+            raise Refused(f"{self.root} has files that HiveMesh did not write", reason="exists", hint="rename that folder")
+        if self.agent == CODEX:
+            with _errors_of(self.config_file):
+                old = read_file(self.config_file)
+                changes.append(Change(self.config_file, old, with_plugin(old or b"", str(self.root))))
+        changes += self._plan(dict.fromkeys(name for name in self.receipt.files if name not in files))
+        return [change for change in changes if change.old != change.new]
+
+    def plan_removal(self) -> list[Change]:
+        """List the changes that take the plugin out.
+
+        Raises:
+            Usage: Codex's settings cannot be edited.
+        """
+        if not self.is_installed():
+            return []
+        changes = self._plan(dict.fromkeys([*plugin_files(self.home, self.agent), *self.receipt.files]))
+        if self.agent == CODEX and (old := read_file(self.config_file)) is not None:
+            with _errors_of(self.config_file):
+                new = without_plugin(old, self.receipt.config_digest)
+            changes.append(Change(self.config_file, old, None if not new and str(self.config_file) in self.receipt.created else new))
+        return [change for change in reversed(changes) if change.old != change.new]
+
+    def _plan(self, files: Mapping[str, bytes | None]) -> list[Change]:
+        roots = tuple(f"{root}/" for root in ROOTS[self.agent])
+        return [Change(self.folder / name, read_file(self.folder / name), new) for name, new in files.items() if name.startswith(roots)]
+
+    def install(self, now_ms: int) -> None:
+        """Write the plugin; the changes are planned anew, because Codex may have saved its settings during a question."""
+        changes, before = self.plan_install(), self.receipt
+        places = [self.config_file] if self.agent == CODEX else []
+        places += [parent for root in ROOTS[self.agent] for parent in (self.folder / root).parents]
+        created = sorted({*before.created, *(str(path) for path in places if not os.path.lexists(path))})
+        digest = before.config_digest or next((digest_of(one.old or b"") for one in changes if one.path == self.config_file), "")
+        files = sorted({*before.files, *plugin_files(self.home, self.agent)})
+        self.receipt = replace(before, since_ms=before.since_ms or now_ms, version=VERSION, files=files, created=created, config_digest=digest)
+        self._store([self.receipt])
+        self._apply(changes)
+
+    def remove(self) -> None:
+        """Delete the plugin's files, and the folders that were made for them and are empty."""
+        if self.is_installed():
+            self._apply(self.plan_removal())
+            # Each agent makes a folder for the data of every plugin that it loads.
+            _remove_empty([*self.folder.glob("plugins/data/hivemesh-*"), *sorted(self.receipt.created, reverse=True)])
+        if self.receipt.since_ms:
+            self._store([])
+
+    def _apply(self, changes: Iterable[Change]) -> None:
+        for change in changes:
+            # Settings are often a link into a repository of dot files; the link stays.
+            follow = change.path == self.config_file and change.new is not None
+            _write(change.path.resolve() if follow else change.path, change.new)
+        _remove_empty([folder for root in ROOTS[self.agent] for folder, _, _ in os.walk(self.folder / root, topdown=False)])
+
+    def _store(self, own: list[Receipt]) -> None:
+        receipts = [one for one in read_receipts(self.home) if (one.agent, one.folder) != (self.agent, self.receipt.folder)] + own
+        _write(receipts_file(self.home), encode_receipts(receipts) if receipts else None)
+
+
+def find_plugins(home: Home, folders: Mapping[str, Iterable[Path]], environ: Mapping[str, str]) -> list[Plugin]:
+    """List the plugins that are installed, and those that could be: the agent's folder exists, or its program is on PATH.
+
+    Args:
+        home: The node's folders.
+        folders: The folders of each agent, from the settings.
+        environ: The environment.
+    """
+    found = {(one.agent, os.path.realpath(one.folder)): one for one in read_receipts(home)}
+    for agent, paths in folders.items():
+        for path in paths:
+            if os.path.isdir(path) or shutil.which(agent, path=environ.get("PATH")):
+                found.setdefault((agent, os.path.realpath(path)), Receipt(agent, os.path.abspath(path)))
+    return [Plugin(home, found[key]) for key in sorted(found)]
+
+
+def read_file(path: Path) -> bytes | None:
+    """Read a file in an agent's folder; None if it does not exist.
+
+    Raises:
+        OurFault: It exists and cannot be read.
+    """
+    data = read_plain(path, FILE_BYTES_MAX + 1, follow=True)
+    if data is None and os.path.exists(path):
+        raise OurFault(f"{path} is not a file that can be read", hint="check its type and permissions")
+    return data
+
+
+@contextmanager
+def _errors_of(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except Usage as error:
+        raise Usage(f"{path} cannot be edited: {error.message}", hint=error.hint) from None
+    except OSError as error:
+        raise OurFault(f"{path} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk") from None
+
+
+def _write(path: Path, data: bytes | None) -> None:
+    """Replace a file atomically and with its mode, or delete it."""
+    with _errors_of(path):
+        if data is None:
+            path.unlink(missing_ok=True)
+            return
+        for folder in reversed(path.parents):
+            folder.mkdir(mode=0o700, exist_ok=True)
+        handle, part = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
+        try:
+            with os.fdopen(handle, "wb") as file:
+                with suppress(FileNotFoundError):
+                    os.fchmod(handle, stat.S_IMODE(path.stat().st_mode))
+                file.write(data)
+                file.flush()
+                os.fsync(handle)
+            os.replace(part, path)
+        finally:
+            Path(part).unlink(missing_ok=True)
+
+
+def _remove_empty(folders: Iterable[str | Path]) -> None:
+    for folder in folders:
+        with suppress(OSError):
+            os.rmdir(folder)

@@ -1,0 +1,79 @@
+"""Receipts of the plugins that ``init`` installed, from which they are upgraded and removed.
+
+They are in the node's home, so they also show that a plugin should exist after somebody deleted it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+
+from node.home.paths import Home
+from node.hooks.protocol import EVENTS
+from node.system.files import read_plain
+
+FILE_BYTES_MAX = 1 << 20
+"""Bytes of the receipts' file; a larger one counts as damaged."""
+
+
+@dataclass(frozen=True, slots=True)
+class Receipt:
+    """Record of the plugin in one folder of an agent.
+
+    Attributes:
+        since_ms: Time of the first installation; 0 if there was none.
+        files: Files that were written, relative to the folder.
+        created: Absolute paths of the folders, and of Codex's settings, that did not exist before.
+        config_digest: Digest of Codex's settings before the installation.
+    """
+
+    agent: str
+    folder: str
+    since_ms: int = 0
+    version: str = ""
+    files: list[str] = field(default_factory=list)
+    created: list[str] = field(default_factory=list)
+    config_digest: str = ""
+
+
+def receipts_file(home: Home) -> Path:
+    """Return the file of a home's receipts."""
+    return Path(home.data_dir, "plugins.json")
+
+
+def encode_receipts(receipts: Iterable[Receipt]) -> bytes:
+    """Return the content of that file."""
+    return json.dumps([asdict(receipt) for receipt in receipts], indent=1).encode()
+
+
+def parse_receipts_untrusted(data: bytes) -> list[Receipt]:
+    """Parse that file; a damaged one has no receipts, and its plugins are still found through the settings."""
+    empty = asdict(Receipt("", ""))
+    try:
+        rows = [{name: row[name] for name in empty} for row in json.loads(data)]
+    except (ValueError, TypeError, KeyError, RecursionError):
+        return []
+    typed = [Receipt(**row) for row in rows if all(type(row[name]) is type(value) for name, value in empty.items())]
+    return [one for one in typed if one.agent in EVENTS and os.path.isabs(one.folder) and all(map(_is_path, (one.folder, *one.files, *one.created)))]
+
+
+def _is_path(path: object) -> bool:
+    return isinstance(path, str) and "\0" not in path and ".." not in path.split("/")
+
+
+def read_receipts(home: Home) -> list[Receipt]:
+    """Read the receipts of a home."""
+    return parse_receipts_untrusted(read_plain(receipts_file(home), FILE_BYTES_MAX) or b"[]")
+
+
+def installed_agents(home: Home) -> list[str]:
+    """List the agents for which ``init`` installed the plugin."""
+    return sorted({receipt.agent for receipt in read_receipts(home)})
+
+
+def installed_since_ms(home: Home, agent: str) -> int | None:
+    """Return the time since which an agent should have the plugin; None before ``init`` and after ``init --remove``."""
+    return min((receipt.since_ms for receipt in read_receipts(home) if receipt.agent == agent), default=None)

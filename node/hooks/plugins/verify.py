@@ -1,0 +1,112 @@
+"""Checks of an installed plugin for ``init --check`` and ``doctor``: its files, the agent's consent, and its effect."""
+
+from __future__ import annotations
+
+import codecs
+import json
+import subprocess
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from mesh.base.errors import MeshError
+from node import VERSION
+from node.hooks.plugins.codex_config import PLUGIN_ID, has_trust
+from node.hooks.plugins.content import HOOKS_FILE, TITLES, loaded_folder
+from node.hooks.plugins.install import Plugin, read_file
+from node.hooks.protocol import CODEX, EVENTS, PRE_TOOL_USE, PROBE_SESSION
+from node.hooks.report import parse_object_untrusted
+
+PROBE_COMMAND = "git push --force hivemesh-doctor main"
+"""A call of the danger table. It is only described to the hook, never run."""
+PROBE_S = 30.0
+"""Seconds that the hook has for it; then it counts as broken."""
+UPGRADE = "hivemesh init --upgrade"
+TRUST = "in Codex, run /hooks once and trust them"
+
+
+class Problem(NamedTuple):
+    """A reason why hooks do not work, and how to fix it."""
+
+    found: str
+    mend: str
+
+
+def check_files(plugin: Plugin) -> Problem | None:
+    """Compare the plugin with the one that this version writes."""
+    try:
+        changes = plugin.plan_install()
+    except MeshError as error:
+        return Problem(error.message, error.hint)
+    if not plugin.is_installed():
+        return Problem(f"the plugin is not installed in {plugin.folder}", "hivemesh init")
+    if not changes:
+        return None
+    if plugin.receipt.version not in ("", VERSION):
+        return Problem(f"the plugin in {plugin.folder} has version {plugin.receipt.version}, not {VERSION}", UPGRADE)
+    state = "is missing" if changes[0].old is None else "does not enable the plugin" if changes[0].path == plugin.config_file else "differs"
+    return Problem(f"{changes[0].path} {state}" + (f", and {len(changes) - 1} more" if changes[1:] else ""), UPGRADE)
+
+
+def check_consent(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
+    """Check that the agent runs the plugin's hooks: both skip them without a word if they are switched off or not trusted."""
+    try:
+        return _check_trust(plugin, environ) if plugin.agent == CODEX else _check_switches(plugin)
+    except MeshError as error:
+        return Problem(f"it is unknown whether {TITLES[plugin.agent]} runs the hooks: {error.message}", error.hint or "look at /hooks there")
+
+
+def _check_switches(plugin: Plugin) -> Problem | None:
+    path = plugin.folder / "settings.json"
+    settings = parse_object_untrusted((read_file(path) or b"").removeprefix(codecs.BOM_UTF8))
+    if _at(settings, "disableAllHooks") is True:
+        return Problem(f"{path} switches all hooks off", "delete disableAllHooks there")
+    if _at(settings, "enabledPlugins", "hivemesh@skills-dir") is False:
+        return Problem(f"{path} switches the plugin off", "claude plugin enable hivemesh@skills-dir")
+    return None
+
+
+def _check_trust(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
+    # Codex fills its folder at every start, so it is asked only where it has run.
+    if not has_trust(read_file(plugin.config_file) or b""):
+        return Problem(f"the hooks in {plugin.folder} are not trusted yet, so Codex skips them", TRUST)
+    import trio
+
+    from node.hooks.plugins.codex_server import ask_new_server
+
+    listed = _at(trio.run(ask_new_server, plugin.folder, environ, "hooks/list", {"cwds": [str(plugin.folder)]}), "data", 0, "hooks")
+    ours = [hook for hook in listed if _at(hook, "pluginId") == PLUGIN_ID] if isinstance(listed, list) else []
+    if not ours:
+        return Problem("Codex does not load the hooks", f"switch on `hooks` and `plugins` under [features] in {plugin.config_file}")
+    running = sum(hook.get("enabled") is True and hook.get("trustStatus") in ("trusted", "managed") for hook in ours)
+    wanted = len(EVENTS[CODEX])
+    return Problem(f"Codex trusts and runs only {running} of the {wanted} hooks in {plugin.folder}", TRUST) if running < wanted else None
+
+
+def probe_hook(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
+    """Run the installed hook command as its agent does, and check that it stops a forbidden call."""
+    path = plugin.folder / loaded_folder(plugin.agent, plugin.receipt.version or VERSION) / HOOKS_FILE
+    try:
+        command = _at(parse_object_untrusted(read_file(path) or b""), "hooks", PRE_TOOL_USE, 0, "hooks", 0, "command")
+        if not isinstance(command, str):
+            return Problem(f"{path} has no hook for tool calls, so no rule holds", UPGRADE)
+        call = {"session_id": PROBE_SESSION, "hook_event_name": PRE_TOOL_USE, "cwd": "/", "tool_name": "Bash", "tool_input": {"command": PROBE_COMMAND}}
+        done = subprocess.run(
+            ["/bin/sh", "-c", command], input=json.dumps(call).encode(), env=environ, cwd="/", capture_output=True, timeout=PROBE_S, check=False
+        )
+    except (OSError, ValueError, subprocess.SubprocessError, MeshError):
+        return Problem(f"the hook in {path} does not run, so no rule holds", UPGRADE)
+    reply = _at(parse_object_untrusted(done.stdout), "hookSpecificOutput")
+    if done.returncode or _at(reply, "permissionDecision") not in (("deny",) if plugin.agent == CODEX else ("deny", "ask")):
+        return Problem(f"the hook in {path} lets a force push pass", UPGRADE)
+    reason = str(_at(reply, "permissionDecisionReason"))
+    return Problem(f"the hook stops every call: {reason}", UPGRADE) if reason.startswith("HiveMesh could not check") else None
+
+
+def _at(value: Any, *keys: str | int) -> Any:
+    """Return a part of a JSON value; None if the value has another shape."""
+    try:
+        for key in keys:
+            value = value[key]
+    except (LookupError, TypeError):
+        return None
+    return value
