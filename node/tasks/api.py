@@ -22,6 +22,7 @@ from mesh.base.errors import Usage
 from mesh.base.names import MeshId, NodeId, base32
 from mesh.base.ports import AddressedSealer, Channels, Directory, Records
 from node.control.caller import CallingAgent
+from node.journal.journal import Journal
 from node.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, AnswerRecord
 from node.sessions.summary import SessionState
 from node.system.free_space import FreeBytes, free_bytes
@@ -381,6 +382,7 @@ async def open_tasks(
     *,
     read_settings: Callable[[], RunSettings],
     database: Database,
+    journal: Journal | None = None,
     channels: Channels,
     directory: Directory,
     records: Records,
@@ -406,6 +408,7 @@ async def open_tasks(
     Args:
         read_settings: Returns this machine's current task settings.
         database: ``tasks.db``, opened with :data:`node.tasks.state.store.SCHEMA` and durable writes.
+        journal: Gets the rows of the inbox.
         channels: Channels to and from other machines.
         directory: Members of the mesh.
         records: Records of the mesh, in which open requests are published.
