@@ -381,6 +381,7 @@ async def _open_runs(base: _Base, journal: Journal) -> AsyncIterator[tuple[Tasks
         open_tasks(
             read_settings=live.run_settings,
             database=base.stores.tasks,
+            journal=journal,
             channels=base.overlay,
             directory=replica,
             records=replica,
