@@ -183,6 +183,9 @@ def _plan(cls: Any) -> _Plan:
     return _Plan(tuple(f.name for f in fields), checks, required, later)
 
 
+_SCALARS = frozenset({int, str, bytes, bool, type(None)})
+
+
 def _to_list(value: Any) -> Any:
     if dataclasses.is_dataclass(value):
         cls: Any = type(value)
@@ -190,7 +193,8 @@ def _to_list(value: Any) -> Any:
         length, later = len(plan.names), list(plan.later)
         while later and getattr(value, plan.names[length - 1]) == later.pop():
             length -= 1
-        return [_to_list(check(getattr(value, n), n)) for n, check in zip(plan.names[:length], plan.checks, strict=False)]
+        items = [check(getattr(value, n), n) for n, check in zip(plan.names[:length], plan.checks, strict=False)]
+        return [item if type(item) in _SCALARS else _to_list(item) for item in items]
     if isinstance(value, tuple):
         return [_to_list(item) for item in value]
     return value

@@ -1,4 +1,4 @@
-"""Read-only SQLite files: each is written in one go, put in place atomically, and then only read by SELECT."""
+"""Read-only SQLite files: each is written in one go, put in place atomically, and then only read by SELECT; also another program's database."""
 
 from __future__ import annotations
 
@@ -93,15 +93,16 @@ class WholeFile:
 
     Args:
         path: The file.
+        changing: The file is another program's database, which it may write meanwhile: SQLite's locks and log are used.
 
     Raises:
         Damaged: The file is not a valid database.
         OurFault: The file cannot be opened.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, changing: bool = False) -> None:
         self.path = path
-        address = "file:" + urllib.parse.quote(str(path)) + "?immutable=1"
+        address = "file:" + urllib.parse.quote(os.fsencode(path)) + ("" if changing else "?immutable=1")
         try:
             self._connection = apsw.Connection(address, flags=apsw.SQLITE_OPEN_READONLY | apsw.SQLITE_OPEN_URI)
             self._connection.config(apsw.SQLITE_DBCONFIG_DEFENSIVE, 1)

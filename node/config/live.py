@@ -108,6 +108,7 @@ class LiveSettings:
         """List folders that no setting can make visible to tasks: this node's, the agents', and common places for keys."""
         home, settings = self._home, self._settings
         own = [home.data_dir, home.config_dir, home.log_dir, *settings.sessions_claude_dir, *settings.sessions_codex_dir]
+        own += [*settings.sessions_gemini_dir, *settings.sessions_opencode_dir]
         return tuple(os.path.realpath(os.path.expanduser(folder)) for folder in (*map(str, own), *KEY_FOLDERS))
 
     def notify(self) -> bool:

@@ -110,6 +110,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("notify", "switch", False, "Show a desktop notification when a run ends that nobody is watching."),
     Setting("sessions.claude_dir", "folders", "", "Folders of Claude Code's files, one for each CLAUDE_CONFIG_DIR in use; empty uses its default."),
     Setting("sessions.codex_dir", "folders", "", "Folders of Codex's files, one for each CODEX_HOME in use; empty uses its default."),
+    Setting("sessions.gemini_dir", "folders", "", "Folders of Gemini CLI's files; empty uses its default."),
+    Setting("sessions.opencode_dir", "folders", "", "Folders with opencode's database; empty uses its default."),
     Setting("sessions.listed_h", "number", 24, "Hours after its last activity during which a session is listed.", 1, 720),
     Setting("sessions.answer_from", "machines", [], "Machines that may allow the prompts of sessions here and speak to them; empty means none.", stops=True),
     Setting("sessions.codex_wait_s", "number", 2, "Seconds that Codex waits for an answer from another machine before it shows its own dialog.", 0, 600),
@@ -163,6 +165,8 @@ class Settings:
     notify: bool
     sessions_claude_dir: tuple[Path, ...]
     sessions_codex_dir: tuple[Path, ...]
+    sessions_gemini_dir: tuple[Path, ...]
+    sessions_opencode_dir: tuple[Path, ...]
     sessions_listed_h: int
     sessions_answer_from: tuple[str, ...]
     sessions_codex_wait_s: int
@@ -241,6 +245,10 @@ def _with_types(values: Mapping[str, Value], environ: Mapping[str, str], warning
 def _agent_folder(key: str, environ: Mapping[str, str]) -> str:
     if key == "sessions.claude_dir":
         return environ.get("CLAUDE_CONFIG_DIR") or "~/.claude"
+    if key == "sessions.gemini_dir":
+        return f"{environ.get('GEMINI_CLI_HOME') or '~'}/.gemini"
+    if key == "sessions.opencode_dir":
+        return f"{environ.get('XDG_DATA_HOME') or '~/.local/share'}/opencode"
     return environ.get("CODEX_HOME") or "~/.codex"
 
 
