@@ -24,9 +24,9 @@ def main() -> int:
     # Last the directory of this installation: with ``pip install --target`` it has the dependencies, and only PYTHONPATH names it.
     sys.path[:] = [_find_packages(here), *sys.path, os.path.dirname(here)]
     if (words := _hook_arguments(sys.argv[1:])) is not None:
-        from node.hooks.program import run_hook
+        from node.hooks.program import Hook
 
-        run_hook(words)
+        Hook(words).run()
     try:
         from node.cli.entry import main as run_command
 

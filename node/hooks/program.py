@@ -52,30 +52,16 @@ _NO_NODE = "A person must allow this call first, and HiveMesh's node does not an
 _TOO_LARGE = "A person must allow this call first, and it is too large to show. Split it into smaller calls."
 
 
-def run_hook(words: Sequence[str]) -> NoReturn:
-    """Run the hook and end the process.
-
-    Args:
-        words: ``EVENT [--agent NAME] [--home DIR]``; other options are ignored.
-    """
-    hook = Hook(parse_options(words))
-    sys.excepthook = lambda kind, *_: hook.give_up(f"the hook failed with {kind.__name__}")
-    _signal.signal(_signal.SIGALRM, lambda *_: hook.give_up(f"it took more than {STUCK_S} seconds"))
-    _signal.alarm(STUCK_S)
-    hook.run()
-    os._exit(0)
-
-
-def parse_options(words: Sequence[str]) -> dict[str, str]:
+def _parse_options(words: Sequence[str]) -> dict[str, str]:
     """Parse the hook's arguments into values by option; the first other word is the ``event``."""
     options: dict[str, str] = {}
     left = iter(words)
     for word in left:
         name, equals, value = word.partition("=")
-        if name in ("--agent", "--home", "--task"):
+        if name in ("--agent", "--home"):
             options[name] = value if equals else next(left, "")
-        else:
-            options.setdefault(word if word.startswith("-") else "event", word)
+        elif not word.startswith("-"):
+            options.setdefault("event", word)
     return options
 
 
@@ -100,21 +86,34 @@ def _write(descriptor: int, text: str) -> None:
 
 
 class Hook:
-    """One call of the hook; a method that prints a reply ends the process."""
+    """One call of the hook; a method that prints a reply ends the process.
 
-    def __init__(self, options: dict[str, str]) -> None:
-        self._options = options
+    Args:
+        words: ``EVENT [--agent NAME] [--home DIR]``; other options are ignored.
+    """
+
+    _dry = False
+    """The hook writes no file."""
+
+    def __init__(self, words: Sequence[str]) -> None:
+        options = _parse_options(words)
         self._event = options.get("event", "")
         self._agent = options["--agent"] if options.get("--agent") in EVENTS else ""
         self._home = find_home(options.get("--home"), os.environ)
-        self._dry = False
         self._compiled: dict[str, Any] | None = None
         self._node = NodeClient(hooks_address(control_address(self._home)))
         self._fields: dict[str, Any] = {}
         self._report: dict[str, Any] = {"at_ms": time.time_ns() // 1_000_000}
 
-    def run(self) -> None:
-        """Handle the event."""
+    def run(self) -> NoReturn:
+        """Handle the event and end the process."""
+        sys.excepthook = lambda kind, *_: self.give_up(f"the hook failed with {kind.__name__}")
+        _signal.signal(_signal.SIGALRM, lambda *_: self.give_up(f"it took more than {STUCK_S} seconds"))
+        _signal.alarm(STUCK_S)
+        self._handle()
+        os._exit(0)
+
+    def _handle(self) -> None:
         fields, head = _read_input()
         if fields is None:
             if self._agent or head.lstrip().startswith(b"{"):
@@ -126,7 +125,7 @@ class Hook:
         self._report.update(report_fields(fields), agent=self._agent, name=self._event, interactive=is_interactive(self._agent, os.environ))
         if self._report["session"] == PROBE_SESSION:
             self._dry, self._node = True, NodeClient("")
-        elif self._event != IDLE:
+        if not self._dry and self._event != IDLE:
             note_heard(self._home, self._agent, self._event)
         handlers = {PRE_TOOL_USE: self._before_call, PERMISSION_REQUEST: self._at_prompt, STOP: self._at_stop, IDLE: self._while_idle}
         handlers.get(self._event, self._tell)()
@@ -173,6 +172,10 @@ class Hook:
         report["decision"] = {name: value[:TEXT_CHARS_MAX] if isinstance(value, str) else value for name, value in decision.items()}
         return text_of(decision, "verdict"), text_of(decision, "reason")
 
+    def _setting(self, name: str, default: object) -> Any:
+        """Return a setting for the hook from the file of the rules, after a decision."""
+        return ((self._compiled or {}).get("hook") or {}).get(name, default)
+
     def _before_call(self) -> None:
         verdict, reason = self._decide()
         has_dialog = self._agent == CLAUDE and self._report["interactive"] is not False and self._fields.get("permission_mode") != "dontAsk"
@@ -194,7 +197,7 @@ class Hook:
             self._reply(verdict, reason)
         if self._report["interactive"] is False:
             return
-        wait_s = _FOREVER if self._agent == CLAUDE else ((self._compiled or {}).get("hook") or {}).get("codex_wait_s", 0) + REPLY_S
+        wait_s = _FOREVER if self._agent == CLAUDE else self._setting("codex_wait_s", 0) + REPLY_S
         # If it is unknown whether a dialog stands, a silent node must not hold the agent up for ever.
         reply = self._ask(wait_s if self._report["interactive"] or self._agent == CODEX else REPLY_S, wait_s)
         if reply.get("verdict") == "deny" or self._report["complete"]:

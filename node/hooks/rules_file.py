@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
-from typing import Protocol
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any, Protocol
 
-from node.gate.compiled import write_compiled
+from mesh.base.errors import OurFault
+from node.gate.compiled import compile_rules, write_compiled
 from node.home.paths import Home
 
 
@@ -30,13 +32,47 @@ class GateSettings(Protocol):
         """Time that Codex's dialog is held back for them."""
 
 
+def _options(home: Home, settings: GateSettings) -> dict[str, Any]:
+    codex_wait_s = settings.sessions_codex_wait_s if settings.sessions_answer_from else 0
+    protected = list(dict.fromkeys((home.config_dir, home.data_dir, home.log_dir)))
+    return {"danger": settings.danger, "protected": protected, "hook": {"codex_wait_s": codex_wait_s}}
+
+
+def compile_settings(home: Home, settings: GateSettings) -> dict[str, Any]:
+    """Return the content that the file has for some settings."""
+    return compile_rules(settings.rules, **_options(home, settings))
+
+
 def write_rules_file(home: Home, settings: GateSettings) -> None:
     """Compile the rules for the hook.
 
     Raises:
         OurFault: The file cannot be written; an older one stays.
     """
-    codex_wait_s = settings.sessions_codex_wait_s if settings.sessions_answer_from else 0
-    protected = list(dict.fromkeys((home.config_dir, home.data_dir, home.log_dir)))
-    os.makedirs(home.data_dir, 0o700, exist_ok=True)
-    write_compiled(home.gate_dir, settings.rules, danger=settings.danger, protected=protected, hook={"codex_wait_s": codex_wait_s})
+    with suppress(OSError):  # The write below names the cause.
+        os.makedirs(home.data_dir, 0o700, exist_ok=True)
+    write_compiled(home.gate_dir, settings.rules, **_options(home, settings))
+
+
+class RulesFile:
+    """Keeps the file current for a running node, which must also start with a full disk."""
+
+    def __init__(self, home: Home, settings: Callable[[], GateSettings]) -> None:
+        self._home = home
+        self._settings = settings
+        self._trouble = ""
+        self.write()
+
+    def write(self) -> None:
+        """Write the file; a failure becomes a warning."""
+        try:
+            write_rules_file(self._home, self._settings())
+            self._trouble = ""
+        except OurFault as fault:
+            self._trouble = f"the agents' hooks do not have the current rules: {fault.message}"
+
+    def warnings(self) -> tuple[str, ...]:
+        """Try a failed write again, and return why it still fails."""
+        if self._trouble:
+            self.write()
+        return (self._trouble,) if self._trouble else ()

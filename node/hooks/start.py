@@ -7,6 +7,6 @@ import sys
 
 if __name__ == "__main__":
     sys.path.append(__file__.rsplit("/", 3)[0])
-    from node.hooks.program import run_hook
+    from node.hooks.program import Hook
 
-    run_hook(sys.argv[1:])
+    Hook(sys.argv[1:]).run()

@@ -18,8 +18,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _hook(arguments: argparse.Namespace, console: Console) -> int:
-    from node.hooks.program import run_hook
+    from node.hooks.program import Hook
 
     if os.isatty(0):
         raise Usage("hook reads an agent's JSON from its standard input", hint='to try a rule: hivemesh rules test Bash "COMMAND"')
-    run_hook([arguments.event, "--agent", arguments.agent or "", "--home", console.home.data_dir])
+    Hook([arguments.event, "--agent", arguments.agent or "", "--home", console.home.data_dir]).run()

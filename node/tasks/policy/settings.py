@@ -38,6 +38,8 @@ class RunSettings:
         policy: Lines that state who may run what here; the first matching one decides, or ``runs`` if none matches.
         answer_from: Machines that may answer requests waiting here; empty allows all of this owner.
         env: Variables that a requester may send with its task.
+        rules: Lines of the gate, which also stands before delegated agents.
+        danger: ``ask`` or ``deny``: verdict for the calls of the danger table.
     """
 
     runs: str = "ask"
@@ -65,3 +67,5 @@ class RunSettings:
     policy: tuple[PolicyRule, ...] = ()
     answer_from: tuple[NodeId, ...] = ()
     env: tuple[str, ...] = ()
+    rules: tuple[str, ...] = ()
+    danger: str = "ask"
