@@ -93,7 +93,7 @@ class Hook:
     """
 
     _dry = False
-    """The hook writes no file."""
+    """The hook writes nothing into its home."""
 
     def __init__(self, words: Sequence[str]) -> None:
         options = _parse_options(words)

@@ -21,6 +21,8 @@ EVENTS = {CLAUDE: (*_OF_BOTH, "PostToolUseFailure", "Notification", "StopFailure
 """Events that are reported, by agent; all others are ignored."""
 PROBE_SESSION = "hivemesh-doctor"
 """Id of a session whose calls are decided as usual, but neither reported nor remembered."""
+DECIDED = ".decided"
+"""Ending of the files in which a delegated agent's hook leaves its reports, since a task reaches no socket."""
 
 TOOL_INPUT_BYTES_MAX = 256 << 10
 """Bytes of a tool's input in a report; a larger one is cut, and only the agent's own dialog can allow the call."""

@@ -11,6 +11,7 @@ import os
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
+from functools import partial
 
 import trio
 
@@ -21,8 +22,9 @@ from node.control.server import open_control_socket
 from node.home.lock import choose_control_address
 from node.home.paths import Home
 from node.hooks.agent_process import find_agent_process
+from node.hooks.decisions import record_decision
 from node.hooks.event import HookEvent, HookReply, parse_report_untrusted
-from node.hooks.protocol import IDLE, LINE_BYTES_MAX, PERMISSION_REQUEST, PRE_TOOL_USE, hooks_address
+from node.hooks.protocol import IDLE, LINE_BYTES_MAX, PERMISSION_REQUEST, hooks_address
 from node.journal.journal import Journal
 from node.system.fast_json import dumps
 from node.system.process_table import process_table
@@ -35,7 +37,6 @@ BACKLOG = 1024
 """Reports that the kernel keeps while the node is busy; further ones are lost."""
 LINE_S = 5.0
 """Seconds that a hook has to send its report or to take its reply; then the connection is closed."""
-_DECISION_FIELDS = ("decision", "project", "subject", "verdict", "source", "confidence", "because", "took_ms")
 
 Responder = Callable[[HookEvent], Awaitable[HookReply]]
 
@@ -46,10 +47,9 @@ class Hooks:
     """Hook events of this machine's agents, for the parts of the node that observe or answer them."""
 
     def __init__(self, journal: Journal, clock: Callable[[], Now]) -> None:
-        self._journal = journal
         self._clock = clock
         self._table = process_table()
-        self._observers: list[Callable[[HookEvent], None]] = [self._record_decision]
+        self._observers: list[Callable[[HookEvent], None]] = [partial(record_decision, journal)]
         self._responders: dict[str, Responder] = {}
         self._reading: list[trio.CancelScope] = []
         self._waiting: dict[str, dict[trio.CancelScope, HookEvent]] = {}
@@ -118,11 +118,6 @@ class Hooks:
                 del waiting[nursery.cancel_scope]
             nursery.cancel_scope.cancel()
         return reply
-
-    def _record_decision(self, event: HookEvent) -> None:
-        if event.name == PRE_TOOL_USE and event.decision and event.decision.get("verdict") in ("allow", "ask", "deny"):
-            fields = {name: event.decision.get(name) for name in _DECISION_FIELDS}
-            self._journal.record("gate.decided", agent=event.agent, session=event.session, tool=event.tool, **fields)
 
 
 @contextmanager

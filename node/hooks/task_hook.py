@@ -6,8 +6,10 @@ A call that must be asked about waits here for a person's answer, as the task's 
 from __future__ import annotations
 
 import _signal  # type: ignore[import-not-found]  # ``signal`` imports ``enum``
+import os
 
 from node.hooks.program import Hook
+from node.hooks.protocol import DECIDED
 from node.system.fast_json import dumps, loads
 
 
@@ -16,8 +18,22 @@ class TaskHook(Hook):
 
     _dry = True
 
+    def _tell(self) -> None:
+        if not (folder := self._setting("reports", "")):
+            return
+        path = f"{folder}/{self._report['at_ms']}-{os.getpid()}"
+        try:
+            os.makedirs(folder, exist_ok=True)
+            with open(path, "x") as file:
+                file.write(dumps({**self._report, "tool_input": {}}))
+            os.rename(path, path + DECIDED)
+        except OSError:
+            return
+
     def _before_call(self) -> None:
         verdict, reason = self._decide()
+        if verdict != "none":
+            self._tell()
         if verdict != "ask":
             self._reply(verdict, reason)
         import subprocess

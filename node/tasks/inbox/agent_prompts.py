@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import logging
 import os
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -14,7 +14,11 @@ import trio
 
 from mesh.base.codec import Malformed
 from mesh.base.names import NodeId
-from node.agents.catalog import ANSWERED, ASKED, CLAUDE, QUESTIONS
+from node.agents.catalog import ANSWERED, ASKED, QUESTIONS
+from node.hooks.decisions import record_decision
+from node.hooks.event import parse_report_untrusted
+from node.hooks.protocol import DECIDED
+from node.journal.journal import Journal
 from node.messages.tasks import RECORD_BYTES_MAX, AnswerRecord, WaitingBody
 from node.system.open_at import open_file, open_inner, read_file
 from node.tasks.inbox.prompt_format import (
@@ -35,6 +39,10 @@ OPEN_MAX = 5
 """Number of prompts of one task that are shown at the same time; further ones wait."""
 ASKED_MAX = 500
 """Number of prompts that one task may make; further ones are denied at once."""
+DECISIONS_MAX = 2_000
+"""Decisions of the gate that one task may add to the journal; further ones are dropped."""
+DECISION_BYTES_MAX = 32 << 10
+"""Bytes of a decision's file; a larger one is dropped."""
 NAMES_MAX = 64
 """Number of file names that are read from a task's prompt directory, since the task can create any number of files there."""
 
@@ -63,9 +71,12 @@ class AgentPrompts:
 
     Args:
         context: Shared dependencies of the task code.
+        journal: Gets the decisions of the gate, which a task's hook leaves beside its prompts.
     """
 
-    def __init__(self, context: TaskContext) -> None:
+    def __init__(self, context: TaskContext, journal: Journal | None = None) -> None:
+        self._journal = journal
+        self._decisions: Counter[Key] = Counter()
         self._context = context
         self._open: dict[bytes, OpenPrompt] = {}
         self._repeated: dict[tuple[Key, str, str], tuple[bool, str]] = {}
@@ -161,13 +172,14 @@ class AgentPrompts:
 
         If cancelled: all prompts of the agent are withdrawn.
         """
-        if task.spec.agent is None or task.spec.agent.agent != CLAUDE:
+        if task.spec.agent is None:
             return
         handled: set[str] = set()
         republish_s: dict[bytes, float] = {}
         try:
             while True:
                 with suppress(OSError):
+                    self._record_decisions(task)
                     self._scan(task, handled)
                 await self._record_answers()
                 mine = {request for request, one in self._open.items() if one.task.key == task.key}
@@ -182,12 +194,26 @@ class AgentPrompts:
                         await publish(self.body(self._open[request]))
                 await trio.sleep(LOOK_S)
         finally:
+            with suppress(OSError):
+                self._record_decisions(task)
+            del self._decisions[task.key]
             with trio.CancelScope(shield=True):
                 for request in republish_s:
                     self._open.pop(request, None)
                     await withdraw(request)
                 await self._record_answers()
                 self._repeated = {repeated: answer for repeated, answer in self._repeated.items() if repeated[0] != task.key}
+
+    def _record_decisions(self, task: Task) -> None:
+        with self._folder(task) as at, os.scandir(at) as entries:
+            for name in sorted(entry.name for entry in itertools.islice(entries, NAMES_MAX) if entry.name.endswith(DECIDED)):
+                with suppress(OSError, Malformed):
+                    data = read_file(at, name, DECISION_BYTES_MAX)
+                    os.unlink(name, dir_fd=at)
+                    self._decisions[task.key] += 1
+                    if self._journal and self._decisions[task.key] <= DECISIONS_MAX:
+                        event = parse_report_untrusted(data, self._context.now_ms()).event
+                        record_decision(self._journal, event, task=task.text_id, project=task.spec.project)
 
     def _scan(self, task: Task, handled: set[str]) -> None:
         """Read new prompts, drop those that the agent no longer waits for, and deny those that waited too long."""
