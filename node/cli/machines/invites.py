@@ -186,6 +186,7 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.base.names import fingerprint_text
     from mesh.records.invite import PREFIX, read_link_untrusted
     from mesh.records.kinds import Role, role_names
+    from node.cli.agents.answer_from import settle_answer_from
     from node.cli.node.service import offer_service
 
     text = _code(" ".join(arguments.code), console)
@@ -210,6 +211,7 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
         console.text(f"joined as {shown(found['name'])}, a machine of {shown(found['owner'])}: {shown(', '.join(found['roles']))}; invited by {shown(found['via'])}")
     if invite.mine:
         settle_runs(console)
+        settle_answer_from(console)
     offer_service(console)
     return 0
 

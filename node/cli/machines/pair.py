@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from mesh.base.errors import Refused
+from node.cli.agents.answer_from import settle_answer_from
 from node.cli.client import Conversation, stream
 from node.cli.console import Console, shown
 from node.cli.machines.invites import settle_runs, start_node
@@ -47,6 +48,7 @@ def _pair(arguments: argparse.Namespace, console: Console) -> int:
         console.line(f"joined as {shown(found['name'])}, a machine of {shown(found['owner'])}: {shown(', '.join(found['roles']))}; invited by {shown(found['via'])}")
     if found["role"] == "joiner":
         settle_runs(console)
+        settle_answer_from(console)
     return 0
 
 
