@@ -1,4 +1,4 @@
-"""Desktop notifications about tasks that end while nobody is watching them, if the user enabled them."""
+"""Desktop notifications, and their use for tasks that end while nobody is watching them."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from contextlib import contextmanager, suppress
 
 import trio
 
+from mesh.base.errors import OurFault
 from mesh.base.ports import Directory
 from mesh.base.printable import escaped_exactly
 from node.tasks.inbox.answer_rules import command_line
@@ -53,11 +54,31 @@ def notice_command(find: Callable[[str], str | None], title: str, text: str) -> 
     return None
 
 
+async def show_notification(environ: Mapping[str, str], title: str, text: str) -> None:
+    """Show a notification on the desktop that an environment names.
+
+    Raises:
+        OurFault: It was not shown.
+    """
+    command = notice_command(lambda name: shutil.which(name, path=environ.get("PATH")), title, text)
+    if command is None:
+        raise OurFault("neither notify-send nor osascript is installed")
+    try:
+        with trio.fail_after(NOTICE_S):
+            done = await trio.run_process(command, env=environ, check=False, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    except trio.TooSlowError:
+        raise OurFault(f"{command[0]} did not end within {NOTICE_S:.0f} s") from None
+    except (OSError, UnicodeEncodeError) as error:
+        raise OurFault(f"{command[0]} could not be started: {error.strerror if isinstance(error, OSError) else error.reason}") from None
+    if done.returncode:
+        raise OurFault(f"{command[0]} exited with {done.returncode}")
+
+
 class Notifier:
     """Shows notifications about tasks that ended while nobody was watching.
 
     Args:
-    enabled: Returns whether the user currently wants notifications.
+        enabled: Returns whether the user currently wants notifications.
         environ: Environment of the node, which names the desktop session's bus.
         directory: Provides the machines' names.
     """
@@ -96,18 +117,7 @@ class Notifier:
         async for task in self._endings:
             member = self._directory.member(task.worker)
             title = f"{task.state} on {member.name if member else 'another machine'}"
-            command = notice_command(lambda name: shutil.which(name, path=self._environ.get("PATH")), title, command_line(task.spec))
-            if command is None:
-                _log.info("no notification was shown: neither notify-send nor osascript is installed")
-                continue
-            with trio.move_on_after(NOTICE_S):
-                await self._show(command)
-
-    async def _show(self, command: list[str]) -> None:
-        try:
-            done = await trio.run_process(command, env=self._environ, check=False, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        except OSError as error:
-            _log.info("a notification could not be shown: %s", error.strerror)
-            return
-        if done.returncode:
-            _log.info("a notification could not be shown: %s exited with %d", command[0], done.returncode)
+            try:
+                await show_notification(self._environ, title, command_line(task.spec))
+            except OurFault as error:
+                _log.info("a notification could not be shown: %s", error.message)

@@ -1,0 +1,238 @@
+"""Converts claudectl's settings to rule lines (docs/MIGRATING.md).
+
+claudectl matches substrings and HiveMesh words, so no conversion is exact. An ``allow`` line never covers more than its
+original did; a part that has no such line is named instead.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice, product
+from typing import NamedTuple
+
+from mesh.base.errors import Usage
+from node.gate.rules.grammar import STATUSES, InvalidRule, format_rule, parse_rule_untrusted
+
+PARTS_MAX = 500
+"""Lines and unused keys of one file; a file with more is refused."""
+
+_STATUSES = {
+    "needsinput": "needs_you",
+    "processing": "working",
+    "waiting": "your_turn",
+    "waitinginput": "your_turn",
+    "idle": "your_turn",
+    "finished": "ended",
+    **{status.replace("_", ""): status for status in STATUSES},
+}
+_CHANGES = ("NeedsInput", "Processing", "Waiting", "Finished")
+_HOOKS = {"on_needs_input": ("NeedsInput",), "on_finished": ("Finished",), "on_idle": ("Idle",), "on_status_change": _CHANGES}
+_ACTIONS = {"approve": "allow", "deny": "deny", "terminate": "deny", "kill": "deny", "send": "when"}
+_LISTS = ("match_tool", "match_command", "match_project", "match_status")
+_TYPES: Mapping[str, tuple[type, ...]] = {
+    **dict.fromkeys(("name", "action", "message"), (str,)),
+    **dict.fromkeys(_LISTS, (str, list)),
+    **dict.fromkeys(("match_last_error", "match_file_conflict"), (bool,)),
+    "match_cost_above": (int, float),
+}
+_VARIABLES = {name: name for name in ("project", "status", "model", "cwd", "tokens_in", "tokens_out", "old_status", "context_pct")}
+_VARIABLES |= {"cost": "cost_usd", "session_id": "session", "new_status": "status"}
+_FILE_TOOLS = ("read", "edit", "write", "multiedit", "notebookedit")
+_NO_COUNTERPART = "no counterpart in this version"
+
+Pairs = dict[str, str]
+
+
+class Part(NamedTuple):
+    """Result for one part of the file.
+
+    Attributes:
+        origin: Key or rule in the file.
+        line: The rule; empty if the part has none.
+        note: Why there is no line, or how it differs from the original.
+    """
+
+    origin: str
+    line: str = ""
+    note: str = ""
+
+    @property
+    def needs_yes(self) -> bool:
+        """True if the line allows, runs or sends something."""
+        rule = parse_rule_untrusted(self.line)
+        return rule.action != "deny" and rule.pairs.get("then") != "notify"
+
+
+def status_of(word: str) -> str:
+    """Translate a status of claudectl.
+
+    Raises:
+        Usage: It is none.
+    """
+    found = _STATUSES.get(re.sub("[ _-]", "", word.lower()))
+    if found is None:
+        raise Usage(f"{word[:20]!r} is not a status", hint="use NeedsInput, Processing, Waiting, Idle, Finished or Unknown")
+    return found
+
+
+def webhook_lines(url: str, statuses: Sequence[str]) -> list[str]:
+    """Write the lines of a webhook for some statuses of claudectl, or for each change of status.
+
+    Raises:
+        Usage: A status is unknown.
+    """
+    return [format_rule("when", _when(status) | {"then": f"webhook:{url}"}) for status in statuses or _CHANGES]
+
+
+def convert_untrusted(keys: Mapping[str, object]) -> list[Part]:
+    """Convert a file, given by its keys with the name of their top-level table and a dot before them.
+
+    Returns:
+        At least one part for each key that is not read together with another; all lines are valid.
+
+    Raises:
+        Usage: A rule has an unknown action or key, or a value has the wrong type.
+    """
+    parts = list(islice((part for key in keys for part in _convert(key, keys)), PARTS_MAX + 1))
+    if len(parts) > PARTS_MAX:
+        raise Usage(f"it has more than {PARTS_MAX} rules and settings")
+    return [_checked(part) for part in parts]
+
+
+def _checked(part: Part) -> Part:
+    try:
+        return part._replace(origin=part.origin[:80], line=part.line and str(parse_rule_untrusted(part.line)))
+    except InvalidRule as error:
+        return Part(part.origin[:80], note=error.why)
+
+
+def _convert(key: str, keys: Mapping[str, object]) -> Iterator[Part]:
+    value = keys[key]
+    if key == "rules" and isinstance(value, list):
+        yield from (part for number, table in enumerate(value, 1) for part in _rule(str(number), table))
+    elif key.startswith("rules."):
+        yield from _rule(key.removeprefix("rules."), value)
+    elif key.startswith("hooks."):
+        for table in value if isinstance(value, list) else [value]:
+            yield from _hook(key, table if isinstance(table, dict) else {"run": table}, keys)
+    elif key in ("webhook", "webhook.url", "defaults.webhook"):
+        statuses = _texts("webhook.events", keys.get("webhook.events", []))
+        yield from (Part(key, line) for url in _texts(key, value) for line in webhook_lines(url, statuses))
+    elif key == "deny.commands":
+        yield from (Part(key, format_rule("deny", pairs)) for text in _texts(key, value) for pairs in _subject("deny", "", text))
+    elif key == "deny.tools":
+        yield from (Part(key, format_rule("deny", {"tool": tool})) for tool in _texts(key, value))
+    elif key in ("notify", "defaults.notify"):
+        yield Part(key, "when status=needs_you then=notify") if value is True else Part(key, note="it is not set to true")
+    elif {"webhook.events": "webhook.url", "context.warn_threshold": "hooks.on_context_high"}.get(key) not in keys:
+        yield Part(key, note=_NO_COUNTERPART)
+
+
+def _texts(origin: str, value: object) -> list[str]:
+    items = value if isinstance(value, list) else [value]
+    texts = [item.strip() for item in items if isinstance(item, str) and item.strip()]
+    if len(texts) != len(items):
+        raise Usage(f"{origin[:100]} must be a text or a list of texts, none of them empty")
+    return texts
+
+
+def _when(status: str) -> Pairs:
+    return {"status": status_of(status)} | ({"for": "10m"} if status.strip().lower() == "idle" else {})
+
+
+def _rule(name: str, table: object) -> Iterator[Part]:
+    """Check a rule's table. TOML reads a ``[rules.NAME]`` that follows a ``[[rules]]`` as a part of that."""
+    if not isinstance(table, dict):
+        raise Usage(f"rule {name[:40]} must be a table below [[rules]] or [rules.NAME]")
+    origin = f"rule {table['name'] if isinstance(table.get('name'), str) else name}"[:60]
+    inner = {key: value for key, value in table.items() if isinstance(value, dict) and key not in _TYPES and name.isdecimal()}
+    for key, value in table.items():
+        if key not in _TYPES and key not in inner:
+            raise Usage(f"{origin} has the unknown key {key[:40]}", hint=f"a rule has {', '.join(_TYPES)}")
+        if key in _TYPES and type(value) not in _TYPES[key]:
+            raise Usage(f"{origin}: {key} has a value of the wrong type", hint="numbers, true and false have no quotes; texts have")
+    word = table.get("action", "").strip().lower()
+    if word not in _ACTIONS:
+        found = f"the unknown action {word[:20]!r}" if word else "no action"
+        raise Usage(f"{origin} has {found}", hint="action must be approve, deny, terminate or send")
+    yield from _rule_lines(origin, word, table)
+    for key, value in inner.items():
+        yield from _rule(f"[{key}]" if key.isdecimal() else key, value)
+
+
+def _rule_lines(origin: str, word: str, table: Mapping[str, object]) -> Iterator[Part]:
+    action = _ACTIONS[word]
+    facts: Pairs = {}
+    if "match_cost_above" in table:
+        facts["cost_usd"] = str(table["match_cost_above"]).removesuffix(".0")
+    if "match_file_conflict" in table:
+        facts["conflict"] = "yes" if table["match_file_conflict"] else "no"
+    notes = ["denies the session's calls, and does not end its process"] if word in ("terminate", "kill") else []
+    if "match_last_error" in table:
+        if action == "allow" or not table["match_last_error"]:
+            yield Part(origin, note=f"match_last_error has {_NO_COUNTERPART}")
+            return
+        facts["errors"] = "1"
+        notes.append("counts any failed call of the session, not only the last")
+    message = str(table.get("message", "")).strip()
+    last = {"then": f"say:{message or 'continue'}"} if action == "when" else {"say": message} if message else {}
+    notes += ["once a session; times= allows more"] if action == "when" else []
+    for tool, text, project, status in product(*(_texts(f"{origin}: {key}", table.get(key, [])) or [""] for key in _LISTS)):
+        scope = facts | ({"project": f"*{project}*" if action == "deny" else project} if project else {})
+        if action == "when":
+            scope |= _when(status or "Waiting")
+        elif status and status_of(status) not in ("needs_you", "working"):
+            yield Part(origin, note=f"a session with the status {status_of(status)} makes no call that could be decided")
+            continue
+        subjects = _subject(action, tool, text)
+        yield from (Part(origin, format_rule(action, ((pairs | scope) or {"tool": "*"}) | last), "; ".join(notes)) for pairs in subjects)
+        if not subjects:
+            yield Part(origin, note=f"match_command for the tool {tool[:40]} cannot be converted; write a line with path= or url=")
+
+
+def _subject(action: str, tool: str, text: str) -> list[Pairs]:
+    """Convert a tool and a substring of its input; either may be empty."""
+    named = {"tool": tool} if tool else {}
+    if not text:
+        return [named]
+    if tool.lower() in ("", "bash"):
+        return [named | {"command": f"{text} *" if action == "allow" else text}]
+    if action == "deny" and tool.lower() in _FILE_TOOLS:
+        return [named | {"path": f"**/*{text}*"}]
+    return [named | {"url": f"*{text}*"}] if action == "deny" and tool.lower() == "webfetch" else []
+
+
+def _hook(key: str, table: Mapping[str, object], keys: Mapping[str, object]) -> Iterator[Part]:
+    threshold = keys.get("context.warn_threshold", 75)
+    events = {
+        **{name: [_when(status) for status in statuses] for name, statuses in _HOOKS.items()},
+        "on_conflict_detected": [{"conflict": "yes"}],
+        "on_context_high": [{"context_pct": str(threshold) if isinstance(threshold, int) else "?"}],
+    }.get(key.removeprefix("hooks."))
+    if events is None or "run" not in table:
+        yield Part(key, note=_NO_COUNTERPART if events is None else "it has no command in run")
+        return
+    yield from (Part(f"{key}.{name}", note=_NO_COUNTERPART) for name in table if name != "run")
+    for command in _texts(f"{key}.run", table["run"]):
+        if missing := re.search(r"\{(pid|elapsed)\}", command):
+            yield Part(key, note=f"{missing[0]} has {_NO_COUNTERPART}")
+        else:
+            yield from (Part(key, format_rule("when", event | {"then": f"run:{with_variables(command)}"})) for event in events)
+
+
+def with_variables(command: str) -> str:
+    """Replace claudectl's ``{name}`` in a shell command by a quoted environment variable, so that the shell runs no value."""
+    quote = ""
+
+    def replace(found: re.Match[str]) -> str:
+        nonlocal quote
+        if found["name"] is None:
+            mark = found[0][-1] if quote == "'" else found[0]  # A backslash escapes nothing between single quotes.
+            if mark in ("'", '"') and quote in ("", mark):
+                quote = "" if quote else mark
+            return found[0]
+        value = ("\\$" if found["dollar"] else "") + f"${{HIVEMESH_{_VARIABLES[found['name']].upper()}}}"
+        return value if quote == '"' else f'{quote}"{value}"{quote}'
+
+    return re.sub(rf"""(?P<dollar>\$)?\{{(?P<name>{"|".join(_VARIABLES)})\}}|\\.|['"]""", replace, command)

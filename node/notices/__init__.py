@@ -1,0 +1,1 @@
+"""Notices about sessions, sent by the ``when`` lines of the setting ``rules``."""

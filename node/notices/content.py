@@ -1,0 +1,68 @@
+"""Content of a notice for each kind of target.
+
+A notice that leaves the machine is built from a list of fields: no title, folder, branch, command or words of a session.
+"""
+
+from __future__ import annotations
+
+import json
+
+from mesh.base.printable import one_line
+from node.notices.triggers import Notice
+
+NOTICE_MARK = "HIVEMESH_NOTICE"
+"""Variable by which the caller check knows that no user started a command."""
+VALUE_CHARS_MAX = 400
+"""Characters of a variable's value; the rest is cut off."""
+
+_PUBLIC = ("node", "name", "session", "agent", "project", "status", "since", "health", "cost_usd", "context_pct", "errors")
+_LOCAL = (*_PUBLIC, "title", "cwd", "branch", "model", "waiting_for")
+_PHRASES = {
+    "needs_you": "needs you",
+    "your_turn": "has finished its turn",
+    "working": "is working",
+    "limited": "has reached its quota",
+    "stuck": "is stuck",
+    "ended": "has ended",
+    "died": "has died",
+}
+
+
+def headline(notice: Notice) -> str:
+    """Say which session a notice is about, and why; a row without a session is that of a test."""
+    row, event = notice.row, notice.trigger.event
+    if "session" not in row:
+        return f"Test notice from {row['name']}"
+    where = f"Session {row['session'][:8]} of {row['project'] or row['agent']} on {row['name']}"
+    return f"{where} {_PHRASES[event]}" if event in _PHRASES else f"{where}: {event}"
+
+
+def desktop_text(notice: Notice) -> str:
+    """Return the second line of a desktop notification: the session's own words, behind a label."""
+    said = notice.row.get("waiting_for") or notice.row.get("title")
+    return f"From the session: {said}" if said else "See: hivemesh fleet"
+
+
+def webhook_body(notice: Notice) -> bytes:
+    """Encode a notice as JSON; chat services show its field ``text``, and would read ``<...>`` there as a link or mention."""
+    text = headline(notice).replace("<", "&lt;").replace(">", "&gt;")
+    return json.dumps({"event": _event(notice), "text": text, **{name: notice.row.get(name) for name in _PUBLIC}}).encode()
+
+
+def variables(notice: Notice) -> dict[str, str]:
+    """Return the environment variables for a command; an unknown value is empty."""
+    tokens = notice.row.get("tokens", {})
+    fields = {name: notice.row.get(name) for name in _LOCAL} | {
+        "event": _event(notice),
+        "text": headline(notice),
+        "old_status": notice.old_status,
+        "health": ",".join(notice.row.get("health", ())),
+        "tokens_in": tokens.get("input"),
+        "tokens_out": tokens.get("output"),
+    }
+    texts = {f"HIVEMESH_{name.upper()}": "" if value is None else one_line(str(value), VALUE_CHARS_MAX) for name, value in fields.items()}
+    return texts | {NOTICE_MARK: "1"}
+
+
+def _event(notice: Notice) -> str:
+    return notice.trigger.event if "session" in notice.row else "test"

@@ -1,0 +1,179 @@
+"""Sends the notices of ``when`` lines, and keeps their failures for ``status``.
+
+A notice is recorded before it is sent and never repeated, so a restart neither sends it again nor resets ``times``.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
+
+import trio
+
+from mesh.base.clock import Now
+from mesh.base.errors import MeshError, OurFault
+from node.gate.rules.grammar import masked, parse_rule_untrusted
+from node.home.lock import write_note
+from node.notices import content
+from node.notices.command import run_command
+from node.notices.post import post
+from node.notices.triggers import Notice, Row, Schedule, Sent, Trigger
+from node.system.files import read_plain
+from node.tasks.inbox.notify import show_notification
+
+WAITING_MAX = 64
+"""Notices of one line that wait to be sent; further ones are dropped, with a warning."""
+SENDING_MAX = 16
+"""Notices that are sent at the same time, each of another line; further ones wait."""
+PAUSE_S = 0.1
+"""Shortest time between two looks at the sessions."""
+SENT_BYTES_MAX = 4 << 20
+"""Bytes of the file of sent notices; a larger or damaged one counts as empty."""
+_DESKTOP = "when status=needs_you then=notify"
+
+Changes = Callable[[], AbstractContextManager[trio.MemoryReceiveChannel[None]]]
+_log = logging.getLogger(__name__)
+
+
+def sent_untrusted(data: bytes) -> dict[str, Sent]:
+    """Read the file of sent notices."""
+    try:
+        return {key: Sent(int(since_ms), int(times)) for key, (since_ms, times) in json.loads(data).items()}
+    except (ValueError, TypeError, AttributeError, OverflowError, RecursionError):
+        return {}
+
+
+class Notices:
+    """The notices of this machine.
+
+    Args:
+        me: Id of this machine, as in the rows.
+        path: File of sent notices.
+        rows: Lists the sessions of all machines of the owner.
+        say: Queues a text for a session here; called with agent, session and text.
+        environ: Environment of the node.
+        clock: Reads this machine's clocks.
+    """
+
+    def __init__(
+        self,
+        me: str,
+        path: str,
+        rows: Callable[[], Sequence[Row]],
+        say: Callable[[str, str, str], Awaitable[object]],
+        environ: Mapping[str, str],
+        clock: Callable[[], Now],
+    ) -> None:
+        self._path, self._rows, self._say, self._environ, self._clock = path, rows, say, dict(environ), clock
+        self._schedule = Schedule(me, sent_untrusted(read_plain(path, SENT_BYTES_MAX) or b""))
+        self._triggers: dict[str, tuple[int, Trigger]] = {}
+        self._failures: dict[str, str] = {}
+        self._queues: dict[str, list[Notice]] = {}
+        self._dropped: Counter[str] = Counter()
+        self._sending = trio.CapacityLimiter(SENDING_MAX)
+        self._changed = trio.Event()
+
+    def use(self, lines: Iterable[str]) -> None:
+        """Follow the ``when`` lines among the valid lines of the setting ``rules`` from now on."""
+        found = [(number, Trigger(rule)) for number, rule in enumerate(map(parse_rule_untrusted, lines), 1) if rule.action == "when"]
+        self._triggers = {trigger.id: (number, trigger) for number, trigger in found}
+        self._failures = {key: why for key, why in self._failures.items() if key in self._triggers}
+        self._changed.set()
+
+    def warnings(self) -> tuple[str, ...]:
+        """Name the lines whose last notice failed."""
+        failed = ((*self._triggers[key], why) for key, why in self._failures.items() if key in self._triggers)
+        return tuple(f"the last notice of rule {number} ({trigger.kind}) failed: {why}" for number, trigger, why in failed)
+
+    async def test(self, name: str) -> list[dict[str, object]]:
+        """Send a test notice from the machine of this name to each target but ``say``; without one, to the desktop."""
+        lines: list[tuple[int | None, Trigger]] = [line for line in self._triggers.values() if line[1].kind != "say"]
+        lines = lines or [(None, Trigger(parse_rule_untrusted(_DESKTOP)))]
+        errors: dict[str, str | None] = {}
+
+        async def send(trigger: Trigger) -> None:
+            errors[trigger.pairs["then"]] = await self._send(Notice(trigger, {"name": name}))
+
+        async with trio.open_nursery() as nursery:
+            for trigger in {trigger.pairs["then"]: trigger for _, trigger in lines}.values():
+                nursery.start_soon(send, trigger)
+        found: list[dict[str, object]] = []
+        for number, trigger in lines:
+            self._note(trigger, error := errors[trigger.pairs["then"]])
+            found.append({"number": number, "rule": number and masked(trigger.line), "kind": trigger.kind, "sent": not error, "error": error})
+        return found
+
+    async def run(self, *sources: Changes) -> None:
+        """Send notices until cancelled; each source reports that rows may have changed."""
+        async with trio.open_nursery() as nursery:
+            for source in sources:
+                nursery.start_soon(self._run_waking, source)
+            while True:
+                self._changed = trio.Event()
+                triggers = [trigger for _, trigger in self._triggers.values()]
+                if due := self._schedule.look(triggers, self._rows() if triggers else (), self._clock()):
+                    self._save()
+                for notice in due:
+                    self._queue(notice, nursery)
+                await trio.sleep(PAUSE_S)
+                with trio.move_on_after(max(0.0, self._schedule.next_s - self._clock().steady_s)):
+                    await self._changed.wait()
+
+    async def _run_waking(self, source: Changes) -> None:
+        with source() as changes:
+            async for _ in changes:
+                if self._triggers:
+                    self._changed.set()
+
+    def _save(self) -> None:
+        try:
+            write_note(self._path, json.dumps(self._schedule.sent))
+        except OurFault as error:
+            _log.warning("notices may be repeated after a restart: %s", error.message)
+
+    def _queue(self, notice: Notice, nursery: trio.Nursery) -> None:
+        queue = self._queues.setdefault(notice.trigger.id, [])
+        if not queue:
+            nursery.start_soon(self._drain, notice.trigger, queue)
+        if len(queue) < WAITING_MAX:
+            queue.append(notice)
+        else:
+            self._dropped[notice.trigger.id] += 1
+
+    async def _drain(self, trigger: Trigger, queue: list[Notice]) -> None:
+        """Send the notices of one line in order, as long as the line exists."""
+        while queue and trigger.id in self._triggers:
+            self._note(trigger, await self._send(queue[0]))
+            del queue[0]
+        del self._queues[trigger.id]
+        if dropped := self._dropped.pop(trigger.id, 0):
+            self._note(trigger, f"{dropped} were dropped, because {WAITING_MAX} were waiting")
+
+    def _note(self, trigger: Trigger, error: str | None) -> None:
+        if error is None:
+            self._failures.pop(trigger.id, None)
+        elif self._failures.get(trigger.id) != error:
+            self._failures[trigger.id] = error
+            _log.warning("a notice (%s) failed: %s", trigger.kind, error)
+
+    async def _send(self, notice: Notice) -> str | None:
+        """Send one notice; returns the cause of a failure."""
+        kind, target = notice.trigger.kind, notice.trigger.target
+        try:
+            async with self._sending:
+                if kind == "webhook":
+                    await post(target, content.webhook_body(notice), "application/json")
+                elif kind == "ntfy":
+                    await post(target, content.headline(notice).encode(errors="replace"), "text/plain; charset=utf-8")
+                elif kind == "run":
+                    await run_command(target, self._environ | content.variables(notice))
+                elif kind == "say":
+                    await self._say(notice.row["agent"], notice.row["session"], target)
+                else:
+                    await show_notification(self._environ, content.headline(notice), content.desktop_text(notice))
+        except MeshError as error:
+            return error.message
+        return None

@@ -1,0 +1,81 @@
+"""HTTP POST to a secret URL: only the status of the reply is read, no redirect is followed, and no error contains a part of the URL."""
+
+from __future__ import annotations
+
+import base64
+import os
+import re
+import socket
+import ssl
+from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
+
+import trio
+
+from mesh.base.errors import OurFault
+
+POST_S = 10.0
+"""Seconds from the look-up of a server's name to its reply; then the notice has failed."""
+_STATUS_BYTES = len(b"HTTP/1.1 200")
+
+
+async def post(url: str, body: bytes, content_type: str) -> None:
+    """Send one request; a user and password in the URL become basic authentication.
+
+    Raises:
+        OurFault: The server did not accept it.
+    """
+    try:
+        with trio.fail_after(POST_S):
+            status = await _exchange(urlsplit(url), body, content_type)
+    except trio.TooSlowError:
+        raise OurFault(f"the server did not answer within {POST_S:.0f} s") from None
+    except (OSError, trio.BrokenResourceError) as error:
+        raise OurFault(_cause(error)) from None
+    except ValueError:
+        raise OurFault("the URL has an invalid host or port") from None
+    if not 200 <= status < 300:
+        raise OurFault(f"the server answered with status {status}" + ("; redirects are not followed" if 300 <= status < 400 else ""))
+
+
+def status_untrusted(reply: bytes) -> int:
+    """Read the status from the first bytes of a reply.
+
+    Raises:
+        OurFault: They are not HTTP.
+    """
+    found = re.match(rb"HTTP/1\.[01] ([0-9]{3})", reply)
+    if found is None:
+        raise OurFault("the server did not answer in HTTP")
+    return int(found[1])
+
+
+async def _exchange(url: SplitResult, body: bytes, content_type: str) -> int:
+    if not url.hostname:
+        raise ValueError("no host")
+    path = quote((url.path or "/") + (f"?{url.query}" if url.query else ""), safe="%/:?@!$&'()*+,;=")
+    user, _, host = url.netloc.rpartition("@")
+    head = [f"POST {path} HTTP/1.1", f"Host: {host.encode('idna').decode()}", "User-Agent: hivemesh", "Connection: close"]
+    head += [f"Content-Type: {content_type}", f"Content-Length: {len(body)}"]
+    if user:
+        head.append(f"Authorization: Basic {base64.b64encode(unquote_to_bytes(user if ':' in user else user + ':')).decode()}")
+    context = await trio.to_thread.run_sync(ssl.create_default_context) if url.scheme == "https" else None
+    async with await trio.open_tcp_stream(url.hostname, url.port or (443 if context else 80)) as plain:
+        stream = trio.SSLStream(plain, context, server_hostname=url.hostname, https_compatible=True) if context else plain
+        await stream.send_all("\r\n".join([*head, "", ""]).encode() + body)
+        reply = b""
+        while len(reply) < _STATUS_BYTES and (piece := await stream.receive_some(4096)):
+            reply += piece
+    return status_untrusted(reply)
+
+
+def _cause(error: BaseException) -> str:
+    """Describe a failed connection without the exception's own text, which names the host."""
+    while inner := (error.exceptions[0] if isinstance(error, BaseExceptionGroup) else error.__cause__):
+        error = inner
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return "the server's certificate is not trusted"
+    if isinstance(error, ssl.SSLError):
+        return "the TLS handshake failed"
+    if isinstance(error, socket.gaierror):
+        return "the server's name was not found"
+    return f"the connection failed: {os.strerror(error.errno)}" if isinstance(error, OSError) and error.errno else "the connection failed"

@@ -1,0 +1,46 @@
+"""The doors of notices, and of claudectl's settings."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+
+from hypothesis import strategies as st
+
+from mesh.base.errors import OurFault, Usage
+from node.gate.rules.claudectl_import import convert_untrusted
+from node.notices.notices import sent_untrusted
+from node.notices.post import status_untrusted
+from tests.fuzz.doors import Door
+
+_KEYS = st.sampled_from(["rules", "rules.a", "hooks.on_idle", "webhook.url", "webhook.events", "deny.commands", "deny.tools", "notify"])
+_FIELDS = st.sampled_from(["name", "action", "message", "run", "match_tool", "match_command", "match_status", "match_cost_above"])
+_PLAIN = st.sampled_from(["approve", "deny", "send", "Bash", "Idle", True, 3]) | st.text(max_size=8) | st.floats()
+_VALUES = st.recursive(_PLAIN, lambda inner: st.lists(inner, max_size=3) | st.dictionaries(_FIELDS, inner), max_leaves=6)
+
+
+def take_settings(data: bytes) -> None:
+    """Whatever the file holds, only a denial or a desktop notification comes in without a yes."""
+    try:
+        keys = dict(json.loads(data).items())
+    except (ValueError, AttributeError, RecursionError):
+        raise Usage("no table") from None
+    for part in convert_untrusted(keys):
+        assert part.line or part.note
+        assert not part.line or part.needs_yes or part.line.startswith("deny ") or part.line == "when status=needs_you then=notify"
+
+
+def take_reply(data: bytes) -> None:
+    with suppress(OurFault):
+        assert 0 <= status_untrusted(data) <= 999
+
+
+NOTICES = {
+    "node.gate.rules.claudectl_import.convert_untrusted": Door(
+        take_settings,
+        (b'{"rules":[{"action":"approve","match_command":["cargo"]}],"hooks.on_idle":{"run":"echo \'{cwd}\'"}}',),
+        near=st.dictionaries(_KEYS, _VALUES, max_size=3).map(lambda keys: json.dumps(keys).encode()),
+    ),
+    "node.notices.notices.sent_untrusted": Door(sent_untrusted, (b'{"line session":[1800000000000,2]}',)),
+    "node.notices.post.status_untrusted": Door(take_reply, (b"HTTP/1.1 200 OK\r\n\r\n",)),
+}
