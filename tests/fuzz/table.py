@@ -11,13 +11,14 @@ from tests.fuzz.doors_hive import HIVE
 from tests.fuzz.doors_join import JOIN
 from tests.fuzz.doors_links import LINKS
 from tests.fuzz.doors_mesh import MESH_DOORS
+from tests.fuzz.doors_notices import NOTICES
 from tests.fuzz.doors_pair import PAIR
 from tests.fuzz.doors_query import QUERY
 from tests.fuzz.doors_rotation import ROTATION
 from tests.fuzz.doors_sessions import SESSIONS
 from tests.fuzz.doors_tasks import TASKS
 
-DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **ROTATION, **HIVE, **QUERY, **SESSIONS, **TASKS}
+DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **ROTATION, **HIVE, **NOTICES, **QUERY, **SESSIONS, **TASKS}
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])
