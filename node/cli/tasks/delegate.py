@@ -1,4 +1,4 @@
-"""``delegate`` and ``say``: run a coding agent on another machine, and continue its conversation."""
+"""``delegate`` and ``say``: run a coding agent on another machine, and speak to it or to any session."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import argparse
 import sys
 
 from mesh.base.errors import Usage
+from node.cli.agents.say import drop_message, find_session, list_messages, say_to_session
+from node.cli.client import NodeError
 from node.cli.console import Console, shown
 from node.cli.tasks.run import add_options, begin, start, variables_of
 from node.control.protocol import PROMPT_BYTES_MAX
@@ -19,9 +21,10 @@ def register(name: str, parser: ArgumentParser) -> None:
     """Declare the arguments of these commands."""
     parser.advice = f"{parser.prog} --help; a text that begins with - needs -- before it, and quotes"
     if name == "say":
-        parser.usage = 'hivemesh say ID [options] "TEXT"'
-        parser.add_argument("id", metavar="ID", help="id of the agent's task, or the start of the id")
-        parser.add_argument("prompt", metavar="TEXT", help="the next prompt, in quotes; - reads it from stdin; one that begins with - needs -- before it")
+        parser.usage = 'hivemesh say ID [options] "TEXT"\n       hivemesh say list [SESSION]\n       hivemesh say drop MESSAGE'
+        parser.add_argument("id", metavar="ID", help="id of a session or of an agent's finished task, or the start of the id")
+        text = parser.add_argument("prompt", metavar="TEXT", help="the next prompt, in quotes; - reads it from stdin; one that begins with - needs -- before it")
+        text.required = False  # For `say list`. With nargs="?", no option could stand between ID and TEXT.
         parser.add_argument("more", nargs="*", default=[], help=argparse.SUPPRESS)
         _add_allow(parser)
         parser.add_argument("--detach", action="store_true", help="print the id of the new task and return")
@@ -51,8 +54,26 @@ def _delegate(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _say(arguments: argparse.Namespace, console: Console) -> int:
-    args = {"task": arguments.id, "text": _prompt(arguments, console), "detach": arguments.detach} | ({"allow": arguments.allow} if arguments.allow else {})
-    return begin(console, "say", args | variables_of(arguments.id, console))
+    if arguments.id in ("list", "drop"):
+        if arguments.more or arguments.allow or arguments.detach:
+            raise Usage(f"say {arguments.id} takes one id and no options", hint="hivemesh say --help")
+        return (list_messages if arguments.id == "list" else drop_message)(console, arguments.prompt)
+    if arguments.prompt is None:
+        raise Usage("say: the following arguments are required: TEXT", hint="hivemesh say --help; a text that begins with - needs -- before it")
+    text = _prompt(arguments, console)
+    try:
+        variables = variables_of(arguments.id, console)
+    except NodeError as error:
+        if not error.message.startswith("no task "):
+            raise
+        session = find_session(console, arguments.id)
+        if session is None:
+            raise Usage(f"{error.message}, and no such session", hint="list them: `hivemesh tasks --all`, `hivemesh fleet`") from None
+        if arguments.allow:
+            raise Usage("--allow is for tasks, and this is a session", hint="see hivemesh rules --help") from None
+        return say_to_session(console, session, text)
+    args = {"task": arguments.id, "text": text, "detach": arguments.detach} | ({"allow": arguments.allow} if arguments.allow else {})
+    return begin(console, "say", args | variables)
 
 
 def _prompt(arguments: argparse.Namespace, console: Console) -> str:

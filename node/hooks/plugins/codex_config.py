@@ -10,7 +10,7 @@ import hashlib
 import json
 import re
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any
 
 from mesh.base.errors import Usage
@@ -20,6 +20,8 @@ FILE_BYTES_MAX = 4 << 20
 """Bytes of the file; a larger one is refused."""
 _REGISTRATION = rb"\[(marketplaces\.hivemesh|plugins\.hivemesh@hivemesh)\]"
 _TRUST = rb"\[hooks\.state\.hivemesh@hivemesh:"
+_OWN_KEYS = "source|source_type|last_updated|last_revision|enabled|trusted_\\w+"
+_OWN_LINE = re.compile(rf"\[|({_OWN_KEYS})=".encode())
 _EMPTY_STATE = re.compile(rb"(?m)(^\r?\n)?^\[hooks\.state\]\r?\n(?=\s*(\[|\Z))")
 
 
@@ -72,7 +74,7 @@ def with_plugin(data: bytes, source: str) -> bytes:
     gap = b"" if not rest else b"\n" if rest.endswith(b"\n") else b"\n\n"
     edited = rest + (gap + tables).replace(b"\n", b"\r\n" if b"\r\n" in data else b"\n")
     if not _parses_to(edited, {key: value for key, value in before.items() if not _is_registration(key)} | wanted):
-        raise Usage("no table can be added to its `plugins` or `marketplaces`", hint="write them as [tables], not inline")
+        raise Usage("no table can be added to its `plugins` or `marketplaces`", hint="write them as [tables], and delete those for hivemesh")
     return edited
 
 
@@ -88,11 +90,13 @@ def without_plugin(data: bytes, original_digest: str) -> bytes:
         Usage: The file is invalid, or has the plugin in another form than tables.
     """
     before = parse_config_untrusted(data)
-    others = {key: value for key, value in before.items() if not _is_registration(key) and not _is_trust(key)}
-    if others == before:
+    ours = {key for key in before if _is_registration(key) or _is_trust(key)}
+    if not ours:
         return data
+    others = {key: value for key, value in before.items() if key not in ours}
+    appended = {key[-1] for key in ours if not re.fullmatch(_OWN_KEYS, key[-1])}
     rest = _without_tables(data, _REGISTRATION + b"|" + _TRUST)
-    valid = [text for text in (_EMPTY_STATE.sub(b"", rest), rest) if _parses_to(text, others)]
+    valid = [text for text in (_EMPTY_STATE.sub(b"", rest), rest) if _parses_to(text, others, appended)]
     if not valid:
         raise Usage("its tables for hivemesh have other lines or another form", hint="delete them with an editor, then repeat this command")
     return next((form for text in valid for form in _saved_forms(text) if digest_of(form) == original_digest), valid[0])
@@ -104,16 +108,17 @@ def has_trust(data: bytes) -> bool:
 
 
 def _is_registration(key: tuple[str, ...]) -> bool:
-    return key[:2] == ("marketplaces", "hivemesh") or key == ("plugins", PLUGIN_ID, "enabled")
+    return key[:-1] in (("marketplaces", "hivemesh"), ("plugins", PLUGIN_ID))
 
 
 def _is_trust(key: tuple[str, ...]) -> bool:
     return len(key) > 2 and key[:2] == ("hooks", "state") and key[2].startswith(f"{PLUGIN_ID}:")
 
 
-def _parses_to(data: bytes, values: dict[tuple[str, ...], Any]) -> bool:
+def _parses_to(data: bytes, values: dict[tuple[str, ...], Any], appended: Container[str] = ()) -> bool:
+    """Check that a file has exactly some values, besides keys that were appended to a table which is gone."""
     try:
-        return parse_config_untrusted(data) == values
+        return {key: value for key, value in parse_config_untrusted(data).items() if key in values or key[-1] not in appended} == values
     except Usage:
         return False
 
@@ -126,7 +131,7 @@ def _saved_forms(data: bytes) -> Iterator[bytes]:
 
 
 def _without_tables(data: bytes, header: bytes) -> bytes:
-    """Remove the tables whose header matches, each with the empty line before it; comments stay."""
+    """Remove the tables whose header matches, each with the empty line before it; comments and keys that a user appended stay."""
     kept: list[bytes] = []
     inside = False
     for line in data.splitlines(keepends=True):
@@ -135,6 +140,6 @@ def _without_tables(data: bytes, header: bytes) -> bytes:
             inside = re.match(header, bare) is not None
             if inside and kept and not kept[-1].strip():
                 kept.pop()
-        if not inside or not bare or bare.startswith(b"#"):
+        if not (inside and _OWN_LINE.match(bare)):
             kept.append(line)
     return b"".join(kept)

@@ -1,0 +1,207 @@
+"""Handlers of ``say`` to sessions, for this machine's commands and for the owner's other machines."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
+from dataclasses import asdict, dataclass
+from functools import partial
+from typing import Any
+
+import trio
+
+from hive.redaction.redact import redact
+from mesh.base.clock import read_clock, rfc3339
+from mesh.base.db import Database
+from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
+from mesh.base.names import NodeId, base32
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, NOT_SERVED, Channels, Directory, Incoming, Member
+from node.agents.transcript import encodable, fit
+from node.config.live import LiveSettings
+from node.control.call import Call
+from node.control.protocol import PROMPT_BYTES_MAX
+from node.control.server import VerbHandler
+from node.daemon.databases import open_rebuilt
+from node.daemon.machine_names import find_machine
+from node.home.paths import Home
+from node.hooks.plugins.receipts import installed_agents
+from node.hooks.server import Hooks
+from node.journal.journal import Journal
+from node.messages import say as wire
+from node.say import store
+from node.say.delivery import OUTCOME_S, Delivery, check_text, open_delivery
+from node.say.queue import Entry, MessageQueue
+from node.say.wake_codex import wake_codex
+from node.sessions.watcher import Watcher
+from node.tasks.inbox.answer_rules import session_refusal
+
+REPLY_S = OUTCOME_S + 10.0
+"""Seconds that another machine has to reply; then it counts as unreachable."""
+SERVED_MAX = 16
+"""Requests of other machines that are served at the same time; further ones wait."""
+
+Request = wire.Say | wire.ListQueued | wire.DropQueued
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class SayHandlers:
+    """Handlers of ``say SESSION``, ``say list`` and ``say drop``."""
+
+    delivery: Delivery
+    directory: Directory
+    channels: Channels
+
+    def by_name(self) -> dict[str, VerbHandler]:
+        """Return the handlers by the name of their operation."""
+        return {"session.say": self._say, "session.say.list": self._list, "session.say.drop": self._drop}
+
+    async def _say(self, call: Call) -> object:
+        text = call.text("text", bytes_max=3 * PROMPT_BYTES_MAX)
+        check_text(text)
+        member = find_machine(call.text("node", bytes_max=256), self._machines())
+        request = wire.Say(_name(call, "agent", 16), _name(call, "session", 64), text)
+        return (await self._ask(member, request))[0]
+
+    async def _list(self, call: Call) -> object:
+        messages, unheard = await self._gather(encodable(call.optional_text("session", bytes_max=64) or ""))
+        return {"messages": messages, "unheard": unheard}
+
+    async def _drop(self, call: Call) -> object:
+        prefix = _name(call, "message", 64).lower()
+        messages, unheard = await self._gather("")
+        found = [row for row in messages if row["message"].startswith(prefix)]
+        if not found and unheard:
+            raise Unreachable(f"no message {prefix!r} was found, but {', '.join(unheard)} did not answer")
+        if len(found) != 1:
+            why = f"{prefix!r} matches several messages" if found else f"no message {prefix!r} waits; it may have been delivered"
+            raise Usage(why, hint="hivemesh say list")
+        return (await self._ask(find_machine(found[0]["node"], self._machines()), wire.DropQueued(found[0]["message"])))[0]
+
+    def _machines(self) -> list[Member]:
+        return [self.directory.me, *(member for member in self.directory.members() if member.mine and member.is_in)]
+
+    async def _gather(self, session: str) -> tuple[list[dict[str, Any]], list[str]]:
+        """Collect the waiting messages of all own machines, and the names of those that did not answer."""
+        rows: list[dict[str, Any]] = []
+        unheard: list[str] = []
+
+        async def collect(member: Member) -> None:
+            try:
+                rows.extend(await self._ask(member, wire.ListQueued(session)))
+            except MeshError as error:
+                if not (isinstance(error, Refused) and error.reason == "version"):
+                    unheard.append(member.name)
+
+        async with trio.open_nursery() as nursery:
+            for member in self._machines():
+                if member.state == "stale":
+                    unheard.append(member.name)
+                else:
+                    nursery.start_soon(collect, member)
+        return sorted(rows, key=lambda row: row["at"]), sorted(unheard)
+
+    async def _ask(self, member: Member, request: Request) -> list[dict[str, Any]]:
+        here = member.node == self.directory.me.node
+        reply = await (self._carry_out(member, request) if here else self._ask_other(member, request))
+        rows = [asdict(one) | {"reason": one.reason or None, "node": base32(member.node), "name": member.name} for one in reply.messages]
+        return [{"at": rfc3339(row.pop("at_ms")), **row} for row in rows]
+
+    async def _ask_other(self, member: Member, request: Request) -> wire.MessageStates:
+        data = None
+        with trio.move_on_after(REPLY_S):
+            channel = await self.channels.open_channel(member.node, wire.PURPOSE_SAY, wire.SAY_MESSAGES.encode(request))
+            try:
+                data = await channel.receive()
+            except Unreachable as closed:
+                if NOT_SERVED in closed.message:
+                    raise Refused(f"{member.name} runs a version without messages to sessions", reason="version", hint="update it") from None
+                if "only for machines" in closed.message:
+                    raise Refused(closed.message, reason="role") from None
+            finally:
+                channel.close_nowait("done")
+        if data is None:
+            raise Unreachable(f"{member.name} did not answer, and may or may not have done it", hint="look before you repeat it: hivemesh say list")
+        reply = wire.SAY_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+        if isinstance(reply, wire.SayRefused):
+            raise Refused(reply.message, reason=reply.reason)
+        if not isinstance(reply, wire.MessageStates) or not (reply.messages or isinstance(request, wire.ListQueued)):
+            raise PeerFault(f"{member.name} sent an invalid reply")
+        return reply
+
+    async def _carry_out(self, sender: Member, request: Request) -> wire.MessageStates:
+        delivery = self.delivery
+        if isinstance(request, wire.Say):
+            entries = [await delivery.queue(request.agent, request.session, request.text, by=sender.name, sender=sender.node)]
+            await delivery.wait_outcome(entries[0])
+        elif isinstance(request, wire.ListQueued):
+            entries = [entry for entry in delivery.messages.waiting() if entry.message.session.startswith(request.session)]
+        elif refused := delivery.refusal(sender.node):
+            raise refused
+        else:
+            entries = [await delivery.messages.drop(request.message, f"dropped from {sender.name}")]
+        return wire.MessageStates(tuple(map(self._state, entries)))
+
+    def _state(self, entry: Entry) -> wire.MessageState:
+        one = entry.message
+        text, reason = fit(redact(one.text), wire.PREVIEW_BYTES_MAX), fit(self.delivery.explain(entry), wire.REASON_BYTES_MAX)
+        return wire.MessageState(one.id, one.agent, one.session, one.project, text, fit(one.sender_name, 64), one.at_ms, entry.state, reason)
+
+    async def run_serving(self) -> None:
+        """Serve the requests of other machines until cancelled."""
+        limiter = trio.CapacityLimiter(SERVED_MAX)
+        async with trio.open_nursery() as nursery:
+            async for one in self.channels.incoming(range(wire.PURPOSE_SAY, wire.PURPOSE_SAY + 1)):
+                nursery.start_soon(self._serve, one, limiter)
+
+    async def _serve(self, one: Incoming, limiter: trio.CapacityLimiter) -> None:
+        try:
+            with trio.move_on_after(REPLY_S):
+                async with limiter:
+                    await one.channel.send(wire.SAY_MESSAGES.encode(await self._reply_to(one)))
+                await one.channel.aclose()
+                return
+        except MeshError as error:
+            _log.info("a request about messages to sessions failed: %s", error.message)
+        one.channel.close_nowait("refused")
+
+    async def _reply_to(self, one: Incoming) -> wire.MessageStates | wire.SayRefused:
+        sender = self.directory.member(one.channel.peer)
+        request = wire.SAY_MESSAGES.decode_untrusted(one.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+        if sender is None or not isinstance(request, Request):
+            raise PeerFault("this is no request of a member")
+        try:
+            return await self._carry_out(sender, request)
+        except MeshError as error:
+            return wire.SayRefused(error.reason if isinstance(error, Refused) else error.kind, fit(error.message, wire.REASON_BYTES_MAX))
+
+
+def _name(call: Call, argument: str, bytes_max: int) -> str:
+    if not (text := encodable(call.text(argument, bytes_max=bytes_max))):
+        raise Usage(f"the {argument} is missing")
+    return text
+
+
+@asynccontextmanager
+async def open_say(
+    home: Home, live: LiveSettings, directory: Directory, channels: Channels, watcher: Watcher, hooks: Hooks, journal: Journal
+) -> AsyncIterator[SayHandlers]:
+    """Open the queue of messages, deliver them, and serve other machines.
+
+    Raises:
+        Damaged, OurFault: The database cannot be opened.
+    """
+
+    def refusal(sender: NodeId) -> Refused | None:
+        return None if sender == directory.me.node else session_refusal(directory.me, directory.member(sender), live.session_answerers())
+
+    wake = partial(wake_codex, live.current.sessions_codex_dir, watcher.process_of)
+    with closing(open_rebuilt(home.say_db, partial(Database, home.say_db, store.SCHEMA))) as database:
+        delivery = Delivery(MessageQueue(database, journal), watcher, read_clock, refusal, partial(installed_agents, home), wake)
+        async with open_delivery(delivery, hooks), trio.open_nursery() as nursery:
+            handlers = SayHandlers(delivery, directory, channels)
+            nursery.start_soon(handlers.run_serving)
+            yield handlers
+            nursery.cancel_scope.cancel()

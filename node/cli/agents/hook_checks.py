@@ -1,0 +1,88 @@
+"""Checks of the agents' hooks, as ``init --check`` and ``doctor`` report them."""
+
+from __future__ import annotations
+
+import time
+from typing import NamedTuple
+
+from node import VERSION
+from node.cli.console import Console, age
+from node.config.settings import Settings
+from node.gate.compiled import read_compiled
+from node.hooks.heard import last_heard
+from node.hooks.plugins.content import TITLES
+from node.hooks.plugins.install import Plugin, find_plugins
+from node.hooks.plugins.verify import UPGRADE, Problem, check_consent, check_files, probe_hook
+from node.hooks.protocol import CLAUDE, CODEX
+from node.hooks.replies import TESTED
+
+Row = tuple[str, str, str, str]
+"""A row of ``doctor``: check, state, what was found, and how to fix it."""
+
+
+class Missing(NamedTuple):
+    """One item of ``init --check``.
+
+    Attributes:
+        check: ``plugin``, ``trust`` or ``gate``.
+        agent: The agent that it concerns; None for both.
+    """
+
+    check: str
+    agent: str | None
+    found: str
+    mend: str
+
+
+def plugins_of(console: Console, settings: Settings) -> list[Plugin]:
+    """List the plugins for the agents' folders in the settings, and those that were installed elsewhere."""
+    return find_plugins(console.home, {CLAUDE: settings.sessions_claude_dir, CODEX: settings.sessions_codex_dir}, console.environ)
+
+
+def list_missing(console: Console, plugins: list[Plugin]) -> list[Missing]:
+    """List all that keeps the hooks from working."""
+    missing = []
+    for plugin in plugins:
+        if problem := check_files(plugin):
+            missing.append(Missing("plugin", plugin.agent, *problem))
+        elif problem := check_consent(plugin, console.environ):
+            missing.append(Missing("trust", plugin.agent, *problem))
+    if any(plugin.is_installed() for plugin in plugins) and (problem := _check_rules(console)):
+        missing.append(Missing("gate", None, *problem))
+    return missing
+
+
+def check_hooks(console: Console, settings: Settings) -> list[Row]:
+    """Make the rows of ``doctor``; an agent without the plugin gets advice, and a guard that is installed but off fails."""
+    rows: list[Row] = []
+    for plugin in plugins_of(console, settings):
+        if not plugin.is_installed():
+            rows.append(("plugin", "ok", f"{plugin.agent}: none in {plugin.folder}, so no rules hold and no prompts reach the inbox", "hivemesh init"))
+            continue
+        rows.append(_row("plugin", plugin, "warn", check_files(plugin), f"version {VERSION} in {plugin.root}"))
+        consent = check_consent(plugin, console.environ)
+        if consent or plugin.agent == CODEX:
+            rows.append(_row("trust", plugin, "warn", consent, "the hooks are trusted"))
+        rows.append(_heard(console, plugin))
+        broken = _check_rules(console) or probe_hook(plugin, console.environ)
+        if broken or not consent:
+            rows.append(_row("gate", plugin, "fail", broken, "the installed hook stopped a made-up force push"))
+    return rows
+
+
+def _row(check: str, plugin: Plugin, state: str, problem: Problem | None, good: str) -> Row:
+    return (check, state, f"{plugin.agent}: {problem.found}", problem.mend) if problem else (check, "ok", f"{plugin.agent}: {good}", "")
+
+
+def _heard(console: Console, plugin: Plugin) -> Row:
+    heard = last_heard(console.home).get(plugin.agent)
+    if heard is None or heard["at_ms"] < plugin.receipt.since_ms:
+        mend = f"send a prompt in a new session of {TITLES[plugin.agent]} {TESTED[plugin.agent][0]} or newer"
+        return "hooks", "warn", f"{plugin.agent}: no event heard since the plugin was installed", mend
+    return "hooks", "ok", f"{plugin.agent}: last heard {heard['event']}, {age(time.time() - heard['at_ms'] / 1000)} ago", ""
+
+
+def _check_rules(console: Console) -> Problem | None:
+    if read_compiled(console.home.gate_dir) is None:
+        return Problem(f"the compiled rules in {console.home.gate_dir} are missing or damaged, so every call asks", UPGRADE)
+    return None

@@ -1,0 +1,260 @@
+"""``init``: sets this machine up, with the agents' plugins first, and checks, upgrades or undoes that."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import pwd
+import time
+
+from mesh.base.errors import Refused, Usage
+from node.cli.agents.answer_from import settle_answer_from
+from node.cli.agents.hook_checks import list_missing, plugins_of
+from node.cli.client import call
+from node.cli.console import Console, shown
+from node.cli.machines.invites import settle_runs
+from node.cli.node.daemonize import stop_node
+from node.cli.node.service import find_service, install_service, offer_service, start_in_background
+from node.config.settings import Settings, load_settings, set_setting
+from node.control.caller import judge, read_chain, read_makers
+from node.home.lock import lock_holder, make_home
+from node.home.paths import Home
+from node.hooks.command import hook_argv
+from node.hooks.plugins.codex_config import registration
+from node.hooks.plugins.content import TITLES
+from node.hooks.plugins.install import Change, Plugin
+from node.hooks.plugins.verify import check_consent
+from node.hooks.rules_file import write_rules_file
+
+Plan = dict[Plugin, list[Change]]
+
+_MODES = {
+    "check": "list what is missing, and exit with 1 if anything is",
+    "upgrade": "rewrite the installed plugins for this version",
+    "remove": "take the plugins out of the agents' folders",
+    "purge": "also stop the node, and delete its service, keys, settings and data",
+}
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``init``."""
+    parser.usage = "hivemesh init [--check|--upgrade|--remove|--purge] [options]"
+    modes = parser.add_mutually_exclusive_group()
+    for mode, about in _MODES.items():
+        modes.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=about)
+    switch = argparse.BooleanOptionalAction
+    parser.add_argument("--agent", choices=TITLES, metavar="claude|codex", help="only this agent; default: all that are installed")
+    parser.add_argument("--hooks", action=switch, help="install the plugins with the hooks; --yes does too")
+    parser.add_argument("--service", action=switch, help="start the node at login")
+    parser.add_argument("--runs", choices=("mine", "ask", "off"), metavar="mine|ask|off", help="tasks of your other machines: start, ask or refuse")
+    parser.add_argument("--answer-from", metavar="NODE,...", help="machines that may allow prompts of sessions here and speak to them; '' for none")
+    parser.set_defaults(act=_init)
+
+
+def _init(arguments: argparse.Namespace, console: Console) -> int:
+    mode = arguments.mode
+    for option in ("hooks", "service", "runs", "answer_from", *(("agent",) if mode == "purge" else ())):
+        if mode and getattr(arguments, option) is not None:
+            raise Usage(f"init: --{option.replace('_', '-')} does not go with --{mode}", hint="hivemesh init --help")
+    settings = _settings(console, or_defaults=mode in ("remove", "purge"))
+    plugins = [plugin for plugin in plugins_of(console, settings) if arguments.agent in (None, plugin.agent)]
+    if mode == "check":
+        return _check(console, plugins)
+    _refuse_agents(console.home, plugins)
+    if mode in ("remove", "purge"):
+        answer = _purge(console, plugins) if mode == "purge" else _remove(console, plugins)
+    else:
+        answer = _upgrade(console, plugins) if mode else _set_up(arguments, console, plugins)
+    if console.as_json:
+        console.json(answer)
+    return 0
+
+
+def _settings(console: Console, *, or_defaults: bool = False) -> Settings:
+    """Read the settings; with ``or_defaults`` an invalid file does not keep the user from uninstalling."""
+    home = console.home
+    try:
+        return load_settings(home, console.environ)
+    except Usage:
+        if not or_defaults:
+            raise
+    return load_settings(Home(os.devnull, home.data_dir, home.log_dir, one_folder=home.one_folder), console.environ)
+
+
+def _refuse_agents(home: Home, plugins: list[Plugin]) -> None:
+    """Refuse agents, also on a new home: with its rules an agent could allow itself every call.
+
+    An agent that started a node of its own, for a test, may only use agents' folders outside the account's home folder.
+    """
+    try:
+        account = os.path.realpath(pwd.getpwuid(os.getuid()).pw_dir)
+    except KeyError:
+        account = "/"
+    of_account = any(plugin.folder.resolve().is_relative_to(account) for plugin in plugins)
+    chain = read_chain(os.getpid())
+    judge("init", chain, (), frozenset() if of_account else read_makers(home), readable=bool(chain))
+
+
+def _check(console: Console, plugins: list[Plugin]) -> int:
+    missing = list_missing(console, plugins)
+    if console.as_json:
+        console.json({"missing": [one._asdict() | {"mend": console.advice(one.mend)} for one in missing]})
+    for one in missing:
+        _print(console, f"{one.agent or one.check}: {one.found}")
+        _print(console, console.advice(f"  to fix: {one.mend}"))
+    if not missing:
+        _print(console, f"nothing is missing for {_titles(plugins)}" if plugins else "nothing is missing; no agent was found")
+    return 1 if missing else 0
+
+
+def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugin]) -> dict[str, object]:
+    if arguments.answer_from and lock_holder(console.home) is None:
+        raise Usage("--answer-from needs the running node, which knows your machines", hint="hivemesh up -d")
+    plan = {} if arguments.hooks is False else {plugin: plugin.plan_install() for plugin in plugins}
+    if not plugins:
+        absent = f"{TITLES[arguments.agent]} was not" if arguments.agent else "neither Claude Code nor Codex was"
+        console.warn(f"{absent} found, so no hooks are installed; later: hivemesh init")
+    _show(console, plan, installing=True)
+    if any(plan.values()) and not (arguments.hooks or console.ask("Write these files?", default=True)):
+        plan = {}
+    _make_home(console)
+    for key, value in (("sessions.answer_from", arguments.answer_from), ("runs", arguments.runs)):
+        if value is not None:
+            _set(console, key, value)
+    answer = _install(console, plan)
+    if arguments.service:
+        install_service(console)
+        _print(console, "the node starts at login")
+    if console.may_ask() and not console.yes:
+        _ask_rest(arguments, console)
+    if lock_holder(console.home) is None:
+        console.note("rules hold without the node; for status and inbox, start it: hivemesh up -d")
+    return answer
+
+
+def _ask_rest(arguments: argparse.Namespace, console: Console) -> None:
+    """Ask what no option has answered; ``--yes`` never answers these, because they grant rights."""
+    if arguments.service is None:
+        offer_service(console)
+    if lock_holder(console.home) is None:
+        if not console.ask("Start this machine's node now?", default=True):
+            return
+        start_in_background(console, {})
+    settle_runs(console)
+    if arguments.answer_from is None:
+        settle_answer_from(console)
+
+
+def _set(console: Console, key: str, value: str) -> None:
+    if lock_holder(console.home) is None:
+        set_setting(console.home, key, value)
+    else:
+        call(console.home, "config.set", {"key": key, "value": value})
+    _print(console, f"{key} = {value}")
+
+
+def _make_home(console: Console) -> None:
+    for warning in make_home(console.home):
+        console.warn(f"warning: {shown(warning)}")
+
+
+def _upgrade(console: Console, plugins: list[Plugin]) -> dict[str, object]:
+    plan = {plugin: plugin.plan_install() for plugin in plugins if plugin.is_installed()}
+    if not plan:
+        console.warn("no plugin is installed; to install them: hivemesh init")
+        return _changes(plan)
+    _show(console, plan, installing=True)
+    _make_home(console)
+    return _install(console, plan)
+
+
+def _install(console: Console, plan: Plan) -> dict[str, object]:
+    # First, because a hook without this file asks before every call.
+    write_rules_file(console.home, _settings(console))
+    for plugin in plan:
+        plugin.install(time.time_ns() // 1_000_000)
+    if changed := [plugin for plugin, changes in plan.items() if changes]:
+        _print(console, f"installed for {_titles(changed)}; restart their sessions to load the hooks")
+    elif plan:
+        _print(console, f"the plugin is up to date for {_titles(list(plan))}")
+    console.flush()
+    for plugin in plan:
+        if problem := check_consent(plugin, console.environ):
+            console.warn(shown(problem.found))
+            console.warn(f"  to fix: {shown(problem.mend)}")
+    return _changes(plan)
+
+
+def _remove(console: Console, plugins: list[Plugin]) -> dict[str, object]:
+    plan = {plugin: plugin.plan_removal() for plugin in plugins}
+    _show(console, plan)
+    for plugin in plugins:
+        if other := plugin.other_home():
+            console.warn(f"{shown(plugin.root)} stays: it is the plugin of the home {shown(other)}")
+        plugin.remove()
+    _print(console, "removed; running sessions keep the hooks until they end" if any(plan.values()) else "no plugin is installed")
+    return _changes(plan)
+
+
+def _purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
+    from node.daemon.purge import own_paths, purge_home, refuse_running_tasks
+
+    home, service = console.home, find_service(console.home, console.environ)
+    refuse_running_tasks(home)
+    plan = {plugin: plugin.plan_removal() for plugin in plugins}
+    paths = [*own_paths(home), *([service.file] if service.file.exists() else [])]
+    _show(console, plan)
+    for path in paths:
+        _print(console, f"delete {path}")
+    console.flush()
+    if not paths and not any(plan.values()):
+        _print(console, "there is nothing of HiveMesh to delete")
+        return _changes(plan) | {"deleted": [], "kept": []}
+    if home.identity_dir.exists():
+        keys = "this machine's keys and the root key of its mesh" if (home.identity_dir / "root.key").exists() else "this machine's keys"
+        console.warn(f"This deletes {keys} for good. Other machines go on listing it, unless you first run `hivemesh leave`.")
+    if not console.ask("Delete all of this?"):
+        raise Refused("nothing was deleted", reason="declined")
+    for plugin in plugins:
+        plugin.remove()
+    if lock_holder(home) is not None:
+        stop_node(home)
+    if service.file.exists():
+        service.remove()
+    kept = purge_home(home)
+    for path in kept:
+        _print(console, f"kept {path}")
+    _print(console, "deleted; restart the agents' running sessions, which ask before every call until then")
+    return _changes(plan) | {"deleted": list(map(str, paths)), "kept": list(map(str, kept))}
+
+
+def _show(console: Console, plan: Plan, *, installing: bool = False) -> None:
+    """Print the planned changes; with ``-v`` also the content of the plugin's files."""
+    for plugin, changes in plan.items():
+        if not changes:
+            continue
+        _print(console, f"{TITLES[plugin.agent]}, in {plugin.folder}:")
+        for change in changes:
+            _print(console, f"  {change.action} {change.path.relative_to(plugin.folder)}")
+            if change.path == plugin.config_file:
+                content = registration(str(plugin.root)) if installing else ""
+            else:
+                content = os.fsdecode(change.new or b"") if console.verbose else ""
+            for line in filter(None, content.splitlines()):
+                _print(console, f"    + {line}")
+        if installing:
+            _print(console, f"  each hook runs: {' '.join(hook_argv(console.home, plugin.agent, 'EVENT'))}")
+    console.flush()
+
+
+def _print(console: Console, text: str) -> None:
+    if not console.as_json:
+        console.text(shown(text))
+
+
+def _titles(plugins: list[Plugin]) -> str:
+    return " and ".join(dict.fromkeys(TITLES[plugin.agent] for plugin in plugins))
+
+
+def _changes(plan: Plan) -> dict[str, object]:
+    return {"changes": [{"agent": plugin.agent, "action": one.action, "path": str(one.path)} for plugin in plan for one in plan[plugin]]}

@@ -1,0 +1,43 @@
+"""``init --purge`` deletes only what HiveMesh made."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from mesh.base.errors import Refused
+from node.daemon.purge import purge_home
+from node.home.lock import lock_home, make_home
+from node.home.paths import find_home
+
+
+def make(top: Path, *names: str) -> None:
+    for name in names:
+        (top / name).parent.mkdir(parents=True, exist_ok=True)
+        (top / name).touch()
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs"),
+    [
+        ([], ["config.toml", "tasks/a", "run/b"]),
+        (["gate/rules.json", "config.toml"], ["tasks/a", "repos/b"]),
+        (["mesh.db", "mesh.db-wal", "tasks/a/b", "log/node.log.1", "index/x.db"], ["my.db", "log/mine", "carry/shop/.env", "index/a.html"]),
+    ],
+)
+def test_other_files_in_the_home_stay(tmp_path: Path, ours: list[str], theirs: list[str]):
+    make(tmp_path, *ours, *theirs)
+    purge_home(find_home(str(tmp_path), {}))
+    assert {str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()} == set(theirs)
+
+
+def test_the_platforms_folders_go_but_not_what_a_link_leads_to_nor_a_home_in_use(tmp_path: Path):
+    make_home(home := find_home(None, {"HOME": str(tmp_path)}))
+    make(tmp_path, "elsewhere/file", str(home.mesh_db), str(home.mark_file), str(home.config_file))
+    home.repos_dir.symlink_to(tmp_path / "elsewhere")
+    with lock_home(home), pytest.raises(Refused):
+        purge_home(home)
+    assert purge_home(home) == []
+    assert not list(tmp_path.rglob("hivemesh*"))
+    assert (tmp_path / "elsewhere/file").exists()

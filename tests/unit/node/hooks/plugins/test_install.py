@@ -1,0 +1,129 @@
+"""Installing and removing the plugins leaves the user's files as they were."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from mesh.base.errors import OurFault, Refused, Usage
+from node.home.paths import find_home
+from node.hooks import command
+from node.hooks.plugins import content, install
+from node.hooks.plugins.codex_config import digest_of, has_trust, with_plugin, without_plugin
+from node.hooks.plugins.install import Plugin, find_plugins
+from node.hooks.plugins.receipts import installed_agents, installed_since_ms
+from node.hooks.plugins.verify import check_consent, check_files
+
+TRUST = b'\n[hooks.state]\n\n[hooks.state."hivemesh@hivemesh:hooks/hooks.json:stop:0:0"]\ntrusted_hash = "x"\n'
+CONFIGS = [b"", b"\n", b"a = nan", b"a = 1\n\n\n", b"# c\r\n[t]\r\na = 1", b"\xef\xbb\xbfa = 1\r\n", b'[plugins."x@y"]\nenabled = true\n# end\n']
+
+
+def plugin(top: Path, agent: str = "codex", home: str = "home") -> Plugin:
+    (top / agent).mkdir(exist_ok=True)
+    return find_plugins(find_home(str(top / home), {}), {agent: [top / agent]}, {"PATH": ""})[0]
+
+
+@pytest.mark.parametrize("original", CONFIGS)
+def test_codexs_settings_come_back_byte_for_byte(original: bytes):
+    added = with_plugin(original, '/a "b"/\u00e4')
+    assert added.startswith(original)
+    assert with_plugin(added, '/a "b"/\u00e4') == added
+    saved_by_codex = added.replace(b"\r", b"").removeprefix(b"\xef\xbb\xbf") + TRUST
+    assert (has_trust(added), has_trust(saved_by_codex)) == (False, True)
+    assert without_plugin(added, digest_of(original)) == without_plugin(saved_by_codex, digest_of(original)) == original
+
+
+@pytest.mark.parametrize("later", [b"\n# mine\n[later]\nc = 3\n", b"# a comment\n", b'model = "appended"\n'])
+def test_later_edits_of_codexs_settings_stay(later: bytes):
+    edited = b"b = 2\n" + with_plugin(b"a = 1\n", "/x") + later
+    assert without_plugin(edited, digest_of(b"a = 1\n")) == b"b = 2\na = 1\n" + later
+
+
+@pytest.mark.parametrize(("data", "cause"), [(b"a = ", "TOML"), ("a = 1".encode("utf-16"), "UTF-8"), (b"plugins = {}", "no table")])
+def test_settings_that_cannot_be_edited_stop_the_installation(tmp_path: Path, data: bytes, cause: str):
+    plugin(tmp_path).config_file.write_bytes(data)
+    with pytest.raises(Usage, match=f"config.toml.*{cause}"):
+        plugin(tmp_path).install(1)
+    assert [path.name for path in tmp_path.rglob("*")] == ["codex", "config.toml"]
+
+
+def test_linked_settings_stay_a_link_and_keep_their_mode(tmp_path: Path):
+    real = tmp_path / "dotfile"
+    real.touch()
+    real.chmod(0o640)
+    plugin(tmp_path).config_file.symlink_to(real)
+    plugin(tmp_path).install(1)
+    assert b"hivemesh" in real.read_bytes()
+    plugin(tmp_path).remove()
+    assert (plugin(tmp_path).config_file.readlink(), real.read_bytes(), real.stat().st_mode & 0o777) == (real, b"", 0o640)
+
+
+def test_several_folders_are_served_and_found_again_without_the_setting(tmp_path: Path):
+    home, folders = find_home(str(tmp_path / "home"), {}), [tmp_path / "a", tmp_path / "b/deep"]
+    assert find_plugins(home, {"claude": folders}, {"PATH": str(tmp_path)}) == []
+    (tmp_path / "claude").touch(0o700)
+    for one in find_plugins(home, {"claude": folders, "codex": [tmp_path / "c"]}, {"PATH": str(tmp_path)}):
+        one.install(7)
+    assert len(list(tmp_path.rglob("hooks.json"))) == 2
+    shutil.rmtree(tmp_path / "a/skills")
+    assert (installed_agents(home), installed_since_ms(home, "claude")) == (["claude"], 7)
+    for one in find_plugins(home, {}, {}):
+        one.remove()
+    assert sorted(path.name for path in tmp_path.rglob("*")) == ["claude", "home"]
+
+
+def test_files_of_the_user_and_of_another_home_are_never_replaced_or_deleted(tmp_path: Path):
+    own = tmp_path / "claude/skills/hivemesh/SKILL.md"
+    own.parent.mkdir(parents=True)
+    own.touch()
+    with pytest.raises(Refused, match="did not write"):
+        plugin(tmp_path, "claude").install(1)
+    own = own.rename(own.with_name("notes.md"))
+    plugin(tmp_path, "claude").install(1)
+    with pytest.raises(Refused, match="another home"):
+        plugin(tmp_path, "claude", "second").install(1)
+    plugin(tmp_path, "claude", "second").remove()
+    assert check_files(plugin(tmp_path, "claude")) is None
+    plugin(tmp_path, "claude").remove()
+    assert list(own.parent.iterdir()) == [own]
+
+
+def test_an_upgrade_deletes_the_copy_of_the_older_version(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    with monkeypatch.context() as older:
+        older.setattr(install, "VERSION", "0.0.1")
+        older.setattr(content.loaded_folder, "__defaults__", ("0.0.1",))
+        plugin(tmp_path).install(1)
+    assert "version 0.0.1" in str(check_files(plugin(tmp_path)))
+    plugin(tmp_path).install(2)
+    assert check_files(plugin(tmp_path)) is None
+    assert not list(tmp_path.rglob("0.0.1"))
+
+
+def test_an_installation_that_failed_halfway_can_be_removed(tmp_path: Path):
+    (plugin(tmp_path).folder / "plugins").touch()
+    with pytest.raises(OurFault, match="cannot be written"):
+        plugin(tmp_path).install(1)
+    plugin(tmp_path).remove()
+    assert [path.name for path in (tmp_path / "codex").iterdir()] == ["plugins"]
+
+
+@pytest.mark.parametrize("settings", [{"disableAllHooks": True}, {"enabledPlugins": {"hivemesh@skills-dir": False}}])
+def test_hooks_that_claude_has_switched_off_are_reported(tmp_path: Path, settings: dict[str, object]):
+    (plugin(tmp_path, "claude").folder / "settings.json").write_text(json.dumps(settings), encoding="utf-8-sig")
+    assert "switches" in str(check_consent(plugin(tmp_path, "claude"), {}))
+
+
+def test_next_7_o_s12_hooks_name_no_bare_command_and_block_nothing_once_hivemesh_is_gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(command, "SCRIPT", str(tmp_path / "gone.py"))
+    files = content.plugin_files(find_home(str(tmp_path), {}), "claude")
+    assert b"!`/" in files["skills/hivemesh/commands/inbox.md"]
+    for [group] in json.loads(files["skills/hivemesh/hooks/hooks.json"])["hooks"].values():
+        for hook in group["hooks"]:
+            assert f"{sys.executable} -I -S /" in hook["command"]
+            done = subprocess.run(["/bin/sh", "-c", hook["command"]], input=b"{}", capture_output=True, check=False)
+            assert (done.returncode, done.stdout) == (0, b"")
