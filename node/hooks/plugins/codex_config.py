@@ -38,7 +38,7 @@ def parse_config_untrusted(data: bytes) -> dict[tuple[str, ...], Any]:
     except UnicodeDecodeError:
         raise Usage("it is not UTF-8 text", hint="save it as UTF-8, which Codex needs too") from None
     except (ValueError, RecursionError) as error:
-        raise Usage(f"it is not valid TOML: {error}", hint="fix that line, which Codex needs too") from None
+        raise Usage(f"it is not valid TOML: {str(error)[-200:]}", hint="fix that line, which Codex needs too") from None
 
 
 def _values(table: dict[str, Any], above: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], Any]]:

@@ -19,7 +19,7 @@ from typing import Any
 import trio
 from trio_websocket import ConnectionClosed, HandshakeError, wrap_client_stream
 
-from mesh.base.errors import OurFault
+from mesh.base.errors import Refused
 from node import VERSION
 
 REPLY_S = 30.0
@@ -38,7 +38,7 @@ def parse_reply_untrusted(data: bytes | str, number: int) -> Json | None:
     """Return the result in a message if it is the reply to a request, else None.
 
     Raises:
-        OurFault: The reply is an error. Its text is left out, because it can quote the request.
+        Refused: The reply is an error. Its text is left out, because it can quote the request.
     """
     try:
         found = json.loads(data)
@@ -47,7 +47,7 @@ def parse_reply_untrusted(data: bytes | str, number: int) -> Json | None:
     if not isinstance(found, dict) or found.get("id") != number or "method" in found:
         return None
     if not isinstance(result := found.get("result"), dict):
-        raise OurFault("Codex refused the request")
+        raise Refused("Codex refused the request")
     return result
 
 
@@ -67,35 +67,35 @@ async def ask_background_server(folder: Path, method: str, params: Json) -> Json
     """Make a request of the server in which the sessions of a Codex folder work.
 
     Raises:
-        OurFault: It does not run, does not reply, or refuses.
+        Refused: It does not run, does not reply, or refuses.
     """
-    address = os.path.realpath(folder / "app-server-control/app-server-control.sock")
+    address = await trio.to_thread.run_sync(os.path.realpath, folder / "app-server-control/app-server-control.sock")
     why = "Codex's background server does not answer"
     try:
         with trio.fail_after(REPLY_S):
             if os.stat(address).st_uid != os.getuid():
-                raise OurFault("the socket of Codex's background server belongs to another user")
+                raise Refused("the socket of Codex's background server belongs to another user")
             async with await trio.open_unix_socket(address) as stream, trio.open_nursery() as nursery:
                 socket = await wrap_client_stream(nursery, stream, "localhost", "/", max_message_size=MESSAGE_BYTES_MAX)
                 result = await _converse(socket.send_message, socket.get_message, method, params)
                 nursery.cancel_scope.cancel()
         return result
-    except* OurFault as group:
+    except* Refused as group:
         why = str(group.exceptions[0])
     except* _BROKEN:
         pass
-    raise OurFault(why)
+    raise Refused(why)
 
 
 async def ask_new_server(folder: Path, environ: Mapping[str, str], method: str, params: Json) -> Json:
     """Start a server on a Codex folder for one request.
 
     Raises:
-        OurFault: Codex is not installed, does not reply, or refuses.
+        Refused: Codex is not installed, does not reply, or refuses.
     """
     program = shutil.which("codex", path=environ.get("PATH"))
     if program is None:
-        raise OurFault("codex is not on PATH")
+        raise Refused("codex is not on PATH")
     try:
         process = await trio.lowlevel.open_process(
             [program, "app-server"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
@@ -114,7 +114,7 @@ async def ask_new_server(folder: Path, environ: Mapping[str, str], method: str, 
             with trio.move_on_after(EXIT_S, shield=True):
                 await process.wait()
     except _BROKEN:
-        raise OurFault("`codex app-server` does not answer") from None
+        raise Refused("`codex app-server` does not answer") from None
 
 
 def _line_reader(stream: trio.abc.ReceiveStream) -> Callable[[], Awaitable[bytes]]:
