@@ -49,6 +49,7 @@ from mesh.replica.rotate_key import PURPOSE as ROTATION_PURPOSE
 from mesh.replica.rotate_key import KeyRotation
 from node import VERSION
 from node.api.access import AccessHandlers
+from node.api.callers import Callers
 from node.api.events import EventHandlers, record_task
 from node.api.fleet import FleetHandlers
 from node.api.hive import HiveHandlers
@@ -60,18 +61,18 @@ from node.api.move import MeshMove
 from node.api.node import NodeHandlers
 from node.api.pair import PairHandlers
 from node.api.promote import PromoteHandlers
+from node.api.sessions import SessionHandlers
 from node.api.tasks import TaskHandlers, busy
 from node.config.addresses import Endpoint
 from node.config.file import Value
 from node.config.live import LiveSettings, machine_name
 from node.config.settings import Settings, load_settings
-from node.control.call import Call
-from node.control.caller import CallerGuard, CallingAgent, ProcessKey, read_chain
+from node.control.caller import CallerGuard
 from node.control.server import VerbHandler, open_control_socket, run_control
 from node.daemon.credentials import HandshakeFactory
 from node.daemon.databases import open_kept, open_rebuilt
+from node.daemon.last_look import LastLook
 from node.daemon.reachability import Reachability
-from node.daemon.recent_events import run_recent
 from node.daemon.restore import RestoreRecovery
 from node.daemon.restore_mark import RestoreMarkFile
 from node.home.lock import choose_control_address
@@ -80,8 +81,9 @@ from node.hooks.server import open_hooks
 from node.journal import store as journal_store
 from node.journal.journal import Journal, open_journal
 from node.messages.purposes import refusal
-from node.messages.sessions import PURPOSE_RECENT
 from node.sessions import store as sessions_store
+from node.sessions.conversations import Conversations
+from node.sessions.publisher import SessionPublisher
 from node.sessions.watcher import Watcher, run_watch
 from node.system.port_owner import port_taken
 from node.tasks.api import Tasks, open_tasks
@@ -102,13 +104,13 @@ class Inside:
 
     Attributes:
         verbs: Handlers of the control socket by the name of their operation.
-        agents: Returns the running processes of agents.
+        callers: Checks the callers of operations.
         facts: Returns the fields that ``up`` prints.
         over: Set when the parts must be closed, to open them again or to stop the node.
     """
 
     verbs: Mapping[str, VerbHandler]
-    agents: Callable[[], list[ProcessKey]]
+    callers: Callers
     facts: Callable[[], dict[str, object]]
     over: trio.Event
 
@@ -144,7 +146,7 @@ async def run_node(
                     on_ready(inside.facts())
                     ready = True
                 listener = trio.SocketListener(control.socket.dup())
-                serving.start_soon(run_control, listener, inside.verbs, partial(_admit, guard, inside.agents))
+                serving.start_soon(run_control, listener, inside.verbs, partial(inside.callers.admit, guard))
                 await inside.over.wait()
                 serving.cancel_scope.cancel()
             settings = load_settings(home, os.environ, overrides)
@@ -160,10 +162,6 @@ async def _run_signals(ending: trio.Event, *, task_status: trio.TaskStatus[None]
         async for _ in received:
             ending.set()
             return
-
-
-def _admit(guard: CallerGuard, agents: Callable[[], list[ProcessKey]], call: Call) -> CallingAgent | None:
-    return guard.admit(call.verb, call.args, call.caller.pid, agents)
 
 
 def _identity(home: Home, settings: Settings) -> tuple[Identity, Database]:
@@ -239,8 +237,9 @@ def _sealer(identity: Identity, keyring: GroupKeys, replica: Replica) -> FleetSe
 
 @dataclass(frozen=True, slots=True)
 class _Stores:
-    """The open databases beside ``mesh.db``."""
+    """The open databases."""
 
+    mesh: Database
     hive: Database
     tasks: Database
     journal: Database
@@ -257,6 +256,7 @@ def _open_stores(home: Home, mesh_db: Database) -> Iterator[_Stores]:
 
         sessions = partial(Database, home.sessions_db, sessions_store.SCHEMA, durable=False)
         yield _Stores(
+            mesh=mesh_db,
             hive=kept(home.hive_db, hive_store.SCHEMA),
             tasks=kept(home.tasks_db, task_store.SCHEMA),
             journal=kept(home.journal_db, journal_store.SCHEMA),
@@ -351,7 +351,7 @@ async def open_node(
                 nursery.start_soon(run)
             itself = NodeHandlers(home, machines, sessions.watcher, runs.refresh_sandbox, partial(live.reload, overlay.speak), ending.set)
             verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)
-            yield Inside({**verbs, **sessions.verbs}, partial(_agents, sessions.watcher), partial(_facts, machines), over)
+            yield Inside({**verbs, **sessions.verbs}, sessions.callers, partial(_facts, machines), over)
             overlay.close_nowait("the node is stopping")
             nursery.cancel_scope.cancel()
 
@@ -428,6 +428,7 @@ class _Sessions:
     """The opened parts around agents' sessions."""
 
     watcher: Watcher
+    callers: Callers
     verbs: Mapping[str, VerbHandler]
     warnings: Callable[[], tuple[str, ...]]
 
@@ -442,18 +443,22 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         trio.open_nursery() as nursery,
     ):
         nursery.start_soon(run_watch, watcher)
-        fleet = FleetHandlers(replica, watcher, base.sealer, read_clock, overlay, runs.agent_sessions)
+        last_look = LastLook(base.stores.mesh, replica, base.sealer)
+        fleet = FleetHandlers(replica, watcher, base.sealer, read_clock, last_look, runs.agent_sessions, lambda: base.live.current.rules)
+        shown = SessionHandlers(fleet, Conversations(base.stores.sessions, watcher, redact), overlay)
+        hooks.observe(shown.conversations.hook_rows.observe)
+        callers = Callers(watcher, replica, runs.task)
         knowledge = HiveHandlers(curator, watcher, trio.Lock())
-        nursery.start_soon(run_recent, overlay.incoming(range(PURPOSE_RECENT, PURPOSE_RECENT + 1)), replica, watcher.recent_events)
-        to_fleet, for_fleet = trio.open_memory_channel[None](1)
+        for run in (shown.run, callers.run):
+            nursery.start_soon(run)
         to_hive, for_hive = trio.open_memory_channel[None](1)
-        nursery.start_soon(_run_wakes, watcher.changed, to_fleet, to_hive)
-        nursery.start_soon(fleet.run_publishing, for_fleet)
+        nursery.start_soon(_run_wakes, watcher.changed, to_hive)
+        nursery.start_soon(SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
         nursery.start_soon(knowledge.run_learning, for_hive)
         verbs = {
             "fleet": fleet.fleet,
-            "session.show": fleet.session_show,
-            "session.recent": fleet.session_recent,
+            "fleet.looked": fleet.looked,
+            **shown.by_name(),
             "hive.status": knowledge.status,
             "hive.lessons": knowledge.lessons,
             "hive.show": knowledge.show,
@@ -462,13 +467,8 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **TaskHandlers(replica, runs, notices, watcher.listed).by_name(),
             **EventHandlers(journal, replica).by_name(),
         }
-        yield _Sessions(watcher, verbs, _joined())
+        yield _Sessions(watcher, callers, verbs, _joined())
         nursery.cancel_scope.cancel()
-
-
-def _agents(watcher: Watcher) -> list[ProcessKey]:
-    chains = [read_chain(pid, depth_max=1) for pid in watcher.pids()]
-    return [chain[0].key for chain in chains if chain]
 
 
 def _facts(machines: MachineHandlers) -> dict[str, object]:

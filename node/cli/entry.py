@@ -48,7 +48,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "logs": ("tasks.run", "print the output of a task"),
     "diff": ("tasks.results", "show what a task changed"),
     "apply": ("tasks.results", "add a task's changes to your work tree"),
-    "wait": ("tasks.run", "wait for the end of a task and exit with its exit code"),
+    "wait": ("tasks.wait", "wait for the end of a task, or until a session is idle or needs you"),
     "say": ("tasks.delegate", "continue the conversation of a finished agent"),
     "cancel": ("tasks.tasks", "end a task and all its processes"),
     "retry": ("tasks.tasks", "run a task again, on the same machine with the same tree"),

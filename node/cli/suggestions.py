@@ -107,6 +107,8 @@ def _values(command: str, action: argparse.Action, rest: Sequence[str], home: Ho
         return [*_from_node(home, "peers", lambda row: (row["name"], row["state"])), *anywhere]
     if "|" in str(action.metavar):
         return [(word, "") for word in str(action.metavar).split("|") if not word.isupper()]
+    if command == "wait" and action.metavar == "ID":
+        return [*_from_node(home, *_TASKS), *_from_node(home, *_SOURCES["session"])]
     source = _SOURCES.get(str(action.metavar) if action.metavar != "ID" else command, _TASKS if action.metavar == "ID" else None)
     return _from_node(home, *source) if source else []
 

@@ -52,11 +52,11 @@ def table_lines(heads: Sequence[Column | str], rows: Sequence[Sequence[object]],
         narrow = [at for at, width in widths.items() if width < natural[at]]
         for row, cells in zip(texts[1:], rows, strict=True):
             for at in narrow:
-                row[at] = _cut(row[at], widths[at], cells[at])
+                row[at] = cut(row[at], widths[at], cells[at])
     last = max(widths)
     lines: list[str] = []
     for number, row in enumerate(texts):
-        parts = [_painted(row[at], colour and number > 0) + " " * (0 if at == last else width - width_of(row[at])) for at, width in widths.items()]
+        parts = [painted(row[at], COLOURS.get(row[at]), colour and number > 0) + " " * (0 if at == last else width - width_of(row[at])) for at, width in widths.items()]
         lines.append(GAP.join(parts).rstrip())
     return lines
 
@@ -89,7 +89,7 @@ def _items(cell: object, count: int) -> str:
     return ", ".join(shown(one) for one in cell[:count]) + (f" +{len(cell) - count}" if count < len(cell) else "")
 
 
-def _cut(text: str, columns: int, cell: object) -> str:
+def cut(text: str, columns: int, cell: object = None) -> str:
     """Cut a cell to a width; the time does not depend on how long its text is."""
     begin = text[: columns * _CHARS_A_COLUMN]
     if len(begin) == len(text) and width_of(text) <= columns:
@@ -102,8 +102,9 @@ def _cut(text: str, columns: int, cell: object) -> str:
     return begin[:kept] + "…"
 
 
-def _painted(text: str, colour: bool) -> str:
-    return f"\x1b[{COLOURS[text]}m{text}\x1b[0m" if colour and text in COLOURS else text
+def painted(text: str, code: str | None, colour: bool) -> str:
+    """Return a text with an SGR code such as ``1;31``, if colours are used."""
+    return f"\x1b[{code}m{text}\x1b[0m" if colour and code and text.strip() else text
 
 
 def print_table(

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from mesh.base.errors import OurFault
 from node.cli.client import stream
 from node.cli.console import Console
 
+HEAD_LINES = 2
 _CLEAR = "\x1b[H\x1b[2J"
 
 
-def watch(console: Console, verb: str, args: Mapping[str, object], draw: Callable[[Console, Any], None]) -> int:
+def watch(
+    console: Console, verb: str, args: Mapping[str, object], draw: Callable[[Console, Any], None], begun: Callable[[], None] | None = None
+) -> int:
     """Follow an operation that sends the whole list after each change, as the event ``{"kind":verb, verb:[...]}``.
 
     On a terminal the screen is redrawn; otherwise each change is printed as one JSON line.
@@ -22,17 +25,28 @@ def watch(console: Console, verb: str, args: Mapping[str, object], draw: Callabl
         verb: Name of the operation, ``fleet`` or ``inbox``.
         args: Its arguments.
         draw: Prints one list.
+        begun: Called once, after the first list.
+
+    Raises:
+        OurFault: The node stopped.
+    """
+    for number, found in enumerate(updates(console, verb, args)):
+        if console.on_terminal:
+            console.line(f"{_CLEAR}hivemesh {verb}    Ctrl-C to stop\n")
+            draw(console, found)
+        else:
+            console.json({"kind": verb, verb: found})
+        if begun is not None and number == 0:
+            begun()
+    return 0
+
+
+def updates(console: Console, verb: str, args: Mapping[str, object]) -> Iterator[Any]:
+    """Yield the list of an operation now and after each change.
 
     Raises:
         OurFault: The node stopped.
     """
     with stream(console.home, verb, {**args, "watch": True}) as conversation:
-        for event, _ in conversation.events():
-            if event.get("kind") != verb:
-                continue
-            if console.on_terminal:
-                console.line(f"{_CLEAR}hivemesh {verb}    Ctrl-C to stop\n")
-                draw(console, event[verb])
-            else:
-                console.json(event)
+        yield from (event[verb] for event, _ in conversation.events() if event.get("kind") == verb)
     raise OurFault("the node stopped", hint="start it again: hivemesh up -d")

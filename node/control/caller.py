@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from mesh.base.errors import Refused
-from node.home.lock import write_note
+from node.home.lock import make_home, write_note
 from node.home.paths import Home, read_note
 
 PRIVILEGED = frozenset(
@@ -50,7 +50,6 @@ PRIVILEGED = frozenset(
         "mesh.root.apply",
         "hive.learn",
         "hive.forget",
-        "session.recent",
         "session.say",
         "session.say.list",
         "session.say.drop",
@@ -61,7 +60,7 @@ PRIVILEGED = frozenset(
         "down",
     }
 )
-"""Operations of the control socket that grant access, change what the hive believes, or return prompts from other machines."""
+"""Operations of the control socket that grant access, remove caution, change what the hive believes, or speak for the user."""
 
 _SUBMITTING = {"allow": "--allow", "env": "--env", "yes": "--yes", "may_send": "--yes", "may_set_up": "--yes"}
 USER_OPTIONS: Mapping[str, Mapping[str, str]] = {
@@ -76,7 +75,6 @@ UNCHECKED = frozenset({"status", "peers"})
 TYPED = {
     "invite.answer": "invite --approve",
     "join.open": "join",
-    "session.recent": "reading a session of another machine",
     "mesh.rotate": "mesh rotate-key",
     "doctor.accept_restore": "doctor --accept-restore",
 }
@@ -323,16 +321,26 @@ def open_guard(home: Home, behind: frozenset[ProcessKey], *, fresh: bool, proc: 
     Args:
         home: The node's folders, locked by this process.
         behind: Agents that started this node, determined before the process detached from its parents.
-        fresh: This start creates the home's identity; then ``behind`` is recorded as its creators.
+        fresh: This start creates the home's identity; then ``behind`` is recorded as its creators, unless it has some.
         proc: The ``/proc`` folder.
 
     Returns:
         The caller check.
     """
-    path = os.path.join(home.data_dir, "run", "makers")
-    if fresh and len(behind) <= MAKERS_MAX:
-        write_note(path, json.dumps([_boot(proc), *behind]))
+    if fresh:
+        _record_makers(home, behind, proc)
     return CallerGuard(behind & read_makers(home, proc), proc)
+
+
+def _makers_file(home: Home) -> str:
+    return os.path.join(home.data_dir, "run", "makers")
+
+
+def _record_makers(home: Home, behind: frozenset[ProcessKey], proc: str) -> None:
+    """Record who changes a home first; it may get rules and hooks long before a node runs on it."""
+    path = _makers_file(home)
+    if not os.path.lexists(path):
+        write_note(path, json.dumps([_boot(proc), *(behind if len(behind) <= MAKERS_MAX else ())]))
 
 
 def agents_behind_me(proc: str = "/proc") -> frozenset[ProcessKey]:
@@ -342,7 +350,7 @@ def agents_behind_me(proc: str = "/proc") -> frozenset[ProcessKey]:
 
 def read_makers(home: Home, proc: str = "/proc") -> frozenset[ProcessKey]:
     """Return the agents that created a home; empty if a person did, or after a reboot."""
-    text = read_note(os.path.join(home.data_dir, "run", "makers"))
+    text = read_note(_makers_file(home))
     try:
         boot, *keys = json.loads(text)
         makers = frozenset(ProcessKey(int(pid), int(start_ticks)) for pid, start_ticks in keys)
@@ -355,16 +363,20 @@ def _boot(proc: str) -> str:
     return read_note(f"{proc}/sys/kernel/random/boot_id")
 
 
-def refuse_agents_here(verb: str, home: Home, proc: str = "/proc") -> None:
+def refuse_agents_here(verb: str, home: Home, proc: str = "/proc", *, creates: bool = True) -> None:
     """Refuse a privileged operation that a command runs itself because no node is running.
 
     Args:
         verb: Name of the operation.
-        home: The node's folders; without an identity it is a new home, where everything is allowed.
+        home: The node's folders; if nobody has changed them yet, everything is allowed.
         proc: The ``/proc`` folder.
+        creates: The operation changes a new home, so that its caller becomes the creator.
 
     Raises:
         Refused: An agent or task started this process.
     """
-    if home.identity_dir.exists():
+    if home.identity_dir.exists() or os.path.lexists(_makers_file(home)):
         judge(verb, read_chain(os.getpid(), proc), (), read_makers(home, proc), readable=_readable(proc))
+    elif creates:
+        make_home(home)
+        _record_makers(home, agents_behind_me(proc), proc)

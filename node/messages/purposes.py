@@ -36,10 +36,9 @@ PURPOSES = {
     92: Purpose("capacity", own_only=False),
     94: Purpose("task environment", own_only=False),
     97: Purpose("task input", own_only=False),
-    100: Purpose("session events"),
+    100: Purpose("session turns"),
     102: Purpose("session prompt"),
     110: Purpose("session message", role="member"),
-    116: Purpose("session turns"),
 }
 
 

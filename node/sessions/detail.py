@@ -12,16 +12,15 @@ from typing import Any
 from mesh.base.clock import rfc3339
 from mesh.base.db import Connection
 from mesh.base.errors import Usage
-from node.agents.claude import transcript as claude
-from node.agents.codex import transcript as codex
 from node.agents.pricing import ModelTotal, PriceTable, cost_of
-from node.agents.transcript import BadLine, Kind, Row, StatedCost, one_line
+from node.agents.transcript import Kind, Row, StatedCost, one_line
 from node.messages.sessions import EVENT_BYTES_MAX, EVENTS_MAX
 from node.sessions import store
-from node.sessions.reader import read_end
+from node.sessions.reader import last_rows
 from node.sessions.status import Life
 from node.sessions.summary import SessionState, fleet_row
 from node.sessions.transcript_state import Redact
+from node.sessions.turns import NOTICES
 
 TAIL_BYTES_MAX = 512 << 10
 """Bytes read from the end of a transcript to find recent events."""
@@ -137,44 +136,17 @@ def _file(file: tuple[str, bool, int, int, int, int, int | None], redact: Redact
 
 
 def recent_events(agent: str, path: str, redact: Redact) -> list[dict[str, Any]]:
-    """Read the latest events from the end of a transcript.
-
-    Args:
-        agent: ``claude`` or ``codex``.
-        path: The transcript.
-        redact: Removes secrets and personal data from a text.
-
-    Returns:
-        At most EVENTS_MAX events of the form ``{at, kind, text}``, oldest first; empty if the file cannot be read.
-    """
-    parse = claude.parse_line_untrusted if agent == "claude" else codex.parse_line_untrusted
-    events: list[dict[str, Any]] = []
-    for line in reversed(_last_lines(path)):
-        try:
-            row = parse(line)
-        except BadLine:
-            continue
-        text = "" if row is None else _event_text(row)
-        if row is not None and text:
-            text = one_line(redact(text), EVENT_BYTES_MAX)
-            events.append({"at": rfc3339(row.at_ms), "kind": row.kind.value, "text": text})
-        if len(events) >= EVENTS_MAX:
-            break
-    return events[::-1]
+    """Read the latest events from the end of a transcript; empty if the file cannot be read."""
+    return events_of(last_rows(agent, path, TAIL_BYTES_MAX), redact)
 
 
-def _last_lines(path: str) -> list[bytes]:
-    """Read the complete lines at the end of a file."""
-    lines = read_end(path, TAIL_BYTES_MAX).split(b"\n")
-    return lines[1:] if sum(map(len, lines)) + len(lines) - 1 == TAIL_BYTES_MAX else lines
+def events_of(rows: Iterable[Row], redact: Redact) -> list[dict[str, Any]]:
+    """Describe the last EVENTS_MAX events as ``{at, kind, text}``, oldest first, each in one line without secrets."""
+    events = [(row, text) for row in rows if (text := _event_text(row))][-EVENTS_MAX:]
+    return [{"at": rfc3339(row.at_ms), "kind": row.kind.value, "text": one_line(redact(text), EVENT_BYTES_MAX)} for row, text in events]
 
 
-_PLAIN = {
-    Kind.ENDED: "the turn ended",
-    Kind.INTERRUPTED: "stopped by the user",
-    Kind.RETRY: "the model's API failed",
-    Kind.LIMIT: "the quota is used up",
-}
+_PLAIN = {Kind.ENDED: "the turn ended", **NOTICES}
 
 
 def _event_text(row: Row) -> str:

@@ -52,6 +52,7 @@ OPEN_INVITE: dict[str, Any] = {
 
 MANY: dict[str, Any] = {
     "status": STATUS, "fleet": [SESSION, {**SESSION, "status": "needs_you", "waiting_for": "rm -rf x", "session": "2", "age_s": None}],
+    "fleet.looked": {}, "session.turns": [{"turn": 1, "role": "user", "at": None, "state": "done", "parts": [{"kind": "text", "at": None, "text": HOSTILE, "tool": None}]}],
     "session.recent": [{"at": "2026-01-01T00:00:00.000Z", "kind": "prompt", "text": HOSTILE}], "session.show": {"session": SESSION["session"], "agent": "claude", "state": SESSION, "recent": []}, "peers": [PEER, {**PEER, "link": None, "rtt_ms": None, "last_seen_s": None, "mine": False}],
     "discover": [{"instance": HOSTILE, "addresses": ["10.0.0.1"], "port": 9847, "known": None}], "connect": {"node": "k", "name": HOSTILE},
     "mesh.show": {"id": "mesh", "created_at": "2026-01-01T00:00:00.000Z", "members": [{**PEER, "expires_at": None}]}, "mesh.identity": {"node": "k7q2", "name": HOSTILE}, "invite": INVITE,

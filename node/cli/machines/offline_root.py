@@ -37,7 +37,7 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.replica.keystore import forget_root, read_key
     from node.daemon.offline_root import check_root, open_replica
 
-    refuse_agents_here("mesh root export", console.home)
+    refuse_agents_here("mesh root export", console.home, creates=False)
     path = console.home.identity_dir / "root.key"
     if not path.exists():
         raise Refused("the root key is not on this machine", reason="no_root_key", hint="it was exported, or it is on the machine that founded this mesh")
@@ -78,7 +78,7 @@ def _sign(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.records.offline_root import read_words, write_file
     from node.daemon.offline_root import check_root, open_replica, sign_for
 
-    refuse_agents_here("mesh root sign", console.home)
+    refuse_agents_here("mesh root sign", console.home, creates=False)
     if console.may_ask():
         sys.stderr.write("the 24 words of the root key, on one line: ")
         sys.stderr.flush()
@@ -101,7 +101,7 @@ def _sign(arguments: argparse.Namespace, console: Console) -> int:
 def _apply(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.records.offline_root import FILE_BYTES_MAX
 
-    refuse_agents_here("mesh root apply", console.home)
+    refuse_agents_here("mesh root apply", console.home, creates=False)
     try:
         with open(arguments.file, "rb") as file:
             text = file.read(FILE_BYTES_MAX + 1).decode("ascii", "replace")

@@ -114,7 +114,7 @@ def check_overrides(console: Console, overrides: Mapping[str, Value]) -> None:
     """
     load_settings(console.home, console.environ, overrides)
     if "runs" in overrides:
-        refuse_agents_here("up --runs", console.home)
+        refuse_agents_here("up --runs", console.home, creates=False)
 
 
 def _read_report(console: Console, reading: int) -> dict[str, Any]:

@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import argparse
+import os
+import sys
+import time
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from mesh.base.errors import MeshError, Refused, Usage
 from node.cli.client import call
-from node.cli.console import Console, age, size
-from node.cli.table import Column, machine, print_table
-from node.cli.watch import watch
+from node.cli.console import Console, counted, shown
+from node.cli.node.fleet_format import formatted
+from node.cli.node.fleet_table import STATUSES, FleetRow, in_order, pipe_lines, screen_lines, totals_line
+from node.cli.table import machine
+from node.cli.watch import HEAD_LINES, updates, watch
 
-STATUSES = ("needs_you", "your_turn", "working", "limited", "stuck", "ended", "unknown")
-"""Every status of a session, in the order of the table: first those that wait for the user."""
-HEADS = (
-    Column("STATUS"), Column("MACHINE"), Column("PROJECT", 0, 12), Column("AGENT", 4), Column("SESSION", 2), Column("BRANCH", 5, 10), Column("MODEL", 8),
-    Column("TOKENS", 7), Column("COST", 6), Column("SEEN", 3), Column("", 1, 20),
-)  # fmt: skip
-"""Columns of the table; the last one contains what a session waits for."""
+FOCUSES = ("attention", "over-budget", "high-context", "unknown", "conflict")
+FILTERS = ("status", "node", "project", "search", "focus")
 ENDED_PUBLISHED_MAX = 50
 """Ended sessions that a machine publishes; it may have more where as many are listed."""
 
@@ -26,19 +28,29 @@ ENDED_PUBLISHED_MAX = 50
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``fleet``."""
     parser.add_argument("--watch", action="store_true", help="keep running and show changes")
-    parser.add_argument("--all", action="store_true", help="include ended sessions")
+    parser.add_argument("--all", action="store_true", help="include all ended sessions, not only those since you last looked")
     parser.add_argument("--status", metavar="S", choices=STATUSES, help=f"only sessions with this status: {', '.join(STATUSES)}")
     parser.add_argument("--node", metavar="NODE", help="only sessions on this machine")
     parser.add_argument("--project", metavar="P", help="only sessions of this project")
+    parser.add_argument("--search", metavar="TEXT", help="only sessions whose names, title or last words contain these words")
+    parser.add_argument("--focus", metavar="F", choices=FOCUSES, help=f"only sessions that stand out: {', '.join(FOCUSES)}")
+    parser.add_argument("--format", metavar="TEMPLATE", help='print one line for each session, such as "{project}: {status}"')
     parser.set_defaults(act=_fleet)
 
 
 def _fleet(arguments: argparse.Namespace, console: Console) -> int:
     args: dict[str, object] = {"all": arguments.all}
-    args |= {key: value for key in ("status", "node", "project") if (value := getattr(arguments, key)) is not None}
-    if arguments.watch:
-        return watch(console, "fleet", args, partial(_print_fleet, args))
-    return show_fleet(console, args)
+    args |= {key: value for key in FILTERS if (value := getattr(arguments, key)) is not None}
+    if arguments.format is not None:
+        if console.as_json:
+            raise Usage("--format does not go with --json", hint="leave out one of them")
+        formatted(arguments.format, {})
+        (_watch_formatted if arguments.watch else _print_formatted)(console, args, arguments.format)
+        return 0
+    if not arguments.watch:
+        return show_fleet(console, args)
+    # Only its start counts as a look, because a screen that stays on over a weekend is not watched.
+    return watch(console, "fleet", args | {"table": console.on_terminal}, partial(_draw, args), partial(_record_look, console, args))
 
 
 def show_fleet(console: Console, args: Mapping[str, object]) -> int:
@@ -54,46 +66,94 @@ def show_fleet(console: Console, args: Mapping[str, object]) -> int:
     Raises:
         NotRunning: No node runs on this home.
     """
-    found: Any = call(console.home, "fleet", args)
     if console.as_json:
-        console.json(found)
+        console.json(_sessions(console, args))
+        return 0
+    found = _sessions(console, {**args, "table": True})
+    if not found:
+        console.note(_no_sessions(args))
+    elif console.on_terminal:
+        console.line("\n".join([*_screen(console, found), "", totals_line(found)]))
     else:
-        _print_fleet(args, console, found)
+        console.line("\n".join(pipe_lines(found, time.time())))
+    for name in _cut(found):
+        console.note(f"{shown(name)} may have more ended sessions; they are listed there: hivemesh fleet --all")
+    _record_look(console, args)
     return 0
 
 
-def _print_fleet(args: Mapping[str, object], console: Console, found: list[dict[str, Any]]) -> None:
-    rank = {status: at for at, status in enumerate(STATUSES)}
-    found = sorted(found, key=lambda row: (rank.get(row["status"], len(rank)), row["age_s"] is None, row["age_s"] or 0))
-    ids = {str(row["session"]) for row in found}
-    rows = [
-        (
-            row["status"],
-            machine(row),
-            row["project"],
-            row["agent"],
-            _short_id(str(row["session"]), ids),
-            row["branch"],
-            row["model"],
-            tokens_used(row["tokens"]),
-            "-" if row["cost_usd"] is None else f"${row['cost_usd']:.2f}",
-            age(row["age_s"]) + (" stale" if row["stale"] else ""),
-            row["waiting_for"] or ", ".join(row["health"]),
-        )
-        for row in found
-    ]
-    print_table(console, HEADS, rows, empty=_no_sessions(args))
-    for name in _cut(found):
-        console.note(f"{name} may have more ended sessions; they are listed there: hivemesh fleet --all")
+def _sessions(console: Console, args: Mapping[str, object]) -> list[FleetRow]:
+    found: Any = call(console.home, "fleet", args)
+    if args.keys() & {"search", "focus"} and any("status_source" not in row for row in found):
+        hint = "restart the node: hivemesh down, then hivemesh up -d"
+        raise Refused("the running node does not support --search and --focus", reason="version", hint=hint)
+    return list(found)
 
 
-def _short_id(session: str, ids: set[str]) -> str:
-    """Return the first characters of a session's id, as many as tell it from the others; Codex's ids start with the time."""
-    alike = [other for other in ids if other.startswith(session[:8]) and other != session]
-    return next((session[:size] for size in range(8, len(session)) if not any(other.startswith(session[:size]) for other in alike)), session)
+def _record_look(console: Console, args: Mapping[str, object]) -> None:
+    """Tell the node that a person has seen all sessions. It refuses this to agents; after any error the next table only shows more."""
+    if console.on_terminal and args.keys().isdisjoint(FILTERS):
+        console.flush()
+        with suppress(MeshError):
+            call(console.home, "fleet.looked")
 
 
-def _cut(found: list[dict[str, Any]]) -> list[str]:
+def _screen(console: Console, found: list[FleetRow]) -> list[str]:
+    return screen_lines(found, answer_hints(console, found), time.time(), columns=console.columns or 80, colour=console.coloured)
+
+
+def _draw(args: Mapping[str, object], console: Console, found: list[FleetRow]) -> None:
+    """Print as much of the table as fits on the screen, so that its top, with the sessions that need the user, stays."""
+    if not found:
+        console.note(_no_sessions(args))
+        return
+    lines = _screen(console, found)
+    room = max(3, (os.get_terminal_size(sys.stdout.fileno()).lines or 24) - HEAD_LINES - 3)
+    more = f"… {counted(len(lines) - room, 'more line')}" if len(lines) > room else ""
+    console.line("\n".join([*lines[:room], more, totals_line(found)]))
+
+
+def answer_hints(console: Console, found: list[FleetRow]) -> dict[str, str]:
+    """Return the way to answer each session that needs the user, by its id."""
+    waiting = [row for row in found if row["status"] == "needs_you" and not row["stale"]]
+    inbox: Any = call(console.home, "inbox") if waiting else []
+    return {row["session"]: console.advice(shown(_answer_hint(row, inbox))) for row in waiting}
+
+
+def _answer_hint(row: FleetRow, inbox: list[dict[str, Any]]) -> str:
+    """Name ``allow`` only where the row shows all that it would allow."""
+    items = [item for item in inbox if item["node"] == row["node"] and row["session"] in (item["session"], item["task"])]
+    if not items:
+        return f"answer it in its terminal on {row['name']}"
+    item = items[0]
+    whole = item["kind"] == "permission" and item["command"] and item["command"] in (row["waiting_for"] or "") and not item.get("diff")
+    if len(items) > 1 or not whole or item.get("can_answer") is False:
+        return "to read and answer it: hivemesh inbox"
+    folder = f"in {item['cwd']}; " if item.get("cwd") else ""
+    return f"{folder}hivemesh allow {item['id'][:12]}, or hivemesh deny {item['id'][:12]}"
+
+
+def _print_formatted(console: Console, args: Mapping[str, object], template: str) -> None:
+    for row in in_order(_sessions(console, args)):
+        console.line(formatted(template, row))
+
+
+def _watch_formatted(console: Console, args: Mapping[str, object], template: str) -> None:
+    """Print the line of each session, and again whenever it changes, also by the session's end."""
+    printed: dict[tuple[str, str], str] | None = None
+    for found in updates(console, "fleet", {**args, "all": True}):
+        lines = {}
+        for row in in_order(found):
+            key = row["node"], row["session"]
+            lines[key] = formatted(template, row)
+            old_end = printed is None and row["status"] == "ended" and not args["all"] and "status" not in args
+            if lines[key] != (printed or {}).get(key) and not old_end:
+                console.line(lines[key])
+        printed = lines
+        console.flush()
+
+
+def _cut(found: list[FleetRow]) -> list[str]:
     """Return the machines of which only the newest ended sessions are known here."""
     ended = [machine(row) for row in found if row["status"] == "ended"]
     return sorted({name for name in ended if ended.count(name) == ENDED_PUBLISHED_MAX})
@@ -101,14 +161,10 @@ def _cut(found: list[dict[str, Any]]) -> list[str]:
 
 def _no_sessions(args: Mapping[str, object]) -> str:
     """Return the note for an empty table."""
+    if args.get("focus") == "over-budget":
+        return 'no such sessions; a budget is a rule with a cost: hivemesh rules add "when cost_usd=5 then=notify"'
     filtered = bool(args.keys() - {"all"})
     which = "no such sessions" if filtered else "no sessions"
     if args.get("all") or "status" in args:
         return which
     return f"{which} ({'--all' if filtered else '`hivemesh fleet --all`'} includes ended ones)"
-
-
-def tokens_used(tokens: Mapping[str, int | None]) -> str:
-    """Format the number of all tokens of a session; unknown is a dash."""
-    known = [count for count in tokens.values() if count is not None]
-    return size(sum(known)) if known else "-"

@@ -1,19 +1,22 @@
-"""``session show``: shows one agent session with its latest prompts and replies."""
+"""``session show``: shows one agent session with its last turns."""
 
 from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import MeshError
-from node.cli.client import call
+from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
-from node.cli.node.fleet import tokens_used
+from node.cli.node.fleet import answer_hints
+from node.cli.node.fleet_table import subagent_line, tokens_used
+from node.cli.node.turns import turn_lines
 from node.cli.table import local_time, machine
 
-_KINDS = {"results": "answer"}
-"""Plainer words for kinds of events; a result is listed only if it is the user's answer to a permission prompt."""
+BRIEF_PARTS = 20
+"""Prompts, texts and tool calls that are shown without ``--turns``."""
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -21,37 +24,49 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     inner = parser.add_subparsers(metavar="show", required=True)
     show = inner.add_parser("show", help="show one session with its latest prompts and replies")
     show.add_argument("id", metavar="ID", help="id of the session, or the start of the id")
+    show.add_argument("--turns", action="store_true", help="show the conversation, with diffs and results of tool calls; -v unfolds them")
+    show.add_argument("--subagent", metavar="ID", help="show the conversation of this sub-agent of the session")
     show.set_defaults(act=_show)
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.turns or arguments.subagent:
+        _print_turns(console, {"session": arguments.id, "subagent": arguments.subagent})
+        return 0
     found: Any = call(console.home, "session.show", {"session": arguments.id})
-    why_not = "" if "recent" in found else _add_recent(found, console)
     if console.as_json:
+        if "recent" not in found:
+            found["recent"] = None
+            with suppress(MeshError):
+                found["recent"] = call(console.home, "session.recent", {"session": found["session"]})
         console.json(found)
         return 0
-    for head, text in _fields(found):
+    state = found["state"] or {}
+    for head, text in [*_fields(found), ("to do", answer_hints(console, [state] if state else []).get(found["session"]))]:
         if text:
             console.text(f"{head:<9}  {shown(text)}", indent=11)
-    for event in found.get("recent") or ():
-        if event["kind"] == "title":
-            continue
-        console.text(f"{local_time(event['at'])[-5:]:<5}  {shown(_KINDS.get(event['kind'], event['kind'])):<11}  {shown(event['text'])}", indent=20)
-    if why_not:
-        console.note(f"its prompts and replies are not shown: {shown(why_not)}")
-        console.note(f"to see them, on {shown(found['state']['name'])}, there: hivemesh session show {shown(found['session'])}")
+    console.line()
+    console.flush()
+    try:
+        _print_turns(console, {"session": found["session"], "count": BRIEF_PARTS})
+    except NodeError as fault:
+        if state.get("last_words"):
+            console.text(f"last said  {shown(state['last_words'])}", indent=11)
+        console.note(f"its prompts and replies are not shown: {shown(fault.message)}" + (f"; {shown(fault.hint)}" if fault.hint else ""))
+        if "recent" not in found and not state["task"]:
+            console.note(f"to see them, on {shown(state['name'])}, there: hivemesh session show {shown(found['session'])}")
     return 0
 
 
-def _add_recent(found: dict[str, Any], console: Console) -> str:
-    """Get the latest prompts and replies from the machine that has the session; returns why not if that fails."""
-    args = {"node": found["state"]["node"], "agent": found["agent"], "session": found["session"]}
-    found["recent"] = None
-    try:
-        found["recent"] = call(console.home, "session.recent", args)
-    except MeshError as fault:
-        return f"{fault.message}; {fault.hint}" if fault.hint else fault.message
-    return ""
+def _print_turns(console: Console, args: Mapping[str, object]) -> None:
+    turns: Any = call(console.home, "session.turns", args)
+    if console.as_json:
+        console.json(turns)
+    elif turns:
+        lines = turn_lines(turns, brief="count" in args, unfolded=console.verbose, columns=console.columns, colour=console.coloured)
+        console.line("\n".join(lines))
+    else:
+        console.note("no turns: nothing was said yet, or its transcript is gone")
 
 
 def _fields(found: Mapping[str, Any]) -> Iterator[tuple[str, str | None]]:
@@ -66,10 +81,13 @@ def _fields(found: Mapping[str, Any]) -> Iterator[tuple[str, str | None]]:
     yield "directory", state.get("cwd")
     if state:
         yield "status", f"{state['status']} since {local_time(state['since'])}" + (f": {state['waiting_for']}" if state["waiting_for"] else "")
+        yield "doing", state.get("doing")
+        for at, subagent in enumerate(state.get("subagents") or ()):
+            yield "" if at else "subagents", f"{subagent_line(subagent)} [{subagent['id']}]"
         yield "health", ", ".join(state["health"])
         used = "" if state["context_pct"] is None else f", {state['context_pct']}% of the context"
         yield "tokens", f"{tokens_used(state['tokens'])}{used}" + ("" if state["cost_usd"] is None else f", ${state['cost_usd']:.2f}")
     else:
-        yield "last active", local_time(found.get("last_active"))
+        yield "active", local_time(found.get("last_active"))
     if found.get("files"):
         yield "file", str(found["files"][0]["path"]) + (f" and {counted(len(found['files']) - 1, 'more file')}" if len(found["files"]) > 1 else "")

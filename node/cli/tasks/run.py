@@ -1,4 +1,4 @@
-"""``run``, ``logs`` and ``wait``: run a command on another machine, follow its output, and exit with its exit code."""
+"""``run`` and ``logs``: run a command on another machine, follow its output, and exit with its exit code."""
 
 from __future__ import annotations
 
@@ -32,12 +32,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         parser.set_defaults(act=_run)
         return
     add_task_id(parser)
-    if name == "logs":
-        parser.add_argument("-f", "--follow", action="store_true", help="continue until the task ends, and exit with its exit code")
-        parser.add_argument("--since", metavar="OFFSET", type=int, default=0, help="start at this byte")
-        parser.set_defaults(act=_logs)
-    else:
-        parser.set_defaults(act=_wait)
+    parser.add_argument("-f", "--follow", action="store_true", help="continue until the task ends, and exit with its exit code")
+    parser.add_argument("--since", metavar="OFFSET", type=int, default=0, help="start at this byte")
+    parser.set_defaults(act=_logs)
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -156,7 +153,7 @@ def begin(console: Console, verb: str, args: dict[str, object]) -> int:
     Returns:
         The exit code.
     """
-    with stream(console.home, verb, args | _live(console)) as conversation:
+    with stream(console.home, verb, args | live_argument(console)) as conversation:
         task = follow(conversation, console, cancels=True, sends_input=verb == "run_with_input")
     if not args["detach"]:
         return end(task, console, tree=args.get("tree"))
@@ -171,7 +168,7 @@ def _logs(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.since < 0:
         raise Usage("--since must be 0 or more bytes")
     task_named = task_id(arguments, console)
-    args = {"task": task_named, "since": arguments.since, "follow": arguments.follow} | (_live(console) if arguments.follow else {})
+    args = {"task": task_named, "since": arguments.since, "follow": arguments.follow} | (live_argument(console) if arguments.follow else {})
     with stream(console.home, "logs", args) as conversation:
         task = follow(conversation, console, task=task_named, since=arguments.since)
     if arguments.follow:
@@ -181,13 +178,6 @@ def _logs(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-def _live(console: Console) -> dict[str, object]:
+def live_argument(console: Console) -> dict[str, object]:
     """Return the argument that requests progress events, if a terminal shows them."""
     return {"live": True} if LiveLine(console).wanted else {}
-
-
-def _wait(arguments: argparse.Namespace, console: Console) -> int:
-    task_named = task_id(arguments, console)
-    with stream(console.home, "wait", {"task": task_named} | _live(console)) as conversation:
-        task = follow(conversation, console, task=task_named, show_output=False)
-    return end(task, console)

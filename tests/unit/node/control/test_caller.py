@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import json
 import os
 import subprocess
@@ -10,12 +9,13 @@ import sys
 from pathlib import Path
 
 import pytest
+import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.base.errors import Refused
-from node.api.tasks import TaskHandlers
-from node.app import _verbs
+from node.app import open_node
+from node.config.settings import load_settings
 from node.control.caller import (
     DEPTH_MAX,
     PRIVILEGED,
@@ -171,21 +171,19 @@ def test_agents_submit_work_without_the_options_of_users(tmp_path):
     assert CallerGuard(frozenset({ProcessKey(5, 50)}), proc).admit("run", {"yes": True}, 5, tuple) is None, "it created this home"
 
 
-class Anything:
-    """Has every part a verb could need."""
-
-    def __getattr__(self, name: str) -> Anything:
-        return self
-
-
-def test_every_operation_is_listed_as_privileged_or_harmless():
+async def test_every_operation_is_listed_as_privileged_or_harmless(tmp_path, monkeypatch):
     """SECURITY 3: a new verb is refused to agents, or somebody has written here that it gives nothing away."""
-    part = Anything()
-    parts = [TaskHandlers(part, part, part) if name == "runs" else part for name in inspect.signature(_verbs).parameters]
-    reading = "expel.plan mesh.rotate.plan mesh.approve.plan mesh.promote.plan status peers mesh.show mesh.identity invite.state invite.list discover fleet session.show"
-    reading += " tasks task logs wait diff inbox hive.status hive.lessons hive.show access.list doctor"
-    working = "run run_with_input input delegate say retry cancel apply"
-    assert set(_verbs(*parts)) - PRIVILEGED == {*reading.split(), *working.split()}
+    monkeypatch.setenv("HOME", str(tmp_path))
+    home = find_home(str(tmp_path / "h"), {})
+    make_home(home)
+    home.config_file.write_text('listen = ["127.0.0.1:0"]\ndiscovery = false\n')
+    async with open_node(home, load_settings(home, {"HOME": str(tmp_path)}, {}), {}, trio.Event()) as inside:
+        verbs = set(inside.verbs)
+    reading = "expel.plan mesh.rotate.plan mesh.approve.plan mesh.promote.plan status peers mesh.show mesh.identity invite.state invite.list"
+    reading += " discover hive.status hive.lessons hive.show access.list doctor"
+    own_project = "fleet session.show session.recent session.turns session.wait tasks task logs wait diff inbox events"
+    working = "run run_with_input input delegate say retry cancel apply rules.add"
+    assert verbs - PRIVILEGED == {*reading.split(), *own_project.split(), *working.split()}
 
 
 def test_a_home_remembers_which_agent_made_it_until_the_machine_starts_anew(tmp_path):
@@ -229,13 +227,14 @@ def test_real_processes_below_an_agent_are_recognised(before, after, count):
     assert done.stdout.strip() == count
 
 
-def test_a_command_alone_judges_itself_only_once_there_is_an_identity(tmp_path):
-    home = find_home(str(tmp_path / "h"), {})
-    make_home(home)
-    proc = make_proc(tmp_path / "proc", (1, 0, b""), (os.getpid(), 1, b"CLAUDECODE=1\0"))
-    refuse_agents_here("config set", home, proc)
-    home.identity_dir.mkdir()
-    with pytest.raises(Refused):
-        refuse_agents_here("config set", home, proc)
-    (home.run_dir / "makers").write_text(json.dumps(["boot-1", [os.getpid(), os.getpid() * 10]]))
-    refuse_agents_here("config set", home, proc)
+def test_without_a_node_a_home_belongs_to_whoever_changes_it_first(tmp_path):
+    agents, persons, older = (find_home(str(tmp_path / name), {}) for name in "abc")
+    agent = make_proc(tmp_path / "agent", (1, 0, b""), (os.getpid(), 1, b"CLAUDECODE=1\0"))
+    person = make_proc(tmp_path / "person", (1, 0, b""), (os.getpid(), 1, b""))
+    for home, proc in ((agents, agent), (agents, person), (agents, agent), (persons, person)):
+        refuse_agents_here("rules remove", home, proc)
+    older.identity_dir.mkdir(parents=True)
+    for home in (persons, older):
+        with pytest.raises(Refused):
+            refuse_agents_here("rules remove", home, agent)
+    assert open_guard(persons, agents_behind_me(agent), fresh=True, proc=agent).own_agents == frozenset()

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from node.cli.node.fleet import ENDED_PUBLISHED_MAX, _cut, _short_id
+from node.cli.node.fleet import ENDED_PUBLISHED_MAX, _cut
+from node.cli.node.fleet_table import short_id
 from node.sessions import summary
 
 
@@ -15,4 +16,4 @@ def test_machines_with_as_many_ended_sessions_as_are_published_may_have_more() -
 
 def test_ids_are_as_long_as_it_takes_to_tell_them_apart() -> None:
     ids = {"01a2a971-29bd-7971", "01a2a971-2cf4-72e2", "3f1c9a52-6d0b-4c1e"}
-    assert sorted(_short_id(session, ids) for session in ids) == ["01a2a971-29", "01a2a971-2c", "3f1c9a52"]
+    assert sorted(short_id(session, ids) for session in ids) == ["01a2a971-29", "01a2a971-2c", "3f1c9a52"]

@@ -1,0 +1,92 @@
+"""Finds the project of an agent that calls the node, which is the only one whose texts it may read.
+
+The project is that of the agent's session, task or process. The folder of the calling command does not count, because
+the agent chooses it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+
+from mesh.base.errors import Usage
+from mesh.base.ports import Directory
+from node.control.call import Call
+from node.control.caller import CallerGuard, CallingAgent, ProcessKey, read_chain
+from node.sessions.store import Key
+from node.sessions.summary import NO_PROJECT, SessionBody
+from node.sessions.watcher import Watcher
+from node.sessions.workspace import read_place
+from node.tasks.state.task import Task
+
+
+def project_of_sessions(sessions: Sequence[SessionBody], stated: str) -> str | None:
+    """Return the project of a call from a process with these sessions; None if it may be one of several.
+
+    Codex runs the commands of many sessions from one process. The session that a caller states is believed only
+    while no session of another project is in a turn.
+    """
+    projects = {body.project for body in sessions}
+    if len(projects) > 1:
+        busy = [body for body in sessions if body.status not in ("your_turn", "limited")]
+        projects = {body.project for body in busy} if any(body.session == stated for body in busy) else set()
+    return projects.pop() if len(projects) == 1 and NO_PROJECT not in projects else None
+
+
+@dataclass(slots=True)
+class Callers:
+    """Applies the caller check with this machine's sessions and tasks.
+
+    Attributes:
+        find_task: Returns the task with an id; raises Usage.
+    """
+
+    watcher: Watcher
+    directory: Directory
+    find_task: Callable[[str], Task]
+    _first_projects: dict[Key, str] = field(default_factory=dict)
+
+    def admit(self, guard: CallerGuard, call: Call) -> CallingAgent | None:
+        """Check a call, and return its agent with the project; None for a person.
+
+        Raises:
+            Refused: The operation is not for agents.
+        """
+        agent = guard.admit(call.verb, call.args, call.caller.pid, self._processes)
+        return agent and replace(agent, project=self._project(agent))
+
+    async def run(self) -> None:
+        """Remember the first project of each running session, until cancelled; an agent can rename its own in git's settings."""
+        with self.watcher.changes() as changes:
+            async for _ in changes:
+                bodies = (state.body for state in self.watcher.listed() if state.alive and state.body.project != NO_PROJECT)
+                self._first_projects = {(body.agent, body.session): self._first_project(body) for body in bodies}
+
+    def _first_project(self, body: SessionBody) -> str:
+        return self._first_projects.get((body.agent, body.session), body.project)
+
+    def _processes(self) -> list[ProcessKey]:
+        return [process.key for pid in self.watcher.pids() for process in read_chain(pid, depth_max=1)]
+
+    def _project(self, agent: CallingAgent) -> str | None:
+        sessions = [
+            replace(state.body, project=self._first_project(state.body))
+            for state in self.watcher.listed()
+            if state.alive and (found := self.watcher.process_of(state.body.agent, state.body.session)) and found.pid == agent.process.pid
+        ]
+        if sessions:
+            return project_of_sessions(sessions, agent.session)
+        if agent.folder:
+            return read_place(agent.folder).project
+        return self._task_project(agent.task) if agent.task else None
+
+    def _task_project(self, text: str) -> str | None:
+        """Return the project of a task that runs here; another person's has none, because its requester chooses the name."""
+        try:
+            task = self.find_task(text)
+        except Usage:
+            return None
+        requester = self.directory.member(task.key.requester)
+        if task.final or task.worker != self.directory.me.node or requester is None or not requester.mine:
+            return None
+        return task.spec.project or None

@@ -1,0 +1,191 @@
+"""Handlers of ``session show``, and of ``wait`` for a session, on whichever of the user's machines it runs."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+import trio
+
+from mesh.base.clock import parse_rfc3339_ms, rfc3339
+from mesh.base.codec import encode
+from mesh.base.errors import Refused, Unreachable, Usage
+from mesh.base.names import base32
+from mesh.base.ports import Channels, Member
+from mesh.records.kinds import PRESENCE, SESSION
+from node.agents.transcript import encodable
+from node.api.fleet import WATCH_S_MAX, WATCH_S_MIN, FleetHandlers, row_for, row_json
+from node.api.fleet_filter import FleetRow
+from node.control.call import Call
+from node.control.server import VerbHandler
+from node.daemon.session_requests import ask_machine, run_answers
+from node.messages.sessions import (
+    NAME_BYTES_MAX,
+    PARTS_MAX,
+    PURPOSE_SESSION,
+    AskRecent,
+    AskState,
+    AskTurns,
+    PresentState,
+    Recent,
+    RecentEvent,
+    SessionRequest,
+    TurnPart,
+)
+from node.sessions.conversations import Conversations
+from node.sessions.summary import SessionBody, body_untrusted, fleet_row
+from node.sessions.turns import turns_json
+
+MISSING_S = 5.0
+"""Seconds after which a session that its machine no longer lists counts as ended; a starting node lists none."""
+_ENDED = {"status": "ended", "waiting_for": None, "doing": None}
+_BUSY = ("working", "unknown")
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class _Target:
+    """The session that a caller named.
+
+    Attributes:
+        row: Its row of ``fleet``; None for an old session of this machine, which is no longer listed.
+    """
+
+    agent: str
+    session: str
+    project: str | None
+    machine: Member
+    row: FleetRow | None
+
+
+@dataclass(frozen=True, slots=True)
+class SessionHandlers:
+    """Handlers of the commands for one session.
+
+    Attributes:
+        channels: Opens channels to the user's other machines.
+        message_pending: Returns whether a session of this machine has a message of ``say`` whose turn has not begun.
+    """
+
+    fleet: FleetHandlers
+    conversations: Conversations
+    channels: Channels
+    message_pending: Callable[[SessionBody], bool] = lambda body: False
+
+    def by_name(self) -> dict[str, VerbHandler]:
+        """Return the handlers by the name of their operation."""
+        return {f"session.{handler.__name__}": handler for handler in (self.show, self.recent, self.turns, self.wait)}
+
+    async def run(self) -> None:
+        """Answer the requests of the user's other machines, until cancelled."""
+        await run_answers(self.channels.incoming(range(PURPOSE_SESSION, PURPOSE_SESSION + 1)), self._answer)
+
+    async def show(self, call: Call) -> object:
+        """Describe a session: this machine's in full, another machine's as it was published."""
+        target = self._readable(call)
+        found = await self.conversations.describe(target.agent, target.session) if self._is_here(target) else {}
+        return {**found, "session": target.session, "agent": target.agent, "state": target.row and row_json(target.row)}
+
+    async def recent(self, call: Call) -> object:
+        """Return the latest events of a session, one line each."""
+        target = self._readable(call)
+        answers = await self._ask(target, AskRecent(target.agent, target.session), Recent)
+        return [{"at": rfc3339(event.at_ms), "kind": event.kind, "text": event.text} for answer in answers[:1] for event in answer.events]
+
+    async def turns(self, call: Call) -> object:
+        """Return the last turns of a session, or of one of its sub-agents."""
+        target = self._readable(call)
+        if target.row and target.row["task"]:
+            raise Usage("the turns of a delegated agent are the output of its task", hint=f"hivemesh logs {target.row['task'][:12]}")
+        subagent = encodable(call.optional_text("subagent", bytes_max=NAME_BYTES_MAX) or "")
+        count = call.optional_integer("count", low=1, high=PARTS_MAX) or PARTS_MAX
+        parts = await self._ask(target, AskTurns(target.agent, target.session, subagent, count), TurnPart)
+        if subagent and not parts:
+            hint = f"their ids are in: hivemesh session show {target.session} --turns"
+            raise Usage(f"no sub-agent of this session, or several, have turns and an id that starts with {subagent[:40]!r}", hint=hint)
+        return turns_json(parts)
+
+    async def wait(self, call: Call) -> object:
+        """Wait until a session is idle, needs somebody or has ended, and return its row."""
+        target, told = self._find(call), ""
+        if target.row is None:
+            return {"session": target.session, "agent": target.agent, "health": [], "last_words": None, **_ENDED}
+        last, missing_s = target.row, math.inf
+        with self.fleet.replica.changes({SESSION, PRESENCE}) as changes:
+            while True:
+                row, obstacle = await self._present_row(target)
+                missing_s = math.inf if row or obstacle else min(missing_s, trio.current_time())
+                if trio.current_time() - missing_s >= MISSING_S:
+                    row = last | _ENDED
+                if row and not obstacle and row["status"] not in _BUSY:
+                    return row_json(row_for(call, row))
+                last = row or last
+                if obstacle and obstacle != told:
+                    await call.event({"kind": "note", "text": f"{obstacle}; still waiting"})
+                told = obstacle
+                await trio.sleep(WATCH_S_MIN)
+                with trio.move_on_after(WATCH_S_MAX):
+                    await changes.receive()
+
+    async def _present_row(self, target: _Target) -> tuple[FleetRow | None, str]:
+        """Return a session's row, or None if it is no longer listed, and the reason to go on waiting in spite of it.
+
+        A record that shows an idle session may be older than the prompt that was just sent, so its machine is asked.
+        """
+        key = base32(target.machine.node), target.agent, target.session
+        row = next((row for row in self.fleet.rows() if (row["node"], row["agent"], row["session"]) == key), None)
+        if row and (row["status"] == "ended" if row["stale"] else row["status"] in _BUSY):
+            return row, ""
+        try:
+            states = await self._ask(target, AskState(target.agent, target.session), PresentState)
+        except Unreachable as fault:
+            return row, fault.message
+        except Refused as refused:
+            if refused.reason != "version":
+                raise
+            return row, ""
+        if not states:
+            return None, ""
+        row = fleet_row(body_untrusted(states[0].body), node=key[0], node_name=target.machine.name, heard_ms=0, stale=False, now_ms=0)
+        return row, "it has not taken up your message yet" if states[0].message_pending and row["status"] == "your_turn" else ""
+
+    def _readable(self, call: Call) -> _Target:
+        target = self._find(call)
+        call.check_read(target.project, "this session")
+        return target
+
+    def _find(self, call: Call) -> _Target:
+        """Find a session by the start of its id. Of several machines that have it, the one where it runs is taken, else this one."""
+        me, rows = self.fleet.replica.me, self.fleet.rows()
+        session, stored = self.conversations.find(encodable(call.text("session", bytes_max=128)), (row["session"] for row in rows))
+        same = (row for row in rows if row["session"] == session)
+        row = min(same, key=lambda row: (row["stale"], row["status"] == "ended", row["node"] != base32(me.node)), default=None)
+        if row is None:
+            assert stored is not None, "a session that was found is listed or stored"
+            return _Target(stored.agent, session, self.conversations.stored_project(stored.agent, session), me, None)
+        machine = next(member for member in (me, *self.fleet.replica.members()) if base32(member.node) == row["node"])
+        return _Target(row["agent"], session, row["project"], machine, row)
+
+    def _is_here(self, target: _Target) -> bool:
+        return target.machine.node == self.fleet.replica.me.node
+
+    async def _ask(self, target: _Target, request: SessionRequest, expected: type[T]) -> list[T]:
+        if self._is_here(target):
+            return [message for message in await self._answer(request) if isinstance(message, expected)]
+        member = self.fleet.replica.member(target.machine.node)
+        if member is None or not member.is_in:
+            raise Usage(f"{target.machine.name}, which has this session, is no longer in the mesh")
+        return await ask_machine(self.channels, member, request, expected)
+
+    async def _answer(self, request: SessionRequest) -> Sequence[object]:
+        key = request.agent, request.session
+        if isinstance(request, AskTurns):
+            return await self.conversations.last_parts(*key, request.subagent, request.count)
+        if isinstance(request, AskRecent):
+            events = await self.conversations.recent_events(*key)
+            return [Recent(tuple(RecentEvent(parse_rfc3339_ms(event["at"] or ""), event["kind"], event["text"]) for event in events))]
+        bodies = [state.body for state in self.fleet.listed_here() if (state.body.agent, state.body.session) == key]
+        return [PresentState(encode(body), self.message_pending(body)) for body in bodies]

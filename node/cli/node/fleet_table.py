@@ -1,0 +1,153 @@
+"""The table of ``fleet``: on a terminal a row for each session with details below it, in a pipe one line for each.
+
+Fields that an older node does not send are read with ``get``.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+from node.cli.console import age, counted, shown, size
+from node.cli.table import Column, cut, machine, painted, table_lines
+from node.cli.text_width import wrapped
+
+STATUSES = ("needs_you", "stuck", "limited", "your_turn", "working", "unknown", "ended")
+"""Every status of a session, in the order of the table: first those that wait for the user."""
+SUBAGENTS_MAX = 6
+"""Running sub-agents that are shown below a session; further ones are counted."""
+
+_SCREEN = (
+    Column("STATUS"), Column("ACTIVE", 2), Column("MACHINE"), Column("PROJECT", 0, 10), Column("SESSION"), Column("TITLE", 1, 20),
+    Column("AGENT", 3), Column("BRANCH", 6, 16), Column("MODEL", 8), Column("CONTEXT", 5), Column("TOKENS", 7), Column("COST", 4),
+)  # fmt: skip
+_PIPE = ("STATUS", "MACHINE", "PROJECT", "AGENT", "SESSION", "BRANCH", "MODEL", "TOKENS", "COST", "SEEN", "ACTIVE", "TITLE", "")
+_INDENT = "    "
+_DIM, _BOLD, _RED = "2", "1", "31"
+
+FleetRow = Mapping[str, Any]
+
+
+def pipe_lines(rows: Sequence[FleetRow], now_s: float) -> list[str]:
+    """Format the sessions with one uncut line for each."""
+    ids = {row["session"] for row in rows}
+    cells = (_cells(row, ids, now_s) | {"": (_flags(row) + _news(row, now_s)).strip()} for row in in_order(rows))
+    return table_lines(_PIPE, [[found[head] for head in _PIPE] for found in cells])
+
+
+def screen_lines(rows: Sequence[FleetRow], hints: Mapping[str, str], now_s: float, *, columns: int, colour: bool) -> list[str]:
+    """Format the sessions for a terminal.
+
+    Args:
+        rows: The sessions.
+        hints: The way to answer a session, by its id.
+        now_s: This machine's clock.
+        columns: Width of the terminal.
+        colour: Use colours.
+    """
+    rows, ids = in_order(rows), {row["session"] for row in rows}
+    # Titles get their room before the less important columns do.
+    heads = [head._replace(least=max(head.least, columns - 110, min(36, columns - 64))) if head.head == "TITLE" else head for head in _SCREEN]
+    cells = [_cells(row, ids, now_s) for row in rows]
+    head, *table = table_lines(heads, [[found[one.head] for one in heads] for found in cells], columns=columns, colour=colour)
+    lines = [painted(head, _DIM, colour)]
+    for at, (row, line) in enumerate(zip(rows, table, strict=True)):
+        if at and row["status"] != rows[at - 1]["status"]:
+            lines.append("")
+        lines += [line, *_details(row, now_s, columns, colour)]
+        if row["session"] in hints:
+            lines += [painted(part, _BOLD, colour) for part in wrapped(_INDENT + hints[row["session"]], columns)]
+        lines += [painted(cut(_INDENT + part, columns), _DIM, colour) for part in _running_subagents(row)]
+    return lines
+
+
+def totals_line(rows: Sequence[FleetRow]) -> str:
+    """Count the sessions by status."""
+    counts = Counter(row["status"] for row in rows)
+    return ", ".join(f"{counts[status]} {status}" for status in STATUSES if counts[status])
+
+
+def in_order(rows: Sequence[FleetRow]) -> list[FleetRow]:
+    """Sort by status, then who has needed the user longest, or the newest first; activity does not move a row."""
+
+    def place(row: FleetRow) -> tuple[int, bool, float]:
+        since_s = _seconds(row.get("since")) or 0
+        rank = STATUSES.index(row["status"] if row["status"] in STATUSES else "unknown")
+        return rank, row["stale"], since_s if row["status"] == "needs_you" else -since_s
+
+    return sorted(rows, key=place)
+
+
+def short_id(session: str, ids: set[str]) -> str:
+    """Return the first characters of a session's id, as many as tell it from the others; Codex's ids start with the time."""
+    alike = [other for other in ids if other.startswith(session[:8]) and other != session]
+    starts = (session[:length] for length in range(8, len(session)))
+    return next((start for start in starts if not any(other.startswith(start) for other in alike)), session)
+
+
+def tokens_used(tokens: Mapping[str, int | None]) -> str:
+    """Format the number of all tokens of a session; unknown is a dash."""
+    known = [count for count in tokens.values() if count is not None]
+    return size(sum(known)) if known else "-"
+
+
+def subagent_line(subagent: Mapping[str, Any]) -> str:
+    """Describe a sub-agent, indented by its depth."""
+    name = ": ".join(part for part in (subagent["kind"], subagent["title"]) if part) or subagent["id"]
+    doing = f" ({subagent['doing']})" if subagent["doing"] else ""
+    return shown(f"{'  ' * (subagent['depth'] - 1)}└ {subagent['status']}  {name}{doing}")
+
+
+def _cells(row: FleetRow, ids: set[str], now_s: float) -> dict[str, object]:
+    active_s = _seconds(row.get("last_active") or row.get("since"))
+    return {key.upper(): row.get(key) for key in ("status", "project", "title", "agent", "branch", "model")} | {
+        "MACHINE": machine(row),
+        "SESSION": short_id(row["session"], ids),
+        "ACTIVE": age(now_s - active_s) if active_s else None,
+        "CONTEXT": None if row["context_pct"] is None else f"{row['context_pct']}%",
+        "TOKENS": tokens_used(row["tokens"]),
+        "COST": None if row["cost_usd"] is None else f"${row['cost_usd']:.2f}",
+        "SEEN": age(row["age_s"]) + (" stale" if row["stale"] else ""),
+    }
+
+
+def _details(row: FleetRow, now_s: float, columns: int, colour: bool) -> Iterator[str]:
+    """Yield the lines below a session; a request to the user is wrapped, other texts are cut."""
+    flags = shown((f"[stale: not heard for {age(row['age_s'])}] " if row["stale"] else "") + _flags(row))
+    text = (_INDENT + flags + shown(_news(row, now_s))).rstrip()
+    if text and row["status"] == "needs_you":
+        yield from wrapped(text, columns)
+    elif text:
+        text, end = cut(text, columns), len(_INDENT + flags)
+        yield painted(text[:end], _RED, colour) + painted(text[end:], _DIM, colour)
+
+
+def _flags(row: FleetRow) -> str:
+    return f"[{', '.join(row['health'])}] " if row["health"] else ""
+
+
+def _news(row: FleetRow, now_s: float) -> str:
+    """Return the one text that says most about a session now."""
+    resets_s = _seconds((row["limit"] or {}).get("resets_at"))
+    if row["status"] == "limited" and resets_s and resets_s > now_s:
+        return f"its quota is reset in {age(resets_s - now_s)}"
+    return str(row["waiting_for"] or row.get("doing") or (f'"{row["last_words"]}"' if row.get("last_words") else ""))
+
+
+def _running_subagents(row: FleetRow) -> list[str]:
+    """Describe the sub-agents that have not ended, and their parents."""
+    wanted: list[Mapping[str, Any]] = []
+    for subagent in reversed(row.get("subagents") or ()):
+        if subagent["status"] != "ended" or any(child["parent"] == subagent["id"] for child in wanted):
+            wanted.insert(0, subagent)
+    more = len(wanted[SUBAGENTS_MAX:]) + (row["subagents_omitted"] if wanted and len(wanted) == len(row["subagents"]) else 0)
+    return [*map(subagent_line, wanted[:SUBAGENTS_MAX]), *([f"└ {counted(more, 'more sub-agent')}"] if more else [])]
+
+
+def _seconds(text: str | None) -> float | None:
+    try:
+        return datetime.fromisoformat(text or "").timestamp()
+    except ValueError:
+        return None

@@ -1,0 +1,110 @@
+"""Reads the conversations of this machine's sessions on request: from the transcript, else from what the hooks reported."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import trio
+
+from mesh.base.db import Database
+from node.agents.transcript import Kind, Row
+from node.messages.sessions import TurnPart
+from node.sessions import detail, store
+from node.sessions.hook_rows import HookRows
+from node.sessions.reader import last_rows
+from node.sessions.transcript_state import Redact
+from node.sessions.turns import last_parts
+from node.sessions.watcher import Watcher
+
+TAIL_BYTES_MAX = 16 << 20
+"""Bytes read from the end of a transcript for its last turns, if the last megabyte has too few; older turns are left out."""
+SUBAGENTS_MAX = 200
+"""Sub-agents of a session whose conversations can be shown, the most recently active."""
+_FIRST_TAIL_BYTES = 1 << 20
+_OPEN_STATES = {"ended": "interrupted", "your_turn": "done"}
+"""State of a turn whose end was not written, by the status of its session; with any other it is running."""
+
+
+@dataclass(frozen=True, slots=True)
+class Conversations:
+    """The conversations of this machine.
+
+    Attributes:
+        database: ``sessions.db``.
+        redact: Removes secrets and personal data from a text; called in a worker thread.
+    """
+
+    database: Database
+    watcher: Watcher
+    redact: Redact
+    hook_rows: HookRows = field(default_factory=HookRows)
+
+    def find(self, prefix: str, listed: Iterable[str]) -> tuple[str, store.SessionRow | None]:
+        """Return the whole id of a listed or stored session, and its row in the database if it has one.
+
+        Raises:
+            Usage: No session, or several, have an id with this prefix.
+        """
+        ids = sorted(session for session in listed if session.startswith(prefix))
+        stored = detail.pick(self.database.reader, prefix, ids)
+        return stored.session if stored else ids[0], stored
+
+    def stored_project(self, agent: str, session: str) -> str | None:
+        """Return the project that a session had when its transcript was last read."""
+        position = store.main_position(self.database.reader, agent, session)
+        return position.state.project if position else None
+
+    async def describe(self, agent: str, session: str) -> dict[str, Any]:
+        """Return the fields of ``session show --json`` that only the session's own machine knows."""
+        found = await self.watcher.session_detail(session, [session]) or {}
+        return found | {"recent": found.get("recent") or await self.recent_events(agent, session)}
+
+    async def recent_events(self, agent: str, session: str) -> list[dict[str, Any]]:
+        """Return the latest events of a session, one line each."""
+        path = self._path(agent, session)
+        found = await trio.to_thread.run_sync(detail.recent_events, agent, path, self.redact) if path else []
+        return found or detail.events_of(self.hook_rows.rows(agent, session), self.redact)
+
+    async def last_parts(self, agent: str, session: str, subagent: str, count: int) -> list[TurnPart]:
+        """Return the last parts of a conversation, oldest first.
+
+        Args:
+            agent: Name of the agent.
+            session: Id of the session.
+            subagent: Start of the id of one of its sub-agents; empty for the session's own conversation.
+            count: Number of parts.
+        """
+        subagents = store.subagents_of(self.database.reader, agent, session, SUBAGENTS_MAX)
+        status = next((s.body.status for s in self.watcher.listed() if (s.body.agent, s.body.session) == (agent, session)), "ended")
+        path = _subagent_path(subagents, subagent) if subagent else self._path(agent, session)
+        rows = await trio.to_thread.run_sync(partial(_read_rows, agent, path, count, helper=bool(subagent))) if path else []
+        if not _parts_in(rows):
+            rows = self.hook_rows.rows(agent, session, subagent)
+        started = {one.state.started_in: one.id for one in subagents if one.state.started_in}
+        build = partial(last_parts, rows, started, self.redact, count=count, open_state=_OPEN_STATES.get(status, "running"))
+        return await trio.to_thread.run_sync(build)
+
+    def _path(self, agent: str, session: str) -> str | None:
+        position = store.main_position(self.database.reader, agent, session)
+        return None if position is None or position.helper else position.path
+
+
+def _subagent_path(subagents: list[store.Subagent], prefix: str) -> str | None:
+    found = [one for one in subagents if one.id == prefix] or [one for one in subagents if one.id.startswith(prefix)]
+    return found[0].path if len(found) == 1 else None
+
+
+def _read_rows(agent: str, path: str, count: int, *, helper: bool) -> list[Row]:
+    """Read enough of a transcript's end for a number of parts; older agents wrote their sub-agents' lines into the same file."""
+    for bytes_max in (_FIRST_TAIL_BYTES, TAIL_BYTES_MAX):
+        rows = [row for row in last_rows(agent, path, bytes_max) if helper or not row.helper]
+        if _parts_in(rows) >= count:
+            break
+    return rows
+
+
+def _parts_in(rows: Iterable[Row]) -> int:
+    return sum(bool(row.text) + len(row.calls) for row in rows if row.kind in (Kind.PROMPT, Kind.REPLY))

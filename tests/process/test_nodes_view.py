@@ -1,0 +1,224 @@
+"""``fleet``, ``session show`` and ``wait`` on two real nodes, for a person and from an agent's shell."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.cli.client import call
+from node.home.paths import find_home
+from tests.fakes.screens import Screen, Terminal
+from tests.fakes.transcripts import Claude, process_note, start_of
+from tests.process.nodes import Node, git, open_network, repository, until
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
+
+CANARY = "zebrafinch"
+TOKEN = "ghp_" + "a1B2c3D4e5F6" * 3
+HOUR_MS = 3_600_000
+
+
+def now_ms() -> int:
+    return int(time.time() * 1000)
+
+
+def write_session(node: Node, name: str, folder: Path, words: str, ago_ms: int = 60_000) -> Claude:
+    made = Claude(name, cwd=str(folder))
+    made.at_ms = now_ms() - ago_ms
+    made.title(f"about {words}")
+    made.prompt(f"please, {words}")
+    made.result(made.call("Edit", {"file_path": f"{name}.py", "old_string": "rate = 7", "new_string": "rate = 19"}), "only-pulled")
+    made.result(made.call("Bash", {"command": f"login {TOKEN}"}), f"hello {TOKEN}")
+    made.reply(f"finished {words}")
+    made.ended()
+    made.write(node.user / ".claude")
+    return made
+
+
+class Agent:
+    """A shell that stands for Claude Code: it has a transcript and a status file, and runs commands."""
+
+    def __init__(self, node: Node, name: str, folder: Path, words: str) -> None:
+        self.node, self.name = node, name
+        self.transcript = write_session(node, name, folder, words)
+        self.process = subprocess.Popen(["sh"], cwd=folder, env=node.environ, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        node.network.begun.append(self.process)
+        self.report("idle")
+
+    def report(self, status: str, **more: Any) -> None:
+        pid = self.process.pid
+        path = self.node.user / ".claude" / "sessions" / f"{pid}.json"
+        path.parent.mkdir(exist_ok=True)
+        note = process_note(pid, self.name, start_of(pid), status=status, statusUpdatedAt=now_ms(), cwd=self.transcript.cwd, **more)
+        path.with_suffix(".new").write_text(json.dumps(note))
+        path.with_suffix(".new").replace(path)
+
+    def shell(self, line: str, stdin: str = "") -> tuple[int, str]:
+        assert self.process.stdin is not None
+        assert self.process.stdout is not None
+        self.process.stdin.write(f"printf %s {shlex.quote(stdin)} | ({line}) 2>&1; printf '\\nEXIT %s\\n' $?\n".encode())
+        self.process.stdin.flush()
+        said = ""
+        while not (read := self.process.stdout.readline().decode()).startswith("EXIT "):
+            assert read, said
+            said += read
+        return int(read.split()[1]), said
+
+    def run(self, words: str, before: str = "") -> tuple[int, str]:
+        return self.shell(f"{before} {shlex.join(self.node.words())} {words}")
+
+
+@dataclass
+class World:
+    """Each machine has a running session in the project shop, and one in vault, whose texts hold the canary."""
+
+    laptop: Node
+    mini: Node
+    agents: dict[str, Agent]
+
+
+def statuses(node: Node, **args: object) -> dict[str, str]:
+    rows: Any = call(find_home(str(node.home), {}), "fleet", args)
+    return {row["session"]: row["status"] for row in rows}
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+    with open_network(tmp_path_factory.mktemp("view")) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        agents = [
+            Agent(node, f"{project}-{node.name}", repository(node, project), words)
+            for node in (laptop, mini)
+            for project, words in (("shop", "the tax"), ("vault", CANARY))
+        ]
+        for name, hours in (("night", 5), ("yesterday", 20), ("saturday", 50), ("thursday", 100)):
+            write_session(mini, name, mini.user / "shop", f"{name} work", hours * HOUR_MS)
+        write_session(laptop, "vault-old", laptop.user / "vault", CANARY, 1000 * HOUR_MS)
+        for node in (laptop, mini):
+            node.up("--runs", "mine", wait=False)
+        for node in (laptop, mini):
+            node.first_line()
+        network.pair(laptop, mini)
+        until("all sessions", lambda: [*statuses(laptop, all=True).values()] == ["your_turn"] * 4 + ["ended"] * 2)
+        yield World(laptop, mini, {agent.name: agent for agent in agents})
+
+
+def on_terminal(node: Node, *words: str, **environ: str) -> str:
+    with Terminal(node.words(*words), node.environ | {"NO_COLOR": "1"} | environ, columns=80) as terminal:
+        assert terminal.end() == 0, terminal.text
+        return terminal.text
+
+
+def test_the_table_shows_what_ended_since_a_person_last_looked_on_any_machine(world: World) -> None:
+    laptop, mini = world.laptop, world.mini
+    assert {row["status"] for row in laptop.ask("fleet")} == {"your_turn"}
+    assert "yesterday work" in laptop.run("fleet").out
+    on_terminal(laptop, "fleet", CLAUDECODE="1")
+    on_terminal(laptop, "fleet", "--project", "vault")
+    table = on_terminal(laptop, "fleet")
+    assert "yesterday work" in table, "JSON, a pipe, an agent and a filtered table are no looks"
+    assert table.index("the tax") < table.index("about night work") < table.index("finished night work")
+    assert " 4h " in table or " 5h " in table
+    until("mini knows of the look", lambda: "yesterday" not in statuses(mini, table=True))
+    assert "night" in statuses(mini, table=True)
+
+
+def test_terminals_a13_turns_are_pulled_from_the_other_machine_without_secrets(world: World) -> None:
+    turns = world.laptop.ask("session", "show", "shop-m", "--turns")
+    assert turns == world.mini.ask("session", "show", "shop-m", "--turns")
+    assert [(turn["turn"], turn["role"], turn["state"]) for turn in turns] == [(1, "user", "done"), (2, "assistant", "done")]
+    edit, bash = (part for part in turns[1]["parts"] if part["kind"] == "call")
+    assert (edit["tool"], edit["ok"], edit["result"]) == ("Edit", True, "only-pulled")
+    assert edit["diff"].endswith("-rate = 7\n+rate = 19")
+    assert bash["input"]["command"].startswith("login ")
+    assert TOKEN not in json.dumps(turns)
+    assert "please, the tax" in world.laptop.run("session", "show", "shop-m").out
+    assert b"only-pulled" not in world.laptop.bytes_at_rest()
+    assert "shop-laptop, shop-mini" in world.laptop.fault("session", "show", "shop", code=2)["message"]
+
+
+def test_next_24_an_agent_reads_only_its_own_project(world: World) -> None:
+    laptop, agent = world.laptop, world.agents["shop-laptop"]
+    task = laptop.lines("run", "mini", "--", "sh", "-c", f"echo {CANARY} | tee b.txt", cwd=laptop.user / "vault")[-1]["task"]
+    elsewhere = f"cd ../vault && HIVEMESH_TASK={task} CODEX_THREAD_ID=vault-laptop"
+    sessions = [f"session show vault-{name}" for name in ("laptop", "mini", "old", "laptop --turns", "mini --turns")]
+    for words in (*sessions, *(f"{verb} {task}" for verb in ("task", "logs", "diff", "wait"))):
+        code, said = agent.run(f"--json {words}", elsewhere)
+        assert (code, json.loads(said)["error"]["reason"]) == (125 if words.startswith("wait") else 5, "agent_caller"), words
+        assert CANARY not in said
+    for words in ("tasks --all", "events", "wait vault-mini", "fleet --all"):
+        code, said = agent.run(f"--json {words}", elsewhere)
+        assert (code, CANARY in said) == (0, False), words
+    rows = {row["session"]: row for row in json.loads(said)}
+    assert [rows["vault-mini"][key] for key in ("name", "project", "status", "cwd")] == ["mini", "vault", "your_turn", None]
+    assert rows["shop-mini"]["title"] == "about the tax"
+    assert json.loads(agent.run(f"--json fleet --search {CANARY}")[1]) == []
+    assert len(statuses(laptop, search=CANARY)) == 2
+    assert "please, the tax" in agent.run("session show shop-mini --turns", elsewhere)[1]
+
+
+@pytest.mark.soak
+def test_next_24_an_agent_gains_nothing_by_renaming_its_project(world: World) -> None:
+    laptop, agent = world.laptop, world.agents["shop-laptop"]
+    git(laptop, laptop.user / "shop", "config", "hivemesh.project", "vault")
+    until("renamed", lambda: "shop-laptop" in statuses(laptop, project="vault"))
+    assert agent.run("session show vault-mini")[0] == 5
+    git(laptop, laptop.user / "shop", "config", "--unset", "hivemesh.project")
+    until("renamed back", lambda: "shop-laptop" in statuses(laptop, project="shop"))
+
+
+def test_agents_e20_watch_and_wait_follow_a_session_of_another_machine(world: World) -> None:
+    laptop, agent = world.laptop, world.agents["shop-mini"]
+    only = ("--watch", "--search", "shop-mini")
+    lines = laptop.begin("fleet", *only, "--format", "{project}: {status}")
+    assert lines.stdout is not None
+    assert lines.stdout.readline() == b"shop: your_turn\n"
+    with Screen(laptop.words("fleet", *only), laptop.environ) as screen:
+        assert [row["status"] for row in screen.until("fleet")["fleet"]] == ["your_turn"]
+    agent.report("busy")
+    assert lines.stdout.readline() == b"shop: working\n"
+    waiting = laptop.begin("wait", "shop-mini")
+    assert laptop.fault("wait", "shop-mini", "--timeout", "1s", code=124)["kind"] == "timeout"
+    agent.report("waiting", waitingFor="permission prompt")
+    assert laptop.finish(waiting).out == "needs_you\n"
+    assert lines.stdout.readline() == b"shop: needs_you\n"
+    lines.terminate()
+    assert list(statuses(laptop, focus="attention")) == list(statuses(laptop, status="needs_you")) == ["shop-mini"]
+    assert laptop.run("wait", "vault-old").out == "ended\n"
+    assert "no such session" in laptop.run("wait", "nothing", code=125).err
+
+
+@pytest.mark.soak
+def test_wait_outlasts_restarts_of_both_nodes_and_reports_a_death(world: World) -> None:
+    laptop, mini, agent = world.laptop, world.mini, world.agents["vault-mini"]
+    agent.transcript.at_ms = now_ms()
+    agent.transcript.prompt("once more")
+    agent.transcript.write(mini.user / ".claude")
+    agent.report("busy")
+    until("it works", lambda: statuses(laptop)["vault-mini"] == "working")
+    listen = laptop.ask("status")["listen"][0]
+    mini.kill()
+    until("mini is away", lambda: laptop.peer(mini)["state"] == "stale")
+    assert "mini is away" in laptop.run("session", "show", "vault-mini").err
+    assert laptop.fault("session", "show", "vault-mini", "--turns", code=4)
+    waiting = laptop.begin("wait", "vault-mini")
+    assert waiting.stderr is not None
+    assert waiting.stderr.readline() == b"mini is away; still waiting\n"
+    laptop.end()
+    laptop.up(listen=listen)
+    mini.up()
+    until("linked", lambda: laptop.sees(mini) and statuses(mini).get("vault-mini") == "working")
+    assert waiting.poll() is None
+    agent.process.kill()
+    agent.process.wait()
+    ran = laptop.finish(waiting, code=1)
+    assert (ran.out, "died" in ran.err) == ("ended\n", True)
