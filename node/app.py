@@ -61,6 +61,7 @@ from node.api.move import MeshMove
 from node.api.node import NodeHandlers
 from node.api.pair import PairHandlers
 from node.api.promote import PromoteHandlers
+from node.api.say import open_say
 from node.api.sessions import SessionHandlers
 from node.api.tasks import TaskHandlers, busy
 from node.config.addresses import Endpoint
@@ -440,6 +441,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
     watcher = Watcher(base.stores.sessions, settings.sessions_claude_dir, settings.sessions_codex_dir, settings.sessions_listed_h, redact, read_clock)
     async with (
         open_hooks(base.home, journal, read_clock) as hooks,
+        open_say(base.home, base.live, replica, overlay, watcher, hooks, journal) as say,
         trio.open_nursery() as nursery,
     ):
         nursery.start_soon(run_watch, watcher)
@@ -466,6 +468,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             "hive.forget": knowledge.forget,
             **TaskHandlers(replica, runs, notices, watcher.listed).by_name(),
             **EventHandlers(journal, replica).by_name(),
+            **say.by_name(),
         }
         yield _Sessions(watcher, callers, verbs, _joined())
         nursery.cancel_scope.cancel()

@@ -82,6 +82,11 @@ class Home:
         return self._data("journal.db")
 
     @property
+    def say_db(self) -> Path:
+        """Database of the messages that wait for sessions."""
+        return self._data("say.db")
+
+    @property
     def gate_dir(self) -> str:
         """Folder of the files from which the hook decides; a text, because the hook does not load ``pathlib``."""
         return os.path.join(self.data_dir, "gate")

@@ -13,12 +13,13 @@ from tests.fuzz.doors_links import LINKS
 from tests.fuzz.doors_mesh import MESH_DOORS
 from tests.fuzz.doors_notices import NOTICES
 from tests.fuzz.doors_pair import PAIR
+from tests.fuzz.doors_plugins import PLUGINS
 from tests.fuzz.doors_query import QUERY
 from tests.fuzz.doors_rotation import ROTATION
 from tests.fuzz.doors_sessions import SESSIONS
 from tests.fuzz.doors_tasks import TASKS
 
-DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **ROTATION, **HIVE, **NOTICES, **QUERY, **SESSIONS, **TASKS}
+DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **HIVE, **NOTICES, **QUERY, **SESSIONS, **TASKS}
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])

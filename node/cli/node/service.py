@@ -56,13 +56,22 @@ def find_service(home: Home, environ: Mapping[str, str]) -> Service:
 
 
 def _install(arguments: argparse.Namespace, console: Console) -> int:
+    _show(console, install_service(console))
+    return 0
+
+
+def install_service(console: Console) -> Service:
+    """Start the node at login, and by its service now.
+
+    Raises:
+        MeshError: This user has no service manager, or the service cannot be written.
+    """
     service = find_service(console.home, console.environ)
     _set_up(console, service)
     if lock_holder(console.home) is None and _run_by_service(console, service) is None:
         console.warn("warning: the service did not start the node; `hivemesh up -d` shows why")
     _keep_after_logout(console, service)
-    _show(console, service)
-    return 0
+    return service
 
 
 def _set_up(console: Console, service: Service) -> None:
