@@ -302,15 +302,18 @@ class TaskHandlers:
         return await self._follow(call, task.key, 0, output=False)
 
     def _task(self, call: Call) -> Task:
-        return self.runs.task(call.text("task", bytes_max=128))
+        task = self.runs.task(call.text("task", bytes_max=128))
+        if not may_read_task(call, self.runs, task):
+            call.check_read(None, "this task")
+        return task
 
     async def task(self, call: Call) -> object:
         """Return one task."""
         return self.runs.json(self._task(call))
 
     async def tasks(self, call: Call) -> object:
-        """List the tasks, newest first."""
-        return [self.runs.json(task) for task in self.runs.tasks(all_=call.flag("all"))]
+        """List the tasks, newest first; for an agent, those that it may read."""
+        return [self.runs.json(task) for task in self.runs.tasks(all_=call.flag("all")) if may_read_task(call, self.runs, task)]
 
     async def cancel(self, call: Call) -> object:
         """Cancel a task; returns its present state, which may not be final yet."""
@@ -347,7 +350,7 @@ class TaskHandlers:
         asked = self.runs.item(text)
         allow, words = read_answer(asked.body.kind, word, reason, asked.text_id[:12])
         item, line = await self.runs.answer(text, allow=allow, digest=digest, always=call.flag("always"), reason=words)
-        return {"id": item.text_id, "answer": word, "line": line or None}
+        return {"id": item.text_id, "answer": word, "line": line.detail or None}
 
 
 class _Answers:
@@ -382,6 +385,11 @@ class _Answers:
         """Return the positions at which a piece of output is divided by answers, and its end."""
         end = piece.offset + len(piece.data)
         return sorted({end, *(record.offset for record in self._runs.answers(self._key) if piece.offset < record.offset < end)})
+
+
+def may_read_task(call: Call, runs: Tasks, task: Task) -> bool:
+    """Return whether a caller may see a task: a person sees all, an agent those of its project and those that it submitted."""
+    return call.agent is None or call.may_read(task.spec.project) or runs.submitted_by(task, call.agent)
 
 
 def _lent(call: Call) -> dict[str, bytes]:

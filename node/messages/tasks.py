@@ -10,6 +10,7 @@ from typing import Annotated
 
 from mesh.base.codec import LATER, Count, Range, Registry, Size
 from node.messages.agents import AgentReport, AgentSpec
+from node.messages.inbox import SessionRequest
 from node.messages.transfer import (
     PackChunk,
     PackEnd,
@@ -312,11 +313,13 @@ class Answered:
     Attributes:
         reason: Code of the reason why the answer was rejected; empty if it was accepted.
         detail: The reason as a sentence; or the rule that an accepted answer added to the worker's policy, or empty.
+        note: Sentence about the effect of an accepted answer, or empty.
     """
 
     taken: bool
     reason: Word
     detail: Sentence
+    note: Sentence = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -324,7 +327,7 @@ class WaitingBody:
     """Content of a ``waiting`` record: a request for the owner, at most 2 KiB encoded, and encrypted.
 
     Attributes:
-        kind: ``permission``, ``question`` or ``task``.
+        kind: ``permission``, ``question``, ``task``, ``proposal`` or ``problem``.
         request: 16 bytes, id of the request, for the answer.
         session: Id of the agent's session, or None.
         task: Id of the task, or None.
@@ -334,6 +337,7 @@ class WaitingBody:
         complete: ``command`` is not cut; otherwise other machines may only deny the request.
         digest: Hash of the complete request.
         since_ms: Time of the request.
+        of_session: Further fields if an ordinary session asks, else None.
     """
 
     kind: Annotated[str, Size(1, 16)]
@@ -346,6 +350,7 @@ class WaitingBody:
     complete: bool
     digest: Annotated[bytes, Size(32, 32)]
     since_ms: WallMs
+    of_session: SessionRequest | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

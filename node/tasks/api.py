@@ -23,7 +23,7 @@ from mesh.base.names import MeshId, NodeId, base32
 from mesh.base.ports import AddressedSealer, Channels, Directory, Records
 from node.control.caller import CallingAgent
 from node.journal.journal import Journal
-from node.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, AnswerRecord
+from node.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, Answered, AnswerRecord
 from node.sessions.summary import SessionState
 from node.system.free_space import FreeBytes, free_bytes
 from node.system.inhibit_sleep import SleepInhibitor, holder_of
@@ -34,11 +34,13 @@ from node.tasks.apply.apply import Results
 from node.tasks.gc import remove_orphans, run_sweeps
 from node.tasks.git.command import Git
 from node.tasks.git.mirror import Mirrors
-from node.tasks.inbox.inbox import INBOX_MAX, Inbox, InboxItem, PersonAnswer
+from node.tasks.inbox.inbox import INBOX_MAX, Inbox, InboxItem, PersonAnswer, SessionItems
 from node.tasks.inbox.prompt_format import PERMISSION, QUESTION
+from node.tasks.inbox.waiting_records import WaitingRecords
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.launcher.probe import SandboxProbe, probe_sandbox
 from node.tasks.policy.settings import RunSettings
+from node.tasks.requester.agent_limits import caller_id
 from node.tasks.requester.import_result import list_files
 from node.tasks.requester.placement import Choice, Placement, read_requirements
 from node.tasks.requester.resume import FollowUp, continue_conversation
@@ -268,7 +270,7 @@ class Tasks:
 
     def waiting_on(self, worker: NodeId) -> int:
         """Return how many tasks on one of the owner's machines wait for a person's answer while they run."""
-        return len({item.body.task for item in self.inbox() if item.node == worker and item.body.kind in (PERMISSION, QUESTION)})
+        return len({item.body.task for item in self.inbox() if item.node == worker and item.body.task and item.body.kind in (PERMISSION, QUESTION)})
 
     async def wait_final(self, key: Key) -> Task:
         """Wait until a task has ended and its output is stored on this machine.
@@ -319,17 +321,30 @@ class Tasks:
 
     def inbox(self) -> list[InboxItem]:
         """List the requests that wait for a person on any machine of this owner, oldest first."""
-        return self._inbox.inbox()
-
-    def inbox_json(self) -> list[dict[str, object]]:
-        """Convert the inbox to the JSON list that scripts rely on."""
-        items = self.inbox()
+        items = self._inbox.inbox()
         # Kept so that an answer to a request which has been answered meanwhile still reaches its machine, which tells by whom.
         for item in items:
             self._listed.pop(item.text_id, None)
             self._listed[item.text_id] = item
         self._listed = dict(list(self._listed.items())[-INBOX_MAX:])
-        return [item.json(self._name(item.node)) | {"can_answer": item.body.kind != "task" or item.body.requester != self._context.me} for item in items]
+        return items
+
+    def add_sessions(self, sessions: SessionItems) -> WaitingRecords:
+        """Add the items of ordinary sessions to the inbox; returns the records in which they are to be published."""
+        self._inbox.sessions = sessions
+        return self._inbox.records
+
+    def item_json(self, item: InboxItem) -> dict[str, object]:
+        """Convert an inbox item to the JSON object that scripts rely on."""
+        return item.json(self._name(item.node)) | {"can_answer": item.body.kind != "task" or item.body.requester != self._context.me}
+
+    def inbox_json(self) -> list[dict[str, object]]:
+        """Convert the inbox to a JSON list."""
+        return [self.item_json(item) for item in self.inbox()]
+
+    def submitted_by(self, task: Task, agent: CallingAgent) -> bool:
+        """Return whether an agent submitted a task itself."""
+        return task.agent_caller == caller_id(self._context, agent)
 
     def questions(self, key: Key) -> list[dict[str, object]]:
         """List the open requests of a task's agent, as the inbox shows them."""
@@ -338,7 +353,7 @@ class Tasks:
             return []
         return [item for item in self.inbox_json() if item["kind"] in (PERMISSION, QUESTION) and item["task"] == task.text_id]
 
-    async def answer(self, text: str, *, allow: bool, digest: str | None = None, always: bool = False, reason: str = "") -> tuple[InboxItem, str]:
+    async def answer(self, text: str, *, allow: bool, digest: str | None = None, always: bool = False, reason: str = "") -> tuple[InboxItem, Answered]:
         """Answer a request in the inbox.
 
         Args:
@@ -350,7 +365,7 @@ class Tasks:
                 REASON_BYTES_MAX bytes.
 
         Returns:
-            The answered item, and the line that was added to the policy of its machine, or an empty string.
+            The answered item, and the confirmation of its machine.
 
         Raises:
             Usage: No request or several requests match.
@@ -359,8 +374,7 @@ class Tasks:
         """
         item = self.item(text)
         seen = item.body.digest if digest is None else checked_digest(digest)
-        found = await self._inbox.answer(item, PersonAnswer(allow, seen, always, reason))
-        return item, found if isinstance(found, str) else await carry_out(self._context, self._queue, found)
+        return item, await self._inbox.answer(item, PersonAnswer(allow, seen, always, reason), partial(carry_out, self._context, self._queue))
 
     def item(self, text: str) -> InboxItem:
         """Find a request by the start of its id, in the inbox or among those that it listed before.
@@ -373,7 +387,7 @@ class Tasks:
         found = found or [item for item in self._listed.values() if prefix and item.text_id.startswith(prefix)]
         if len(found) != 1:
             what = "there is no open request" if not found else "several open requests start with"
-            raise Usage(f"{what} {text[:40]!r}", hint="see hivemesh inbox")
+            raise Usage(f"{what} {text[:40]!r}", hint="see hivemesh inbox" if found else "it may have been answered or have expired; see hivemesh inbox")
         return found[0]
 
 
@@ -382,7 +396,7 @@ async def open_tasks(
     *,
     read_settings: Callable[[], RunSettings],
     database: Database,
-    journal: Journal | None = None,
+    journal: Journal,
     channels: Channels,
     directory: Directory,
     records: Records,
@@ -462,7 +476,7 @@ async def open_tasks(
         mirrors=Mirrors(repositories),
     )
     await context.probe.look()
-    inbox = Inbox(context)
+    inbox = Inbox(context, journal)
     queue = TaskQueue(context, inbox)
     tracker = TaskTracker(context, ended)
     input_sender = InputSender(context, tracker)

@@ -13,6 +13,8 @@ from mesh.base.crypto import SigningKey
 from mesh.base.db import Database
 from mesh.base.names import MeshId, node_id
 from mesh.base.ports import Member
+from node.journal import store as journal_store
+from node.journal.journal import Journal
 from node.tasks.api import Tasks, open_tasks
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.policy.rules import read_line
@@ -68,11 +70,14 @@ class Machine(FakeNode):
         """Run this machine; leaving the block is a crash as far as its tasks can tell."""
         self.folder.mkdir(parents=True, exist_ok=True)
         database = Database(self.folder / "tasks.db", SCHEMA)
+        events = Database(self.folder / "journal.db", journal_store.SCHEMA, durable=False)
+        self.journal = Journal(events, lambda: self.clock())
         channels = self.fleet.network.join(self.node)
         try:
             async with open_tasks(
                 read_settings=lambda: self.settings,
                 database=database,
+                journal=self.journal,
                 channels=channels,
                 directory=self.directory,
                 records=self.records,
@@ -96,6 +101,7 @@ class Machine(FakeNode):
         finally:
             self.fleet.network.leave(self.node)
             database.close()
+            events.close()
 
 
 @dataclasses.dataclass

@@ -81,14 +81,16 @@ def inbox() -> Inbox:
     member = SimpleNamespace(public_key=KEY.public, mine=True)
     directory = SimpleNamespace(member=lambda node: member if node == node_id(KEY.public) else None, me=member)
     context = SimpleNamespace(directory=directory, mesh=MESH, me=ME, store=TaskStore(database), now_ms=lambda: 1_000)
-    return Inbox(context)  # type: ignore[arg-type]
+    return Inbox(context, None)  # type: ignore[arg-type]
 
 
 def take_answer(data: bytes) -> None:
     """Nobody asked, so nothing is decided, whoever signed."""
-    for signature in (KEY.sign(Context.ANSWER, MESH, data), bytes(64)):
-        assert isinstance(inbox().check_answer_untrusted(Answer(data, signature), node_id(KEY.public)), AnswerRejected)
-    assert not isinstance(inbox().check_answer_untrusted(Answer(data, bytes(64)), ME), Decision)
+    for peer in (node_id(KEY.public), ME):
+        assert isinstance(inbox().check_answer_untrusted(Answer(data, bytes(64)), peer), AnswerRejected)
+    signed = inbox().check_answer_untrusted(Answer(data, KEY.sign(Context.ANSWER, MESH, data)), node_id(KEY.public))
+    assert not isinstance(signed, AnswerRejected)
+    assert not isinstance(inbox()._check_answer(*signed, remote=True), Decision)
 
 
 # Trees ----------------------------------------------------------------------------------------------------------

@@ -214,6 +214,13 @@ def policy_line(task: Task, requester: Member, allowed: bool, *, sandboxed: bool
     return write_line("allow" if allowed else "deny", person_text(requester.owner_name, requester.owner), narrowing, caps)
 
 
+def check_expiry(answer: AnswerBody, now_ms: int) -> AnswerRejected | None:
+    """Check that an answer is fresh; returns None if it is."""
+    if now_ms <= answer.expires_ms <= now_ms + ANSWER_LIFE_MS_MAX + CLOCK_SLACK_MS:
+        return None
+    return AnswerRejected("expired", "the answer has expired, or the clocks of the two machines differ")
+
+
 def check_answer(task: Task | None, answer: AnswerBody, me: NodeId, waiting: WaitingBody | None, *, remote: bool, now_ms: int) -> AnswerRejected | None:
     """Check an answer against the request it names; signature and author were checked before.
 
@@ -236,8 +243,8 @@ def check_answer(task: Task | None, answer: AnswerBody, me: NodeId, waiting: Wai
         return AnswerRejected("answered", f"the approval request is no longer open: its task is {task.state}")
     if answer.digest != waiting.digest:
         return AnswerRejected("changed", "the task differs from what was shown; look at the request again")
-    if not now_ms <= answer.expires_ms <= now_ms + ANSWER_LIFE_MS_MAX + CLOCK_SLACK_MS:
-        return AnswerRejected("expired", "the answer has expired, or the clocks of the two machines differ")
+    if expired := check_expiry(answer, now_ms):
+        return expired
     if remote and answer.decision == ALLOW and not waiting.complete:
         return AnswerRejected("incomplete", "the command is too long to be shown completely on another machine; allow it on the machine that runs it")
     return None

@@ -2,22 +2,27 @@
 
 An open request is a ``waiting`` record, encrypted for the owner's machines and published again while it is open. An
 answer from another machine arrives signed on a channel; :mod:`node.tasks.inbox.answer_rules` decides whether it is
-valid. Questions of agents on this machine are held by :class:`node.tasks.inbox.agent_prompts.AgentPrompts`.
+valid. Questions of delegated agents on this machine are held by :class:`node.tasks.inbox.agent_prompts.AgentPrompts`, and the
+items of ordinary sessions by :class:`node.inbox.session_inbox.SessionInbox`.
 """
 
 from __future__ import annotations
 
 import dataclasses
-import logging
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from typing import Protocol
+
+import trio
 
 from mesh.base.clock import rfc3339
-from mesh.base.codec import Malformed, decode_untrusted, encode
+from mesh.base.codec import decode_untrusted, encode
 from mesh.base.crypto import Context, verify
-from mesh.base.errors import PeerFault, Refused
+from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from mesh.base.printable import escaped_exactly
+from node.journal.journal import Journal
 from node.messages.tasks import (
     ANSWER_LIFE_MS_MAX,
     PURPOSE_ANSWER,
@@ -37,30 +42,20 @@ from node.tasks.inbox.answer_rules import (
     may_answer,
     waiting_body,
 )
-from node.tasks.inbox.prompt_format import PERMISSION, QUESTION
-from node.tasks.policy.rules import duration_text
+from node.tasks.inbox.history import ANSWERED_MS, ago, answer_fields, item_fields, late_answer
+from node.tasks.inbox.waiting_records import REQUEST_BYTES, WAITING_KIND, WaitingRecords
 from node.tasks.state.channels import closing, receive_message
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
 
-WAITING_KIND = 33
-"""Kind of the records with open requests."""
-BODY_BYTES_MAX = 2_048
-"""Size of a request in a record; a larger one from another machine is not shown."""
 ANSWER_BYTES_MAX = 4_608
 """Size of a signed answer; a larger one is malformed and ignored."""
 ANSWER_LIFE_MS = ANSWER_LIFE_MS_MAX // 2
 """Time for which an answer that is given on this machine stays valid."""
 INBOX_MAX = 500
 """Number of items that the inbox lists, oldest first; later ones appear when earlier ones are answered."""
-ANSWERED_MS = 24 * 3_600_000
-"""Age of a task up to which a second answer to one of its requests is told about the first."""
-REQUEST_BYTES = 16
-"""Length of a request's id."""
-_OWN_KINDS = ("task", PERMISSION, QUESTION)
-"""Kinds of requests that this machine reads from its own tasks and agents and not from the records."""
-
-_log = logging.getLogger(__name__)
+CONFIRM_S = 8.0
+"""Time in which another machine must confirm an answer; after that its fate is reported as unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,16 +135,45 @@ class Decision:
     machine: str = ""
 
 
+class SessionItems(Protocol):
+    """The inbox items of this machine's ordinary sessions."""
+
+    def waiting(self) -> list[WaitingBody]:
+        """List the open items."""
+        ...
+
+    async def answer(self, answer: AnswerBody, answerer: Member) -> Answered | None:
+        """Check and apply an answer; returns None if its item is not open, or closed before the answer took effect.
+
+        Raises:
+            Refused: The answer is not valid.
+        """
+        ...
+
+
+CarryOut = Callable[[Decision], Awaitable[str]]
+"""Applies a decision about a task; returns the policy line that it wrote, or an empty string."""
+
+
 class Inbox:
-    """Publishes open requests and checks answers. The caller applies the decisions.
+    """Lists the open requests of all machines, publishes those of tasks here, and takes answers one at a time.
 
     Args:
         context: Shared dependencies of the task code.
+        journal: Gets a row when a request opens and when it ends.
+
+    Attributes:
+        sessions: Items of ordinary sessions, set by the part that holds them.
     """
 
-    def __init__(self, context: TaskContext) -> None:
+    def __init__(self, context: TaskContext, journal: Journal) -> None:
         self._context = context
-        self.prompts = AgentPrompts(context)
+        self._journal = journal
+        self._unanswered: dict[bytes, dict[str, object]] = {}
+        self._answering = trio.Lock()
+        self.prompts = AgentPrompts(context, journal)
+        self.records = WaitingRecords(context)
+        self.sessions: SessionItems | None = None
 
     async def ask(self, task: Task) -> None:
         """Publish a task's approval request, or publish it again before the record expires."""
@@ -160,34 +184,37 @@ class Inbox:
         await self.prompts.listen(task, self._publish, self.withdraw)
 
     async def _publish(self, body: WaitingBody) -> None:
-        """Publish a request; with the setting ``answer_from`` each machine in it gets a copy that only it can decrypt."""
-        context = self._context
-        for reader in context.settings.answer_from or (None,):
-            try:
-                await context.records.publish(WAITING_KIND, body.request + (reader or b""), context.sealer.seal(encode(body), reader))
-            except Refused as refused:
-                _log.warning("the approval request of task %s could not be published to all machines: %s", base32(body.task or b""), refused)
+        if not self.records.is_open(body.request):
+            fields = self._unanswered[body.request] = self._fields(body)
+            # A task's request outlives a restart of the node.
+            if not self._journal.latest("inbox.asked", since_ms=body.since_ms, id=base32(body.request)):
+                self._journal.record("inbox.asked", **fields)
+        await self.records.publish(body)
+
+    def _fields(self, body: WaitingBody) -> dict[str, object]:
+        """Return the journal's fields for the request of a task."""
+        for task in self._context.store.find(base32(body.task or b"")):
+            return item_fields(body) | {"project": task.spec.project or None, "agent": task.spec.agent.agent if task.spec.agent else None}
+        return item_fields(body)
 
     async def withdraw(self, request: bytes) -> None:
-        """Withdraw a request on all machines."""
-        context = self._context
-        for entry in context.records.entries(WAITING_KIND):
-            if entry.author == context.me and entry.key[:REQUEST_BYTES] == request:
-                try:
-                    await context.records.withdraw(WAITING_KIND, entry.key)
-                except Refused as refused:
-                    _log.warning("an approval request could not be withdrawn on the other machines: %s", refused)
+        """Withdraw the request of a task on all machines."""
+        if (fields := self._unanswered.pop(request, None)) is not None:
+            tasks = self._context.store.find(str(fields["task"]))
+            late = any(task.reason == "unanswered" or any(record.request == request for record in task.answers) for task in tasks)
+            self._journal.record("inbox.expired", **fields, reason="timed_out" if late else "withdrawn")
+        await self.records.withdraw(request)
 
     async def withdraw_stale(self) -> None:
         """Withdraw requests that an earlier run of the node published and that no longer wait."""
-        for entry in self._context.records.entries(WAITING_KIND):
-            if entry.author != self._context.me or self.prompts.get(entry.key[:REQUEST_BYTES]) is not None:
-                continue
-            body, request = self._read(entry.body, entry.author), entry.key[:REQUEST_BYTES]
+        for entry in self.records.own():
+            body, request = self.records.read(entry), entry.key[:REQUEST_BYTES]
             task = self._context.store.by_request(request)
-            # A request for one other machine cannot be decrypted here; the database knows whether it belongs to a task.
-            if task.state != "asking" if task is not None else body is not None and body.kind in _OWN_KINDS:
-                await self.withdraw(request)
+            if self.records.is_open(request) or self.prompts.get(request) is not None or (task is not None and task.state == "asking"):
+                continue
+            await self.records.withdraw(request)
+            if body is not None and body.of_session is not None and not await late_answer(self._journal, request, self._context.now_ms):
+                self._journal.record("inbox.expired", **item_fields(body), reason="node_stopped")
 
     def _waiting(self, task: Task, *, full: bool = False) -> WaitingBody:
         context = self._context
@@ -195,16 +222,6 @@ class Inbox:
         digest = ask_digest(task, sandbox=sandbox, output_bytes_max=context.settings.output_bytes_max)
         requester = context.directory.member(task.key.requester)
         return waiting_body(task, digest, requester=requester, worker=context.directory.me.name, sandbox=sandbox, since_ms=task.hops[-1].at_ms, full=full)
-
-    def _read(self, sealed: bytes, author: NodeId) -> WaitingBody | None:
-        """Decrypt a waiting record; returns None if it is not for this machine or malformed."""
-        plain = self._context.sealer.unseal(sealed, author)
-        if plain is None:
-            return None
-        try:
-            return decode_untrusted(WaitingBody, plain, bytes_max=BODY_BYTES_MAX)
-        except Malformed:
-            return None
 
     def inbox(self) -> list[InboxItem]:
         """List the requests that wait for a person on any machine of this owner, oldest first, at most 500."""
@@ -215,25 +232,24 @@ class Inbox:
             if task.state == "asking"
         ]
         mine += [InboxItem(context.me, body) for body in self.prompts.waiting(full=True)]
+        mine += [InboxItem(context.me, body) for body in (self.sessions.waiting() if self.sessions else ())]
         others = [
             InboxItem(entry.author, body)
             for entry in context.records.entries(WAITING_KIND)
-            if (body := self._read(entry.body, entry.author)) is not None
-            and not (entry.author == context.me and body.kind in _OWN_KINDS)
-            and body.request == entry.key[:REQUEST_BYTES]
+            if entry.author != context.me and (body := self.records.read(entry)) is not None
         ]
         return sorted([*mine, *others], key=lambda item: item.body.since_ms)[:INBOX_MAX]
 
-    async def answer(self, item: InboxItem, answer: PersonAnswer) -> Decision | str:
+    async def answer(self, item: InboxItem, answer: PersonAnswer, carry_out: CarryOut) -> Answered:
         """Answer a request.
 
         Args:
             item: Item from :meth:`inbox`.
             answer: The person's answer.
+            carry_out: Applies the answer if a task on this machine asked.
 
         Returns:
-            The decision if the request waits on this machine and must be applied here. Otherwise the line that the
-            other machine added to its policy, or an empty string.
+            The confirmation of the request's machine.
 
         Raises:
             Refused: The answer is not valid; ``reason`` has the code.
@@ -243,27 +259,31 @@ class Inbox:
         decision = ALLOW if answer.allowed else DENY
         body = AnswerBody(item.node, item.body.request, answer.digest, decision, context.now_ms() + ANSWER_LIFE_MS, answer.always, answer.reason)
         if item.node == context.me:
-            return _decision(self._check_answer(body, context.directory.me, remote=False))
+            return await self.take(body, context.directory.me, carry_out)
         signed = encode(body)
-        message = Answer(signed, context.signing_key.sign(Context.ANSWER, context.mesh, signed))
-        channel = await context.channels.open_channel(item.node, PURPOSE_ANSWER, TASK_MESSAGES.encode(message))
-        async with closing(channel):
-            reply = await receive_message(channel)
+        reply = await self._send(item.node, Answer(signed, context.signing_key.sign(Context.ANSWER, context.mesh, signed)))
         if not isinstance(reply, Answered):
             raise PeerFault("the other machine did not confirm the answer")
         if not reply.taken:
             raise Refused(escaped_exactly(reply.detail), reason=escaped_exactly(reply.reason))
-        return escaped_exactly(reply.detail)
+        return Answered(True, "", escaped_exactly(reply.detail), escaped_exactly(reply.note))
 
-    def check_answer_untrusted(self, answer: Answer, peer: NodeId) -> Decision | AnswerRejected:
-        """Check an answer that another machine sent.
+    async def _send(self, node: NodeId, answer: Answer) -> object:
+        with trio.move_on_after(CONFIRM_S):
+            channel = await self._context.channels.open_channel(node, PURPOSE_ANSWER, TASK_MESSAGES.encode(answer))
+            async with closing(channel):
+                return await receive_message(channel)
+        raise Unreachable("no reply came in time; the answer may still arrive there", hint="see hivemesh inbox")
+
+    def check_answer_untrusted(self, answer: Answer, peer: NodeId) -> tuple[AnswerBody, Member] | AnswerRejected:
+        """Check the signature of an answer that another machine sent.
 
         Args:
             answer: Answer as received.
             peer: Machine at the other end of the channel.
 
         Returns:
-            The decision to apply, or the reason why the answer is rejected.
+            The answer and its author, or the reason why it is rejected.
 
         Raises:
             Malformed: The signed bytes are not an answer.
@@ -272,7 +292,37 @@ class Inbox:
         member = context.directory.member(peer)
         if member is None or not verify(member.public_key, Context.ANSWER, context.mesh, answer.body, answer.signature):
             return AnswerRejected("signature", "the answer is not signed by the machine that sent it")
-        return self._check_answer(decode_untrusted(AnswerBody, answer.body, bytes_max=ANSWER_BYTES_MAX), member, remote=True)
+        return decode_untrusted(AnswerBody, answer.body, bytes_max=ANSWER_BYTES_MAX), member
+
+    async def take(self, body: AnswerBody, answerer: Member, carry_out: CarryOut) -> Answered:
+        """Check and apply an answer to a request on this machine; of two answers only the first is taken.
+
+        Raises:
+            Refused: The answer is not valid, or too late.
+            Usage, Damaged, OurFault: The answer or its rule could not be written.
+        """
+        context = self._context
+        async with self._answering:
+            if self.sessions is not None and body.worker == context.me and (taken := await self.sessions.answer(body, answerer)):
+                return taken
+            checked = self._check_answer(body, answerer, remote=answerer.node != context.me)
+            if isinstance(checked, Decision):
+                return Answered(True, "", await self._apply(checked, body, answerer, carry_out))
+        if checked.reason == "unknown" and answerer.mine:
+            checked = await late_answer(self._journal, body.request, context.now_ms) or checked
+        raise Refused(checked.detail, reason=checked.reason)
+
+    async def _apply(self, decision: Decision, body: AnswerBody, answerer: Member, carry_out: CarryOut) -> str:
+        # Taken out first, because the withdrawal that follows from the answer would else be recorded as an expiry.
+        fields = self._unanswered.pop(body.request, {"id": base32(body.request), "task": base32(decision.key.task)})
+        try:
+            line = await carry_out(decision)
+        except MeshError:
+            self._unanswered[body.request] = fields
+            raise
+        self._journal.record("inbox.answered", **fields, **answer_fields(body, answerer))
+        await self._journal.flush()
+        return line
 
     def _check_answer(self, body: AnswerBody, answerer: Member, *, remote: bool) -> Decision | AnswerRejected:
         context = self._context
@@ -298,8 +348,7 @@ class Inbox:
         if record is None:
             return None
         where = f"on {record.machine}" if record.machine else "because nobody answered in time"
-        ago_s = max(1, (now_ms - record.at_ms) // 1000)
-        return AnswerRejected("answered", f"already {'allowed' if record.allowed else 'denied'} {where}, {duration_text(ago_s if ago_s < 120 else ago_s // 60 * 60)} ago")
+        return AnswerRejected("answered", f"already {'allowed' if record.allowed else 'denied'} {where}, {ago(now_ms - record.at_ms)}")
 
     def _check_prompt_answer(self, prompt: OpenPrompt, body: AnswerBody, answerer: Member, *, remote: bool) -> Decision | AnswerRejected:
         """Check the answer to an agent's request, by the same rules as for a task."""
@@ -311,9 +360,3 @@ class Inbox:
         if rejected is None and body.always and prompt.question.tool_input is not None:
             rejected = AnswerRejected("always", "--always does not apply to a question; answer it without --always")
         return rejected or Decision(prompt.task.key, body.decision == ALLOW, body.always, body.reason, body.request, answerer.name)
-
-
-def _decision(checked: Decision | AnswerRejected) -> Decision:
-    if isinstance(checked, AnswerRejected):
-        raise Refused(checked.detail, reason=checked.reason)
-    return checked

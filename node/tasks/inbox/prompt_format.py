@@ -21,11 +21,13 @@ from node.tasks.state.task import Task, truncate
 
 QUESTION_BYTES_MAX = 256 * 1024
 """Size of a prompt; a larger one is denied, since nobody could read it."""
+WHY_CHARS_MAX = 200
+"""Characters of the gate's reason that are shown; the rest is cut off."""
 PERMISSION = "permission"
 QUESTION = "question"
 ASKING_TOOL = "AskUserQuestion"
 """Tool with which Claude Code asks a question that is answered with text."""
-_PLAIN = {"command", "description", "timeout"}
+PLAIN_FIELDS = {"command", "description", "timeout"}
 """Fields of a tool call that is shown as its command alone."""
 
 
@@ -39,6 +41,7 @@ class AgentQuestion:
         command: Complete input of the tool, with control characters escaped.
         digest: Digest of everything that was read.
         tool_input: Input of a question that needs text as an answer; None for a permission.
+        why: The gate's reason for asking, as the task states it; escaped and cut.
     """
 
     request: bytes
@@ -46,6 +49,7 @@ class AgentQuestion:
     command: str
     digest: bytes
     tool_input: Mapping[str, Any] | None = None
+    why: str = ""
 
     @property
     def kind(self) -> str:
@@ -76,13 +80,14 @@ def read_question_untrusted(data: bytes, name: str, task: Task) -> AgentQuestion
         if needs_text:
             command = _format_questions(given["questions"])
         else:
-            command = given["command"] if _PLAIN.issuperset(given) and isinstance(given.get("command"), str) else json.dumps(given, ensure_ascii=False)
+            command = given["command"] if PLAIN_FIELDS.issuperset(given) and isinstance(given.get("command"), str) else json.dumps(given, ensure_ascii=False)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         raise Malformed("the request of the agent cannot be read") from None
     if not isinstance(tool, str) or not 0 < len(tool) <= 200:
         raise Malformed("the request of the agent names no tool")
     seen = digest(data, name.encode("utf-8", "replace"), task.key.requester, task.key.task, b"%d" % task.key.attempt, person=b"hivemesh-step")
-    return AgentQuestion(seen[:16], escaped_exactly(tool), escaped_exactly(command), seen, given if needs_text else None)
+    why = escaped_exactly(reason[:WHY_CHARS_MAX]) if isinstance(reason := found.get("reason"), str) else ""
+    return AgentQuestion(seen[:16], escaped_exactly(tool), escaped_exactly(command), seen, given if needs_text else None, why)
 
 
 def _format_questions(questions: Any) -> str:
@@ -117,18 +122,26 @@ def question_body(question: AgentQuestion, task: Task, requester_name: str, sinc
     agent = task.spec.agent.agent if task.spec.agent else "an agent"
     what = escaped_exactly(f"{agent}, working on {task.spec.project or 'a task without a project'} for {requester_name}, {'asks a question' if question.tool_input else f'wants to use {question.tool}'}")
     clipped = (what, question.command) if full else (truncate(what, WHAT_BYTES_MAX), truncate(question.command, SHOWN_BYTES_MAX))
+    fits = len(what.encode()) < WHAT_BYTES_MAX
     return WaitingBody(
         kind=question.kind,
         request=question.request,
         session=None,
         task=task.key.task,
         requester=task.key.requester,
-        what=clipped[0],
+        what=truncate(f"{what}; the task reports: {question.why}", WHAT_BYTES_MAX) if question.why and fits else clipped[0],
         command=clipped[1],
         complete=clipped == (what, question.command),
         digest=question.digest,
         since_ms=since_ms,
     )
+
+
+def with_answers(tool_input: Mapping[str, Any], words: str) -> dict[str, Any]:
+    """Add a person's answers to the input of a question: one line for each question, or else the whole text for all."""
+    asked, lines = [one["question"] for one in tool_input["questions"]], words.splitlines()
+    answers = lines if len(lines) == len(asked) else [words] * len(asked)
+    return {**tool_input, "answers": dict(zip(asked, answers, strict=True))}
 
 
 def encode_answer(question: AgentQuestion | None, allowed: bool, words: str) -> bytes:
@@ -142,9 +155,7 @@ def encode_answer(question: AgentQuestion | None, allowed: bool, words: str) -> 
     """
     decision: dict[str, object] = {"behavior": "allow"} if allowed else {"behavior": "deny", "message": words or "a person denied this"}
     if allowed and question is not None and question.tool_input is not None:
-        asked, lines = [one["question"] for one in question.tool_input["questions"]], words.splitlines()
-        answers = lines if len(lines) == len(asked) else [words] * len(asked)
-        decision["updatedInput"] = {**question.tool_input, "answers": dict(zip(asked, answers, strict=True))}
+        decision["updatedInput"] = with_answers(question.tool_input, words)
     return json.dumps({"hookSpecificOutput": {"hookEventName": "PermissionRequest", "decision": decision}}).encode()
 
 

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import logging
 from contextlib import nullcontext
+from functools import partial
 
 import trio
 
 from mesh.base.codec import Malformed, decode_untrusted
 from mesh.base.crypto import Context, verify
 from mesh.base.db import StorageFull
-from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
+from mesh.base.errors import Damaged, MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
 from node.messages.tasks import (
@@ -39,8 +40,8 @@ from node.messages.tasks import (
 from node.system.free_space import DISK_FREE_BYTES_MIN
 from node.tasks.agent.setup import check_agent
 from node.tasks.git.tree_check import is_commit_id
-from node.tasks.inbox.answer_rules import OPEN_ASKS_MAX
-from node.tasks.inbox.inbox import Decision, Inbox
+from node.tasks.inbox.answer_rules import OPEN_ASKS_MAX, AnswerRejected
+from node.tasks.inbox.inbox import Inbox
 from node.tasks.launcher.executor_handle import prepare_folder
 from node.tasks.policy.decide import Ask, Deny, Verdict, check_requester, decide
 from node.tasks.state.agent_spec import is_valid_spec
@@ -284,13 +285,14 @@ class TaskServer:
     async def _handle_answer(self, channel: Channel, answer: Answer) -> None:
         """Apply a person's answer, if that machine is allowed to answer."""
         judged = self._inbox.check_answer_untrusted(answer, channel.peer)
-        if isinstance(judged, Decision):
-            try:
-                reply = Answered(True, "", await carry_out(self._context, self._queue, judged))
-            except (Usage, OurFault) as fault:
-                reply = Answered(False, fault.kind, truncate(fault.message, 400))
+        if isinstance(judged, AnswerRejected):
+            reply = Answered(False, judged.reason, judged.detail)
         else:
-            reply = Answered(False, judged.reason, truncate(judged.detail, 400))
+            try:
+                reply = await self._inbox.take(*judged, partial(carry_out, self._context, self._queue))
+            except (Refused, Usage, Damaged, OurFault) as fault:
+                reply = Answered(False, fault.reason if isinstance(fault, Refused) else fault.kind, fault.message)
+        reply = Answered(reply.taken, reply.reason, truncate(reply.detail, 400), truncate(reply.note, 400))
         await channel.send(TASK_MESSAGES.encode(reply))
 
     async def _send_output(self, channel: Channel, follow: Follow) -> None:

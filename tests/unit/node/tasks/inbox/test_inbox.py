@@ -14,7 +14,8 @@ from mesh.base.errors import Refused, Usage
 from node.messages.tasks import Answer, AnswerBody, TaskSpec, WaitingBody
 from node.tasks.api import Tasks
 from node.tasks.inbox.answer_rules import AnswerRejected
-from node.tasks.inbox.inbox import WAITING_KIND, Decision
+from node.tasks.inbox.inbox import Decision
+from node.tasks.inbox.waiting_records import WAITING_KIND
 from node.tasks.policy.settings import RunSettings
 from node.tasks.state.task import WORKED, Key, Task
 from tests.fakes.machines import MESH, Fleet, Machine
@@ -79,7 +80,8 @@ async def test_invalid_answers_are_rejected(tmp_path: Path, fault: str):
         def judge(change: dict[str, object], *, context: Context = Context.ANSWER, mesh: bytes = MESH, break_: bool = False):
             data = encode(dataclasses.replace(body, **change))  # type: ignore[arg-type]
             signature = bytes(64) if break_ else phone.key.sign(context, mesh, data)
-            return works._inbox.check_answer_untrusted(Answer(data, signature), phone.node)
+            signed = works._inbox.check_answer_untrusted(Answer(data, signature), phone.node)
+            return signed if isinstance(signed, AnswerRejected) else works._inbox._check_answer(*signed, remote=True)
 
         judged = {
             "signature": lambda: judge({}, break_=True),
@@ -120,3 +122,28 @@ async def test_stale_requests_are_withdrawn_at_the_start(tmp_path: Path):
                 while len(seen.inbox()) != 1:  # noqa: ASYNC110 - records wake nobody here
                     await trio.sleep(0.005)
             assert seen.inbox()[0].body.request == kept.request
+
+
+async def test_of_two_answers_at_once_one_is_taken_and_journalled(tmp_path: Path):
+    fleet = Fleet(tmp_path)
+    mini, phone, laptop = fleet.machine("mini"), fleet.machine("phone"), fleet.machine("laptop")
+    async with mini.up() as works, phone.up() as seen:
+        await asking(mini, works, laptop)
+        item, outcomes = seen.inbox()[0].text_id, []
+
+        async def deny() -> None:
+            try:
+                outcomes.append((await seen.answer(item, allow=False))[1].reason)
+            except Refused as refused:
+                outcomes.append(refused.reason)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(deny)
+            nursery.start_soon(deny)
+        assert sorted(outcomes) == ["", "answered"]
+        (row,) = mini.journal.latest("inbox.answered", limit=9)
+        assert [row.fields[name] for name in ("id", "answer", "from", "project")] == [item, "deny", "phone", "shop"]
+        await works.cancel((await asking(mini, works, laptop, 2)).key)
+        await mini.journal.flush()
+        assert len(mini.journal.latest("inbox.asked", limit=9)) == 2
+        assert [row.fields["reason"] for row in mini.journal.latest("inbox.expired", limit=9)] == ["withdrawn"]

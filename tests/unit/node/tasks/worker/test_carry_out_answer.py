@@ -130,8 +130,8 @@ async def test_an_answer_whose_line_cannot_be_written_is_not_applied(tmp_path: P
         reply = await s.say(phone, task, always=True)
         assert (reply.taken, reply.reason) == (False, "our_fault")
         assert s.works.task(task.text_id).state == "asking"
-        item, line = await s.works.answer(s.works.inbox()[0].text_id, allow=False, reason="no disk")
-        assert (item.node, line) == (s.mini.node, "")
+        item, taken = await s.works.answer(s.works.inbox()[0].text_id, allow=False, reason="no disk")
+        assert (item.node, taken.detail) == (s.mini.node, "")
         assert (await s.asks.wait_final(task.key)).detail == "a person denied the task: no disk"
 
 
@@ -143,7 +143,7 @@ async def test_a_request_is_readable_only_on_machines_that_may_answer(tmp_path: 
         async with phone.up() as one, tablet.up() as other, bens.up() as theirs:
             task = await s.wanted("true")
             assert [len(runs.inbox()) for runs in (one, other, theirs, s.works)] == [1, 0, 1, 1]
-            item, line = await theirs.answer(base32(theirs.inbox()[0].body.request), allow=True)
-            assert (item.body.task, line) == (task.key.task, "")
+            item, taken = await theirs.answer(base32(theirs.inbox()[0].body.request), allow=True)
+            assert (item.body.task, taken.detail) == (task.key.task, "")
             assert (await s.asks.wait_final(task.key)).state == "done"
             await until(lambda: not one.inbox() and not theirs.inbox())

@@ -1,0 +1,72 @@
+"""Journal rows of inbox items, from which a late answer learns what became of its item."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from mesh.base.names import base32
+from mesh.base.ports import Member
+from node.journal.journal import Journal
+from node.messages.tasks import AnswerBody, WaitingBody
+from node.tasks.inbox.answer_rules import ALLOW, AnswerRejected
+from node.tasks.policy.rules import duration_text
+
+ANSWERED_MS = 24 * 3_600_000
+"""Time after an item's end in which a late answer is told what became of it."""
+ENDINGS = {
+    "dialog_closed": "it was answered or closed in the session itself",
+    "hook_ended": "the session stopped waiting for the inbox",
+    "session_ended": "its session ended",
+    "timed_out": "nobody answered in time",
+    "changed": "a file that it covers changed",
+    "withdrawn": "it was withdrawn",
+    "node_stopped": "the node of its machine stopped",
+}
+"""Reasons for which an item ends without an answer from the inbox, each with its words for a late answer."""
+
+
+def item_fields(body: WaitingBody) -> dict[str, object]:
+    """Return the fields that all journal rows of an item have."""
+    more = body.of_session
+    return {
+        "id": base32(body.request),
+        "kind": body.kind,
+        "agent": more.agent if more else None,
+        "session": body.session,
+        "project": (more.project or None) if more else None,
+        "task": base32(body.task) if body.task else None,
+        "what": body.what,
+        # The content of files stays out of the journal, which agents can read.
+        "command": body.command.partition("\n")[0] if more and more.form == "diff" else body.command,
+    }
+
+
+def answer_fields(answer: AnswerBody, answerer: Member) -> dict[str, object]:
+    """Return the further fields of the row ``inbox.answered``."""
+    return {
+        "answer": "allow" if answer.decision == ALLOW else "deny",
+        "text": answer.reason or None,
+        "always": answer.always,
+        "by": answerer.owner_name,
+        "from": answerer.name,
+        "from_node": base32(answerer.node),
+    }
+
+
+def ago(passed_ms: int) -> str:
+    """Format the time since an answer."""
+    passed_s = max(1, passed_ms // 1000)
+    return f"{duration_text(passed_s if passed_s < 120 else passed_s // 60 * 60)} ago"
+
+
+async def late_answer(journal: Journal, request: bytes, now_ms: Callable[[], int]) -> AnswerRejected | None:
+    """Return the rejection that says how an item ended; None if the journal has no end of it in the last day."""
+    await journal.flush()
+    since_ms, item = now_ms() - ANSWERED_MS, base32(request)
+    for row in journal.latest("inbox.expired", since_ms=since_ms, id=item):
+        ending = ENDINGS.get(row.fields["reason"], ENDINGS["withdrawn"])
+        return AnswerRejected("too_late", f"too late: {ending}, {ago(now_ms() - row.at_ms)}")
+    for row in journal.latest("inbox.answered", since_ms=since_ms, id=item):
+        word = "denied" if row.fields["answer"] == "deny" else "answered" if row.fields["text"] else "allowed"
+        return AnswerRejected("answered", f"too late: already {word} on {row.fields['from']}, {ago(now_ms() - row.at_ms)}")
+    return None

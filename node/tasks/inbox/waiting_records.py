@@ -1,0 +1,93 @@
+"""The ``waiting`` records, in which a machine publishes its open requests, encrypted for those who may see them."""
+
+from __future__ import annotations
+
+import dataclasses
+import logging
+
+import trio
+
+from mesh.base.codec import Malformed, decode_untrusted, encode
+from mesh.base.errors import OurFault, Refused
+from mesh.base.names import base32
+from mesh.base.ports import Entry
+from node.messages.tasks import WaitingBody
+from node.tasks.state.context import TaskContext
+
+WAITING_KIND = 33
+"""Kind of the records with open requests."""
+BODY_BYTES_MAX = 2_048
+"""Size of a request in a record; a larger one from another machine is not shown."""
+REQUEST_BYTES = 16
+"""Length of a request's id, with which the key of its record begins."""
+QUOTA = 64
+"""Records of this kind that the mesh keeps of one machine, the newest ones; withdrawn records count too."""
+
+_log = logging.getLogger(__name__)
+
+
+class WaitingRecords:
+    """Publishes, withdraws and reads the records of open requests.
+
+    Args:
+        context: Shared dependencies of the task code.
+    """
+
+    def __init__(self, context: TaskContext) -> None:
+        self._context = context
+        self._open: dict[bytes, WaitingBody] = {}
+        self._lock = trio.Lock()
+
+    def is_open(self, request: bytes) -> bool:
+        """Return whether this run of the node has published a request and not withdrawn it."""
+        return request in self._open
+
+    def own(self) -> list[Entry]:
+        """List the records of this machine."""
+        return [entry for entry in self._context.records.entries(WAITING_KIND) if entry.author == self._context.me]
+
+    async def publish(self, body: WaitingBody) -> None:
+        """Publish a request, or publish it again before its record expires."""
+        async with self._lock:
+            new = body.request not in self._open
+            self._open[body.request] = body
+            await self._write(body)
+            # A request that waits long is pushed out of the quota by later ones, even if those were answered.
+            if new and 1 < len(self._open) < QUOTA and self._open.keys() - {entry.key[:REQUEST_BYTES] for entry in self.own()}:
+                for waiting in self._open.values():
+                    await self._write(waiting)
+
+    async def _write(self, body: WaitingBody) -> None:
+        """Write a request's record; with the setting ``answer_from`` each machine in it gets its own copy of a task's request."""
+        context = self._context
+        for reader in (body.of_session is None and context.settings.answer_from) or (None,):
+            try:
+                await context.records.publish(WAITING_KIND, body.request + (reader or b""), context.sealer.seal(encode(body), reader))
+            except (Refused, OurFault) as error:
+                _log.warning("the inbox item %s could not be published to all machines: %s", base32(body.request), error)
+
+    async def withdraw(self, request: bytes) -> None:
+        """Withdraw a request on all machines."""
+        async with self._lock:
+            self._open.pop(request, None)
+            for entry in self.own():
+                if entry.key[:REQUEST_BYTES] == request:
+                    try:
+                        await self._context.records.withdraw(WAITING_KIND, entry.key)
+                    except (Refused, OurFault) as error:
+                        _log.warning("an inbox item could not be withdrawn on the other machines: %s", error)
+
+    def read(self, entry: Entry) -> WaitingBody | None:
+        """Decrypt a record; returns None if it is not for this machine or malformed."""
+        context = self._context
+        plain = context.sealer.unseal(entry.body, entry.author)
+        if plain is None:
+            return None
+        try:
+            body = decode_untrusted(WaitingBody, plain, bytes_max=BODY_BYTES_MAX)
+        except Malformed:
+            return None
+        if body.request != entry.key[:REQUEST_BYTES]:
+            return None
+        # Another person can address a record to this machine, and must not pass it off as one of the owner's sessions.
+        return body if entry.author == context.me or context.is_mine(entry.author) else dataclasses.replace(body, of_session=None)
