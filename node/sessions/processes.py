@@ -1,4 +1,4 @@
-"""Finds running agents: by the status files of Claude Code, and by Codex processes that have a transcript open.
+"""Finds running agents: Claude Code by its status files, Codex by its open transcripts, others by their programs, and those named by hooks.
 
 A process is identified by its id and start time, so that a later process with the same id is not mistaken for it. No
 signals are sent.
@@ -8,28 +8,37 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from mesh.base.clock import Now
 from node.agents.claude.transcript import NOTE_BYTES_MAX, parse_note_untrusted
 from node.agents.transcript import ProcessNote
+from node.control.caller import ProcessKey
 from node.sessions.status import Life
 from node.sessions.store import Key
+from node.sessions.terminals import AgentTerminal
 from node.system.files import read_plain
 from node.system.process_table import ProcessFacts, ProcessTable, process_table
+from node.system.processes import start_time
+from node.system.terminal_input import is_typing
 
 NOTES_MAX = 500
 """Status files of Claude Code read at one time; those with the highest process ids come first."""
-RECHECK_S = 5.0
-"""Seconds until a process that was not an agent is checked again, because a process can start another program. The
-longer it has been something else, the longer the pause, up to RECHECK_S_MAX."""
 RECHECK_S_MAX = 60.0
+"""Longest time until a process that was not an agent is checked again, because it can start another program. The pause is as long
+as it has been something else."""
 SAMPLE_S = 30.0
 QUIET_SHARE = 0.005
 """Share of a processor core below which a process counts as idle between two samples."""
+BY_FOLDER = ("gemini", "opencode")
+"""Agents whose processes show their sessions only by the working folder."""
 _CODEX = "codex"
+_CODEX_HELPERS = ("codex-code-mode", "codex-linux-san")
+_THREAD = "CODEX_THREAD_ID"
+"""Variable in which Codex tells a command the id of its session or sub-agent."""
+_RESUME = frozenset({"resume", "--resume", "-r", "--continue", "--session"})
 _SERVER = "app-server"
 _MANAGED = "--managed-daemon"
 """Argument of the background server that Codex's terminals share; an editor's own server has none and ends with the editor."""
@@ -45,6 +54,7 @@ class AgentProcess:
         note: The agent's status file for the process (Claude Code), or None.
         served: The process is Codex's background server. It keeps a session open for some time after its terminal was
             closed, so the process alone does not show that the session is in use.
+        server: The process is any server of Codex, also that of an editor.
     """
 
     agent: str
@@ -54,6 +64,27 @@ class AgentProcess:
     path: str | None = None
     note: ProcessNote | None = None
     served: bool = False
+    server: bool = False
+
+    @property
+    def terminal_pid(self) -> int | None:
+        """The process that has the session's terminal; None if there is none."""
+        return self.life.terminal_pid
+
+
+@dataclass(frozen=True, slots=True)
+class ProcessLook:
+    """Result of one check of the processes.
+
+    Attributes:
+        found: Each session with a status file or an open transcript, running or ended.
+        hooked: The processes named by hooks that still run.
+        terminals: The agents' processes whose session is not certain.
+    """
+
+    found: list[AgentProcess] = field(default_factory=list)
+    hooked: list[AgentProcess] = field(default_factory=list)
+    terminals: list[AgentTerminal] = field(default_factory=list)
 
 
 @dataclass(slots=True)
@@ -70,13 +101,10 @@ class AgentProcesses:
         claude_dirs: Claude Code's folders, which contain ``sessions``.
         rollouts: Codex's folders of transcripts, with symbolic links resolved.
         table: Reads processes.
-
-    Attributes:
-        terminals: Working folder of each terminal of Codex that uses the background server, as of the last :meth:`look`.
     """
 
     def __init__(self, claude_dirs: Iterable[Path], rollouts: Iterable[str], table: ProcessTable | None = None) -> None:
-        self.terminals: list[str] = []
+        self._last_notes: dict[Path, ProcessNote] = {}
         self._notes = [folder / "sessions" for folder in claude_dirs]
         self._rollouts = tuple(folder + os.sep for folder in rollouts)
         self._table = table or process_table()
@@ -84,19 +112,27 @@ class AgentProcesses:
         self._samples: dict[tuple[int, str], _Sample] = {}
         self._domain = _domain()
 
-    def look(self, now: Now) -> list[AgentProcess]:
+    def look(self, now: Now, hooked: Mapping[Key, ProcessKey] | None = None, *, by_folder: bool = False) -> ProcessLook:
         """Find the agents' processes; blocks for some milliseconds.
 
         Args:
             now: This machine's clocks.
-
-        Returns:
-            Each session with a process, running or ended.
+            hooked: The processes that hook events have named.
+            by_folder: There are sessions of the agents in BY_FOLDER.
         """
-        found = [running for folder in self._notes for running in self._claude(folder, now)] + self._codex(now)
-        pids = {running.pid for running in found}
+        look = ProcessLook([running for folder in self._notes for running in self._claude(folder, now)])
+        if by_folder or any(map(os.path.isdir, self._rollouts)):
+            self._search(look, now)
+        lives = {running.pid: running.life for running in look.found if running.life.state == "alive"}
+        for key, (pid, start_ticks) in (hooked or {}).items():
+            if (facts := self._table.facts(pid)) is not None and start_time(pid) == start_ticks:
+                arguments = self._table.command(pid)[0]
+                life = replace(lives.get(pid) or self._alive(key[0], pid, facts, now), word=None)
+                look.hooked.append(AgentProcess(*key, pid, life, served=_MANAGED in arguments, server=_SERVER in arguments))
+        pids = {running.pid for running in (*look.found, *look.hooked)} | {terminal.pid for terminal in look.terminals}
         self._samples = {key: sample for key, sample in self._samples.items() if key[0] in pids}
-        return found
+        self._last_notes = {path: note for path, note in self._last_notes.items() if note.pid in pids}
+        return look
 
     def _claude(self, folder: Path, now: Now) -> list[AgentProcess]:
         try:
@@ -117,8 +153,11 @@ class AgentProcesses:
 
     def _read_note(self, path: Path) -> ProcessNote | None:
         data = read_plain(path, NOTE_BYTES_MAX + 1)
-        note = None if data is None else parse_note_untrusted(data)
-        return note if note is not None and f"{note.pid}.json" == path.name else None
+        note = None if data is None else parse_note_untrusted(data) or self._last_notes.get(path)  # It is rewritten in place.
+        if note is None or f"{note.pid}.json" != path.name:
+            return None
+        self._last_notes[path] = note
+        return note
 
     def _life(self, note: ProcessNote, now: Now) -> Life:
         """Verify a status file: process id, start time and process namespace must all match."""
@@ -128,19 +167,24 @@ class AgentProcesses:
             return Life("none", "the agent does not report when its process started")
         facts = self._table.facts(note.pid)
         if facts is None or facts.start != note.start:
-            return Life("gone", f"process {note.pid} has ended")
-        return self._alive(note.pid, facts, now, note)
+            return Life("gone", f"process {note.pid} has ended", word=note.word, word_ms=note.word_ms)
+        return replace(self._alive("claude", note.pid, facts, now), word=note.word, waiting_for=note.waiting_for, word_ms=note.word_ms)
 
-    def _alive(self, pid: int, facts: ProcessFacts, now: Now, note: ProcessNote | None) -> Life:
+    def _alive(self, agent: str, pid: int, facts: ProcessFacts, now: Now) -> Life:
+        table = self._table
+        children = sorted((found.started_ms, child) for child in table.children(pid) if (found := table.facts(child)))
+        tools = [at_ms for at_ms, child in children if agent != _CODEX or not table.name(child).startswith(_CODEX)]  # Not its helpers.
         return Life(
             "alive",
             f"process {pid}",
-            word=note.word if note else None,
-            waiting_for=note.waiting_for if note else None,
-            word_ms=note.word_ms if note else None,
-            newest_child_ms=self._table.newest_child_ms(pid, besides=_CODEX),  # Codex starts helpers of its own name.
+            newest_child_ms=max(tools, default=None),
             children_known=True,
             quiet_since_ms=self._quiet(pid, facts, now),
+            pid=pid,
+            terminal_pid=pid if facts.in_terminal else None,
+            started_ms=facts.started_ms,
+            commands={thread: at_ms for at_ms, child in children if agent == _CODEX and (thread := table.variable(child, _THREAD))},
+            typing=facts.in_terminal and is_typing(pid),
         )
 
     def _quiet(self, pid: int, facts: ProcessFacts, now: Now) -> int | None:
@@ -157,53 +201,42 @@ class AgentProcesses:
             self._samples[key] = _Sample(facts.cpu_s, now.steady_s, since_ms if quiet else None)
         return self._samples[key].quiet_since_ms
 
-    def _codex(self, now: Now) -> list[AgentProcess]:
-        """Find processes named codex that have a transcript open, and the terminals without one."""
-        found = []
-        self.terminals = []
-        if not any(map(os.path.isdir, self._rollouts)):
-            return []  # Codex was never used here, so no process can have a transcript open.
+    def _search(self, look: ProcessLook, now: Now) -> None:
+        """Add the agents that have no status files, found among all processes."""
         pids = self._table.pids()
         self._others = {pid: self._others[pid] for pid in pids if pid in self._others}
         for pid in pids:
             first_s, last_s = self._others.get(pid, (now.steady_s, float("-inf")))
-            if now.steady_s - last_s < min(RECHECK_S_MAX, max(RECHECK_S, last_s - first_s)):
+            if now.steady_s - last_s < min(RECHECK_S_MAX, last_s - first_s):
                 continue
-            if not self._table.name(pid).startswith(_CODEX):
+            agent = self._agent_of(pid)
+            if agent is None:
                 self._others[pid] = first_s, now.steady_s
-                continue
-            paths = {path for path in self._table.open_files(pid) if path.startswith(self._rollouts) and path.endswith(".jsonl")}
-            facts = self._table.facts(pid)
-            arguments, folder = self._table.command(pid)
-            if not paths and folder and _SERVER not in arguments and facts is not None and facts.in_terminal:
-                self.terminals.append(folder)
-            elif paths and facts is not None:
-                life = replace(self._alive(pid, facts, now, None), children_shared=len(paths) > 1)
-                found += [AgentProcess("codex", "", pid, life, path=path, served=_MANAGED in arguments) for path in sorted(paths)]
-        return found
+            elif (facts := self._table.facts(pid)) is not None:
+                self._examine(look, agent, pid, facts, now)
 
+    def _agent_of(self, pid: int) -> str | None:
+        name = self._table.name(pid).lstrip(".")
+        if name.startswith(("node", "MainThread")):
+            script = next((word for word in self._table.command(pid)[0][1:] if not word.startswith("-")), "")
+            return "gemini" if os.path.basename(script) in ("gemini", "gemini.js") else None
+        return next((agent for agent in (_CODEX, *BY_FOLDER) if name.startswith(agent)), None)
 
-def in_terminals(sessions: Iterable[tuple[Key, str | None]], terminals: Iterable[str]) -> set[Key]:
-    """Guess which of the sessions in Codex's background server are open in a terminal, since nothing on the disk says so.
-
-    Args:
-        sessions: Each session with its folder, the most recently active first.
-        terminals: Working folder of each terminal.
-
-    Returns:
-        As many sessions as there are terminals: the newest one in each terminal's folder, and for a terminal without
-        one, such as after ``codex -C FOLDER``, the newest of the others.
-    """
-    rest, free = list(sessions), []
-    found: set[Key] = set()
-    for terminal in terminals:
-        match = next((session for session in rest if session[1] == terminal), None)
-        if match is None:
-            free.append(terminal)
-        else:
-            rest.remove(match)
-            found.add(match[0])
-    return found | {key for key, _ in rest[: len(free)]}
+    def _examine(self, look: ProcessLook, agent: str, pid: int, facts: ProcessFacts, now: Now) -> None:
+        arguments, folder = self._table.command(pid)
+        files = self._table.open_files(pid) if agent == _CODEX else []
+        paths = sorted({path for path in files if path.startswith(self._rollouts) and path.endswith(".jsonl")})
+        if agent == _CODEX:
+            helper = _SERVER in arguments or self._table.name(pid).startswith(_CODEX_HELPERS)
+            terminal = facts.in_terminal and not helper
+        else:  # Gemini CLI starts itself again as its own child.
+            terminal = all(self._agent_of(child) != agent for child in self._table.children(pid))
+        if not (paths or terminal):
+            return
+        life = replace(self._alive(agent, pid, facts, now), children_shared=len(paths) > 1)
+        look.found.extend(AgentProcess(agent, "", pid, life, path, served=_MANAGED in arguments) for path in paths)
+        if terminal and folder:
+            look.terminals.append(AgentTerminal(agent, pid, folder, life, not _RESUME.isdisjoint(arguments), standalone=bool(paths)))
 
 
 def _domain() -> str:

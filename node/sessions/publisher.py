@@ -11,6 +11,7 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.errors import MeshError
 from mesh.link.ticks import next_tick
+from mesh.overlay.dial_policy import TokenBucket
 from mesh.records.kinds import SESSION, Role
 from mesh.records.sealing import FleetSealer
 from mesh.replica.replica import Replica
@@ -18,8 +19,10 @@ from node.sessions.session_records import PublishedSession, plan, seal_body
 from node.sessions.summary import SessionState, body_untrusted, published
 from node.sessions.watcher import Watcher
 
-PAUSE_S = 0.25
-"""Shortest time between two rounds of publishing."""
+ROUNDS_BURST = 20
+"""Rounds of publishing that follow each other without a pause."""
+ROUNDS_A_S = 5.0
+"""Rounds of publishing per second after those; changes in between are combined."""
 AT_WORK_S = 1.0
 """Longest time between two checks of the agents that run tasks here."""
 RETRY_S = 10.0
@@ -50,7 +53,9 @@ class SessionPublisher:
             await self._run(changed)
 
     async def _run(self, changed: trio.MemoryReceiveChannel[None]) -> None:
+        rounds = TokenBucket(ROUNDS_BURST, ROUNDS_A_S, trio.current_time())
         while True:
+            await trio.sleep(rounds.wait_s(trio.current_time()))
             now, next_look_s = self.read_clock(), RETRY_S
             members = len(self.replica.members_now.certificates)
             # A viewer may not publish records, so other machines do not see its sessions.
@@ -68,8 +73,9 @@ class SessionPublisher:
             except MeshError as fault:
                 log.error("sessions were not published: %s", fault.message)
             if todo.publish or todo.withdraw:
+                rounds.take(trio.current_time())
                 self.replica.wake({SESSION})
-            await self._wait_changed(changed, max(PAUSE_S, next_look_s), had_agents=bool(at_work))
+            await self._wait_changed(changed, next_look_s, had_agents=bool(at_work))
 
     async def _wait_changed(self, changed: trio.MemoryReceiveChannel[None], wait_s: float, *, had_agents: bool) -> None:
         """Wait until sessions may have changed, at most ``wait_s``; while agents run tasks here, only until the next check of them."""
@@ -77,10 +83,7 @@ class SessionPublisher:
         while True:
             with trio.move_on_at(min(end_s, next_tick(AT_WORK_S))) as waiting:
                 await changed.receive()
-            if not waiting.cancelled_caught:
-                await trio.sleep(PAUSE_S)
-                return
-            if had_agents or trio.current_time() >= end_s or self.at_work():
+            if not waiting.cancelled_caught or had_agents or trio.current_time() >= end_s or self.at_work():
                 return
 
     def _adopt_published(self) -> None:

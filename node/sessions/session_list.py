@@ -1,4 +1,4 @@
-"""List of the current sessions with their states, computed from transcripts and running processes.
+"""List of the current sessions with their states, computed from hook events, transcripts and running processes.
 
 Some states change merely with time (unknown becomes ended, working becomes stuck), so all of them are computed
 regularly. The published fields are built and redacted again only if their input has changed.
@@ -6,41 +6,30 @@ regularly. The published fields are built and redacted again only if their input
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
 
 from node.agents.pricing import ModelTotal, PriceTable
 from node.agents.transcript import ProcessNote
-from node.sessions.status import Life, judge
+from node.control.caller import ProcessKey
+from node.hooks.event import HookEvent
+from node.sessions.fold import Evidence, StoredSubagent, answered_at, fold
+from node.sessions.health import CONFLICT_MS, FileEdit, GuardCheck, conflicts
+from node.sessions.hook_state import HookLog, HookState
+from node.sessions.status import UNKNOWN_MS, Life, Status
 from node.sessions.store import Key
-from node.sessions.summary import SessionFacts, SessionState, Workspace, chosen, state_of
+from node.sessions.summary import SessionFacts, SessionState, Workspace, newest_first, state_of
+from node.sessions.terminals import Candidate
 from node.sessions.transcript_state import Redact, TranscriptState
 
 KEPT_MAX = 1_000
 """Sessions kept in memory; beyond it the least recently active are dropped, and stay only in the database."""
 HOUR_MS = 3_600_000
 _NO_LIFE = Life()
+_NO_HOOKS = HookState()
 _NO_PLACE = Workspace(None, None)
-
-
-@dataclass(frozen=True, slots=True)
-class StoredSubagent:
-    """A sub-agent with a transcript of its own.
-
-    Attributes:
-        id: The agent's id of it, as in the ``agent_id`` of hook events.
-        parent: Id of the sub-agent that started it; None if the session did.
-        kind: The agent's name for its role, such as ``Explore``.
-        seen: State of its transcript.
-        ended: Its files say that it has finished or was stopped.
-    """
-
-    id: str
-    parent: str | None
-    kind: str | None
-    title: str | None
-    seen: TranscriptState
-    ended: bool
+_GONE = "its process has ended"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +53,56 @@ class StoredSession:
     subagents: tuple[StoredSubagent, ...] = ()
 
 
+@dataclass(slots=True)
+class _Session:
+    """All evidence about one session, and the results of the last update.
+
+    Attributes:
+        recalled: Its status before the node's start.
+        settled: It ended long ago, so that only new evidence can change its state.
+    """
+
+    stored: StoredSession
+    life: Life = _NO_LIFE
+    note: ProcessNote | None = None
+    log: HookLog | None = None
+    recalled: Status | None = None
+    status: Status | None = None
+    built: tuple[SessionFacts, SessionState] | None = None
+    settled: bool = False
+
+    @property
+    def alive(self) -> bool:
+        return self.life.state == "alive"
+
+    @property
+    def hooks(self) -> HookState:
+        return self.log.state if self.log else _NO_HOOKS
+
+    @property
+    def active_ms(self) -> int:
+        return max(self.stored.last_active_ms, self.log.state.last_ms) if self.log else self.stored.last_active_ms
+
+    @property
+    def ended_ms(self) -> int:
+        """Time at which it was seen to end; 0 if it was not."""
+        status = self.status
+        return (status.since_ms or 0) if status and status.word == "ended" and status.source in ("hook", "process") else 0
+
+    @property
+    def cwd(self) -> str | None:
+        return self.stored.seen.cwd or (self.log.cwd if self.log else None)
+
+    @property
+    def folder(self) -> str | None:
+        return self.stored.seen.folder or self.cwd
+
+    @property
+    def used(self) -> bool:
+        """True if somebody spoke in it or a model answered; agents also write transcripts without either."""
+        return bool(self.stored.seen.turns or self.stored.totals or self.hooks.used)
+
+
 class Listing:
     """The current sessions of this machine.
 
@@ -71,33 +110,86 @@ class Listing:
         prices: The price table.
         redact: Removes secrets and personal data from a text.
         listed_h: Hours after its last activity during which a session without a process is listed.
+
+    Attributes:
+        kept_since_ms: Sessions that were active or ended after this time are listed beyond ``listed_h``, as ``overdue``.
     """
 
     def __init__(self, prices: PriceTable, redact: Redact, listed_h: int) -> None:
+        self.guard = GuardCheck()
+        self.kept_since_ms: int | None = None
         self._prices = prices
         self._redact = redact
         self._listed_ms = listed_h * HOUR_MS
-        self._kept: dict[Key, StoredSession] = {}
-        self._life: dict[Key, Life] = {}
-        self._notes: dict[Key, ProcessNote] = {}
-        self._gone_ms: dict[Key, int] = {}
-        self._built: dict[Key, tuple[SessionFacts, SessionState]] = {}
+        self._sessions: dict[Key, _Session] = {}
+        self._unchecked: set[Key] = set()
+        self._conflicts: set[Key] = set()
         self._listed: list[SessionState] = []
 
-    def keep(self, kept: StoredSession) -> None:
+    def keep(self, stored: StoredSession) -> None:
         """Add or update a session."""
-        self._kept[kept.agent, kept.session] = kept
+        session = self._sessions.setdefault((stored.agent, stored.session), _Session(stored))
+        session.stored, session.settled = stored, False
+
+    def recall(self, key: Key, status: Status, pid: int | None) -> None:
+        """Restore what was known of a session before the node's start; if its process is not found again, it has ended."""
+        if (session := self._sessions.get(key)) is None:
+            return
+        session.recalled = session.status = replace(status, health=tuple(code for code in status.health if code in ("died", "api_error")))
+        if pid is not None or session.ended_ms:
+            session.life = Life("gone", _GONE, gone_ms=session.ended_ms or None, pid=pid)
+        if "unguarded" in status.health:
+            self.guard.mark(key, session.active_ms)
+
+    def observe(self, event: HookEvent) -> None:
+        """Add a hook event; its process counts as running until the next check."""
+        key = event.agent, event.session
+        session = self._sessions.get(key) or self._add(key, TranscriptState(), event.at_ms)
+        session.log = session.log or HookLog()
+        session.log.observe(event, self._redact)
+        session.settled = False
+        if event.name == "PreToolUse":
+            self.guard.hear(key, event.call_id, event.at_ms)
+        if event.name in ("SessionEnd", "Interrupt") or event.at_ms <= (session.life.gone_ms or 0):
+            return
+        if event.process is not None and not session.alive:
+            self._unchecked.add(key)
+            session.life = Life("alive", f"process {event.process.pid}", pid=event.process.pid)
+        elif session.life.state == "gone" and event.name in ("SessionStart", "UserPromptSubmit"):
+            session.life = _NO_LIFE
 
     def knows(self, key: Key) -> bool:
         """Return whether a session is in memory."""
-        return key in self._kept
+        return key in self._sessions
 
     def life(self, key: Key) -> Life:
         """Return what is known about a session's process."""
-        return self._life.get(key, _NO_LIFE)
+        return self._sessions[key].life if key in self._sessions else _NO_LIFE
+
+    def log(self, key: Key) -> HookLog | None:
+        """Return a session's hook events."""
+        return self._sessions[key].log if key in self._sessions else None
+
+    def evidence(self, key: Key) -> Evidence:
+        """Return all that is known about a session in memory."""
+        session = self._sessions[key]
+        return Evidence(session.stored.seen, session.life, session.active_ms, session.hooks, session.stored.subagents)
+
+    def candidates(self, agents: Collection[str]) -> Iterator[Candidate]:
+        """List the sessions of some agents for their assignment to terminals."""
+        for key, session in self._sessions.items():
+            if key[0] in agents:
+                prompt_ms = max(session.stored.seen.turn_ms or 0, session.hooks.started_ms) or session.active_ms
+                yield Candidate(key, session.cwd, prompt_ms, ended=session.ended_ms >= prompt_ms)
+
+    def begin_check(self) -> dict[Key, ProcessKey]:
+        """Begin a check of the processes; returns those that hooks have named."""
+        self._unchecked.clear()
+        logs = ((key, session.log) for key, session in self._sessions.items() if session.alive)
+        return {key: log.process for key, log in logs if log and log.process and log.state.ended_ms is None}
 
     def note_running(self, running: Mapping[Key, tuple[Life, ProcessNote | None]], now_ms: int) -> None:
-        """Update the processes of all sessions.
+        """Update the processes of all sessions, except those that came to life during the check.
 
         A session whose running process has disappeared counts as ended, whatever its files contain.
 
@@ -105,112 +197,138 @@ class Listing:
             running: Process and status file of each session that has one, running or not.
             now_ms: This machine's clock.
         """
-        for key, life in self._life.items():
-            if life.state == "alive" and (key not in running or running[key][0].state != "alive"):
-                self._gone_ms[key] = now_ms
-        lives = {key: life for key, (life, _) in running.items()}
-        for key, life in lives.items():
-            if life.state == "alive":
-                self._gone_ms.pop(key, None)
-        for key, gone_ms in self._gone_ms.items():
-            lives[key] = Life("gone", "its process has ended", gone_ms=gone_ms)
-        self._life = lives
-        self._notes = {key: note for key, (_, note) in running.items() if note is not None}
-        for key, note in self._notes.items():
-            if key not in self._kept and lives[key].state == "alive":
-                self._kept[key] = _new_session(note, now_ms)
+        for key, (life, note) in running.items():
+            if key not in self._sessions and note is not None and life.state == "alive":
+                seen = TranscriptState(session=note.session, cwd=note.cwd, person=note.person)
+                self._add(key, seen, min(note.started_ms or now_ms, now_ms))
+        for key, session in self._sessions.items():
+            life, session.note = running.get(key, (_NO_LIFE, None))
+            old = session.life
+            if life.state != "alive" and (key in self._unchecked or old.state == "gone"):
+                life = old
+            elif life.state != "alive" and old.state == "alive":
+                last = life if life.word else old
+                life = replace(old, state="gone", why=life.why or _GONE, word=last.word, word_ms=last.word_ms, gone_ms=now_ms, typing=False)
+            session.life, session.settled = life, session.settled and life is old
+            if session.log and session.alive:
+                session.log.answer(partial(answered_at, life))
 
-    def folders(self) -> set[str]:
-        """Return the folders whose project and branch are needed."""
-        return _folders(self._kept.values())
+    def folders(self, key: Key | None = None) -> set[str]:
+        """Return the folders whose project and branch are needed, for all sessions or for one."""
+        return _folders([self._sessions[key]] if key else self._sessions.values())
 
     def living_folders(self) -> set[str]:
         """Return the folders of sessions with a running process, whose branch can change at any time."""
-        return _folders(kept for key, kept in self._kept.items() if self.life(key).state == "alive")
+        return _folders(session for session in self._sessions.values() if session.alive)
+
+    def recent_edits(self, now_ms: int) -> Iterator[tuple[FileEdit, str | None]]:
+        """List the edits that can be part of a conflict, each with its session's folder; links in their paths are not resolved."""
+        since_ms = now_ms - 2 * CONFLICT_MS
+        for key, session in self._sessions.items():
+            if session.active_ms >= since_ms:
+                stored, life = session.stored, session.life
+                writer = life.terminal_pid or (key[0] == "claude" and life.pid) or key
+                for edits in (stored.seen.edits, session.hooks.edits, *(sub.seen.edits for sub in stored.subagents)):
+                    yield from ((FileEdit(edit.path, edit.at_ms, key, writer), session.folder) for edit in edits if edit.at_ms >= since_ms)
+
+    def note_edits(self, edits: Iterable[FileEdit], now_ms: int) -> None:
+        """Find the conflicts among the recent edits."""
+        self._conflicts = conflicts(edits, now_ms)
+
+    def oldest_ms(self, now_ms: int) -> int:
+        """Return the time of the last activity that a session without a process needs to be listed."""
+        return min(now_ms - self._listed_ms, now_ms if self.kept_since_ms is None else self.kept_since_ms)
 
     def listed(self) -> list[SessionState]:
         """Return the sessions of the last :meth:`update`."""
         return self._listed
 
-    def update(self, places: Mapping[str, Workspace], now_ms: int) -> bool:
-        """Compute the state of every session.
+    def update(self, places: Mapping[str, Workspace], now_ms: int, only: Key | None = None) -> bool:
+        """Compute the state of every session, or of one.
 
         Args:
-            places: Project and branch by folder.
+            places: Project and branch by folder; a session whose folder is missing gets no project.
             now_ms: This machine's clock.
+            only: The one session whose evidence has changed.
 
         Returns:
             True if the list has changed.
         """
-        self._forget(now_ms)
-        used = ((key, kept) for key, kept in self._kept.items() if _is_used(kept) or self.life(key).state == "alive")
-        states = [self._state(key, kept, places, now_ms) for key, kept in used]
-        listed = chosen(states, now_ms - self._listed_ms)
+        for key in [only] if only else self._sessions:
+            self._build(key, self._sessions[key], places, now_ms)
+        if only is None:
+            oldest_ms = self.oldest_ms(now_ms)
+            self._drop([key for key, one in self._sessions.items() if not one.alive and self._latest_ms(one) < oldest_ms])
+            self._trim(KEPT_MAX)
+        listed = newest_first(session.built[1] for session in self._sessions.values() if session.built)
         changed = listed != self._listed
         self._listed = listed
         return changed
 
-    def _forget(self, now_ms: int) -> None:
-        """Drop sessions that are too old to be listed, and those beyond KEPT_MAX."""
-        for key in [k for k, kept in self._kept.items() if kept.last_active_ms < now_ms - self._listed_ms]:
-            if self.life(key).state != "alive":
-                self._drop(key)
-        if len(self._kept) > KEPT_MAX:
-            oldest = sorted(self._kept, key=lambda key: (self.life(key).state == "alive", self._kept[key].last_active_ms))
-            for key in oldest[: len(self._kept) - KEPT_MAX]:
-                self._drop(key)
+    def _latest_ms(self, session: _Session) -> int:
+        return max(session.active_ms, 0 if self.kept_since_ms is None else session.ended_ms)
 
-    def _drop(self, key: Key) -> None:
-        del self._kept[key]
-        self._built.pop(key, None)
-        self._gone_ms.pop(key, None)
+    def _add(self, key: Key, seen: TranscriptState, at_ms: int) -> _Session:
+        """Add a session that has no transcript yet."""
+        self._trim(KEPT_MAX - 1)
+        session = self._sessions[key] = _Session(StoredSession(*key, seen, (), at_ms, 0, 0, False))
+        return session
 
-    def _state(self, key: Key, kept: StoredSession, places: Mapping[str, Workspace], now_ms: int) -> SessionState:
-        life = self.life(key)
-        note = self._notes.get(key)
-        place = places.get(kept.seen.cwd or "")
-        first = places.get(_first_folder(kept.seen) or "", _NO_PLACE)
-        written = None if kept.seen.branch in (None, "", "HEAD") else kept.seen.branch
-        current = place.branch if place else None
-        named = note.name if note is not None and note.named else None
-        facts = SessionFacts(
-            session=kept.session,
-            agent=kept.agent,
-            project=first.project if first.present else kept.seen.project or first.project,
-            branch=(current or written) if life.state == "alive" else (written or current),
-            seen=kept.seen,
-            status=judge(kept.seen, life, kept.last_active_ms, now_ms),
-            totals=kept.totals,
-            last_active_ms=kept.last_active_ms,
-            title=named or kept.seen.title,
-            helpers=kept.helpers,
-            bad_lines=kept.bad_lines,
-            deleted=kept.deleted,
-            alive=life.state == "alive",
-        )
-        built = self._built.get(key)
-        if built is not None and built[0] == facts:
-            return built[1]
-        state = state_of(facts, self._prices, self._redact)
-        self._built[key] = (facts, state)
-        return state
+    def _trim(self, count: int) -> None:
+        if len(self._sessions) > count:
+            self._drop(sorted(self._sessions, key=lambda key: (self._sessions[key].alive, self._sessions[key].active_ms))[:-count])
+
+    def _drop(self, keys: Iterable[Key]) -> None:
+        for key in keys:
+            del self._sessions[key]
+            self.guard.forget(key)
+
+    def _build(self, key: Key, session: _Session, places: Mapping[str, Workspace], now_ms: int) -> None:
+        overdue = not session.alive and session.active_ms < now_ms - self._listed_ms
+        if session.settled and (session.built is None or session.built[0].overdue == overdue):
+            return
+        evidence = self.evidence(key)
+        status, recalled = fold(evidence, now_ms, session.status), session.recalled
+        if recalled and (status.word, status.since_ms) == ("ended", recalled.since_ms) and recalled.word == "ended":
+            status = replace(recalled, subagents=status.subagents)
+        session.status = status
+        session.settled = status.word == "ended" and now_ms - session.active_ms > UNKNOWN_MS + 2 * CONFLICT_MS
+        if not (session.used or (status.word != "ended" and (session.alive or session.log))):
+            session.built = None
+            return
+        found = {"unguarded": self.guard.is_unguarded(key, evidence, now_ms), "conflict": key in self._conflicts}
+        facts = _facts(session, replace(status, health=(*status.health, *(code for code in found if found[code]))), places, overdue=overdue)
+        if session.built is None or session.built[0] != facts:
+            session.built = facts, state_of(facts, self._prices, self._redact)
 
 
-def _folders(sessions: Iterable[StoredSession]) -> set[str]:
-    return {folder for kept in sessions for folder in (_first_folder(kept.seen), kept.seen.cwd) if folder}
+def _facts(session: _Session, status: Status, places: Mapping[str, Workspace], *, overdue: bool) -> SessionFacts:
+    stored, seen, hooks, note = session.stored, session.stored.seen, session.hooks, session.note
+    first, current = places.get(session.folder or "", _NO_PLACE), places.get(session.cwd or "", _NO_PLACE).branch
+    written = None if seen.branch in (None, "", "HEAD") else seen.branch
+    words = (hooks.last_words, seen.failure or seen.last_words)
+    return SessionFacts(
+        session=stored.session,
+        agent=stored.agent,
+        project=first.project if first.present else seen.project or first.project,
+        branch=(current or written) if session.alive else (written or current),
+        seen=seen if seen.cwd == session.cwd else replace(seen, cwd=session.cwd),
+        status=status,
+        totals=stored.totals,
+        last_active_ms=session.active_ms,
+        title=(note.name if note is not None and note.named else None) or seen.title or hooks.title,
+        helpers=stored.helpers,
+        bad_lines=stored.bad_lines,
+        deleted=stored.deleted,
+        alive=session.alive and status.word != "ended",
+        last_words=words[0] if hooks.words_ms >= (seen.event_ms or 1) else words[1] or words[0],
+        errors=max(seen.errors, hooks.errors),
+        typing=session.life.typing,
+        overdue=overdue,
+        started_ms=seen.first_ms or stored.last_active_ms,
+        pid=session.life.pid,
+    )
 
 
-def _first_folder(seen: TranscriptState) -> str | None:
-    return seen.folder or seen.cwd
-
-
-def _is_used(kept: StoredSession) -> bool:
-    """Return whether somebody spoke in a session or a model answered; agents also write transcripts without either."""
-    return bool(kept.seen.turns or kept.totals)
-
-
-def _new_session(note: ProcessNote, now_ms: int) -> StoredSession:
-    """Create the entry of a session that has a process but no transcript yet."""
-    started_ms = note.started_ms if note.started_ms is not None else now_ms
-    seen = TranscriptState(session=note.session, cwd=note.cwd, person=note.person)
-    return StoredSession("claude", note.session, seen, (), min(started_ms, now_ms), 0, 0, False)
+def _folders(sessions: Iterable[_Session]) -> set[str]:
+    return {folder for session in sessions for folder in (session.folder, session.cwd) if folder}

@@ -1,26 +1,27 @@
 """Exchange of session states between the owner's machines: decides what to publish when, and lists the whole fleet.
 
-A change of a session's status is published at once, and a change of its counters every few seconds at most. Unchanged
-sessions are published again before their records expire.
+A change of a session's status is published at once, other changes after a pause that grows with the number of working sessions.
+Unchanged sessions are published again before their records expire.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from mesh.base.clock import Now
-from mesh.base.codec import Malformed, encode
+from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Entry, Member, Sealer
-from node.sessions.summary import SessionBody, SessionState, body_untrusted, fleet_row
+from node.sessions.summary import SessionBody, SessionState, body_untrusted, encode_body, fleet_row
 
-COUNTERS_S_MIN = 5.0
-"""Seconds between two publications of a session whose token counts alone have changed; large meshes wait longer. A new
-status is published at once."""
-COUNTERS_S_A_MEMBER = 0.03
+DETAILS_S_A_SESSION = 0.25
+"""Seconds between two publications of a session whose status has not changed, for each working session of this machine."""
+DETAILS_S_MAX = 5.0
+"""Longest such pause, except in large meshes."""
+DETAILS_S_A_MEMBER = 0.03
 REFRESH_S = 300.0
 """Seconds after which an unchanged session is published again; its record would expire after three times as long."""
 
@@ -47,16 +48,9 @@ def register_key(body: SessionBody) -> bytes:
     return digest(body.agent.encode(), body.session.encode(), size=16, person=b"hivemesh-session")
 
 
-def _is_urgent(old: SessionBody, new: SessionBody) -> bool:
-    """Return whether anything but counters has changed, so that the session is published at once."""
-    return _without_counters(old) != _without_counters(new)
-
-
-def _without_counters(body: SessionBody) -> SessionBody:
-    """Return a copy without the fields that change constantly."""
-    return replace(
-        body, input=None, output=None, cache_read=None, cache_write=None, cost_micro=None, context_pct=None, last_active_ms=0
-    )
+def _urgent_part(body: SessionBody) -> tuple[object, ...]:
+    """Return the fields whose change is published at once."""
+    return body.status, body.since_ms, body.waiting_for, body.health, body.typing
 
 
 def plan(
@@ -67,13 +61,14 @@ def plan(
     Args:
         listed: The current sessions.
         published: The last published states, by record key.
-        members: Number of machines in the mesh; with more, counters are published less often.
+        members: Number of machines in the mesh; with more, details are published less often.
         now_s: Steady clock.
 
     Returns:
         The plan.
     """
-    pause_s = max(COUNTERS_S_MIN, COUNTERS_S_A_MEMBER * members)
+    working = max(1, sum(state.body.status == "working" for state in listed))
+    pause_s = max(min(DETAILS_S_MAX, DETAILS_S_A_SESSION * working), DETAILS_S_A_MEMBER * members)
     out: list[tuple[bytes, SessionBody]] = []
     next_look_s = now_s + REFRESH_S
     present: set[bytes] = set()
@@ -81,7 +76,7 @@ def plan(
         key = register_key(state.body)
         present.add(key)
         old = published.get(key)
-        if old is None or _is_urgent(old.body, state.body):
+        if old is None or _urgent_part(old.body) != _urgent_part(state.body):
             out.append((key, state.body))
         else:
             due_s = old.at_s + (REFRESH_S if old.body == state.body else pause_s)
@@ -114,7 +109,7 @@ def remote_bodies_untrusted(
 
 def seal_body(body: SessionBody, sealer: Sealer) -> bytes:
     """Encode and encrypt a session as a record body."""
-    return sealer.seal(encode(body))
+    return sealer.seal(encode_body(body))
 
 
 _ORDER = ("needs_you", "stuck", "limited", "your_turn", "working", "unknown", "ended")

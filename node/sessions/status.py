@@ -1,13 +1,15 @@
-"""Derives a session's status from its process, the agent's own status and the transcript.
+"""Status of a session, and what the agent's own files and its process say about it; :mod:`node.sessions.fold` adds the hooks.
 
-The evidence is used in that order. Without any, the status is ``unknown``; processor use alone never decides.
+Without evidence the status is ``unknown``; processor use alone never decides.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 
 from node.agents.transcript import Kind
+from node.sessions.hook_state import MAIN
 from node.sessions.transcript_state import PendingCall, TranscriptState
 
 UNKNOWN_MS = 10 * 60_000
@@ -39,6 +41,11 @@ class Life:
         children_shared: The process has several sessions, so a child or processor use may belong to another one.
         quiet_since_ms: Since when the process has been idle; None if it is busy or that is unknown.
         gone_ms: When the end of the process was noticed.
+        terminal_pid: The process that has the session's terminal; for Codex that is not the server.
+        started_ms: Start time of the process; 0 if unknown.
+        commands: Start time of the newest running command of each actor, by its id (Codex).
+        retry_ms: Time of the latest failed request that the agent has logged outside the transcript (Codex).
+        typing: Somebody has just typed in the session's terminal.
     """
 
     state: str = "none"
@@ -51,6 +58,12 @@ class Life:
     quiet_since_ms: int | None = None
     gone_ms: int | None = None
     children_shared: bool = False
+    pid: int | None = None
+    terminal_pid: int | None = None
+    started_ms: int = 0
+    commands: Mapping[str, int] = field(default_factory=dict)
+    retry_ms: int = 0
+    typing: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +75,8 @@ class Status:
         since_ms: Time of the last change, or None.
         waiting_for: The question or permission request for the user, in one line, not redacted; or None.
         health: Codes of problems.
-        source: Evidence that decided: ``process``, ``agent``, ``transcript`` or ``age``.
+        source: Evidence that decided: ``hook``, ``agent`` (its status file), ``transcript``, ``process`` or ``age``.
+        doing: The tool call that is running, not redacted; or None.
     """
 
     word: str
@@ -70,38 +84,36 @@ class Status:
     waiting_for: str | None = None
     health: tuple[str, ...] = ()
     source: str = "transcript"
+    doing: str | None = None
+    subagents: tuple[Subagent, ...] = ()
 
 
-def judge(seen: TranscriptState, life: Life, last_active_ms: int, now_ms: int) -> Status:
-    """Determine a session's status.
+@dataclass(frozen=True, slots=True)
+class Subagent:
+    """A sub-agent with its status; ``parent`` is the sub-agent that started it, or None."""
 
-    Args:
-        seen: State of its transcript.
-        life: Evidence about its process.
-        last_active_ms: Time of the last new line, including those of helpers.
-        now_ms: This machine's clock.
+    id: str
+    parent: str | None
+    kind: str | None
+    title: str | None
+    status: Status
 
-    Returns:
-        The status.
-    """
-    if life.state == "gone":
-        health = ("died",) if is_mid_turn(seen) else ()
-        return Status("ended", life.gone_ms or last_active_ms, health=health, source="process")
-    if life.state == "none":
-        return _without_process(seen, last_active_ms, now_ms)
-    if limit_reached(seen, now_ms) and life.word != "busy":
-        return Status("limited", seen.event_ms or last_active_ms)
+
+def by_files(seen: TranscriptState, life: Life, last_active_ms: int, now_ms: int) -> Status:
+    """Determine the status of a running agent from its status file, else from its transcript."""
     status = _by_agent(seen, life) if life.word else _by_transcript(seen, life, last_active_ms, now_ms)
-    if status.word == "working":
-        return _stuck_if_idle(status, seen, life, last_active_ms, now_ms)
+    if status.word in ("working", "unknown") and (calls := seen.open_calls):
+        return replace(status, doing=f"{calls[-1].tool} {calls[-1].subject}")
     return status
 
 
-def _without_process(seen: TranscriptState, last_active_ms: int, now_ms: int) -> Status:
+def without_process(seen: TranscriptState, last_active_ms: int, now_ms: int) -> Status:
     """Determine the status from the transcript and its age; a script's session ends with its turn."""
     if now_ms - last_active_ms >= UNKNOWN_MS:
         return Status("ended", last_active_ms, source="age")
-    if seen.open_calls or not (seen.event in (Kind.ENDED.value, Kind.INTERRUPTED.value) or (seen.event == Kind.REPLY.value and seen.final)):
+    if seen.closed:
+        return Status("ended", last_active_ms)
+    if seen.open_calls or not seen.turn_over:
         return Status("unknown", last_active_ms, source="age")
     return Status("ended" if seen.person is False else "your_turn", seen.event_ms or last_active_ms)
 
@@ -156,7 +168,7 @@ def _by_pending(pending: tuple[PendingCall, ...], life: Life, now_ms: int) -> St
     call = pending[-1]
     if call.question:
         return Status("needs_you", call.at_ms, f"question: {call.tool} {call.subject}")
-    if now_ms - call.at_ms < SETTLE_MS:
+    if now_ms - call.at_ms < SETTLE_MS or life.commands.get(MAIN, -1) >= call.at_ms:
         return Status("working", call.at_ms)
     busy = life.newest_child_ms is not None and life.newest_child_ms >= call.at_ms - SETTLE_MS
     if busy and not (call.asks and life.children_shared):
@@ -166,13 +178,14 @@ def _by_pending(pending: tuple[PendingCall, ...], life: Life, now_ms: int) -> St
     return Status("unknown", call.at_ms, health=("tool_or_permission",))
 
 
-def _stuck_if_idle(status: Status, seen: TranscriptState, life: Life, last_active_ms: int, now_ms: int) -> Status:
-    """Change the status from ``working`` to ``stuck`` if nothing has happened for STUCK_MS."""
-    health = ("retrying",) if seen.event == Kind.RETRY.value else ()
-    started_ms = max(last_active_ms, status.since_ms or 0)
-    young = life.newest_child_ms is not None and life.newest_child_ms >= started_ms - SETTLE_MS
-    quiet_ms = None if life.quiet_since_ms is None else now_ms - life.quiet_since_ms
-    still = life.children_known and not life.children_shared and not young and quiet_ms is not None and quiet_ms >= STUCK_MS
-    if still and now_ms - started_ms >= STUCK_MS:
-        return Status("stuck", started_ms, health=(*health, "no_growth"), source=status.source)
-    return Status(status.word, status.since_ms, health=health, source=status.source)
+def stuck_if_idle(status: Status, seen: TranscriptState, life: Life, last_active_ms: int, now_ms: int) -> Status:
+    """Change the status from ``working`` to ``stuck`` if nothing has happened for STUCK_MS, and note retries."""
+    retrying = seen.event == Kind.RETRY.value or life.retry_ms > (seen.event_ms or 0)
+    health = ("retrying",) if retrying and status.doing is None else ()
+    started_ms = max(last_active_ms, status.since_ms or 0, life.retry_ms)
+    called_ms = min([started_ms, *(call.at_ms for call in seen.pending)])
+    young = max([life.newest_child_ms or 0, *life.commands.values()]) >= called_ms - SETTLE_MS
+    quiet = life.quiet_since_ms is not None and now_ms - life.quiet_since_ms >= STUCK_MS
+    if life.children_known and not young and quiet and now_ms - started_ms >= STUCK_MS:
+        return replace(status, word="stuck", since_ms=started_ms, health=(*health, "no_growth"))
+    return replace(status, health=health)

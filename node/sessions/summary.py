@@ -6,19 +6,19 @@ contain secrets just as commands can.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Annotated, Any
 
 from mesh.base.clock import rfc3339
-from mesh.base.codec import LATER, Count, Range, Size, decode_untrusted
+from mesh.base.codec import LATER, Count, Range, Size, decode_untrusted, encode
 from node.agents.pricing import ModelTotal, PriceTable, cost_of
 from node.agents.transcript import one_line
-from node.sessions.status import STATUSES, Status
+from node.sessions.status import STATUSES, Status, Subagent
 from node.sessions.transcript_state import Quota, Redact, TranscriptState
 
 BODY_BYTES_MAX = 2_048
-"""Bytes of an encoded session; a larger one from another machine is ignored. The limits of the fields add up to less."""
+"""Bytes of an encoded session; a larger one from another machine is ignored. Sub-agents get the room that is left."""
 HEALTH_MAX = 8
 """Health codes of one session; further ones are left out."""
 ENDED_PUBLISHED_MAX = 50
@@ -78,6 +78,7 @@ class SessionBody:
         subagents_omitted: Number of sub-agents for which there was no room.
         errors: Number of tool calls that failed.
         typing: Somebody has just typed in its terminal.
+        overdue: It is older than ``sessions.listed_h``, and listed only because its user has not looked since.
     """
 
     session: Annotated[str, Size(1, 64)]
@@ -107,6 +108,7 @@ class SessionBody:
     subagents_omitted: Annotated[int, _TOKENS] = field(default=0, metadata=LATER)
     errors: Annotated[int, _TOKENS] | None = field(default=None, metadata=LATER)
     typing: bool = field(default=False, metadata=LATER)
+    overdue: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +122,8 @@ class SessionState:
         helpers: Number of transcripts of the session's helpers (subagents).
         bad_lines: Number of unreadable lines in its transcripts.
         unpriced: Models without a known price.
+        started_ms: Time of its first line or event.
+        pid: Its process, or the one that it last had.
     """
 
     body: SessionBody
@@ -128,6 +132,8 @@ class SessionState:
     helpers: int
     bad_lines: int
     unpriced: tuple[str, ...]
+    started_ms: int = 0
+    pid: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,6 +168,12 @@ class SessionFacts:
     bad_lines: int
     deleted: bool
     alive: bool
+    last_words: str | None = None
+    errors: int | None = None
+    typing: bool = False
+    overdue: bool = False
+    started_ms: int = 0
+    pid: int | None = None
 
 
 def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> SessionState:
@@ -203,8 +215,45 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         task=None,
         last_active_ms=_time(facts.last_active_ms) or 0,
         source=facts.status.source,
+        doing=text(facts.status.doing, "doing"),
+        last_words=text(facts.last_words, "words"),
+        errors=facts.errors,
+        typing=facts.typing,
+        overdue=facts.overdue,
     )
-    return SessionState(body, facts.alive, facts.status.source, facts.helpers, facts.bad_lines, cost.unpriced)
+    if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
+        body = _with_subagents(body, subagents, SUBAGENTS_MAX)
+    return SessionState(body, facts.alive, facts.status.source, facts.helpers, facts.bad_lines, cost.unpriced, facts.started_ms, facts.pid)
+
+
+def _subagent_body(sub: Subagent, text: Callable[[str | None, str], str | None]) -> SubagentBody:
+    status = sub.status
+    ids = _shown(sub.id, "session") or "?", _shown(sub.parent, "session") or None
+    doing = text(status.waiting_for or status.doing, "brief")
+    return SubagentBody(*ids, text(sub.kind, "kind"), text(sub.title, "brief"), status.word, _time(status.since_ms), doing)
+
+
+def _with_subagents(body: SessionBody, subagents: Sequence[SubagentBody], count: int) -> SessionBody:
+    """Give a session some of its sub-agents, each after its parent: those that wait or run come first, with their parents."""
+    left = {sub.id: sub for sub in subagents}
+    picked: list[SubagentBody] = []
+    for wanted in sorted(subagents, key=lambda sub: (STATUSES.index(sub.status), -(sub.since_ms or 0), sub.id)):
+        at, name = len(picked), wanted.id
+        while sub := left.pop(name, None):
+            picked.insert(at, sub)
+            name = sub.parent or ""
+    paths: dict[str | None, tuple[str, ...]] = {}
+    for one in picked[:count]:
+        paths[one.id] = (*paths.get(one.parent, ()), one.id)
+    ordered = tuple(sorted(picked[:count], key=lambda sub: paths[sub.id]))
+    return replace(body, subagents=ordered, subagents_omitted=body.subagents_omitted + len(subagents) - len(ordered))
+
+
+def encode_body(body: SessionBody) -> bytes:
+    """Encode a session within BODY_BYTES_MAX, with as many of its sub-agents as fit."""
+    while len(data := encode(body)) > BODY_BYTES_MAX and body.subagents:
+        body = _with_subagents(body, body.subagents, len(body.subagents) - 1)
+    return data
 
 
 def _sum(values: Iterable[int]) -> int:
@@ -246,18 +295,9 @@ def body_untrusted(data: bytes) -> SessionBody:
     return decode_untrusted(SessionBody, data, bytes_max=BODY_BYTES_MAX)
 
 
-def chosen(states: Sequence[SessionState], active_since_ms: int) -> list[SessionState]:
-    """Select the sessions to list.
-
-    Args:
-        states: Sessions in any order, without repetitions.
-        active_since_ms: Time of the last activity that a session without a running process needs to be listed.
-
-    Returns:
-        The sessions, running ones first, then the newest.
-    """
-    listed = (state for state in states if state.alive or state.body.last_active_ms >= active_since_ms)
-    return sorted(listed, key=lambda s: (not s.alive, -s.body.last_active_ms, s.body.agent, s.body.session))
+def newest_first(states: Iterable[SessionState]) -> list[SessionState]:
+    """Order the sessions of the list: running ones first, then those that were active or ended last."""
+    return sorted(states, key=lambda s: (not s.alive, -max(s.body.last_active_ms, s.body.since_ms or 0), s.body.agent, s.body.session))
 
 
 def published(listed: Iterable[SessionState]) -> list[SessionState]:
@@ -322,6 +362,7 @@ def fleet_row(body: SessionBody, *, node: str, node_name: str, heard_ms: int | N
         "task": _shown(body.task, "session"),
         "age_s": None if heard_ms is None else max(0, (now_ms - heard_ms) // 1000),
         "stale": stale,
+        **({"overdue": True} if body.overdue else {}),
     }
 
 

@@ -1,14 +1,12 @@
-"""Watches the agents' transcripts and processes, and reports changes to the list of sessions.
+"""Watches the agents' hook events, transcripts and processes, and reports changes to the list of sessions.
 
-Each pass finds changed files, reads a limited number of new bytes in a worker thread, stores the results with the new
-offsets in one transaction, and computes the state of every session. The next pass follows at once if there is more to
-read, else after a second. It polls instead of using file system notifications, whose limits it would otherwise run
-into.
+A hook event updates its session at once. Each pass checks the processes, reads what is new in the transcripts, and computes the
+state of every session. The processes come first, so that the last lines of one that has ended are read before it is judged.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -21,28 +19,33 @@ from mesh.base.db import Database
 from mesh.base.errors import Damaged, OurFault
 from mesh.link.ticks import next_tick
 from node.agents.pricing import PRICES
+from node.hooks.event import HookEvent
+from node.hooks.protocol import EVENTS
 from node.sessions import detail, store
-from node.sessions.processes import AgentProcess, AgentProcesses, in_terminals
+from node.sessions.hook_state import HookTurn
+from node.sessions.processes import BY_FOLDER, AgentProcess, AgentProcesses, ProcessLook
+from node.sessions.running import RunningSessions
 from node.sessions.scan import roots
-from node.sessions.session_list import HOUR_MS, KEPT_MAX, Listing
-from node.sessions.status import Life, is_mid_turn
+from node.sessions.session_list import KEPT_MAX, Listing
+from node.sessions.status import Life, Status
 from node.sessions.store import Key, PromptDecision
 from node.sessions.summary import SessionState, Workspace
 from node.sessions.transcript_state import Redact
 from node.sessions.transcripts import Transcripts
-from node.sessions.workspace import read_place
+from node.sessions.workspace import read_place, work_tree_file
 
 PERIOD_S = 1.0
 """Seconds between two checks of recently changed transcripts."""
 PROCESS_PERIOD_S = 2.0
 """Seconds between two checks of the agents' processes, and between updates of states that depend on time."""
+BUSY_PERIOD_S = 0.5
+"""Least time between two such checks while a session is in a turn, in which a No or a killed agent fires no hook."""
+PAUSE_S_MIN = 0.05
+"""Least time between two passes, unless there is more to read."""
 BRANCH_PERIOD_S = 10.0
 """Seconds between two checks of a running session's branch; for other sessions it is read once."""
-PLACES_MAX = 2_000
-"""Folders whose project and branch are remembered; beyond it the oldest are dropped, and read again if needed."""
 RETRY_S = 30.0
 """Pause in seconds after a pass that could not be stored, for example on a full disk; the same bytes are read again."""
-_CLOSED = Life("gone", "its terminal was closed; Codex's background server still has the session loaded")
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,19 +93,20 @@ class Watcher:
         self._redact = redact
         self._clock = clock
         self._listing = Listing(PRICES, redact, listed_h)
-        self._listed_ms = listed_h * HOUR_MS
         self._processes = AgentProcesses(claude_dirs, [root for agent, root in roots((), codex_dirs)])
         self._readers: list[trio.MemorySendChannel[None]] = []
         self.changed = self.changes()
         self._pass = trio.Lock()
         self._transcripts = Transcripts(database, claude_dirs, codex_dirs, redact)
-        self._places: dict[str, tuple[Workspace, float]] = {}
-        self._next_look_s = float("-inf")
-        self._running: list[AgentProcess] = []
+        self._places: dict[str, Workspace] = {}
+        self._places_read_s: dict[str, float] = {}
+        self._real_paths: dict[tuple[str, str | None], str | None] = {}
+        self._looked_s = float("-inf")
+        self._running = RunningSessions(self._listing)
+        self._hooks_since: Callable[[str], int | None] = lambda _: None
+        self._due = trio.Event()
         self.disk_trouble = ""
-        now = clock()
-        for row in store.sessions_since(database.reader, now.wall_ms - self._listed_ms, KEPT_MAX):
-            self._load_session((row.agent, row.session))
+        self._load_since(self._listing.oldest_ms(clock().wall_ms))
 
     @property
     def trouble(self) -> str:
@@ -125,11 +129,56 @@ class Watcher:
 
     def process_of(self, agent: str, session: str) -> AgentProcess | None:
         """Return the running process of a session, as of the last check."""
-        return next((found for found in self._running if found.life.state == "alive" and self._session_of(found) == (agent, session)), None)
+        process, life = self._running.processes.get((agent, session)), self.life(agent, session)
+        return process if process is not None and process.life.state == life.state == "alive" else None
 
     def pids(self) -> list[int]:
         """Return the process ids of running sessions, as of the last check."""
-        return [running.pid for running in self._running if running.pid is not None and running.life.state == "alive"]
+        return [running.pid for running in self._running.processes.values() if running.pid is not None and running.life.state == "alive"]
+
+    def list_since(self, at_ms: int) -> None:
+        """Keep the sessions listed that were active or ended after a time, also beyond ``listed_h``."""
+        oldest_ms, self._listing.kept_since_ms = self._listing.oldest_ms(self._clock().wall_ms), at_ms
+        if at_ms < oldest_ms:
+            self._load_since(at_ms)
+            self._due.set()
+
+    def recall(self, statuses: Mapping[Key, tuple[Status, int | None]]) -> None:
+        """Restore each session's status and process id from before the node's start."""
+        for key, (status, pid) in statuses.items():
+            self._load_missing(key)
+            self._listing.recall(key, status, pid)
+
+    def expect_hooks(self, installed_since_ms: Callable[[str], int | None]) -> None:
+        """From now on mark sessions with a tool call that :meth:`observe` did not get.
+
+        Args:
+            installed_since_ms: Returns since when an agent has hooks, or None; called in a worker thread.
+        """
+        now_ms = self._clock().wall_ms
+        self._hooks_since = lambda agent: None if (at_ms := installed_since_ms(agent)) is None else max(at_ms, now_ms)
+
+    def observe(self, event: HookEvent) -> None:
+        """Apply a hook event; if its session's files must be read first, a pass begins at once."""
+        key = event.agent, event.session
+        self._load_missing(key)
+        self._listing.observe(event)
+        unread = event.name == "SessionEnd" or not self._listing.folders(key) <= self._places.keys()
+        if unread or event.name == "SessionStart":
+            self._due.set()
+        if not unread:
+            self._update(key)
+
+    def prompt_answered(self, agent: str, session: str) -> None:
+        """Note that a session's dialogs were answered through the inbox."""
+        if (log := self._listing.log((agent, session))) is not None:
+            log.answer(lambda _, asked_ms: max(asked_ms, self._clock().wall_ms))
+            self._update((agent, session))
+
+    def hook_turns(self, agent: str, session: str) -> tuple[HookTurn, ...]:
+        """Return the latest turns of a session as its hooks have reported them, oldest first."""
+        log = self._listing.log((agent, session))
+        return log.turns() if log else ()
 
     def decisions(self, limit: int = 100) -> list[PromptDecision]:
         """List the user's answers to permission prompts that the hive has not stored yet, oldest first.
@@ -193,28 +242,53 @@ class Watcher:
         """
         async with self._pass:
             now = self._clock()
+            look = await self._look(now)
             read = await self._transcripts.read(now)
-            touched = {key for key, last_ms in read.touched.items() if last_ms >= now.wall_ms - self._listed_ms or self._listing.knows(key)}
+            oldest_ms = self._listing.oldest_ms(now.wall_ms)
+            touched = {key for key, last_ms in read.touched.items() if last_ms >= oldest_ms or self._listing.knows(key)}
             if read.deleted:
                 touched |= {(state.body.agent, state.body.session) for state in self.listed()}
             for key in touched:
                 self._load_session(key)
-            changed = await self._judge(now, anew=bool(read.files or read.deleted))
-            if changed or read.decisions:
+            if look is not None:
+                self._note_running(look, now)
+            changed = False
+            if look is not None or touched:
+                await self._find_conflicts(now)
+                await self._read_places(now)
+                changed = self._update()
+            if read.decisions:
                 self._wake()
             return ScanReport(read.files, read.bytes_read, read.lines, read.decisions, changed, read.more)
 
-    async def _judge(self, now: Now, *, anew: bool) -> bool:
-        """Update the state of every session if something was read or the processes are due for a check."""
-        look = now.steady_s >= self._next_look_s
-        if look:
-            self._running = await trio.to_thread.run_sync(self._processes.look, now)
-            self._next_look_s = now.steady_s + PROCESS_PERIOD_S
-            self._note_running(now)
-        if not (look or anew):
-            return False
-        await self._read_places(now)
-        return self._listing.update({cwd: place for cwd, (place, _) in self._places.items()}, now.wall_ms)
+    async def wait_due(self) -> None:
+        """Wait until the next pass is due."""
+        await trio.sleep(PAUSE_S_MIN)
+        with trio.move_on_at(next_tick(PERIOD_S)):
+            await self._due.wait()
+
+    async def _look(self, now: Now) -> ProcessLook | None:
+        """Check the processes and the installed hooks, if that is due."""
+        busy = any(state.alive and state.body.status in ("working", "needs_you") for state in self.listed())
+        if self._due.is_set():
+            self._due = trio.Event()
+        elif now.steady_s - self._looked_s < (BUSY_PERIOD_S if busy else PROCESS_PERIOD_S - PAUSE_S_MIN):
+            return None
+        self._looked_s = now.steady_s
+        hooked, by_folder = self._listing.begin_check(), any(self._listing.candidates(BY_FOLDER))
+
+        def look() -> tuple[ProcessLook, dict[str, int]]:
+            expected = {agent: at_ms for agent in EVENTS if (at_ms := self._hooks_since(agent)) is not None}
+            return self._processes.look(now, hooked, by_folder=by_folder), expected
+
+        found, self._listing.guard.expected_ms = await trio.to_thread.run_sync(look)
+        return found
+
+    def _update(self, only: Key | None = None) -> bool:
+        changed = self._listing.update(self._places, self._clock().wall_ms, only)
+        if changed:
+            self._wake()
+        return changed
 
     def _wake(self) -> None:
         for reader in list(self._readers):
@@ -230,51 +304,50 @@ class Watcher:
         if (stored := self._transcripts.load(key)) is not None:
             self._listing.keep(stored)
 
-    def _note_running(self, now: Now) -> None:
-        found = {}
-        live: list[str] = []
-        closed = self._closed()
-        for running in self._running:
-            key = self._session_of(running)
-            if key is None:
-                continue
-            found[key] = (_CLOSED if key in closed else running.life, running.note)
-            if found[key][0].state == "alive":
-                position = store.main_position(self._database.reader, *key)
-                live += [position.path] if position else []
-                if not self._listing.knows(key):
-                    self._load_session(key)
-        self._transcripts.follow(live)
-        self._listing.note_running(found, now.wall_ms)
+    def _load_missing(self, key: Key) -> None:
+        if not self._listing.knows(key):
+            self._load_session(key)
 
-    def _closed(self) -> set[Key]:
-        """Return the sessions that only Codex's background server still has open; one in the middle of a turn goes on there."""
-        served = [store.position_of(self._database.reader, running.path) for running in self._running if running.served and running.path]
-        sessions = sorted((p for p in served if p is not None and not p.helper), key=lambda position: -position.last_ms)
-        used = in_terminals([((p.agent, p.session), p.state.cwd) for p in sessions], self._processes.terminals)
-        return {(p.agent, p.session) for p in sessions if not is_mid_turn(p.state)} - used
+    def _load_since(self, at_ms: int) -> None:
+        for row in store.sessions_since(self._database.reader, at_ms, KEPT_MAX):
+            self._load_missing((row.agent, row.session))
+
+    def _note_running(self, look: ProcessLook, now: Now) -> None:
+        self._running.update(look, self._session_of, now.wall_ms)
+        found = self._running.processes
+        positions = (store.main_position(self._database.reader, *key) for key, process in found.items() if process.life.state == "alive")
+        self._transcripts.follow(position.path for position in positions if position)
+        self._listing.note_running({key: (process.life, process.note) for key, process in found.items()}, self._clock().wall_ms)
 
     def _session_of(self, running: AgentProcess) -> Key | None:
-        if running.path is None:
-            return running.agent, running.session
-        position = store.position_of(self._database.reader, running.path)
-        return None if position is None or position.helper else (position.agent, position.session)
+        key = running.agent, running.session
+        if running.path is not None:
+            position = store.position_of(self._database.reader, running.path)
+            if position is None or position.helper:
+                return None
+            key = position.agent, position.session
+        if running.life.state == "alive":
+            self._load_missing(key)
+        return key
+
+    async def _find_conflicts(self, now: Now) -> None:
+        edits, known = list(self._listing.recent_edits(now.wall_ms)), self._real_paths
+        wanted = {(edit.path, folder) for edit, folder in edits}
+        if wanted != known.keys():
+            known = await trio.to_thread.run_sync(lambda: {one: known[one] if one in known else work_tree_file(*one) for one in wanted})
+            self._real_paths = known
+        self._listing.note_edits((edit._replace(path=real) for edit, folder in edits if (real := known[edit.path, folder])), now.wall_ms)
 
     async def _read_places(self, now: Now) -> None:
         """Read project and branch of new folders, and again for those of running sessions."""
-        living = self._listing.living_folders()
-        wanted = [
-            cwd
-            for cwd in self._listing.folders()
-            if cwd not in self._places or (cwd in living and now.steady_s - self._places[cwd][1] >= BRANCH_PERIOD_S)
-        ]
+        old = {cwd for cwd in self._listing.living_folders() if now.steady_s - self._places_read_s.get(cwd, 0) >= BRANCH_PERIOD_S}
+        wanted = old | (self._listing.folders() - self._places.keys())
         if not wanted:
             return
-        places = await trio.to_thread.run_sync(lambda: [read_place(cwd) for cwd in wanted])
-        for cwd, place in zip(wanted, places, strict=True):
-            self._places[cwd] = (place, now.steady_s)
-        while len(self._places) > PLACES_MAX:
-            del self._places[next(iter(self._places))]
+        self._places |= await trio.to_thread.run_sync(lambda: {cwd: read_place(cwd) for cwd in wanted})
+        self._places_read_s |= dict.fromkeys(wanted, now.steady_s)
+        for cwd in self._places.keys() - self._listing.folders():
+            del self._places[cwd], self._places_read_s[cwd]
 
 
 async def run_watch(watcher: Watcher, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -291,16 +364,16 @@ async def run_watch(watcher: Watcher, *, task_status: trio.TaskStatus[None] = tr
     """
     started = False
     while True:
-        pause_s = 0.0
+        report = None
         try:
             report = await watcher.scan_once()
             watcher.disk_trouble = ""
-            if not report.more:
-                pause_s = next_tick(PERIOD_S) - trio.current_time()
         except (OurFault, Damaged) as error:
             watcher.disk_trouble = error.message
-            pause_s = RETRY_S
         if not started:
             task_status.started()
             started = True
-        await trio.sleep(pause_s)
+        if report is None:
+            await trio.sleep(RETRY_S)
+        elif not report.more:
+            await watcher.wait_due()

@@ -50,6 +50,15 @@ def read_place(cwd: str | None) -> Workspace:
     return Workspace(_folder_name(cwd), None)
 
 
+def work_tree_file(path: str, folder: str | None) -> str | None:
+    """Resolve the links in a file's path; None if it is neither in a repository nor below a session's folder. Blocks."""
+    if not os.path.isabs(path) or "\0" in f"{path}{folder}":
+        return None
+    real = Path(os.path.realpath(path))
+    below = folder is not None and real.is_relative_to(os.path.realpath(folder))
+    return str(real) if below or any(_git_folder(here / ".git") for here in real.parents[:DEPTH_MAX]) else None
+
+
 def _folder_name(cwd: str) -> str | None:
     """Return the project name for a folder without a repository, also for one of Windows; None for the top folder."""
     name = PureWindowsPath(cwd).name if _WINDOWS.match(cwd) else PurePosixPath(cwd).name

@@ -19,7 +19,7 @@ HANDLES_MAX = 1_000
 THREADS_MAX = 500
 """Threads of a process whose children are listed; those of further ones are ignored."""
 ARGUMENTS_BYTES_MAX = 64 << 10
-"""Bytes of a process's arguments that are read; the rest is cut off."""
+"""Bytes of a process's arguments or environment that are read; the rest is cut off."""
 _HERTZ = os.sysconf("SC_CLK_TCK")
 
 
@@ -32,11 +32,13 @@ class ProcessFacts:
             ``lstart`` of ``ps`` in UTC. With the process id it tells a process from a later one with the same id.
         cpu_s: Processor time it has used.
         in_terminal: It has a controlling terminal.
+        started_ms: When it started, in milliseconds since 1970.
     """
 
     start: str
     cpu_s: float
     in_terminal: bool = False
+    started_ms: int = 0
 
 
 class ProcessTable(Protocol):
@@ -58,13 +60,12 @@ class ProcessTable(Protocol):
         """Read a process's arguments and its working folder; empty if they cannot be read."""
         ...
 
-    def newest_child_ms(self, pid: int, besides: str = " ") -> int | None:
-        """Read when the newest running child process started, in milliseconds since 1970; None if there is none.
+    def children(self, pid: int) -> list[int]:
+        """List the ids of a process's children."""
+        ...
 
-        Args:
-            pid: The parent.
-            besides: Children whose program's name starts with this text are ignored.
-        """
+    def variable(self, pid: int, name: str) -> str:
+        """Read one environment variable of a process; empty if it is not set or cannot be read."""
         ...
 
     def open_files(self, pid: int) -> list[str]:
@@ -75,9 +76,6 @@ class ProcessTable(Protocol):
 class LinuxProcesses:
     """Reads ``/proc``."""
 
-    def __init__(self) -> None:
-        self._boot_s = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
-
     def pids(self) -> list[int]:
         """List all process ids."""
         return [int(name) for name in os.listdir("/proc") if name.isdigit()]
@@ -87,7 +85,9 @@ class LinuxProcesses:
         fields = stat_fields(pid)
         if len(fields) < 20 or fields[0] in (b"Z", b"X"):
             return None
-        return ProcessFacts(fields[19].decode(), (int(fields[11]) + int(fields[12])) / _HERTZ, fields[4] != b"0")
+        boot_ms = round(1000 * (time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)))
+        started_ms = boot_ms + int(fields[19]) * 1000 // _HERTZ
+        return ProcessFacts(fields[19].decode(), (int(fields[11]) + int(fields[12])) / _HERTZ, fields[4] != b"0", started_ms)
 
     def name(self, pid: int) -> str:
         """Read the name of a process's program; empty if the process has ended."""
@@ -105,8 +105,8 @@ class LinuxProcesses:
         except OSError:
             return [], ""
 
-    def newest_child_ms(self, pid: int, besides: str = " ") -> int | None:
-        """Read when a process's newest child started; None if it has none."""
+    def children(self, pid: int) -> list[int]:
+        """List the ids of a process's children."""
         try:
             children = []
             for thread in os.listdir(f"/proc/{pid}/task")[:THREADS_MAX]:  # Each thread has its own children.
@@ -114,8 +114,15 @@ class LinuxProcesses:
                     children += [int(child) for child in file.read().split()[:CHILDREN_MAX]]
         except OSError:  # A kernel that is built without this file, or a thread that ended.
             children = [child for child, parent in parents().items() if parent == pid][:CHILDREN_MAX]
-        starts = [int(facts.start) for child in children if not self.name(child).startswith(besides) and (facts := self.facts(child))]
-        return int((self._boot_s + max(starts) / _HERTZ) * 1000) if starts else None
+        return children
+
+    def variable(self, pid: int, name: str) -> str:
+        """Read one environment variable of a process."""
+        try:
+            with open(f"/proc/{pid}/environ", "rb") as file:
+                return os.fsdecode((b"\0" + file.read(ARGUMENTS_BYTES_MAX)).partition(f"\0{name}=".encode())[2].partition(b"\0")[0])
+        except OSError:
+            return ""
 
     def open_files(self, pid: int) -> list[str]:
         """List the paths of a process's open files."""
@@ -147,7 +154,8 @@ class OtherProcesses:
             if process.status() == self._psutil.STATUS_ZOMBIE:
                 return None
             used = process.cpu_times()
-            return ProcessFacts(time.strftime("%a %b %e %H:%M:%S %Y", time.gmtime(process.create_time())), used.user + used.system, process.terminal() is not None)
+            start = time.strftime("%a %b %e %H:%M:%S %Y", time.gmtime(process.create_time()))
+            return ProcessFacts(start, used.user + used.system, process.terminal() is not None, int(process.create_time() * 1000))
         except self._psutil.Error:
             return None
 
@@ -166,14 +174,19 @@ class OtherProcesses:
         except self._psutil.Error:
             return [], ""
 
-    def newest_child_ms(self, pid: int, besides: str = " ") -> int | None:
-        """Read when a process's newest child started; None if it has none."""
+    def children(self, pid: int) -> list[int]:
+        """List the ids of a process's children."""
         try:
-            children = self._psutil.Process(pid).children()[:CHILDREN_MAX]
-            starts = [child.create_time() for child in children if not child.name().startswith(besides)]
+            return [child.pid for child in self._psutil.Process(pid).children()[:CHILDREN_MAX]]
         except self._psutil.Error:
-            return None
-        return int(max(starts) * 1000) if starts else None
+            return []
+
+    def variable(self, pid: int, name: str) -> str:
+        """Read one environment variable of a process."""
+        try:
+            return self._psutil.Process(pid).environ().get(name, "")
+        except self._psutil.Error:
+            return ""
 
     def open_files(self, pid: int) -> list[str]:
         """List the paths of a process's open files."""

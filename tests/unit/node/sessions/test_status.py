@@ -5,11 +5,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.agents.claude import transcript as claude
-from node.sessions.status import SETTLE_MS, STATUSES, STUCK_MS, UNKNOWN_MS, Life, judge
+from node.sessions.fold import Evidence, fold
+from node.sessions.status import SETTLE_MS, STATUSES, STUCK_MS, UNKNOWN_MS, Life
 from node.sessions.transcript_state import Quota, TranscriptReducer, TranscriptState
 from tests.fakes.transcripts import Claude
 
 ALIVE = Life("alive")
+
+
+def judge(state, life, last_ms, now_ms):
+    return fold(Evidence(state, life, last_ms), now_ms)
 
 
 def seen(session):

@@ -1,0 +1,88 @@
+"""Journal rows about sessions: ``session.started``, ``session.status`` and ``session.ended``.
+
+The rows are also the memory across a restart of the node. So no change is written twice, and a status keeps its time and reason.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from mesh.base.clock import parse_rfc3339_ms, rfc3339
+from node.journal.journal import Journal
+from node.sessions.status import STATUSES, Status
+from node.sessions.store import Key
+from node.sessions.summary import NO_PROJECT, SessionState
+
+RECALLED_ROWS = 2_000
+"""Rows of each event that are read at the node's start; an older status is determined anew from the transcript."""
+RECALLED_MS = 14 * 86_400_000
+"""Age of the rows that are read at the node's start."""
+_STARTED, _STATUS, _ENDED = "session.started", "session.status", "session.ended"
+_HEALTH = ("died", "retrying", "api_error", "conflict", "unguarded", "no_growth")
+
+
+class SessionHistory:
+    """Writes the changes of sessions to the journal; what happened before ``start_ms`` to a session without rows is left out."""
+
+    def __init__(self, journal: Journal, start_ms: int) -> None:
+        self._journal = journal
+        self._start_ms = start_ms
+        rows = [row for event in (_STARTED, _STATUS, _ENDED) for row in journal.latest(event, since_ms=start_ms - RECALLED_MS, limit=RECALLED_ROWS)]
+        ordered = (row.fields for row in sorted(rows, key=lambda row: row.number) if row.fields.get("status") in STATUSES)
+        self._written: dict[Key, Mapping[str, Any]] = {(fields["agent"], fields["session"]): fields for fields in ordered}
+        self._states: dict[Key, SessionState] = {}
+
+    def recalled(self) -> dict[Key, tuple[Status, int | None]]:
+        """Return the last written status of each session, with its process id."""
+        return {
+            key: (Status(row["status"], parse_rfc3339_ms(row["since"] or ""), row["waiting_for"], tuple(row["health"]), row["source"]), row["pid"])
+            for key, row in self._written.items()
+        }
+
+    def record(self, listed: Iterable[SessionState], now_ms: int) -> None:
+        """Write a row for each session that has changed since the last call."""
+        before, self._states = self._states, {(state.body.agent, state.body.session): state for state in listed}
+        for key, state in self._states.items():
+            if before.get(key) is not state:
+                self._record(key, state, before.get(key))
+        for key in before.keys() - self._states.keys():
+            old = self._written.pop(key, None)
+            if old and old["status"] != "ended":  # It was closed unused, and so is not listed any more.
+                self._journal.record(_ENDED, **{**old, "status": "ended", "since": rfc3339(now_ms), "waiting_for": None, "health": []})
+
+    def _record(self, key: Key, state: SessionState, before: SessionState | None) -> None:
+        new, old = _fields(state), self._written.get(key)
+        if old is None and max(state.body.since_ms or 0, state.body.last_active_ms) < self._start_ms:
+            return
+        if old is None and before is not None:
+            old = _fields(before)
+        if old is not None and _gist(old) == _gist(new):
+            return
+        if old is not None and old["status"] == new["status"] == "ended":
+            if new["source"] not in ("hook", "process") or old["since"] == new["since"]:
+                return
+        elif old["status"] == "ended" if old else state.started_ms >= self._start_ms:
+            self._journal.record(_STARTED, **new)
+        self._journal.record(_ENDED if new["status"] == "ended" else _STATUS, **new)
+        self._written[key] = new
+
+
+def _fields(state: SessionState) -> dict[str, Any]:
+    body = state.body
+    return {
+        "agent": body.agent,
+        "session": body.session,
+        "project": None if body.project == NO_PROJECT else body.project,
+        "status": body.status,
+        "since": rfc3339(body.since_ms),
+        "source": state.source,
+        "waiting_for": body.waiting_for,
+        "health": [code for code in body.health if code in _HEALTH],
+        "pid": state.pid,
+    }
+
+
+def _gist(fields: Mapping[str, Any]) -> tuple[object, ...]:
+    """Return the part of a row whose change is worth a new one; without evidence, the time is merely that of the last line."""
+    return fields["status"], fields["source"] == "age" or fields["since"], fields["health"]
