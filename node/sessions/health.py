@@ -31,19 +31,24 @@ class FileEdit(NamedTuple):
     Attributes:
         path: Without symbolic links.
         writer: Equal for sessions that followed each other in one terminal, as after ``/clear``.
+        early: It is older than the session's start, so in a fork it may be a copy of the parent's edit.
     """
 
     path: str
     at_ms: int
     session: Key
     writer: Hashable
+    early: bool = False
 
 
 def conflicts(edits: Iterable[FileEdit], now_ms: int) -> set[Key]:
     """Return the sessions that edited a file within CONFLICT_MS of another session."""
     by_path = defaultdict(list)
-    for edit in edits:
-        by_path[edit.path].append(edit)
+    known = list(edits)
+    originals = {(edit.path, edit.at_ms) for edit in known if not edit.early}
+    for edit in known:
+        if not (edit.early and (edit.path, edit.at_ms) in originals):
+            by_path[edit.path].append(edit)
 
     def collide(one: FileEdit, other: FileEdit) -> bool:
         return one.writer != other.writer and max(abs(one.at_ms - other.at_ms), now_ms - max(one.at_ms, other.at_ms)) <= CONFLICT_MS

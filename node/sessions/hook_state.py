@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import bisect
 import posixpath
-from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import reduce
@@ -26,8 +25,6 @@ REORDERED_MAX = 32
 """Events that can overtake another one; an event that is later still is ignored."""
 ACTORS_MAX = 64
 """Sub-agents of one session whose hook events are remembered; beyond it those that ended first are dropped."""
-TURNS_MAX = 40
-"""Prompts, calls and replies of one session that are kept from its hooks; beyond it the oldest are dropped."""
 TEXT_BYTES_MAX = 1_000
 """Bytes of one text of a hook event that are kept; the rest is cut off."""
 NOTIFICATION_MS = 5_000
@@ -37,7 +34,6 @@ MAIN = ""
 """Actor id of the session's own agent."""
 ANSWERED = "Answered"
 """Name of the signal that an actor's dialogs were answered, for which agents have no event."""
-_TURN_KINDS = {"UserPromptSubmit": "prompt", "PreToolUse": "call", "Stop": "reply", "StopFailure": "reply"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,16 +121,6 @@ class Signal:
     edits: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class HookTurn:
-    """A ``prompt``, ``call`` or ``reply`` of the session's own agent, redacted."""
-
-    at_ms: int
-    kind: str
-    text: str
-    tool: str
-
-
 class HookLog:
     """The hook events of one session.
 
@@ -147,7 +133,6 @@ class HookLog:
         self.process: ProcessKey | None = None
         self.state = self._before = HookState()
         self._latest: list[Signal] = []
-        self._turns: deque[HookTurn] = deque(maxlen=TURNS_MAX)
 
     def observe(self, event: HookEvent, redact: Redact) -> None:
         """Apply an event."""
@@ -155,10 +140,7 @@ class HookLog:
             self.cwd = event.cwd
         if event.at_ms >= self.state.started_ms:
             self.process = event.process or self.process
-        signal = _signal_of(event, redact)
-        if signal.actor == MAIN and signal.name in _TURN_KINDS and (signal.text or signal.tool):
-            self._turns.append(HookTurn(signal.at_ms, _TURN_KINDS[signal.name], signal.text, signal.tool))
-        self._add(signal)
+        self._add(_signal_of(event, redact))
 
     def answer(self, answered_at: Callable[[str, int], int | None]) -> None:
         """Close the dialogs that other evidence shows to be answered.
@@ -170,10 +152,6 @@ class HookLog:
             asked_ms = max((call.asked_ms or 0 for call in actor.calls), default=0)
             if asked_ms and (at_ms := answered_at(name, asked_ms)) is not None:
                 self._add(Signal(ANSWERED, max(at_ms, self._latest[0].at_ms), name))
-
-    def turns(self) -> tuple[HookTurn, ...]:
-        """Return the latest turns, oldest first."""
-        return tuple(sorted(self._turns, key=lambda turn: turn.at_ms))
 
     def _add(self, signal: Signal) -> None:
         if signal.at_ms < self._before.last_ms:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import chain
 
 from node.agents.pricing import ModelTotal, PriceTable
 from node.agents.transcript import ProcessNote
@@ -225,11 +226,13 @@ class Listing:
         """List the edits that can be part of a conflict, each with its session's folder; links in their paths are not resolved."""
         since_ms = now_ms - 2 * CONFLICT_MS
         for key, session in self._sessions.items():
-            if session.active_ms >= since_ms:
-                stored, life = session.stored, session.life
-                writer = life.terminal_pid or (key[0] == "claude" and life.pid) or key
-                for edits in (stored.seen.edits, session.hooks.edits, *(sub.seen.edits for sub in stored.subagents)):
-                    yield from ((FileEdit(edit.path, edit.at_ms, key, writer), session.folder) for edit in edits if edit.at_ms >= since_ms)
+            if session.active_ms < since_ms:
+                continue
+            stored, life, hooks = session.stored, session.life, session.hooks
+            writer = life.terminal_pid or (key[0] == "claude" and life.pid) or key
+            for edit in chain(stored.seen.edits, hooks.edits, *(sub.seen.edits for sub in stored.subagents)):
+                if edit.at_ms >= since_ms:
+                    yield FileEdit(edit.path, edit.at_ms, key, writer, edit.at_ms < max(hooks.started_ms, life.started_ms)), session.folder
 
     def note_edits(self, edits: Iterable[FileEdit], now_ms: int) -> None:
         """Find the conflicts among the recent edits."""

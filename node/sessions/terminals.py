@@ -78,7 +78,8 @@ def assign(before: Mapping[Key, Assignment], sessions: Iterable[Candidate], term
     for terminal in terminals:
         if terminal.pid not in shown and (terminal.resumes or terminal.standalone):
             earlier = [one for one in ordered if _fits(terminal, one) and (one.pid or one.cwd == terminal.cwd) and one not in shown.values()]
-            shown.update({terminal.pid: session for session in earlier[-1:]})
+            if earlier:
+                shown[terminal.pid] = earlier[-1]
     pids = {session.key: pid for pid, session in shown.items()}
     return {one.key: Assignment(pids.get(one.key), one.prompt_ms) for one in ordered if one.key in pids or one.key in before}
 

@@ -22,7 +22,6 @@ from node.agents.pricing import PRICES
 from node.hooks.event import HookEvent
 from node.hooks.protocol import EVENTS
 from node.sessions import detail, store
-from node.sessions.hook_state import HookTurn
 from node.sessions.processes import BY_FOLDER, AgentProcess, AgentProcesses, ProcessLook
 from node.sessions.running import RunningSessions
 from node.sessions.scan import roots
@@ -174,11 +173,6 @@ class Watcher:
         if (log := self._listing.log((agent, session))) is not None:
             log.answer(lambda _, asked_ms: max(asked_ms, self._clock().wall_ms))
             self._update((agent, session))
-
-    def hook_turns(self, agent: str, session: str) -> tuple[HookTurn, ...]:
-        """Return the latest turns of a session as its hooks have reported them, oldest first."""
-        log = self._listing.log((agent, session))
-        return log.turns() if log else ()
 
     def decisions(self, limit: int = 100) -> list[PromptDecision]:
         """List the user's answers to permission prompts that the hive has not stored yet, oldest first.

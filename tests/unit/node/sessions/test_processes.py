@@ -37,7 +37,7 @@ def note(folder, pid, session="s", start=None, **more):
 
 
 def look(folder, now=None):
-    return AgentProcesses([folder], [str(folder / "rollouts")]).look(now or read_clock())
+    return AgentProcesses([folder], [str(folder / "rollouts")]).look(now or read_clock()).found
 
 
 def test_a_running_process_with_a_status_of_its_own(tmp_path, sleeper):
@@ -104,10 +104,10 @@ def test_idleness_needs_two_samples(tmp_path, sleeper):
     note(tmp_path, sleeper.pid)
     processes = AgentProcesses([tmp_path], [str(tmp_path / "rollouts")])
     begun = read_clock()
-    assert processes.look(begun)[0].life.quiet_since_ms is None
-    assert processes.look(Now(begun.wall_ms, begun.steady_s + 1))[0].life.quiet_since_ms is None
+    assert processes.look(begun).found[0].life.quiet_since_ms is None
+    assert processes.look(Now(begun.wall_ms, begun.steady_s + 1)).found[0].life.quiet_since_ms is None
     later = Now(begun.wall_ms + int(SAMPLE_S * 1000), begun.steady_s + SAMPLE_S)
-    assert abs(processes.look(later)[0].life.quiet_since_ms - begun.wall_ms) <= 1
+    assert abs(processes.look(later).found[0].life.quiet_since_ms - begun.wall_ms) <= 1
 
 
 def used_ticks(pid):
@@ -127,7 +127,7 @@ def test_a_process_that_uses_the_processor_is_not_idle(tmp_path):
         while used_ticks(busy.pid) < before + 40 and time.monotonic() < deadline:
             time.sleep(0.02)
         later = Now(now.wall_ms + int(SAMPLE_S * 1000), now.steady_s + SAMPLE_S)
-        assert processes.look(later)[0].life.quiet_since_ms is None
+        assert processes.look(later).found[0].life.quiet_since_ms is None
     finally:
         busy.kill()
         busy.communicate()
@@ -146,12 +146,12 @@ def test_a_codex_process_is_recognised_by_its_open_transcript(tmp_path):
         found = []
         while not found and time.monotonic() < deadline:
             now = read_clock()
-            found = processes.look(Now(now.wall_ms, time.monotonic() * 100))
+            found = processes.look(Now(now.wall_ms, time.monotonic() * 100)).found
         assert [(running.pid, running.path, running.life.state) for running in found] == [(process.pid, os.path.realpath(path), "alive")]
     finally:
         process.kill()
         process.wait()
-    assert processes.look(read_clock()) == []
+    assert processes.look(read_clock()).found == []
 
 
 def test_a_missing_folder_has_no_sessions(tmp_path):

@@ -12,7 +12,7 @@ from mesh.base.names import NodeId, OwnerId, base32
 from mesh.base.ports import Entry, Member
 from mesh.records.sealing import FleetSealer
 from node.sessions.session_records import (
-    COUNTERS_S_MIN,
+    DETAILS_S_A_SESSION,
     REFRESH_S,
     PublishedSession,
     fleet_rows,
@@ -57,13 +57,13 @@ def test_a_new_session_goes_out_at_once_and_then_rests():
 
 def test_a_status_change_is_urgent_and_counters_are_not():
     out = {KEY: PublishedSession(BODY, 0)}
-    for change in ({"status": "needs_you"}, {"waiting_for": "Bash make"}, {"branch": "other"}, {"health": ("stuck",)}):
+    for change in ({"status": "needs_you"}, {"waiting_for": "Bash make"}, {"typing": True}, {"health": ("stuck",)}):
         assert plan(states(replace(BODY, **change)), out, members=2, now_s=0.1).publish
     counted = replace(BODY, output=900, cost_micro=17, context_pct=50, last_active_ms=NOW.wall_ms)
     quiet = plan(states(counted), out, members=2, now_s=0.1)
     assert not quiet.publish
-    assert quiet.next_look_s == COUNTERS_S_MIN
-    assert plan(states(counted), out, members=2, now_s=COUNTERS_S_MIN).publish == ((KEY, counted),)
+    assert quiet.next_look_s == DETAILS_S_A_SESSION
+    assert plan(states(counted), out, members=2, now_s=DETAILS_S_A_SESSION).publish == ((KEY, counted),)
 
 
 def test_counters_are_rarer_in_a_large_mesh():

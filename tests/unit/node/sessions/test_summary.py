@@ -16,8 +16,8 @@ from node.sessions.summary import (
     SessionFacts,
     SessionState,
     body_untrusted,
-    chosen,
     fleet_row,
+    newest_first,
     published,
     state_of,
 )
@@ -183,7 +183,7 @@ def test_the_latest_times_can_be_shown():
 def test_every_field_of_a_body_is_shown():
     names = {field.name for field in fields(SessionBody)}
     shown = set(row(body())) | {"since_ms", "input", "output", "cache_read", "cache_write", "cost_micro", "last_active_ms"}
-    assert names <= shown | {"source"}
+    assert names <= shown | {"source", "overdue"}
 
 
 def states(count, **more):
@@ -195,17 +195,10 @@ def states(count, **more):
 
 
 def test_at_most_so_many_ended_sessions_are_listed_newest_first():
-    listed = published(chosen(states(ENDED_PUBLISHED_MAX + 10, status="ended"), 0))
+    listed = published(newest_first(states(ENDED_PUBLISHED_MAX + 10, status="ended", since_ms=None)))
     assert len(listed) == ENDED_PUBLISHED_MAX
     assert listed[0].body.session == f"s-{ENDED_PUBLISHED_MAX + 9:04}"
 
 
-def test_old_sessions_are_listed_only_while_they_live():
-    old = states(2)
-    assert chosen(old, 5_000) == []
-    living = replace(old[0], alive=True)
-    assert chosen([old[1], living], 5_000) == [living]
-
-
 def test_the_list_is_bounded():
-    assert len(published(chosen(states(PUBLISHED_MAX + 5), 0))) == PUBLISHED_MAX
+    assert len(published(states(PUBLISHED_MAX + 5))) == PUBLISHED_MAX

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 import pytest
 import trio
 
-from mesh.base.clock import Now
+from mesh.base.clock import Now, read_clock
 from mesh.base.db import Database, StorageFull
 from mesh.base.errors import OurFault
 from node.agents.transcript import LINE_BYTES_MAX
@@ -636,9 +636,10 @@ async def test_sessions_in_several_folders_are_listed(world, tmp_path):
 
 async def test_a_session_that_only_codexs_background_server_has_open_has_ended(world, tmp_path):
     """The server keeps transcripts open after their terminal was closed."""
-    paths = {}
+    paths, later_ms = {}, read_clock().wall_ms + 60_000
+    world.now = Now(later_ms + 60_000, 0.0)
     for number, name in enumerate(("closed", "used", "at-work")):
-        codex = Codex(name, str(tmp_path / name), source="vscode", at_ms=START_MS + number)
+        codex = Codex(name, str(tmp_path / name), source="vscode", at_ms=later_ms + number)
         (tmp_path / name).mkdir()
         codex.start()
         if name != "at-work":

@@ -44,11 +44,11 @@ def test_what_a_process_is(table: LinuxProcesses | OtherProcesses, parent: tuple
     arguments, folder = table.command(child)
     assert (arguments[:2], folder) == (["sleep", "60"], os.getcwd())
     assert os.path.realpath(tmp_path / "held") in table.open_files(pid)
-    newest_ms = table.newest_child_ms(pid)
-    assert newest_ms is not None
-    assert abs(newest_ms - time.time() * 1000) < 60_000
-    assert table.newest_child_ms(pid, besides="sle") is None
-    assert table.newest_child_ms(child) is None
+    assert (table.children(pid), table.children(child)) == ([child], [])
+    facts = table.facts(child)
+    assert facts is not None
+    assert abs(facts.started_ms - time.time() * 1000) < 60_000
+    assert (table.variable(child, "PATH"), table.variable(child, "ATH")) == (os.environ["PATH"], "")
 
 
 @pytest.mark.parametrize("table", TABLES, ids=["linux", "other"])
@@ -58,7 +58,7 @@ def test_one_that_has_ended_is_gone_before_it_is_collected(table: LinuxProcesses
     assert table.facts(process.pid) is None
     process.wait()
     assert table.command(process.pid) == ([], "")
-    assert (table.facts(process.pid), table.name(process.pid), table.open_files(process.pid), table.newest_child_ms(process.pid)) == (None, "", [], None)
+    assert (table.facts(process.pid), table.name(process.pid), table.open_files(process.pid), table.children(process.pid)) == (None, "", [], [])
 
 
 def test_start_times_are_written_as_claude_code_does(parent: tuple[int, int]) -> None:
