@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
@@ -34,12 +34,15 @@ from node.messages.sessions import (
     SessionRequest,
     TurnPart,
 )
+from node.say.delivery import Delivery
 from node.sessions.conversations import Conversations
 from node.sessions.summary import SessionBody, body_untrusted, fleet_row
 from node.sessions.turns import turns_json
 
 MISSING_S = 5.0
 """Seconds after which a session that its machine no longer lists counts as ended; a starting node lists none."""
+TAKE_UP_MS = 30_000
+"""Time that a session has to begin the turn for a delivered message; then ``wait`` takes it for idle."""
 _ENDED = {"status": "ended", "waiting_for": None, "doing": None}
 _BUSY = ("working", "unknown")
 
@@ -67,13 +70,13 @@ class SessionHandlers:
 
     Attributes:
         channels: Opens channels to the user's other machines.
-        message_pending: Returns whether a session of this machine has a message of ``say`` whose turn has not begun.
+        messages: Delivers the messages of ``say`` to this machine's sessions.
     """
 
     fleet: FleetHandlers
     conversations: Conversations
     channels: Channels
-    message_pending: Callable[[SessionBody], bool] = lambda body: False
+    messages: Delivery | None = None
 
     def by_name(self) -> dict[str, VerbHandler]:
         """Return the handlers by the name of their operation."""
@@ -188,4 +191,12 @@ class SessionHandlers:
             events = await self.conversations.recent_events(*key)
             return [Recent(tuple(RecentEvent(parse_rfc3339_ms(event["at"] or ""), event["kind"], event["text"]) for event in events))]
         bodies = [state.body for state in self.fleet.listed_here() if (state.body.agent, state.body.session) == key]
-        return [PresentState(encode(body), self.message_pending(body)) for body in bodies]
+        return [PresentState(encode(body), self._has_message(body)) for body in bodies]
+
+    def _has_message(self, body: SessionBody) -> bool:
+        """Return whether a message of ``say`` waits for a session, or was just delivered and its status is older."""
+        if self.messages is None:
+            return False
+        delivered_ms = self.messages.delivered_ms(body.agent, body.session) or 0
+        is_fresh = self.fleet.read_clock().wall_ms - delivered_ms < TAKE_UP_MS
+        return self.messages.pending(body.agent, body.session) or (is_fresh and (body.since_ms or 0) <= delivered_ms)

@@ -9,7 +9,7 @@ import trio
 
 from mesh.base.errors import Unreachable
 from mesh.base.names import NodeId
-from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, NOT_SERVED, Incoming
 
 CREDIT_BYTES = 256 * 1024
 INCOMING_MAX = 64
@@ -158,7 +158,7 @@ class FakeChannels:
                 except (trio.WouldBlock, trio.BrokenResourceError):
                     await incoming.channel.aclose("busy")
                 return
-        await incoming.channel.aclose("nobody here serves that purpose")
+        await incoming.channel.aclose(NOT_SERVED)
 
     def incoming(self, purposes: range) -> trio.MemoryReceiveChannel[Incoming]:
         send, receive = trio.open_memory_channel[Incoming](INCOMING_MAX)

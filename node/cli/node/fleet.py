@@ -123,14 +123,17 @@ def answer_hints(console: Console, found: list[FleetRow]) -> dict[str, str]:
 def _answer_hint(row: FleetRow, inbox: list[dict[str, Any]]) -> str:
     """Name ``allow`` only where the row shows all that it would allow."""
     items = [item for item in inbox if item["node"] == row["node"] and row["session"] in (item["session"], item["task"])]
+    items = [item for item in items if item["kind"] in ("permission", "question")]
     if not items:
         return f"answer it in its terminal on {row['name']}"
     item = items[0]
-    whole = item["kind"] == "permission" and item["command"] and item["command"] in (row["waiting_for"] or "") and not item.get("diff")
-    if len(items) > 1 or not whole or item.get("can_answer") is False:
+    if len(items) > 1 or not item.get("how"):
         return "to read and answer it: hivemesh inbox"
-    folder = f"in {item['cwd']}; " if item.get("cwd") else ""
-    return f"{folder}hivemesh allow {item['id'][:12]}, or hivemesh deny {item['id'][:12]}"
+    if item["mode"] not in ("dialog", "pass"):
+        return str(item["how"])
+    if item["can_answer"] and item["form"] == "command" and item["command"] in (row["waiting_for"] or "") and not item["why"]:
+        return f"in {item['cwd']}: {item['how']}" if item["cwd"] else str(item["how"])
+    return f"to read and answer it: hivemesh inbox {item['id'][:12]}"
 
 
 def _print_formatted(console: Console, args: Mapping[str, object], template: str) -> None:

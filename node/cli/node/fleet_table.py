@@ -20,7 +20,7 @@ SUBAGENTS_MAX = 6
 """Running sub-agents that are shown below a session; further ones are counted."""
 
 _SCREEN = (
-    Column("STATUS"), Column("ACTIVE", 2), Column("MACHINE"), Column("PROJECT", 0, 10), Column("SESSION"), Column("TITLE", 1, 20),
+    Column("STATUS"), Column("ACTIVE", 1), Column("MACHINE", 0, 14), Column("PROJECT", 0, 10), Column("SESSION"), Column("TITLE", 2, 16),
     Column("AGENT", 3), Column("BRANCH", 6, 16), Column("MODEL", 8), Column("CONTEXT", 5), Column("TOKENS", 7), Column("COST", 4),
 )  # fmt: skip
 _PIPE = ("STATUS", "MACHINE", "PROJECT", "AGENT", "SESSION", "BRANCH", "MODEL", "TOKENS", "COST", "SEEN", "ACTIVE", "TITLE", "")
@@ -49,7 +49,7 @@ def screen_lines(rows: Sequence[FleetRow], hints: Mapping[str, str], now_s: floa
     """
     rows, ids = in_order(rows), {row["session"] for row in rows}
     # Titles get their room before the less important columns do.
-    heads = [head._replace(least=max(head.least, columns - 110, min(36, columns - 64))) if head.head == "TITLE" else head for head in _SCREEN]
+    heads = [head._replace(least=max(head.least, columns - 110, min(36, columns - 62))) if head.head == "TITLE" else head for head in _SCREEN]
     cells = [_cells(row, ids, now_s) for row in rows]
     head, *table = table_lines(heads, [[found[one.head] for one in heads] for found in cells], columns=columns, colour=colour)
     lines = [painted(head, _DIM, colour)]

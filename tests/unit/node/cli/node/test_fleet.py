@@ -1,10 +1,20 @@
-"""The table of the fleet says where it is not complete."""
+"""The table of the fleet, and the templates of ``--format``."""
 
 from __future__ import annotations
 
-from node.cli.node.fleet import ENDED_PUBLISHED_MAX, _cut
-from node.cli.node.fleet_table import short_id
+from contextlib import suppress
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from mesh.base.errors import Usage
+from node.cli.node.fleet import ENDED_PUBLISHED_MAX, _answer_hint, _cut
+from node.cli.node.fleet_format import FIELDS, formatted
+from node.cli.node.fleet_table import screen_lines, short_id
+from node.cli.text_width import width_of
 from node.sessions import summary
+from tests.unit.node.api.test_fleet_filter import NOW_MS, row
 
 
 def test_machines_with_as_many_ended_sessions_as_are_published_may_have_more() -> None:
@@ -17,3 +27,57 @@ def test_machines_with_as_many_ended_sessions_as_are_published_may_have_more() -
 def test_ids_are_as_long_as_it_takes_to_tell_them_apart() -> None:
     ids = {"01a2a971-29bd-7971", "01a2a971-2cf4-72e2", "3f1c9a52-6d0b-4c1e"}
     assert sorted(short_id(session, ids) for session in ids) == ["01a2a971-29", "01a2a971-2c", "3f1c9a52"]
+
+
+def subagent(name: str, status: str, parent: str | None = None) -> dict[str, object]:
+    return {"id": name, "parent": parent, "depth": 2 if parent else 1, "kind": "Explore", "title": name, "status": status, "doing": None}
+
+
+MORNING = [
+    row("9d41c07a-1", "ended", 7, title="Upgrade the payment client to version 4", health=["died"], last_words="Now the tests. " * 16),
+    row("77aa01bc-1", title="請求書の丸め誤差を修正する" * 3, doing="Bash: pytest\x1b[2J", project="storefront", subagents_omitted=0,
+        subagents=[subagent("find callers", "ended"), subagent("read docs", "working", "find callers"), subagent("over", "ended")]),
+    row("3f1c9a52-1", "needs_you", 1, title="Fix VAT rounding in invoices", waiting_for="Bash: make release", name="mac-mini", cost_usd=1.2),
+    row("5be2d810-1", "your_turn", 2, title="Rename the queue", last_words="Done.", stale=True, age_s=300),
+]  # fmt: skip
+
+
+@pytest.mark.parametrize("columns", [80, 160])
+def test_the_morning_fits_the_terminal_in_the_order_of_urgency(columns: int) -> None:
+    lines = screen_lines(MORNING, {"3f1c9a52-1": "hivemesh allow abc"}, NOW_MS / 1000, columns=columns, colour=False)
+    text = "\n".join(lines)
+    assert max(map(width_of, lines)) <= columns
+    wanted = ["needs_you", "Fix VAT rounding", "make release", "hivemesh allow abc", "your_turn", "not heard for 5m", "Done.", "pytest\\x1b"]
+    places = [text.index(one) for one in (*wanted, "find callers", "      └ working", " 7h ", "Upgrade the pay", '[died] "Now the tests')]
+    assert places == sorted(places)
+    assert "over" not in text
+    assert ("COST" in lines[0]) == (columns == 160)
+
+
+def test_next_15_allow_is_named_only_where_all_of_the_request_is_shown() -> None:
+    asking = MORNING[2]
+    item = {"id": "abc", "node": asking["node"], "session": asking["session"], "task": None, "kind": "permission", "mode": "dialog"}
+    item |= {"form": "command", "command": "make release", "cwd": "/shop", "why": None, "can_answer": True, "how": "hivemesh allow abc"}
+    assert _answer_hint(asking, [item]) == "in /shop: hivemesh allow abc"
+    for other in ({"command": "make release; rm x"}, {"form": "diff"}, {"can_answer": False}, {"why": "a rule asks"}):
+        assert _answer_hint(asking, [item | other]).endswith("hivemesh inbox abc")
+    assert _answer_hint(asking, [item | {"kind": "problem"}]) == "answer it in its terminal on mac-mini"
+
+
+def test_format_fills_fields() -> None:
+    assert formatted(r"{project:<6}|{session:.4}\t{cost_usd:>5.2f} {{{doing}}} {stale}", MORNING[2]) == "proj  |3f1c\t 1.20 {-} false"
+    assert formatted("{title}", {"title": "{cwd}\n"}) == "{cwd}\\n"
+
+
+@pytest.mark.parametrize("template", ["{project.__class__}", "{tokens[input]}", "{}", "{0}", "{project!r}", "{nope}"])
+def test_format_names_the_fields_for_anything_else(template: str) -> None:
+    with pytest.raises(Usage) as error:
+        formatted(template, {})
+    assert "project, title" in error.value.hint
+
+
+@given(st.sampled_from(FIELDS), st.text("<>^.f019{}", max_size=6))
+def test_format_fails_only_as_wrong_usage(name: str, spec: str) -> None:
+    for one in MORNING:
+        with suppress(Usage):
+            assert len(formatted(f"{{{name}:{spec}}}", one)) < 1100
