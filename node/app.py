@@ -85,7 +85,8 @@ from node.messages.purposes import refusal
 from node.sessions import store as sessions_store
 from node.sessions.conversations import Conversations
 from node.sessions.publisher import SessionPublisher
-from node.sessions.watcher import Watcher, run_watch
+from node.sessions.service import run_sessions
+from node.sessions.watcher import Watcher
 from node.system.port_owner import port_taken
 from node.tasks.api import Tasks, open_tasks
 from node.tasks.inbox.notify import Notifier
@@ -444,7 +445,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         open_say(base.home, base.live, replica, overlay, watcher, hooks, journal) as say,
         trio.open_nursery() as nursery,
     ):
-        nursery.start_soon(run_watch, watcher)
+        nursery.start_soon(run_sessions, watcher, hooks, journal, base.home, read_clock)
         last_look = LastLook(base.stores.mesh, replica, base.sealer)
         fleet = FleetHandlers(replica, watcher, base.sealer, read_clock, last_look, runs.agent_sessions, lambda: base.live.current.rules)
         shown = SessionHandlers(fleet, Conversations(base.stores.sessions, watcher, redact), overlay)
