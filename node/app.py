@@ -448,7 +448,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         nursery.start_soon(run_sessions, watcher, hooks, journal, base.home, read_clock)
         last_look = LastLook(base.stores.mesh, replica, base.sealer)
         fleet = FleetHandlers(replica, watcher, base.sealer, read_clock, last_look, runs.agent_sessions, lambda: base.live.current.rules)
-        shown = SessionHandlers(fleet, Conversations(base.stores.sessions, watcher, redact), overlay)
+        shown = SessionHandlers(fleet, Conversations(base.stores.sessions, watcher, redact), overlay, say.delivery)
         hooks.observe(shown.conversations.hook_rows.observe)
         callers = Callers(watcher, replica, runs.task)
         knowledge = HiveHandlers(curator, watcher, trio.Lock())

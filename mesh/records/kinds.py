@@ -113,7 +113,7 @@ WAITING = 33
 LESSON = 48
 ACCEPTANCE = 49
 FORGOTTEN = 50
-LOOKED = 51
+LAST_LOOK = 51
 
 _TABLE = (
     KindRule(CERTIFICATE, "certificate", Category.CONTROL, {Role.ADMIN: _ANYONE}, True, None, 4096, 1024),
@@ -145,7 +145,7 @@ _TABLE = (
     KindRule(ACCEPTANCE, "acceptance", Category.HIVE, {Role.MEMBER: _OWN}, False, 180 * DAY_MS, 200, 512),
     # The rules of an unknown kind: versions without this kind must compute the same category and lifetime.
     KindRule(FORGOTTEN, "forgotten", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
-    KindRule(LOOKED, "last look", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
+    KindRule(LAST_LOOK, "last look", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
 )
 
 KINDS: dict[int, KindRule] = {rule.number: rule for rule in _TABLE}

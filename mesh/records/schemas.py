@@ -143,5 +143,5 @@ BODIES: dict[int, BodyCheck] = {
     kinds.LESSON: _sealed,
     kinds.ACCEPTANCE: _sealed,
     kinds.FORGOTTEN: _forgotten,
-    kinds.LOOKED: _sealed,
+    kinds.LAST_LOOK: _sealed,
 }

@@ -76,7 +76,7 @@ class SessionHandlers:
     fleet: FleetHandlers
     conversations: Conversations
     channels: Channels
-    messages: Delivery | None = None
+    messages: Delivery
 
     def by_name(self) -> dict[str, VerbHandler]:
         """Return the handlers by the name of their operation."""
@@ -195,8 +195,6 @@ class SessionHandlers:
 
     def _has_message(self, body: SessionBody) -> bool:
         """Return whether a message of ``say`` waits for a session, or was just delivered and its status is older."""
-        if self.messages is None:
-            return False
         delivered_ms = self.messages.delivered_ms(body.agent, body.session) or 0
         is_fresh = self.fleet.read_clock().wall_ms - delivered_ms < TAKE_UP_MS
         return self.messages.pending(body.agent, body.session) or (is_fresh and (body.since_ms or 0) <= delivered_ms)

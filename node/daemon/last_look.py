@@ -14,7 +14,7 @@ import trio
 from mesh.base.db import Database
 from mesh.base.errors import MeshError
 from mesh.base.ports import Sealer
-from mesh.records.kinds import DAY_MS, LOOKED, SKEW_MS
+from mesh.records.kinds import DAY_MS, LAST_LOOK, SKEW_MS
 from mesh.replica import store
 from mesh.replica.replica import Replica
 
@@ -47,7 +47,7 @@ class LastLook:
 
     def at_ms(self) -> int:
         """Return the time of the last look, or 0 for never; a time in the future is a wrong clock's, and is ignored."""
-        found = [self._sealer.unseal(entry.body, entry.author) for entry in self._replica.entries(LOOKED)]
+        found = [self._sealer.unseal(entry.body, entry.author) for entry in self._replica.entries(LAST_LOOK)]
         times = (int.from_bytes(plain[:_TIME_BYTES]) for plain in (*found, store.fact(self._database.reader, _FACT)) if plain)
         return max((at_ms for at_ms in times if at_ms <= self._replica.now_ms() + SKEW_MS), default=0)
 
@@ -60,8 +60,8 @@ class LastLook:
         now_ms = self._replica.now_ms()
         if now_ms - self.at_ms() >= STEP_MS:
             await self._store(now_ms)
-            await self._replica.publish(LOOKED, b"look", self._sealer.seal(now_ms.to_bytes(_TIME_BYTES)))
-            self._replica.wake({LOOKED})
+            await self._replica.publish(LAST_LOOK, b"look", self._sealer.seal(now_ms.to_bytes(_TIME_BYTES)))
+            self._replica.wake({LAST_LOOK})
 
     async def run(self, list_since: Callable[[int], None]) -> None:
         """Store the looks on other machines, and keep the sessions listed that ended since, until cancelled.
@@ -70,7 +70,7 @@ class LastLook:
             list_since: Keeps this machine's sessions listed that ended after a time.
         """
         looks: deque[int] = deque(maxlen=LINGER_MS // STEP_MS + 1)
-        with self._replica.changes({LOOKED}) as changes:
+        with self._replica.changes({LAST_LOOK}) as changes:
             while True:
                 at_ms, now_ms = self.at_ms(), self._replica.now_ms()
                 if at_ms and at_ms not in looks:

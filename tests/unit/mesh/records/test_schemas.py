@@ -57,7 +57,7 @@ LARGEST: dict[int, tuple[bytes, bytes]] = {
         for kind in (kinds.SESSION, kinds.WAITING, kinds.LESSON)
     },
     kinds.FORGOTTEN: (NODE, encode(ForgottenBody(1 << 48))),
-    kinds.LOOKED: (b"look", encode(SealedBody(65535, bytes(8 + SEAL_OVERHEAD_BYTES)))),
+    kinds.LAST_LOOK: (b"look", encode(SealedBody(65535, bytes(8 + SEAL_OVERHEAD_BYTES)))),
     kinds.ACCEPTANCE: (bytes(32), encode(SealedBody(65535, bytes(400 + SEAL_OVERHEAD_BYTES)))),
 }  # fmt: skip
 ABOUT = {kinds.CERTIFICATE, kinds.EXPULSION, kinds.GRANT, kinds.GRANT_REVOCATION}

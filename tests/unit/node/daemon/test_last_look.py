@@ -6,7 +6,7 @@ from pathlib import Path
 
 import trio
 
-from mesh.records.kinds import DAY_MS, LOOKED
+from mesh.records.kinds import DAY_MS, LAST_LOOK
 from node.daemon.last_look import LastLook
 from tests.fakes.overlays import Clock, founder, open_machine, open_two, until
 
@@ -18,11 +18,11 @@ async def test_a_look_is_stored_on_the_other_machines_of_the_owner(tmp_path: Pat
         async with trio.open_nursery() as nursery:
             nursery.start_soon(there.run, listed_since.append)
             await here.record()
-            await until(lambda: listed_since and guest.replica.entries(LOOKED))
+            await until(lambda: listed_since and guest.replica.entries(LAST_LOOK))
             nursery.cancel_scope.cancel()
         assert bens.at_ms() == 0
-        await one.replica.withdraw(LOOKED, b"look")
-        await until(lambda: not mine.replica.entries(LOOKED))
+        await one.replica.withdraw(LAST_LOOK, b"look")
+        await until(lambda: not mine.replica.entries(LAST_LOOK))
         assert LastLook(mine.database, mine.replica, mine.sealer).at_ms() == here.at_ms() == listed_since[0] > 0
 
 
