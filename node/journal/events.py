@@ -18,7 +18,7 @@ EVENTS = (
     *("session.started", "session.status", "session.ended"),
     *("gate.decided", "rule.added", "rule.removed"),
     *("inbox.asked", "inbox.answered", "inbox.expired"),
-    *("say.queued", "say.delivered", "say.dropped"),
+    *("say.queued", "say.handed", "say.delivered", "say.dropped"),
     *(f"task.{state}" for state in _TASK_STATES),
 )
 TEXT_BYTES_MAX = 1_024
