@@ -14,6 +14,7 @@ from node.agents.transcript import (
     TEXT_CHARS_MAX,
     ToolCall,
     mapping,
+    objects,
     subject_of,
     word,
 )
@@ -27,7 +28,7 @@ QUESTION_TOOLS = frozenset({"AskUserQuestion", "ExitPlanMode", "request_user_inp
 """Tools that ask the user a question instead of a permission; the hive learns nothing from the answers."""
 
 _EDIT_TOOLS = frozenset({"Edit", "MultiEdit", "Write", "NotebookEdit", "replace", "write_file", "edit", "multiedit", "write"})
-_PATCH_TOOLS = frozenset({"apply_patch", "patch"})
+_PATCH_TOOLS = frozenset({"apply_patch", "patch", "exec_command"})
 _PATCH_PATH = re.compile(r"^\*\*\* (?:(?:Add|Update|Delete) File|Move to): ([^\r\n]+)", re.MULTILINE)
 
 
@@ -35,7 +36,10 @@ def tool_call(call_id: str, tool: str, arguments: dict[str, Any]) -> ToolCall:
     """Describe a call from its arguments, as a transcript or a hook gives them."""
     edits = edited_paths(tool, arguments)
     asks = arguments.get("sandbox_permissions") == "require_escalated" or arguments.get("with_escalated_permissions") is True
-    subject = " ".join(edits)[:TEXT_CHARS_MAX] or subject_of(arguments)
+    subject = " ".join(edits)[:TEXT_CHARS_MAX] if edits and tool != "exec_command" else subject_of(arguments)
+    if tool in QUESTION_TOOLS:
+        asked = [word(one.get("question"), TEXT_CHARS_MAX) or "" for one in objects(arguments.get("questions"))]
+        subject = " ".join(asked).strip()[:TEXT_CHARS_MAX] or word(arguments.get("plan"), TEXT_CHARS_MAX) or subject
     return ToolCall(call_id, tool, subject, asks, tool in QUESTION_TOOLS, edits, arguments)
 
 
@@ -43,8 +47,12 @@ def _first(arguments: dict[str, Any], *keys: str) -> str:
     return next((text for key in keys if (text := word(arguments.get(key), EDIT_CHARS_MAX))), "")
 
 
-def _patch(arguments: dict[str, Any]) -> str:
-    return _first(arguments, "input", "patch", "patchText", "command")
+def _patch(tool: str, arguments: dict[str, Any]) -> str:
+    """Return the patch of a call, or an empty text; Codex's older models pass it in a shell command."""
+    if tool not in _PATCH_TOOLS:
+        return ""
+    text = _first(arguments, "input", "patch", "patchText", "command", "cmd")
+    return text if tool != "exec_command" or text.startswith("apply_patch") else ""
 
 
 def edited_paths(tool: str, arguments: dict[str, Any]) -> tuple[str, ...]:
@@ -53,15 +61,15 @@ def edited_paths(tool: str, arguments: dict[str, Any]) -> tuple[str, ...]:
         path = _first(arguments, "file_path", "filePath", "notebook_path")
         return (path[:PATH_CHARS_MAX],) if path else ()
     if tool in _PATCH_TOOLS:
-        return tuple(found[1][:PATH_CHARS_MAX] for found in itertools.islice(_PATCH_PATH.finditer(_patch(arguments)), CALLS_MAX))
+        return tuple(found[1][:PATH_CHARS_MAX] for found in itertools.islice(_PATCH_PATH.finditer(_patch(tool, arguments)), CALLS_MAX))
     return ()
 
 
 def diff_of(tool: str, arguments: dict[str, Any]) -> str | None:
     """Return the change that a call makes, as lines with ``+`` and ``-``, not redacted; None if it edits no file."""
-    if tool not in _EDIT_TOOLS and tool not in _PATCH_TOOLS:
+    if tool not in _EDIT_TOOLS and not _patch(tool, arguments):
         return None
-    lines = _patch(arguments).splitlines() if tool in _PATCH_TOOLS else _diff_lines(arguments)
+    lines = _patch(tool, arguments).splitlines() if tool in _PATCH_TOOLS else _diff_lines(arguments)
     shown = list(itertools.islice(lines, DIFF_LINES_MAX + 1))
     return "\n".join(shown if len(shown) <= DIFF_LINES_MAX else [*shown[:-1], "…"])
 

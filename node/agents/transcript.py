@@ -2,7 +2,7 @@
 
 Transcripts are internal files of other programs: formats change with versions, crashes leave incomplete lines, and
 models choose the text. So the parsers convert each line to a few typed values, ignore unknown kinds, and count
-unreadable lines.
+unreadable lines. The types that are made for every line are not frozen dataclasses, which are slow to create.
 """
 
 from __future__ import annotations
@@ -12,8 +12,10 @@ import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from enum import Enum
+from enum import StrEnum
 from typing import Annotated, Any
+
+import msgspec
 
 from mesh.base import printable
 from mesh.base.codec import Range, Size
@@ -43,7 +45,7 @@ class BadLine(PeerFault):
     kind = "bad_line"
 
 
-class Kind(Enum):
+class Kind(StrEnum):
     """Kind of a transcript line, by its effect on the session's state."""
 
     START = "start"
@@ -67,13 +69,16 @@ class Kind(Enum):
     USAGE = "usage"
     """Token usage only."""
     RAN = "ran"
-    """A command has finished, with its start and end time."""
+    """A command has finished, with its start and end time; the call's result follows."""
+    PATCHED = "patched"
+    """A patch was applied or refused; the call's result follows."""
+    SPAWNED = "spawned"
+    """A call has started a sub-agent; its result follows."""
     TITLE = "title"
     """The session's title."""
 
 
-@dataclass(frozen=True, slots=True)
-class Owner:
+class Owner(msgspec.Struct, frozen=True, gc=False):
     """The session of a transcript, as far as its path shows.
 
     Attributes:
@@ -85,8 +90,7 @@ class Owner:
     helper: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class TokenUsage:
+class TokenUsage(msgspec.Struct, frozen=True, gc=False):
     """Token usage of one reply of a model.
 
     Attributes:
@@ -122,7 +126,7 @@ class StatedCost:
     micro: Annotated[int, Range(0, TOKENS_MAX)]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ToolCall:
     """One tool call.
 
@@ -143,7 +147,7 @@ class ToolCall:
     input: dict[str, Any] = field(default_factory=dict, compare=False, repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ToolResult:
     """Result of one tool call.
 
@@ -178,8 +182,7 @@ class QuotaNote:
     resets_at_ms: int | None
 
 
-@dataclass(frozen=True, slots=True)
-class Row:
+class Row(msgspec.Struct, gc=False):
     """One parsed line of a transcript. None means unknown.
 
     Attributes:
@@ -189,7 +192,7 @@ class Row:
         person: A person uses this session, not a script.
         helper: The line belongs to a helper (subagent).
         final: The reply states that it ends the turn.
-        text: First text of the line, not redacted.
+        text: Prose, title or error message, not redacted.
         context_tokens: Tokens in the model's context after this reply.
         window_tokens: Size of the model's context.
         total: ``usage`` is the total so far and replaces earlier totals.
@@ -200,7 +203,16 @@ class Row:
         waited_ms: Time that a command waited before it ran.
         ran_ms: Time that a command has run which still goes on.
         costs: Cost of the whole session so far, by model.
+        cost: Cost of this reply.
         subagent: Id of the sub-agent that wrote the line.
+        started_by: Id of the sub-agent that started this one.
+        started_in: Id of the tool call that started this sub-agent.
+        role: Type of this sub-agent.
+        message_id: Id of the message, which later lines may continue or repeat.
+        edited: Files that have been changed.
+        failed: The agent gave up the turn, with the error in ``text``.
+        closed: The agent ended the session in order.
+        named: The user chose the title.
     """
 
     kind: Kind
@@ -212,6 +224,7 @@ class Row:
     model: str | None = None
     person: bool | None = None
     helper: bool = False
+    subagent: str | None = None
     final: bool = False
     text: str = ""
     usage: TokenUsage | None = None
@@ -228,7 +241,15 @@ class Row:
     waited_ms: int | None = None
     ran_ms: int | None = None
     costs: tuple[StatedCost, ...] = ()
-    subagent: str | None = None
+    cost: StatedCost | None = None
+    started_by: str | None = None
+    started_in: str | None = None
+    role: str | None = None
+    message_id: str | None = None
+    edited: tuple[str, ...] = ()
+    failed: bool = False
+    closed: bool = False
+    named: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,23 +285,26 @@ def load_object_untrusted(line: bytes) -> dict[str, Any]:
         line: Any bytes; more than LINE_BYTES_MAX are refused before parsing.
 
     Returns:
-        The object.
+        The object; bytes that are not UTF-8 are replaced, so that they cost one character.
 
     Raises:
-        BadLine: The line is not one JSON object in UTF-8.
+        BadLine: The line is not one JSON object.
     """
     if len(line) > LINE_BYTES_MAX:
         raise BadLine("the line is too long")
     try:
-        value = json.loads(line)
-    except (ValueError, RecursionError):
-        raise BadLine("the line is not JSON") from None
+        value = msgspec.json.decode(line)
+    except (msgspec.DecodeError, ValueError, RecursionError):
+        try:  # The slower parser also takes half surrogates and numbers out of range.
+            value = json.loads(line.decode("utf-8-sig", errors="replace"))
+        except (ValueError, RecursionError):
+            raise BadLine("the line is not JSON") from None
     if type(value) is not dict:
         raise BadLine("the line is not a record")
     return value
 
 
-_START = re.compile(rb'\{"(?:parentUuid|timestamp|type)"')
+_START = re.compile(rb'\{"(?:parentUuid"|timestamp"|type":"(?:user|assistant|system)"|type": |id":"[\w-]{1,64}","timestamp")')
 SALVAGE_TRIES_MAX = 8
 """Positions in an unreadable line where a complete record may start; further ones are not tried."""
 
@@ -328,15 +352,20 @@ def mapping(value: Any) -> dict[str, Any]:
     return value if type(value) is dict else {}
 
 
+def objects(value: Any) -> list[dict[str, Any]]:
+    """Return the objects among the first CALLS_MAX items of a list from parsed JSON."""
+    return [item for item in value[:CALLS_MAX] if type(item) is dict] if type(value) is list else []
+
+
 def text_of(content: Any, chars_max: int) -> str:
     """Return the text of a message's content, which is a string or a list of blocks with a field ``text``."""
     if type(content) is list:
-        texts = [block.get("text") for block in content[:CALLS_MAX] if type(block) is dict]
+        texts = [block.get("text") for block in objects(content)]
         content = "\n".join([text[:chars_max] for text in texts if type(text) is str and text])
     return word(content, chars_max) or ""
 
 
-_SUBJECT_KEYS = ("command", "cmd", "file_path", "notebook_path", "path", "url", "query", "pattern", "description")
+_SUBJECT_KEYS = ("command", "cmd", "file_path", "filePath", "notebook_path", "path", "url", "query", "pattern", "description", "input")
 
 
 def subject_of(arguments: dict[str, Any]) -> str:
@@ -354,7 +383,10 @@ def subject_of(arguments: dict[str, Any]) -> str:
             return encodable(value[:TEXT_CHARS_MAX])
         if type(value) is list and value and all(type(part) is str for part in value):
             return encodable(" ".join(value)[:TEXT_CHARS_MAX])
-    return encodable(json.dumps(arguments, sort_keys=True, ensure_ascii=False)[:TEXT_CHARS_MAX]) if arguments else ""
+    try:
+        return encodable(json.dumps(arguments, sort_keys=True, ensure_ascii=False)[:TEXT_CHARS_MAX]) if arguments else ""
+    except RecursionError:
+        return ""
 
 
 def one_line(text: str, bytes_max: int) -> str:
@@ -375,6 +407,8 @@ def one_line(text: str, bytes_max: int) -> str:
 
 def fit(text: str, bytes_max: int) -> str:
     """Cut a text to a number of UTF-8 bytes without splitting a character; characters that cannot be encoded are dropped."""
+    if text.isascii() and len(text) <= bytes_max:
+        return text
     data = text.encode(errors="ignore")
     if len(data) <= bytes_max:
         return data.decode()

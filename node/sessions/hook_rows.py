@@ -8,8 +8,9 @@ from __future__ import annotations
 import itertools
 from collections import OrderedDict, deque
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Any
+
+from msgspec.structs import replace
 
 from node.agents.calls import tool_call
 from node.agents.transcript import NAME_CHARS_MAX, Kind, Row, ToolCall, ToolResult

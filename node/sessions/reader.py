@@ -7,7 +7,9 @@ thread.
 
 from __future__ import annotations
 
+import glob
 import hashlib
+import io
 import os
 import re
 import sys
@@ -16,12 +18,24 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import BinaryIO, cast
 
+import msgspec
+
 from mesh.base.clock import parse_rfc3339_ms
 from node.agents.formats import FORMATS
-from node.agents.transcript import LINE_BYTES_MAX, BadLine, Row, TokenUsage, salvage
+from node.agents.transcript import LINE_BYTES_MAX, BadLine, Row, TokenUsage, load_object_untrusted, salvage
+from node.sessions import opencode_db
 from node.sessions.store import ReadPosition
-from node.sessions.transcript_state import PromptOutcome, Redact, TranscriptReducer, TranscriptState
-from node.system.files import open_plain
+from node.sessions.summary import Workspace
+from node.sessions.transcript_state import (
+    EMPTY,
+    VERSION,
+    PromptOutcome,
+    Redact,
+    TranscriptReducer,
+    TranscriptState,
+)
+from node.sessions.workspace import read_place
+from node.system.files import open_plain, read_plain
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -33,15 +47,20 @@ HEAD_BYTES = 1_024
 TAIL_BYTES = 64
 ANSWERS_MAX = 1_000
 """Permission answers read from one file at a time; the rest of the file is read in the next pass."""
+SIDECAR_BYTES_MAX = 128 << 10
+"""Bytes read from the end of a file that describes transcripts, such as Codex's list of titles; the rest is ignored."""
 PACKED_BYTES_MAX = 1 << 30
 """Unpacked bytes that are read of a transcript that Codex has compressed; the rest is ignored."""
 
+PlaceOf = Callable[[str | None], Workspace]
+_Freeze = Callable[[TranscriptReducer], TranscriptState]
+
+_START = ReadPosition("", "", "", False, 0, 0, 0, 0, 0, False, 0, b"", b"", 0, 0, 0, EMPTY)
 _STAMP = re.compile(rb'"timestamp" ?: ?"([^"]{10,40})"')
 
 
-@dataclass(frozen=True, slots=True)
-class TranscriptFile:
-    """A transcript file on disk.
+class TranscriptFile(msgspec.Struct, frozen=True, gc=False):
+    """A transcript file on disk, or a session in opencode's database.
 
     Attributes:
         session: Session id from the file's path, or empty.
@@ -58,7 +77,7 @@ class TranscriptFile:
     mtime_ns: int
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ReadOutcome:
     """Result of reading one file.
 
@@ -78,10 +97,9 @@ class ReadOutcome:
 
 @dataclass(slots=True)
 class _Progress:
-    """Intermediate results while one file is read."""
+    """Intermediate results while one transcript is read."""
 
     reducer: TranscriptReducer
-    parse: Callable[[bytes], Sequence[Row]]
     usages: dict[str, TokenUsage] = field(default_factory=dict)
     answers: list[PromptOutcome] = field(default_factory=list)
     lines: int = 0
@@ -89,24 +107,33 @@ class _Progress:
     oversized: int = 0
     last_ms: int = 0
 
-    def take(self, line: bytes) -> None:
-        """Process a complete line; an invalid one is counted, and a complete record after an incomplete one is used."""
-        if not line.strip():
-            return
-        self.lines += 1
-        rows, valid = _parse_line(self.parse, line)
-        self.bad += not valid
-        for row in rows:
-            self._apply(row)
+    def take(self, lines: list[bytes]) -> None:
+        """Process complete lines; an invalid one is counted, and a complete record after an incomplete one is used."""
+        parse = FORMATS[self.reducer.agent].parse
+        for line in lines:
+            if len(line) > LINE_BYTES_MAX:
+                self.skip(line[:4096] + line[-4096:])
+                continue
+            try:
+                rows = parse(line)
+            except BadLine:
+                if line.isspace():
+                    continue
+                self.bad += 1
+                rows = _salvaged(parse, line)
+            self.lines += 1
+            for row in rows:
+                self.apply(row)
 
-    def _apply(self, row: Row) -> None:
+    def apply(self, row: Row) -> None:
+        """Process one event; Codex names the model only once a turn, so it is added to the usage here."""
         answer = self.reducer.apply(row)
         if answer is not None:
             self.answers.append(answer)
-        if self.reducer.counts(row) and row.usage is not None:
-            known = self.usages.get(row.usage.message_id)
-            if known is None or row.usage.output >= known.output:
-                self.usages[row.usage.message_id] = row.usage
+        if (usage := row.usage) is not None and self.reducer.counts(row):
+            known = self.usages.get(usage.message_id)
+            if known is None or usage.output >= known.output:
+                self.usages[usage.message_id] = usage if usage.model else msgspec.structs.replace(usage, model=self.reducer.model or "unknown")
 
     def skip(self, ends: bytes) -> None:
         """Count a line that is too long; its time is read if it is near the start or end of the line."""
@@ -116,26 +143,38 @@ class _Progress:
             self.last_ms = max(self.last_ms, parse_rfc3339_ms(stamp.decode(errors="replace")) or 0)
 
 
-def _parse_line(parse: Callable[[bytes], Sequence[Row]], line: bytes) -> tuple[Sequence[Row], bool]:
-    """Return the events of a line and whether it is valid; of an invalid one, those of a complete record at its end."""
-    with suppress(BadLine):
-        return parse(line), True
+def _salvaged(parse: Callable[[bytes], Sequence[Row]], line: bytes) -> Sequence[Row]:
+    """Return the events of a complete record at the end of an invalid line."""
     for part in salvage(line):
         with suppress(BadLine):
             rows = parse(part)
             if rows and rows[0].at_ms is not None:
-                return rows, False
-    return (), False
+                return rows
+    return ()
 
 
 def last_rows(agent: str, path: str, bytes_max: int) -> list[Row]:
     """Read the events in the last bytes of a transcript, oldest first and not redacted; empty if it cannot be read."""
-    data = read_end(path, bytes_max)
-    lines = data.split(b"\n")[len(data) == bytes_max :]
-    return [row for line in lines for row in _parse_line(FORMATS[agent].parse, line)[0]]
+    if agent == opencode_db.AGENT:
+        return opencode_db.last_rows(path, bytes_max)
+    form, data = FORMATS[agent], read_end(path, bytes_max)
+    rows: list[Row] = []
+    for line in data.split(b"\n")[len(data) == bytes_max :]:
+        try:
+            rows += form.parse(line)
+        except BadLine:
+            rows += _salvaged(form.parse, line)
+    return list({row.message_id or at: row for at, row in enumerate(rows)}.values()) if form.rewrites else rows
 
 
-def read_new(found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, redact: Redact) -> ReadOutcome | None:
+def read_new(
+    found: TranscriptFile,
+    position: ReadPosition | None,
+    budget_bytes: int,
+    redact: Redact,
+    place_of: PlaceOf = read_place,
+    brief: bool = False,
+) -> ReadOutcome | None:
     """Read the new lines of one transcript.
 
     Args:
@@ -143,13 +182,25 @@ def read_new(found: TranscriptFile, position: ReadPosition | None, budget_bytes:
         position: Position of the last reading, or None.
         budget_bytes: Number of bytes after which to stop at the end of a line.
         redact: Removes secrets and personal data from stored texts.
+        place_of: Finds the project of a folder.
+        brief: Leave out of the state what only the list of sessions needs.
 
     Returns:
         The result, or None if the file cannot be opened or is not a regular file.
     """
+
+    def freeze(reducer: TranscriptReducer) -> TranscriptState:
+        """Return the state to store, with the project that the session had while its repository was there."""
+        place = place_of(reducer.folder)
+        before = position.state.project if position and position.state.folder == reducer.folder else None
+        reducer.project = place.project if place.present else before or place.project
+        return reducer.freeze(redact, brief=brief)
+
+    if found.agent == opencode_db.AGENT:
+        return _read_messages(found, position, budget_bytes, freeze)
     with open_transcript(found.path) as file:
         try:
-            return None if file is None else _read(file, os.fstat(file.fileno()), found, position, budget_bytes, redact)
+            return None if file is None else _read(file, os.fstat(file.fileno()), found, position, budget_bytes, freeze)
         except OSError:
             return None
 
@@ -190,17 +241,37 @@ def read_end(path: str, bytes_max: int) -> bytes:
         return b""
 
 
+def _read_messages(found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, freeze: _Freeze) -> ReadOutcome | None:
+    """Read on in a session of opencode's database; offset and tail are the time and id of its last settled message."""
+    fresh = position is None or position.state.version != VERSION
+    start = _START if fresh or position is None else position
+    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper))
+    read = opencode_db.read_after(found.path, (start.offset, start.tail), budget_bytes, progress.apply)
+    if read is None:
+        return None
+    position = ReadPosition(
+        found.path, found.agent, *_session_of(found, progress.reducer), 0, 0, 0 if read.more else found.size, found.mtime_ns,
+        read.cursor[0], False, 0, b"", read.cursor[1], start.bad + read.bad, 0, progress.reducer.last_ms or 0, freeze(progress.reducer),
+    )  # fmt: skip
+    return ReadOutcome(position, fresh, tuple(progress.usages.values()), (), read.bytes_read, read.messages, read.more)
+
+
 def _read(
-    file: BinaryIO, status: os.stat_result, found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, redact: Redact
+    file: BinaryIO, status: os.stat_result, found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, freeze: _Freeze
 ) -> ReadOutcome:
     head = _at(file, 0, HEAD_BYTES)
     checked = len(head)
     fresh = position is None or not _continues(file, status, position, head)
     if not fresh and position is not None:
         checked += min(position.offset, TAIL_BYTES)
-    start = _start(found, None if fresh else position)
-    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper), FORMATS[found.agent].parse)
+    start = _START if fresh or position is None else position
+    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper))
+    sidecar = _sidecar(found)
+    if sidecar:  # Before the lines for its working folder, and after them because it is newer.
+        progress.apply(sidecar)
     offset, skipping, count, more = _read_lines(file, start.offset, start.skipping, progress, budget_bytes)
+    if sidecar:
+        progress.apply(sidecar)
     more = more and not (isinstance(file, zstd.ZstdFile) and offset >= PACKED_BYTES_MAX)
     reducer = progress.reducer
     moment_ms = max(start.last_ms, progress.last_ms, reducer.last_ms or 0) or status.st_mtime_ns // 1_000_000
@@ -223,19 +294,16 @@ def _read(
         bad=start.bad + progress.bad,
         oversized=start.oversized + progress.oversized,
         last_ms=moment_ms,
-        state=reducer.freeze(redact),
+        state=freeze(reducer),
     )
-    usages = tuple(_with_model(usage, reducer.model) for usage in progress.usages.values())
+    usages = tuple(progress.usages.values())
     return ReadOutcome(position, fresh, usages, tuple(progress.answers), count + checked + tail_bytes, progress.lines, more)
 
 
-def _start(found: TranscriptFile, position: ReadPosition | None) -> ReadPosition:
-    """Return the position to continue from: that of the last reading, or the start of a new file."""
-    if position is not None:
-        return position
-    return ReadPosition(
-        found.path, found.agent, "", False, 0, 0, 0, 0, 0, False, 0, b"", b"", 0, 0, 0, TranscriptState()
-    )  # fmt: skip
+def _sidecar(found: TranscriptFile) -> Row | None:
+    form = FORMATS[found.agent]
+    path = form.sidecar_of(found.path)
+    return form.parse_sidecar(read_end(path, SIDECAR_BYTES_MAX), found.session) if path else None
 
 
 def _continues(file: BinaryIO, status: os.stat_result, position: ReadPosition, head: bytes) -> bool:
@@ -243,7 +311,7 @@ def _continues(file: BinaryIO, status: os.stat_result, position: ReadPosition, h
     shorter = status.st_size < position.offset and not isinstance(file, zstd.ZstdFile)
     if shorter or len(head) < position.head_bytes or _inode(status) != position.inode:
         return False
-    if _hash(head[: position.head_bytes]) != position.head:
+    if _hash(head[: position.head_bytes]) != position.head or position.state.version != VERSION:
         return False
     tail_bytes = min(position.offset, TAIL_BYTES)
     return _hash(_at(file, position.offset - tail_bytes, tail_bytes)) == position.tail
@@ -274,13 +342,11 @@ def _read_lines(
             progress.skip(block[max(0, end - 4096) : end])
             offset += end + 1
             block, skipping = block[end + 1 :], False
-        *lines, rest = (rest + block).split(b"\n")
-        for line in lines:
-            offset += len(line) + 1
-            if len(line) > LINE_BYTES_MAX:
-                progress.skip(line[:4096] + line[-4096:])
-            else:
-                progress.take(line)
+        offset += len(rest) + len(block)
+        lines = io.BytesIO(rest + block).readlines()  # Several times as fast as split.
+        rest = lines.pop() if lines and not block.endswith(b"\n") else b""
+        offset -= len(rest)
+        progress.take(lines)
         if len(rest) > LINE_BYTES_MAX:
             offset += len(rest)
             rest, skipping = b"", True
@@ -293,27 +359,30 @@ def _take_last(rest: bytes, progress: _Progress) -> bool:
     """Process a last line without a newline if it is complete; part of a record is never valid JSON."""
     if not rest.rstrip().endswith(b"}"):
         return False
-    bad = progress.bad
-    progress.take(rest)
-    if progress.bad == bad:
-        return True
-    progress.bad, progress.lines = bad, progress.lines - 1
-    return False
+    try:
+        load_object_untrusted(rest)
+    except BadLine:
+        return False
+    progress.take([rest])
+    return True
 
 
 def _session_of(found: TranscriptFile, reducer: TranscriptReducer) -> tuple[str, bool]:
     """Return the session that a file belongs to, and whether it is a helper's; from the path if possible, else from its lines."""
     session = reducer.parent or found.session or reducer.session
+    if not session and found.agent == "gemini":
+        session = reducer.session = _resumed_session(found.path)
     return (session or "unknown")[:64], found.helper or reducer.parent is not None
 
 
-def _with_model(usage: TokenUsage, model: str | None) -> TokenUsage:
-    """Add the model to a usage record without one; Codex names the model only once a turn."""
-    if usage.model:
-        return usage
-    return TokenUsage(
-        usage.message_id, model or "unknown", usage.input, usage.output, usage.cache_read, usage.write_5m, usage.write_1h
-    )
+def _resumed_session(path: str) -> str | None:
+    """Find the session of a log that Gemini CLI began without a first line while it resumed; the names of its logs end alike."""
+    for other in glob.iglob(f"{glob.escape(os.path.dirname(path))}/session-*-{glob.escape(path.rpartition('-')[2])}"):
+        with suppress(BadLine):
+            rows = FORMATS["gemini"].parse((read_plain(other, HEAD_BYTES) or b"").partition(b"\n")[0])
+            if rows and rows[0].session:
+                return rows[0].session
+    return None
 
 
 def _at(file: BinaryIO, offset: int, count: int) -> bytes:

@@ -8,16 +8,17 @@ does not matter.
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.db import Connection
 from node.agents.pricing import ModelTotal
-from node.agents.transcript import TokenUsage
+from node.agents.transcript import Kind, TokenUsage
 from node.sessions.transcript_state import STATE_BYTES_MAX, TranscriptState
 
 KEEP_D = 90
@@ -185,6 +186,17 @@ _POSITION_COLUMNS = (
     "path, agent, session, helper, device, inode, size, mtime_ns, offset, skipping, head_bytes, head, tail, bad, "
     "oversized, last_ms, fold"
 )
+_PUT_FILE = (
+    f"INSERT INTO files({_POSITION_COLUMNS}) VALUES({','.join('?' * 17)}) ON CONFLICT(path) DO UPDATE SET "
+    + ", ".join(f"{name}=excluded.{name}" for name in _POSITION_COLUMNS.split(", "))
+    + ", gone_ms=NULL RETURNING id"
+)
+
+
+@functools.lru_cache(256)
+def _state(stored: bytes) -> TranscriptState:
+    """Decode a state; those of a session's sub-agents are loaded again whenever one of them changes."""
+    return decode_untrusted(TranscriptState, stored, bytes_max=STATE_BYTES_MAX)
 
 
 def _position(row: Sequence[object]) -> ReadPosition:
@@ -193,7 +205,7 @@ def _position(row: Sequence[object]) -> ReadPosition:
     assert isinstance(values[16], bytes)
     values[0], values[3], values[9] = _restored(values[0]), bool(values[3]), bool(values[9])
     try:
-        values[16] = decode_untrusted(TranscriptState, values[16], bytes_max=STATE_BYTES_MAX)
+        values[16] = _state(values[16])
     except Malformed:
         values[16], values[8], values[10] = TranscriptState(), 0, 0
     return ReadPosition(*values)  # type: ignore[arg-type]
@@ -211,10 +223,10 @@ def position_by_inode(connection: Connection, device: int, inode: int) -> ReadPo
     return _position(row) if row else None
 
 
-def known_files(connection: Connection) -> list[tuple[str, int, int, int]]:
+def known_files(connection: Connection) -> Iterator[tuple[str, int, int, int]]:
     """List the files that still exist: path, size, mtime_ns, inode."""
     rows = connection.execute("SELECT path, size, mtime_ns, inode FROM files WHERE gone_ms IS NULL")
-    return [(_restored(path), *rest) for path, *rest in rows]
+    return ((_restored(path), *rest) for path, *rest in rows)
 
 
 def main_position(connection: Connection, agent: str, session: str) -> ReadPosition | None:
@@ -246,10 +258,15 @@ def subagents_of(connection: Connection, agent: str, session: str, limit: int) -
         (agent, session, limit),
     )
     return [
-        Subagent(state.subagent, state.started_by, found.path, found.last_ms, found.last_ms if state.turn_over else None, state)
+        Subagent(state.subagent, state.started_by, found.path, found.last_ms, found.last_ms if _has_ended(state) else None, state)
         for found in map(_position, rows)
         if (state := found.state).subagent is not None
     ]
+
+
+def _has_ended(subagent: TranscriptState) -> bool:
+    """Return whether a sub-agent is done; its last reply does not always say that it is the last."""
+    return subagent.turn_over or subagent.event == Kind.LIMIT or (subagent.closed and subagent.event == Kind.REPLY and not subagent.open_calls)
 
 
 def session_row(connection: Connection, agent: str, session: str) -> SessionRow | None:
@@ -306,7 +323,7 @@ def commit_readings(connection: Connection, readings: Iterable[FileReading], now
     losers: set[Key] = set()
     for reading in readings:
         file_id = _put_file(connection, reading)
-        for usage in reading.usages:
+        for usage in _put_new_usages(connection, file_id, reading):
             losers |= _put_usage(connection, file_id, reading.position, usage)
         for decision in reading.decisions:
             found += _put_decision(connection, decision)
@@ -327,12 +344,7 @@ def _put_file(connection: Connection, reading: FileReading) -> int:
         position.offset, int(position.skipping), position.head_bytes, position.head, position.tail, position.bad, position.oversized, position.last_ms,
         encode(position.state),
     )  # fmt: skip
-    file_id = connection.execute(
-        f"INSERT INTO files({_POSITION_COLUMNS}) VALUES({','.join('?' * 17)}) ON CONFLICT(path) DO UPDATE SET "
-        + ", ".join(f"{name}=excluded.{name}" for name in _POSITION_COLUMNS.split(", "))
-        + ", gone_ms=NULL RETURNING id",
-        values,
-    ).get
+    file_id = connection.execute(_PUT_FILE, values).get
     _count_session(connection, position.agent, position.session, position.last_ms, int(position.helper), position.bad + position.oversized)
     assert isinstance(file_id, int)
     return file_id
@@ -346,8 +358,27 @@ def _count_session(connection: Connection, agent: str, session: str, last_ms: in
     )
 
 
+def _put_new_usages(connection: Connection, file_id: int, reading: FileReading) -> list[TokenUsage]:
+    """Count the replies that no file has had before, which are nearly all, in bulk; returns the others."""
+    agent, own = reading.position.agent, reading.position.session
+    new: dict[tuple[str, str, str], list[tuple[int, ...]]] = {}
+    known, cursor = [], connection.cursor()
+    for usage in reading.usages:
+        total = (agent, usage.session or own, usage.model)
+        counts = (usage.input, usage.output, usage.cache_read, usage.write_5m, usage.write_1h)
+        key = message_key(agent, own, usage.message_id)
+        cursor.execute("INSERT OR IGNORE INTO messages VALUES(?,?,?,?,?,?,?,?,?,?)", (key, file_id, *total, *counts))
+        if connection.changes():
+            new.setdefault(total, []).append(counts)
+        else:
+            known.append(usage)
+    for total, rows in new.items():
+        _add_total(connection, total, list(map(sum, zip(*rows, strict=True))))
+    return known
+
+
 def _put_usage(connection: Connection, file_id: int, position: ReadPosition, usage: TokenUsage) -> set[Key]:
-    """Count a reply for the session that got it first, whichever file is read first.
+    """Count a known reply for the session that got it first, whichever file is read first.
 
     Resumed and forked sessions start with a copy of their parent's replies. Newer agents name the parent there; else
     the session that ended first is taken for it.
@@ -361,20 +392,15 @@ def _put_usage(connection: Connection, file_id: int, position: ReadPosition, usa
     rows: list[Any] = connection.execute(
         "SELECT agent, session, model, input, output, cache_read, write_5m, write_1h, file FROM messages WHERE id=?", (key,)
     ).fetchall()
-    old = rows[0][:8] if rows else None
+    old = rows[0][:8]
     losers: set[Key] = set()
-    if old and old[1] != session and (usage.session or position.last_ms < _last_ms(connection, rows[0][8])):
+    if old[1] != session and (usage.session or position.last_ms < _last_ms(connection, rows[0][8])):
         connection.execute("UPDATE messages SET session=?, file=? WHERE id=?", (session, file_id, key))
         _add_total(connection, old[:3], [-count for count in old[3:]])
         losers.add((old[0], old[1]))
         old = (old[0], session, *old[2:])
         _add_total(connection, old[:3], old[3:])
-    if old is None:
-        connection.execute(
-            "INSERT INTO messages VALUES(?,?,?,?,?,?,?,?,?,?)", (key, file_id, position.agent, session, usage.model, *new)
-        )
-        _add_total(connection, (position.agent, session, usage.model), new)
-    elif (usage.output, new, usage.model) > (old[4], tuple(old[3:]), old[2]):
+    if (usage.output, new, usage.model) > (old[4], tuple(old[3:]), old[2]):
         connection.execute(
             "UPDATE messages SET model=?, input=?, output=?, cache_read=?, write_5m=?, write_1h=? WHERE id=?",
             (usage.model, *new, key),
@@ -405,8 +431,8 @@ def _forget_usage(connection: Connection, file_id: int) -> None:
     ).fetchall()
     for row in rows:
         _add_total(connection, row[:3], [-count for count in row[3:]])
+        connection.execute("DELETE FROM totals WHERE agent=? AND session=? AND input+output+cache_read+write_5m+write_1h=0", row[:2])
     connection.execute("DELETE FROM messages WHERE file=?", (file_id,))
-    connection.execute("DELETE FROM totals WHERE input=0 AND output=0 AND cache_read=0 AND write_5m=0 AND write_1h=0")
 
 
 def _put_decision(connection: Connection, decision: PromptDecision) -> int:

@@ -7,6 +7,7 @@ kept as they are while lines are read, and redacted when the state is stored.
 from __future__ import annotations
 
 import posixpath
+import re
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -15,6 +16,7 @@ from typing import Annotated
 from mesh.base.codec import Count, Range, Size
 from node.agents.transcript import (
     MODELS_MAX,
+    TOKENS_MAX,
     Kind,
     QuotaNote,
     Row,
@@ -36,19 +38,21 @@ RECENT_CALLS_MAX = 16
 """Finished tool calls remembered for one transcript; beyond it the oldest are dropped."""
 EDITS_MAX = 32
 """Edited files remembered for one transcript; beyond it those edited longest ago are dropped."""
-WORDS_BYTES_MAX = 400
+WORDS_BYTES_MAX = 240
 """Bytes of an agent's last words that are stored; the rest is cut off."""
 STATE_BYTES_MAX = 256 << 10
 """Bytes of the stored state of one transcript; if it is larger or unreadable, it is dropped and the transcript is read
 again from the start."""
 WAITED_MS_MIN = 250
 """Least wait before a Codex command, in milliseconds, that shows that a person approved it; a shorter one means a rule."""
+VERSION = 1
+"""Version of the state; a transcript whose stored state is older or brief is read again when it is listed or changes."""
 
 TIME = Range(0, (1 << 47) - 1)
 TOKENS = Range(0, 1 << 53)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class PendingCall:
     """A tool call without a result.
 
@@ -67,7 +71,7 @@ class PendingCall:
     detached: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class FinishedCall:
     """A tool call with a result.
 
@@ -113,7 +117,7 @@ class TranscriptState:
         event: Last :class:`Kind` that determines what the session is doing, or empty.
         event_ms: Time of that event.
         turns: Number of prompts and replies; several lines of one reply count once.
-        message_id: Id of the last reply.
+        message_id: Id of the last message.
         person: A person uses the session, not a script.
         totals: Usage is reported as running totals (older versions of Codex), or for each reply; None if not known yet.
         forked: The session started as a copy, so its running totals include another session's usage.
@@ -126,13 +130,14 @@ class TranscriptState:
         edits: The latest edit of each file, oldest first.
         planned: Edits of calls that have no result yet.
         errors: Number of tool calls that failed, without those that the user refused.
-        closed: The user has closed the session, as with ``/exit``, and nothing has happened since.
+        closed: The agent ended the session in order, as after ``/exit``, and no turn has begun since.
         failure: Error with which the agent gave up its last turn, such as an API that stayed down.
         subagent: Id of the sub-agent whose transcript this is.
         started_by: Id of the sub-agent that started this one; None if the session itself did.
         started_in: Id of the tool call that started this sub-agent.
         role: Type of this sub-agent, such as ``Explore``.
         turn_ms: Time of the latest prompt.
+        named: The user chose the title.
     """
 
     session: Annotated[str, Size(0, 64)] | None = None
@@ -173,6 +178,8 @@ class TranscriptState:
     started_in: Annotated[str, Size(0, 800)] | None = None
     role: Annotated[str, Size(0, 800)] | None = None
     turn_ms: Annotated[int, TIME] | None = None
+    named: bool = False
+    version: Annotated[int, TOKENS] = 0
 
     @property
     def turn_over(self) -> bool:
@@ -183,6 +190,9 @@ class TranscriptState:
     def open_calls(self) -> tuple[PendingCall, ...]:
         """The tool calls that the agent waits for."""
         return tuple(call for call in self.pending if not call.detached)
+
+
+EMPTY = TranscriptState()
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,6 +214,9 @@ class PromptOutcome:
 
 
 _EVENT_KINDS = frozenset({Kind.PROMPT, Kind.REPLY, Kind.RESULTS, Kind.ENDED, Kind.INTERRUPTED, Kind.RETRY, Kind.LIMIT})
+_TAGGED = re.compile(r"(?:\s*<([a-z]+[_-][\w-]+)>.*?(?:</\1>|\Z))*+\s*", re.DOTALL)
+"""Notes that an agent or an editor puts before a prompt, such as ``<ide_opened_file>``."""
+_SECRET_CHARS = 120
 
 
 class TranscriptReducer:
@@ -216,7 +229,7 @@ class TranscriptReducer:
     """
 
     def __init__(self, agent: str, state: TranscriptState | None = None, *, helper: bool = False) -> None:
-        state = state or TranscriptState()
+        state = state or EMPTY
         self.agent = agent
         self.session, self.parent, self.cwd, self.branch = state.session, state.parent, state.cwd, state.branch
         self.model, self.title, self.first_ms, self.last_ms = state.model, state.title, state.first_ms, state.last_ms
@@ -229,8 +242,9 @@ class TranscriptReducer:
         self.folder, self.project, self.costs = state.folder or state.cwd, state.project, state.costs
         self.helper, self.subagent, self.started_by, self.started_in = helper, state.subagent, state.started_by, state.started_in
         self.last_words, self.errors, self.closed, self.failure = state.last_words, state.errors, state.closed, state.failure
-        self.finished = deque(state.finished, RECENT_CALLS_MAX)
-        self.turn_ms, self.role = state.turn_ms, state.role
+        self.finished = {call.call_id: call for call in state.finished}
+        self.turn_ms, self.role, self.named = state.turn_ms, state.role, state.named
+        self._stored = state
         self.edits = {edit.path: edit.at_ms for edit in state.edits}
         self.planned = deque(state.planned, EDITS_MAX)
 
@@ -243,46 +257,59 @@ class TranscriptReducer:
         Returns:
             The user's answer to a permission prompt, if the line proves one.
         """
-        self._update_context(row)
-        self._update_usage(row)
-        answer = self._update_calls(row)
-        if row.kind in _EVENT_KINDS and (self.helper or not row.helper):
+        if (at_ms := row.at_ms) is not None:
+            if self.first_ms is None or at_ms < self.first_ms:
+                self.first_ms = at_ms
+            if self.last_ms is None or at_ms > self.last_ms:
+                self.last_ms = at_ms
+        event = row.kind in _EVENT_KINDS
+        if not event and row.kind is Kind.START and self.session is not None:
+            return None  # A fork's copy of its parent's first line.
+        if not event:
+            self._update_settings(row)
+        own = self.helper or not row.helper
+        self._update_context(row, own)
+        self._update_usage(row, own)
+        answer = self._update_calls(row) if row.calls or row.results else None
+        if event and own:
             self._update_event(row)
-        if row.kind is Kind.TITLE:
-            self.title = row.text
+        self.closed = self.closed or row.closed
         return answer
 
-    def _update_context(self, row: Row) -> None:
-        """Update session, folder, times and settings; a fork's copy of its parent's first line does not change the session."""
-        if row.at_ms is not None:
-            self.first_ms = row.at_ms if self.first_ms is None else min(self.first_ms, row.at_ms)
-            self.last_ms = row.at_ms if self.last_ms is None else max(self.last_ms, row.at_ms)
-        if row.kind is Kind.START and self.session is not None:
-            return
+    def _update_context(self, row: Row, own: bool) -> None:
         self.session = self.session or row.session
-        self.parent = self.parent or row.parent
-        if self.helper or self.parent:
+        if row.cwd:
+            self.folder, self.cwd = self.folder or row.cwd, row.cwd
+        if row.branch:
+            self.branch = row.branch
+        if row.model and own:
+            self.model = row.model
+        if row.person is not None:
+            self.person = row.person
+        if row.subagent and (self.helper or self.parent):
             self.subagent = self.subagent or row.subagent
-        self.folder = self.folder or row.cwd
-        self.cwd = row.cwd or self.cwd
-        self.branch = row.branch or self.branch
-        self.model = self.model if row.helper else row.model or self.model
-        self.person = self.person if row.person is None else row.person
-        self.forked = self.forked or row.forked
-        self.asked = row.asked or self.asked
+
+    def _update_settings(self, row: Row) -> None:
+        """Update what only lines outside the conversation state: origin, permissions, title and costs."""
+        self.parent, self.forked = self.parent or row.parent, self.forked or row.forked
+        self.started_by, self.started_in = row.started_by or self.started_by, row.started_in or self.started_in
+        self.role, self.asked = row.role or self.role, row.asked or self.asked
         self.reviewed = self.reviewed if row.reviewed is None else row.reviewed
         self.ruled = self.ruled or bool(row.ruled)
+        if row.kind in (Kind.TITLE, Kind.START) and row.text and (row.helper or not self.helper) and (row.named or not self.named):
+            self.title, self.named = row.text, row.named
+        self.costs = _with_cost(self.costs, row.cost) if row.cost else row.costs or self.costs
 
-    def _update_usage(self, row: Row) -> None:
-        if row.context_tokens is not None and not row.helper:
+    def _update_usage(self, row: Row, own: bool) -> None:
+        if row.context_tokens is not None and own:
             self.context_tokens = row.context_tokens
-        self.window_tokens = self.window_tokens if row.window_tokens is None else row.window_tokens
-        self.costs = row.costs or self.costs
+        if row.window_tokens is not None:
+            self.window_tokens = row.window_tokens
         if row.usage is not None and self.totals is None:
             self.totals = row.total
         if row.limit is not None:
             self.quota = _quota(row.limit)
-        elif row.kind is Kind.REPLY and self.agent == "claude":
+        elif self.quota and row.kind is Kind.REPLY and self.agent != "codex":
             self.quota = None
 
     def counts(self, row: Row) -> bool:
@@ -292,12 +319,12 @@ class TranscriptReducer:
     def _update_calls(self, row: Row) -> PromptOutcome | None:
         for call in row.calls:
             self._open(call, row.at_ms or 0)
-        if row.kind is Kind.RAN:
-            return self._note_ran(row)
+        if row.kind not in _EVENT_KINDS:
+            return self._note_ran(row) if row.kind is Kind.RAN else self._note_patched(row) if row.kind is Kind.PATCHED else None
         answer = None
         for result in row.results:
-            self._finish(result, row.at_ms or 0)
-            for call_id in [call_id for call_id in self.pending if call_id.partition("#")[0] == result.call_id]:
+            self._finish(self.pending.get(result.call_id), result, row.at_ms or 0)
+            for call_id in [call_id for call_id in self.pending if result.call_id in (call_id, call_id.partition("#")[0])]:
                 asked = self.pending.pop(call_id)
                 if row.ran_ms is not None and row.at_ms is not None:
                     asked = replace(asked, ran=True, waited_ms=row.at_ms - asked.at_ms - row.ran_ms)
@@ -306,29 +333,55 @@ class TranscriptReducer:
                         self.pending[call_id] = replace(asked, detached=True)
                 elif not asked.question:
                     verdict = result.verdict if self.agent == "claude" else self._codex_verdict(asked, result.verdict)
-                    answer = self._outcome(asked, verdict, row) or answer
+                    answer = self._outcome(asked, verdict, row) if verdict else answer
         return answer
 
-    def _finish(self, result: ToolResult, at_ms: int) -> None:
-        """Record the end of a call; its edits count only if it succeeded."""
-        if call := self.pending.get(result.call_id):
-            self.finished.append(FinishedCall(call.call_id, call.tool, _time(call.at_ms) or 0, _time(at_ms) or 0, result.ran))
+    def _finish(self, call: PendingCall | None, result: ToolResult, at_ms: int) -> None:
+        """Record the end of a call, once even if several lines report it; its edits count only if it succeeded."""
+        if result.call_id in self.finished:
+            return
+        if call is not None:
+            self.finished[result.call_id] = FinishedCall(result.call_id, call.tool, call.at_ms, at_ms, result.ran)
+            if len(self.finished) > RECENT_CALLS_MAX:
+                del self.finished[next(iter(self.finished))]
         self.errors += result.failed and result.verdict != "deny"
-        for edit in [edit for edit in self.planned if edit.call_id == result.call_id]:
-            self.planned.remove(edit)
-            if not result.failed:
-                self.edits.pop(edit.path, None)
-                self.edits[edit.path] = at_ms
-                if len(self.edits) > EDITS_MAX:
-                    del self.edits[next(iter(self.edits))]
+        for edit in tuple(self.planned):
+            if edit.call_id == result.call_id:
+                self.planned.remove(edit)
+                if not result.failed:
+                    self._note_edit(edit.path, at_ms)
+
+    def _note_edit(self, path: str, at_ms: int) -> None:
+        self.edits.pop(path, None)
+        self.edits[path] = at_ms
+        if len(self.edits) > EDITS_MAX:
+            del self.edits[next(iter(self.edits))]
+
+    def _absolute(self, path: str) -> str:
+        return fit(posixpath.normpath(path if path.startswith("/") else posixpath.join(self.cwd or "", path)), 1_024)
+
+    def _note_patched(self, row: Row) -> PromptOutcome | None:
+        """Note the outcome of a patch (Codex), which names the files more exactly than the call; it proves no answer."""
+        (result,) = row.results
+        scripted = next((call for call in self.pending.values() if _in_script(call) and call.tool == "apply_patch"), None)
+        call = self.pending.get(result.call_id) or (scripted and self.pending.pop(scripted.call_id))
+        self.planned = deque((edit for edit in self.planned if edit.call_id != result.call_id), EDITS_MAX)
+        self._finish(call, result, row.at_ms or 0)
+        for path in row.edited:
+            self._note_edit(self._absolute(path), row.at_ms or 0)
+        return None
 
     def _outcome(self, asked: PendingCall, verdict: str | None, row: Row) -> PromptOutcome | None:
         at_ms = row.at_ms if row.at_ms is not None else asked.at_ms
         return (verdict and PromptOutcome(asked.call_id, asked.tool, asked.subject, verdict, row.cwd or self.cwd, at_ms)) or None
 
     def _open(self, call: ToolCall, at_ms: int) -> None:
-        for path in call.edits:
-            self.planned.append(Edit(fit(posixpath.normpath(posixpath.join(self.cwd or "", path)), 1_024), 0, call.call_id))
+        if (ended := self.finished.get(call.call_id)) is not None:
+            if at_ms <= ended.ended_ms:
+                return  # A message that was written again.
+            del self.finished[call.call_id]  # Some gateways use an id again.
+        if call.edits and call.call_id not in self.pending and "#" not in call.call_id:
+            self.planned.extend(Edit(self._absolute(path), at_ms, call.call_id) for path in call.edits)
         if call.call_id not in self.pending and len(self.pending) >= PENDING_MAX:
             self.pending.pop(next(iter(self.pending)))
         self.pending[call.call_id] = PendingCall(
@@ -339,6 +392,7 @@ class TranscriptReducer:
         """Note that a command has run or was declined (Codex); a command in a script is answered by this line alone."""
         (result,) = row.results
         call = self.pending.get(result.call_id) or self._script_command(row.text)
+        self._finish(call, result, row.at_ms or 0)
         if call is None:
             return None
         waited = row.waited_ms is not None and row.waited_ms >= WAITED_MS_MIN
@@ -350,7 +404,7 @@ class TranscriptReducer:
 
     def _script_command(self, command: str) -> PendingCall | None:
         """Find the open command of a script that a line is about: its id is not in the script, so the text must match."""
-        waiting = [call for call in self.pending.values() if _in_script(call)]
+        waiting = [call for call in self.pending.values() if _in_script(call) and call.tool == "exec_command"]
         same = [call for call in waiting if call.subject == command]
         return same[0] if same else waiting[0] if len(waiting) == 1 else None
 
@@ -369,42 +423,53 @@ class TranscriptReducer:
         return "approve" if call.ran and waited and call.asks and not self.ruled else None
 
     def _update_event(self, row: Row) -> None:
-        if row.kind is Kind.RETRY and self.event == Kind.ENDED.value:
-            return
-        self._count_turn(row)
-        if row.text and row.kind is Kind.REPLY:
-            self.last_words = row.text
-        elif row.kind is Kind.PROMPT:
-            self.turn_ms = row.at_ms
-        self.event = row.kind.value
-        self.event_ms = row.at_ms if row.at_ms is not None else self.event_ms
-        self.final = row.final
-        if row.kind in (Kind.ENDED, Kind.INTERRUPTED):
+        kind = row.kind
+        if kind is Kind.REPLY or kind is Kind.PROMPT:
+            self._note_message(row)
+        elif kind is Kind.ENDED or kind is Kind.INTERRUPTED:
             self.pending = {call_id: call for call_id, call in self.pending.items() if call.detached}
+            self.planned.clear()
+            self.failure = (row.text or "the model's API failed") if row.failed else self.failure
+            if self.event == Kind.LIMIT:
+                return
+        elif kind is Kind.RETRY and (self.final or self.event in (Kind.ENDED, Kind.INTERRUPTED)):
+            return
+        self.event, self.final = kind, row.final
+        if row.at_ms is not None:
+            self.event_ms = row.at_ms
 
-    def _count_turn(self, row: Row) -> None:
-        if row.kind is Kind.REPLY and row.usage is not None:
-            self.turns += row.usage.message_id != self.message_id
-            self.message_id = row.usage.message_id
-        elif row.kind in (Kind.PROMPT, Kind.REPLY) and row.text:
+    def _note_message(self, row: Row) -> None:
+        self.closed, self.failure = False, None
+        if row.message_id is not None:
+            self.turns += row.message_id != self.message_id
+            self.message_id = row.message_id
+        elif row.text:
             self.turns += 1
+        if row.kind is Kind.PROMPT:
+            self.turn_ms = row.at_ms
+            self.title = self.title or _TAGGED.sub("", row.text, count=1) or None
+        elif row.text:
+            self.last_words = row.text
 
-    def freeze(self, redact: Redact) -> TranscriptState:
+    def freeze(self, redact: Redact, *, brief: bool = False) -> TranscriptState:
         """Return the state as a value that can be stored.
 
         Args:
             redact: Removes secrets and personal data from the stored texts.
+            brief: Drop title, last words, calls and edits, and mark the state as one to be read again.
         """
+        if brief:
+            self.title, self.last_words, self.finished, self.edits = None, None, {}, {}
         return TranscriptState(
             session=_fit(self.session, 64),
             parent=_fit(self.parent, 64),
             cwd=_fit(self.cwd, 4_096),
             branch=_fit(self.branch, 800),
             model=_fit(self.model, 800),
-            title=None if self.title is None else one_line(redact(self.title), 200),
+            title=_line(self.title, self._stored.title, 200, redact),
             first_ms=_time(self.first_ms),
             last_ms=_time(self.last_ms),
-            event=self.event,
+            event=str(self.event),
             event_ms=_time(self.event_ms),
             final=self.final,
             turns=self.turns,
@@ -422,19 +487,37 @@ class TranscriptReducer:
             folder=_fit(self.folder, 4_096),
             project=self.project,
             costs=self.costs,
-            last_words=self.last_words and one_line(redact(self.last_words[:2_000]), WORDS_BYTES_MAX),
-            finished=tuple(self.finished),
+            last_words=_line(self.last_words, self._stored.last_words, WORDS_BYTES_MAX, redact),
+            finished=tuple(self.finished.values()),
             edits=tuple(Edit(path, _time(at_ms) or 0) for path, at_ms in self.edits.items()),
             planned=tuple(self.planned),
             errors=self.errors,
             closed=self.closed,
-            failure=self.failure and one_line(redact(self.failure), 200),
+            failure=_line(self.failure, self._stored.failure, 200, redact),
             subagent=_fit(self.subagent, 64),
             started_by=_fit(self.started_by, 64),
             started_in=self.started_in,
             role=self.role,
             turn_ms=_time(self.turn_ms),
+            named=self.named,
+            version=0 if brief else VERSION,
         )
+
+
+def _line(text: str | None, stored: str | None, bytes_max: int, redact: Redact) -> str | None:
+    """Return the start of a text as one redacted line; redaction sees more than is kept, so no half of a secret stays."""
+    if text is None or text is stored:
+        return text
+    seen = bytes_max + _SECRET_CHARS
+    shown = redact(text) if len(text) <= seen else redact(text[:seen])[:-_SECRET_CHARS] + "…"
+    return one_line(" ".join(shown.split()), bytes_max) or None
+
+
+def _with_cost(costs: tuple[StatedCost, ...], more: StatedCost) -> tuple[StatedCost, ...]:
+    """Add the cost of a reply to that of its model."""
+    same = [more, *(cost for cost in costs if cost.model == more.model)]
+    total = StatedCost(more.model, min(sum(c.output for c in same), TOKENS_MAX), min(sum(c.micro for c in same), TOKENS_MAX))
+    return (total, *(cost for cost in costs if cost.model != more.model))[:MODELS_MAX]
 
 
 def _in_script(call: PendingCall) -> bool:

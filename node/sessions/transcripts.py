@@ -1,14 +1,15 @@
 """Incremental reading of the agents' transcripts into ``sessions.db``.
 
 Each pass finds changed files, reads a limited number of new bytes in a worker thread, and stores the results with the new
-offsets in one transaction. It polls instead of using file system notifications, whose limits it would otherwise run into.
+offsets in one transaction.
 """
 
 from __future__ import annotations
 
+import functools
 import logging
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 import trio
@@ -19,17 +20,25 @@ from mesh.base.errors import PeerFault
 from mesh.base.printable import escaped
 from node.agents.transcript import fit
 from node.sessions import store
+from node.sessions.fold import StoredSubagent
 from node.sessions.reader import ReadOutcome, TranscriptFile, read_new
-from node.sessions.scan import TranscriptScan
+from node.sessions.scan import TranscriptScan, roots
 from node.sessions.session_list import StoredSession
 from node.sessions.store import FileReading, Key, PromptDecision, ReadPosition
-from node.sessions.transcript_state import Redact
+from node.sessions.transcript_state import VERSION, Redact
 from node.sessions.workspace import read_place
 
 PASS_BYTES_MAX = 32 << 20
 """Bytes of transcripts read in one pass; the rest is read in the next."""
 PASS_FILES_MAX = 500
 """Transcripts read in one pass, most recently changed first; the others are read in the next."""
+BRIEF_BYTES_MAX = 256 << 10
+"""Bytes of an old transcript for which a long scan stores no title or last words; it is read again if they are needed."""
+BRIEF_AGE_MS = 2 * store.DAY_MS
+SUBAGENTS_MAX = 64
+"""Most recently active sub-agents of a session that are loaded; the others are only counted."""
+GATHER_S = 0.1
+"""Seconds between the notification of a change and the pass that reads it, so that a burst of lines is read at once."""
 PRUNE_PERIOD_S = 86_400.0
 """Seconds between two deletions of old rows in the database."""
 CONTENT_FAULTS = (PeerFault, ArithmeticError, AssertionError, AttributeError, EOFError, LookupError, RuntimeError, TypeError, ValueError)
@@ -68,21 +77,40 @@ class Transcripts:
         claude_dirs: Claude Code's folders, such as ``~/.claude``; they need not exist.
         codex_dirs: Codex's folders, such as ``~/.codex``; they need not exist.
         redact: Removes secrets and personal data from a text; called in a worker thread.
+        gemini_dirs: Gemini CLI's folders.
+        opencode_dirs: Folders with opencode's database.
     """
 
-    def __init__(self, database: Database, claude_dirs: Sequence[Path], codex_dirs: Sequence[Path], redact: Redact) -> None:
+    def __init__(
+        self,
+        database: Database,
+        claude_dirs: Sequence[Path],
+        codex_dirs: Sequence[Path],
+        redact: Redact,
+        gemini_dirs: Sequence[Path] = (),
+        opencode_dirs: Sequence[Path] = (),
+    ) -> None:
         self._database = database
         self._redact = redact
-        self._scan = TranscriptScan(claude_dirs, codex_dirs, store.known_files(database.reader))
+        self._scan = TranscriptScan(roots(claude_dirs, codex_dirs, gemini_dirs, opencode_dirs), store.known_files(database.reader))
         self._next_prune_s = float("-inf")
         self._left_out: dict[str, str] = {}
         self._reported: dict[str, str] = {}
         self._stale: set[Key] = set()
+        self._outdated: set[str] = set()
+        self._in_a_row = 0
 
     @property
     def trouble(self) -> str:
         """Reason why a transcript is left out, or empty."""
-        return next(iter(self._left_out.values()), "")
+        return next(iter(self._left_out.values()), "") or self._scan.trouble
+
+    async def cancel_on_change(self, pause: trio.CancelScope) -> None:
+        """End a pause when the system reports a change; not every change is reported, so passes must also run periodically."""
+        if self._scan.watches.handle >= 0:
+            await trio.lowlevel.wait_readable(self._scan.watches.handle)
+            await trio.sleep(GATHER_S)
+            pause.cancel()
 
     def follow(self, paths: Iterable[str]) -> None:
         """Name the transcripts of running sessions, which are checked in every pass."""
@@ -96,7 +124,12 @@ class Transcripts:
         if row is None or position is None:
             return None
         deleted = position.helper or store.is_gone(reader, position.path)
-        return StoredSession(*key, position.state, store.totals_of(reader, *key), row.last_ms, row.helpers, row.bad, deleted)
+        found = store.subagents_of(reader, *key, SUBAGENTS_MAX) if row.helpers else []
+        self._outdated.update(one.path for one in found if one.state.version != VERSION)
+        if position.state.version != VERSION and not deleted:
+            self._outdated.add(position.path)
+        subagents = tuple(StoredSubagent(one.id, one.parent, one.state.role, one.state.title, one.state, one.ended_ms is not None) for one in found)
+        return StoredSession(*key, position.state, store.totals_of(reader, *key), row.last_ms, row.helpers, row.bad, deleted, subagents)
 
     async def read(self, now: Now) -> ReadPass:
         """Run one pass: find changes, read new lines, store the results. Passes must not overlap.
@@ -106,16 +139,18 @@ class Transcripts:
 
         If cancelled: the results are stored completely or not at all.
         """
-        gone = await trio.to_thread.run_sync(self._scan.look, now)
-        work = [(found, self._position_for(found)) for found in self._scan.next_files(PASS_FILES_MAX)]
+        while self._outdated:
+            self._scan.read_again(self._outdated.pop())
+        gone, files = await trio.to_thread.run_sync(lambda: (self._scan.look(now), self._scan.next_files(PASS_FILES_MAX, PASS_BYTES_MAX)))
+        work = [(found, self._position_for(found)) for found in files]
         tried = {*gone, *(found.path for found, _ in work)}
         self._reported, self._left_out = self._left_out, {path: text for path, text in self._left_out.items() if path not in tried}
-        readings, reads, unreadable = await trio.to_thread.run_sync(self._read_batch, work) if work else ([], [], [])
+        readings, reads, unreadable = await trio.to_thread.run_sync(self._read_batch, work, now) if work else ([], [], [])
         moved = [(position.path, found.path) for found, position in work if position is not None and position.path != found.path]
         decisions = 0
         if readings or gone or moved or now.steady_s >= self._next_prune_s:
             decisions = await self._store(readings, gone, moved, now)
-        self._scan.forget([*gone, *(old_path for old_path, _ in moved)])
+        self._scan.forget(gone)
         for found in unreadable:
             self._scan.note_read(found.path, found.size, found.mtime_ns, found.inode, more=False)
         touched = dict.fromkeys(self._stale, 0)
@@ -125,13 +160,14 @@ class Transcripts:
             self._scan.note_read(position.path, position.size, position.mtime_ns, position.inode, more=read.more)
             key = position.agent, position.session
             touched[key] = max(touched.get(key, 0), position.last_ms)
+        self._in_a_row = self._in_a_row + len(reads) if self._scan.waiting else 0
         size, lines = sum(read.bytes_read for read in reads), sum(read.lines for read in reads)
         return ReadPass(len(reads), size, lines, decisions, touched, bool(gone), self._scan.waiting)
 
     def _position_for(self, found: TranscriptFile) -> ReadPosition | None:
         """Return the position of the last reading of a file, even if the file was renamed or compressed since."""
         position = store.position_of(self._database.reader, found.path)
-        if position is None:
+        if position is None and found.inode:
             before = store.position_by_inode(self._database.reader, found.device, found.inode)
             if before is None and found.path.endswith(".zst"):
                 before = store.position_of(self._database.reader, found.path.removesuffix(".zst"))
@@ -139,19 +175,25 @@ class Transcripts:
                 position = before
         return position
 
-    def _read_batch(self, work: list[tuple[TranscriptFile, ReadPosition | None]]) -> tuple[list[FileReading], list[ReadOutcome], list[TranscriptFile]]:
+    def _read_batch(
+        self, work: list[tuple[TranscriptFile, ReadPosition | None]], now: Now
+    ) -> tuple[list[FileReading], list[ReadOutcome], list[TranscriptFile]]:
         """Read the new lines of several files within the budget of one pass. Runs in a worker thread.
 
         Returns:
             Results to store, reports, and files that could not be read.
         """
         budget_bytes = PASS_BYTES_MAX
+        place_of = functools.cache(read_place)
         readings, reads, unreadable = [], [], []
         for found, position in work:
             if budget_bytes <= 0:
                 break
+            # Redacting the texts of a small transcript costs as much as reading it, and those of old ones are rarely shown.
+            old = self._in_a_row >= PASS_FILES_MAX // 2 and found.mtime_ns < (now.wall_ms - BRIEF_AGE_MS) * 1_000_000
+            brief = old and position is None and found.size <= BRIEF_BYTES_MAX and not found.path.endswith(".zst")
             try:
-                read = read_new(found, position, budget_bytes, self._redact)
+                read = read_new(found, position, budget_bytes, self._redact, place_of, brief)
                 reading = None if read is None else self._reading_of(read)
             except CONTENT_FAULTS as error:
                 self._leave_out(found.path, error)
@@ -172,13 +214,9 @@ class Transcripts:
             log.error("%s: %r", text, error)
 
     def _reading_of(self, read: ReadOutcome) -> FileReading:
-        """Prepare what was read for the database, with the project as long as the session's repository is there."""
-        state = read.position.state
-        place = read_place(state.folder)
-        project = place.project if place.present else state.project or place.project
-        position = replace(read.position, state=replace(state, project=project))
+        project = read.position.state.project
         decisions = () if project is None else tuple(self._decisions_of(read, project))
-        return FileReading(position, read.fresh, read.usages, decisions)
+        return FileReading(read.position, read.fresh, read.usages, decisions)
 
     def _decisions_of(self, read: ReadOutcome, project: str) -> Iterable[PromptDecision]:
         for answer in read.answers:

@@ -77,6 +77,8 @@ class Watcher:
         listed_h: Hours after its last activity during which a session without a process is listed.
         redact: Removes secrets and personal data from a text; also called in a worker thread.
         clock: Reads this machine's clocks.
+        gemini_dirs: Gemini CLI's folders.
+        opencode_dirs: Folders with opencode's database.
     """
 
     def __init__(
@@ -87,6 +89,8 @@ class Watcher:
         listed_h: int,
         redact: Redact,
         clock: Callable[[], Now],
+        gemini_dirs: Sequence[Path] = (),
+        opencode_dirs: Sequence[Path] = (),
     ) -> None:
         self._database = database
         self._redact = redact
@@ -96,7 +100,7 @@ class Watcher:
         self._readers: list[trio.MemorySendChannel[None]] = []
         self.changed = self.changes()
         self._pass = trio.Lock()
-        self._transcripts = Transcripts(database, claude_dirs, codex_dirs, redact)
+        self._transcripts = Transcripts(database, claude_dirs, codex_dirs, redact, gemini_dirs, opencode_dirs)
         self._places: dict[str, Workspace] = {}
         self._places_read_s: dict[str, float] = {}
         self._real_paths: dict[tuple[str, str | None], str | None] = {}
@@ -259,7 +263,10 @@ class Watcher:
         """Wait until the next pass is due."""
         await trio.sleep(PAUSE_S_MIN)
         with trio.move_on_at(next_tick(PERIOD_S)):
-            await self._due.wait()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._transcripts.cancel_on_change, nursery.cancel_scope)
+                await self._due.wait()
+                nursery.cancel_scope.cancel()
 
     async def _look(self, now: Now) -> ProcessLook | None:
         """Check the processes and the installed hooks, if that is due."""

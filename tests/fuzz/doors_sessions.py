@@ -12,7 +12,9 @@ from mesh.base.codec import encode
 from mesh.base.names import NodeId, OwnerId
 from mesh.base.ports import Entry
 from node.agents.claude import transcript as claude
-from node.agents.codex import transcript as codex
+from node.agents.claude.records import load_record_untrusted
+from node.agents.formats import FORMATS
+from node.agents.opencode import transcript as opencode
 from node.agents.transcript import BadLine, load_object_untrusted, salvage
 from node.control.call import parse_request_untrusted, post_signal_untrusted
 from node.sessions.session_records import remote_bodies_untrusted
@@ -20,8 +22,9 @@ from node.sessions.summary import SessionBody, body_untrusted, fleet_row
 from node.sessions.transcript_state import TranscriptReducer
 from tests.fakes.transcripts import Claude, Codex, process_note
 from tests.fuzz.doors import Door
+from tests.homes import RECORDED
 
-PARSERS = {"claude": claude.parse_line_untrusted, "codex": codex.parse_line_untrusted}
+PARSERS = {agent: form.parse for agent, form in FORMATS.items()}
 
 
 def real_lines() -> dict[str, list[str]]:
@@ -42,7 +45,8 @@ def real_lines() -> dict[str, list[str]]:
     two.ran(call_id)
     two.aborted(call_id)
     two.ended()
-    return {"claude": one.lines, "codex": two.lines}
+    gemini = min(RECORDED.glob("gemini/**/session-*.jsonl")).read_text().splitlines()[:9]
+    return {"claude": one.lines, "codex": two.lines, "gemini": gemini}
 
 
 LINES = real_lines()
@@ -56,7 +60,7 @@ JSON = st.recursive(
 def take_line(agent: str, reducer: TranscriptReducer, line: bytes) -> None:
     """Read a line as the watcher does: parse, salvage, apply, freeze."""
     try:
-        row = PARSERS[agent](line)
+        rows = PARSERS[agent](line)
     except BadLine:
         for part in salvage(line):
             try:
@@ -64,7 +68,7 @@ def take_line(agent: str, reducer: TranscriptReducer, line: bytes) -> None:
             except BadLine:
                 continue
         return
-    if row is not None:
+    for row in rows:
         reducer.apply(row)
         reducer.counts(row)
 
@@ -144,7 +148,30 @@ def take_signal(data: bytes) -> None:
             assert len(waiting.receive_nowait()) > 0
 
 
+def take_message(data: bytes) -> None:
+    message, *parts = data.split(b"\n")
+    reducer = TranscriptReducer("opencode")
+    for row in opencode.parse_message_untrusted("m", message, parts, copied=False).rows:
+        reducer.apply(row)
+    encode(reducer.freeze(str))
+
+
+def sidecar(agent: str, valid: bytes) -> Door:
+    return Door(lambda data: FORMATS[agent].parse_sidecar(data, "s"), (valid,))
+
+
+MESSAGE = (
+    b'{"role":"assistant","cost":0.1,"tokens":{"input":3,"output":2},"modelID":"m","time":{"created":1,"completed":2},"finish":"stop"}\n'
+    b'{"type":"tool","tool":"write","callID":"c","state":{"status":"completed","input":{"filePath":"a"},"time":{"start":1,"end":2}}}'
+)
+
 SESSIONS = {
+    "node.agents.gemini.transcript.parse_line_untrusted": transcript("gemini"),
+    "node.agents.opencode.transcript.parse_message_untrusted": Door(take_message, (MESSAGE,)),
+    "node.agents.claude.records.load_record_untrusted": Door(load_record_untrusted, tuple(map(str.encode, LINES["claude"]))),
+    "node.agents.claude.transcript.parse_sidecar_untrusted": sidecar("claude", b'{"description":"d","parentAgentId":"a","finished":true}'),
+    "node.agents.codex.transcript.parse_sidecar_untrusted": sidecar("codex", b'{"id":"s","thread_name":"t"}\n'),
+    "node.agents.gemini.transcript.parse_sidecar_untrusted": sidecar("gemini", b"/srv/demo"),
     "node.agents.claude.transcript.parse_line_untrusted": transcript("claude"),
     "node.agents.codex.transcript.parse_line_untrusted": transcript("codex"),
     "node.agents.claude.transcript.parse_note_untrusted": Door(claude.parse_note_untrusted, (json.dumps(NOTE).encode(),), near=NOTES),

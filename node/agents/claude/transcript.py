@@ -1,6 +1,6 @@
 """Parser for Claude Code's transcripts and for the status files of its processes.
 
-Based on the output of versions 1.0 to 2.1.332. One reply of the model is written as one line for each block of its
+Based on the output of versions 1.0 to 2.1.357. One reply of the model is written as one line for each block of its
 content; each line has the same message id and the usage of the whole reply. A file usually ends with bookkeeping lines.
 """
 
@@ -9,10 +9,12 @@ from __future__ import annotations
 import itertools
 import re
 from collections.abc import Sequence
-from typing import Any
 
-from mesh.base.clock import parse_rfc3339_ms
-from node.agents.calls import edited_paths
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from node.agents.calls import tool_call
+from node.agents.claude.records import Record, Reference, load_record_untrusted
 from node.agents.transcript import (
     CALLS_MAX,
     MODELS_MAX,
@@ -26,31 +28,35 @@ from node.agents.transcript import (
     Row,
     StatedCost,
     TokenUsage,
-    ToolCall,
     ToolResult,
     count,
     instant_ms,
     load_object_untrusted,
     mapping,
-    subject_of,
     text_of,
     word,
 )
 
 NOTE_BYTES_MAX = 64 << 10
 """Bytes of a status file ``sessions/PID.json``; a larger one is ignored."""
-
-QUESTION_TOOLS = frozenset({"AskUserQuestion", "ExitPlanMode"})
-"""Tools that ask the user a question instead of a permission; the hive learns nothing from the answers."""
+SIDECAR_SUFFIX = ".meta.json"
 
 _RECORD = b'{"parentUuid"'
-_FIRST_KIND = re.compile(rb'\{"type" ?: ?"([a-z-]+)"')
-_KINDS = frozenset({b"user", b"assistant", b"system", b"summary", b"custom-title", b"ai-title", b"cost-state"})
-_ATTACHMENT = re.compile(rb'"attachment" ?: ?\{')
-_NOT_TURNS = ("<local-command-", "<bash-input>", "<bash-stdout>", "<bash-stderr>", "Caveat: ")
+_BOOKKEEPING = re.compile(
+    rb'\{"type" ?: ?"(?!(?:user|assistant|system|summary|custom-title|ai-title|cost-state)")(api-request")?'
+    rb'|\{[^{]{0,256}+(?:(?<="attachment":)|(?<="attachment": ))\{'
+)
+_NOTHING_NEW = re.compile(rb'"tail": ?\[\]')
+"""Mark of a request that adds no message to the one before it."""
+_TURN_SOURCES = ("repl_main_thread", "sdk", "agent:")
+_COMMAND = re.compile(r"<command-name>([^<]*)</command-name>(?:\s*<command-args>([^<]*))?")
+_EXITS = ("<command-name>/exit<", "<command-name>/quit<")
+_NOT_TURNS = ("<command-name>", "<local-command-", "<bash-input>", "<bash-stdout>", "<bash-stderr>", "Caveat: ")
+"""Starts of lines about local commands; a command that goes to the model starts with ``<command-message>``."""
 _INTERRUPTED = "[Request interrupted"
 _DENIED = ("User rejected tool use", "Error: The user doesn't want to proceed with this tool use.")
 """Start of a tool's result after a person's No, in the versions since 2.1 and before."""
+_NOT_RUN = ("<tool_use_error>", "The user doesn't want", _INTERRUPTED)
 _USER_SOURCES = frozenset({"user_temporary", "user_permanent"})
 _LIMIT_TEXT = re.compile(r"(?:usage|session|weekly|[0-9]+-hour) limit|hit your limit", re.IGNORECASE)
 _LIMIT_RESET = re.compile(r"\|([0-9]{10})\b")
@@ -73,10 +79,8 @@ def is_bookkeeping(line: bytes) -> bool:
 
     Most of a transcript consists of such lines: copies of requests, file snapshots and attachments.
     """
-    kind = _FIRST_KIND.match(line)
-    if kind:
-        return kind[1] not in _KINDS
-    return _ATTACHMENT.search(line, 0, 256) is not None
+    found = _BOOKKEEPING.match(line)
+    return found is not None and not (found[1] and _NOTHING_NEW.search(line, len(line) - 1_024))
 
 
 def parse_line_untrusted(line: bytes) -> Row | None:
@@ -92,171 +96,187 @@ def parse_line_untrusted(line: bytes) -> Row | None:
         BadLine: The line is not a record.
     """
     if is_bookkeeping(line):
-        if not line.rstrip().endswith(b"}") or line.rfind(_RECORD, 1) > 0:
+        if not line[-64:].rstrip().endswith(b"}") or line.rfind(_RECORD, 1) > 0:
             raise BadLine("the line is incomplete")
         return None
-    row = load_object_untrusted(line)
-    read = _READERS.get(word(row.get("type")) or "")
-    return read(row) if read else None
+    record = load_record_untrusted(line)
+    read = _READERS.get(record.type or "")
+    return read(record) if read else None
 
 
-def _row(kind: Kind, row: dict[str, Any], **more: Any) -> Row:
+def _row(kind: Kind, record: Record, text: str = "") -> Row:
     """Create a row with the fields that all kinds of lines have in common."""
-    entrypoint = word(row.get("entrypoint"))
-    stamp = word(row.get("timestamp"))
+    at_ms = int(record.timestamp.timestamp() * 1000 + 0.5) if record.timestamp else -1
     return Row(
         kind,
-        at_ms=parse_rfc3339_ms(stamp) if stamp else None,
-        session=word(row.get("sessionId")),
-        cwd=word(row.get("cwd"), 4096),
-        branch=word(row.get("gitBranch")),
-        person=None if entrypoint is None else entrypoint == "cli",
-        helper=row.get("isSidechain") is True or word(row.get("agentId")) is not None,
-        subagent=word(row.get("agentId"), 64),
-        **more,
+        at_ms if 0 <= at_ms < 1 << 47 else None,
+        session=record.session_id,
+        cwd=record.cwd or None,
+        branch=record.git_branch or None,
+        person=record.entrypoint == "cli" if type(record.entrypoint) is str else None,
+        helper=record.is_sidechain or record.agent_id is not None,
+        subagent=record.agent_id,
+        text=text,
     )
 
 
-def _blocks(message: dict[str, Any]) -> list[dict[str, Any]]:
-    content = message.get("content")
-    if type(content) is not list:
-        return []
-    return [block for block in content[:CALLS_MAX] if type(block) is dict]
+def _text(record: Record) -> str:
+    content = record.message.content
+    if isinstance(content, list):
+        content = content[0].text if len(content) == 1 else "\n".join([block.text for block in content[:CALLS_MAX] if block.text])
+    return content[:PROSE_CHARS_MAX] if content else ""
 
 
-def _text(message: dict[str, Any]) -> str:
-    return text_of(message.get("content"), PROSE_CHARS_MAX)
-
-
-def _usage(row: dict[str, Any], message: dict[str, Any], model: str | None) -> TokenUsage | None:
-    usage = mapping(message.get("usage"))
-    message_id = word(message.get("id"))
-    sent, output = count(usage.get("input_tokens")), count(usage.get("output_tokens"))
-    if message_id is None or model is None or sent is None or output is None:
+def _usage(record: Record) -> TokenUsage | None:
+    message, usage = record.message, record.message.usage
+    if usage is None or message.id is None or usage.input_tokens is None or usage.output_tokens is None:
         return None
-    written = count(usage.get("cache_creation_input_tokens")) or 0
-    split = mapping(usage.get("cache_creation"))
-    hour = min(count(split.get("ephemeral_1h_input_tokens")) or 0, written)
-    speed = word(usage.get("speed"), 20)
-    priced = model if speed in (None, "standard") else f"{model}:{speed}"
-    first = word(row.get("requestSessionId"), 64) or word(mapping(row.get("forkedFrom")).get("sessionId"), 64)
-    read = count(usage.get("cache_read_input_tokens")) or 0
-    return TokenUsage(message_id, priced, sent, output, read, written - hour, hour, first)
+    written = usage.cache_creation_input_tokens or 0
+    hour = (usage.cache_creation.ephemeral_1h_input_tokens if usage.cache_creation else 0) or 0
+    hour = hour if hour < written else written
+    model = message.model or "unknown"
+    priced = model if usage.speed in (None, "standard") else f"{model}:{usage.speed}"
+    first = record.request_session_id or (record.forked_from.session_id if record.forked_from else None)
+    read = usage.cache_read_input_tokens or 0
+    return TokenUsage(message.id, priced, usage.input_tokens, usage.output_tokens, read, written - hour, hour, first)
 
 
-def _calls(message: dict[str, Any]) -> tuple[ToolCall, ...]:
-    calls = []
-    for block in _blocks(message):
-        call_id, tool = word(block.get("id")), word(block.get("name"))
-        if block.get("type") == "tool_use" and call_id and tool:
-            given = mapping(block.get("input"))
-            calls.append(ToolCall(call_id, tool, subject_of(given), False, tool in QUESTION_TOOLS, edited_paths(tool, given), given))
-    return tuple(calls)
+def _reply(record: Record) -> Row:
+    if record.is_api_error_message:
+        return _failure(record, _text(record))
+    message, row = record.message, _row(Kind.REPLY, record, _text(record))
+    if isinstance(message.content, list):
+        for block in message.content[:CALLS_MAX]:
+            if block.type == "tool_use" and block.id and block.name:
+                row.calls += (tool_call(block.id, block.name, mapping(block.input)),)
+    if message.model != _SYNTHETIC:
+        row.model, row.message_id = message.model, message.id
+        if usage := _usage(record):
+            row.usage, row.context_tokens = usage, usage.input + usage.cache_read + usage.write_5m + usage.write_1h + usage.output
+    row.final = message.stop_reason not in (None, "", "tool_use") and not row.calls
+    return row
 
 
-def _reply(row: dict[str, Any]) -> Row:
-    message = mapping(row.get("message"))
-    text = _text(message)
-    if row.get("isApiErrorMessage") is True:
-        return _failure(row, text)
-    stated = word(message.get("model"))
-    model = None if stated == _SYNTHETIC else stated
-    calls = _calls(message)
-    usage = _usage(row, message, model)
-    full = usage and usage.input + usage.cache_read + usage.write_5m + usage.write_1h + usage.output
-    stop = word(message.get("stop_reason"))
-    final = stop is not None and stop != "tool_use" and not calls
-    return _row(Kind.REPLY, row, model=model, usage=usage, context_tokens=full, calls=calls, text=text, final=final)
-
-
-def _failure(row: dict[str, Any], text: str) -> Row:
-    """Parse an error line that takes the place of a model's reply."""
-    if row.get("error") != "rate_limit" and not _LIMIT_TEXT.search(text):
-        return _row(Kind.RETRY, row, text=text)
+def _failure(record: Record, text: str) -> Row:
+    """Parse an error line that takes the place of a model's reply, after the last retry."""
+    if record.error != "rate_limit" and not _LIMIT_TEXT.search(text):
+        return replace(_row(Kind.ENDED, record, text), failed=True)
     reset = _LIMIT_RESET.search(text)
     lower = text.lower()
     window = "5h" if "5-hour" in lower or "session limit" in lower else "7d" if "weekly" in lower else None
     limit = QuotaNote(window, 100, int(reset[1]) * 1000 if reset else None)
-    return _row(Kind.LIMIT, row, limit=limit, text=text.partition("|")[0])
+    return replace(_row(Kind.LIMIT, record, text.partition("|")[0]), limit=limit)
 
 
-def _verdict(row: dict[str, Any]) -> str | None:
+def _verdict(record: Record) -> str | None:
     """Return the user's answer to a permission prompt, or None if no user answered.
 
     Refusals by a rule, hook or script contain the same text. So any sign of one of them, or of a tool that was stopped
     while it ran, excludes the line.
     """
-    result = row.get("toolUseResult")
+    result = record.tool_use_result
     denied = type(result) is str and result.startswith(_DENIED)
-    if row.get("entrypoint", "cli" if denied else None) != "cli":
+    if record.entrypoint != "cli" and not (denied and record.entrypoint is UNSET):
         return None
-    decision = mapping(row.get("permissionDecision"))
+    decision = mapping(record.permission_decision)
     source = word(decision.get("source"))
     if decision.get("decision") == "accept":
         return "approve" if source in _USER_SOURCES and decision.get("reasonType") is None else None
-    if not (denied or row.get("toolDenialKind") == "user-rejected") or row.get("toolDenialKind", "user-rejected") != "user-rejected":
+    if record.tool_denial_kind != "user-rejected" and not (denied and record.tool_denial_kind is UNSET):
         return None
-    if row.get("toolDenialBeforeRun", True) is not True:
+    if record.tool_denial_before_run is not True:
         return None
     return "deny" if source is None or source.startswith("user") else None
 
 
-def _user_line(row: dict[str, Any]) -> Row | None:
+def _user_line(record: Record) -> Row | None:
     """Parse a line of type ``user``: a prompt, results of tools, or a note by the program."""
-    message = mapping(row.get("message"))
-    answered = [b for b in _blocks(message) if b.get("type") == "tool_result"]
-    if answered:
-        verdict = _verdict(row) if len(answered) == 1 else None
-        started = word(mapping(row.get("toolUseResult")).get("agentId"), 64) if len(answered) == 1 else None
-        results = [
-            ToolResult(call_id, verdict, block.get("is_error") is True, text_of(block.get("content"), TEXT_CHARS_MAX), started)
-            for block in answered
-            if (call_id := word(block.get("tool_use_id")))
-        ]
-        return _row(Kind.RESULTS, row, results=tuple(results))
-    text = _text(message)
+    content = record.message.content
+    answered = [block for block in content[:CALLS_MAX] if block.type == "tool_result"] if isinstance(content, list) else None
+    if not answered:
+        return _prompt(record, _text(record))
+    row, alone = _row(Kind.RESULTS, record), len(answered) == 1
+    verdict = _verdict(record) if alone else None
+    started = record.tool_use_result.agent_id if alone and isinstance(record.tool_use_result, Reference) else None
+    for block in answered:
+        if block.tool_use_id:
+            text, failed = text_of(block.content, TEXT_CHARS_MAX), block.is_error is True
+            ran = not (failed and text.startswith(_NOT_RUN))
+            row.results += (ToolResult(block.tool_use_id, verdict, failed, text, started, ran),)
+    return row
+
+
+def _prompt(record: Record, text: str) -> Row | None:
     if text.startswith(_INTERRUPTED):
-        return _row(Kind.INTERRUPTED, row)
-    if row.get("isMeta") is True or row.get("isCompactSummary") is True or not text:
+        return _row(Kind.INTERRUPTED, record)
+    if record.is_meta or record.is_compact_summary or not text:
         return None
     if text.startswith(_NOT_TURNS):
-        return _row(Kind.ENDED, row)
-    return _row(Kind.PROMPT, row, text=text)
+        return replace(_row(Kind.ENDED, record), closed=text.startswith(_EXITS))
+    command = _COMMAND.search(text) if text.startswith("<command-message>") else None
+    return _row(Kind.PROMPT, record, f"{command[1]} {command[2] or ''}".strip() if command else text)
 
 
-def _system(row: dict[str, Any]) -> Row | None:
-    subtype = row.get("subtype")
-    if subtype == "api_error":
-        return _row(Kind.RETRY, row)
-    if subtype in ("turn_duration", "stop_hook_summary", "local_command"):
-        return _row(Kind.ENDED, row)
+def _system(record: Record) -> Row | None:
+    if record.subtype == "api_error":
+        return _row(Kind.RETRY, record)
+    if record.subtype in ("turn_duration", "stop_hook_summary", "local_command"):
+        return _row(Kind.ENDED, record)
     return None
 
 
-def _title(row: dict[str, Any]) -> Row | None:
-    text = word(row.get("customTitle")) or word(row.get("aiTitle")) or word(row.get("summary"))
-    return _row(Kind.TITLE, row, text=text) if text else None
+def _request(record: Record) -> Row | None:
+    """Parse the copy of a request; a repeated one is the only trace of a retry in newer versions."""
+    return _row(Kind.RETRY, record) if record.tail == [] and (record.query_source or "").startswith(_TURN_SOURCES) else None
 
 
-def _costs(row: dict[str, Any]) -> Row:
+def _title(record: Record) -> Row | None:
+    text = word(record.custom_title or record.ai_title or record.summary, TEXT_CHARS_MAX)
+    return replace(_row(Kind.TITLE, record, text), named=record.type == "custom-title") if text else None
+
+
+def _costs(record: Record) -> Row:
     """Parse the agent's own account of the session, which it writes when a process ends."""
     costs = []
-    for name, used in itertools.islice(mapping(row.get("modelUsage")).items(), MODELS_MAX):
+    for name, used in itertools.islice(mapping(record.model_usage).items(), MODELS_MAX):
         model, output, dollars = word(name), count(mapping(used).get("outputTokens")), mapping(used).get("costUSD")
         if model and output is not None and isinstance(dollars, int | float) and 0 <= dollars < 1_000_000:
             costs.append(StatedCost(model, output, round(dollars * 1_000_000)))
-    return _row(Kind.USAGE, row, costs=tuple(costs))
+    return replace(_row(Kind.USAGE, record), costs=tuple(costs), closed=True)
 
 
 _READERS = {
     "assistant": _reply,
     "user": _user_line,
     "system": _system,
+    "api-request": _request,
     "summary": _title,
     "custom-title": _title,
     "ai-title": _title,
     "cost-state": _costs,
 }
+
+
+def sidecar_of(path: str) -> str | None:
+    """Return the file that describes the sub-agent of a transcript; None for a session's own."""
+    return path.removesuffix(".jsonl") + SIDECAR_SUFFIX if "/subagents/" in path else None
+
+
+def parse_sidecar_untrusted(data: bytes, session: str) -> Row | None:
+    """Parse a sub-agent's ``.meta.json``; None if it is invalid, as it is while it is written."""
+    try:
+        meta = load_object_untrusted(data)
+    except BadLine:
+        return None
+    return Row(
+        Kind.TITLE,
+        helper=True,
+        text=word(meta.get("description"), TEXT_CHARS_MAX) or "",
+        started_by=word(meta.get("parentAgentId"), 64),
+        started_in=word(meta.get("toolUseId")),
+        role=word(meta.get("agentType")),
+        closed=meta.get("finished") is True,
+    )
 
 
 def parse_note_untrusted(data: bytes) -> ProcessNote | None:

@@ -11,11 +11,15 @@ import itertools
 import json
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms
-from node.agents.calls import edited_paths
+from node.agents.calls import tool_call
 from node.agents.transcript import (
+    CALLS_MAX,
+    PATH_CHARS_MAX,
+    PROSE_CHARS_MAX,
     TEXT_CHARS_MAX,
     BadLine,
     Kind,
@@ -29,7 +33,6 @@ from node.agents.transcript import (
     instant_ms,
     load_object_untrusted,
     mapping,
-    subject_of,
     text_of,
     word,
 )
@@ -64,12 +67,17 @@ _EVENTS = frozenset(
 )
 _ABORTED = re.compile(r"aborted by user(?: after [0-9.]+s)?\Z")
 _STILL_RUNS = re.compile(r"^Wall time: ([0-9]{1,6}(?:\.[0-9]{1,9})?) seconds\nProcess running with session ID ", re.MULTILINE)
+_FAILED = re.compile(
+    r"(?:Chunk ID: .*\n)?(?:Wall time: .*\n)?(?:Process exited with code|Exit code:) -?[1-9]|Script failed|apply_patch verification failed"
+)
+_NOT_RUN = ("unsupported call", "failed to parse function arguments")
 _TERMINAL = "codex-tui"
 """Originator of a session in a terminal; through Codex's background server its source is ``vscode``."""
 _SCRIPT_CALL = re.compile(r"\btools\.exec_command\(\s*(\{)?")
-_SCRIPT_FIELD = re.compile(
-    r"""\s*["']?(\w+)["']?\s*:\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`(?:[^`\\]|\\.)*`|\[[^\]]*\]|[^,{}\[\]"'`]+)\s*,?""", re.DOTALL
-)
+_STRING = r"""(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+'|`(?:[^`\\]|\\.)*+`)"""
+_SCRIPT_STRING = re.compile(_STRING, re.DOTALL)
+_PATCH_START = re.compile(r"\*\*\* Begin Patch")
+_SCRIPT_FIELD = re.compile(rf"""\s*["']?(\w+)["']?\s*:\s*({_STRING}|\[[^\]]*\]|[^,{{}}\[\]"'`]+)\s*,?""", re.DOTALL)
 """One field of an object in JavaScript: its name, and its value as a string, list or plain word."""
 SCRIPT_CHARS_MAX = 64 << 10
 """Characters of a script of the tool ``exec`` that are searched for commands; the rest is ignored."""
@@ -81,6 +89,22 @@ def owner_of(parts: Sequence[str]) -> Owner | None:
     """Return the session of a file, given the parts of its path below ``sessions``; None if it is no rollout."""
     rollout = _ROLLOUT.match(parts[-1])
     return Owner(rollout[1]) if rollout else None
+
+
+def sidecar_of(path: str) -> str | None:
+    """Return the file in which Codex lists the titles of all sessions; None for an archived rollout."""
+    home = path.rpartition("/sessions/")[0]
+    return f"{home}/session_index.jsonl" if home else None
+
+
+def parse_sidecar_untrusted(data: bytes, session: str) -> Row | None:
+    """Find the latest title of a session in the end of ``session_index.jsonl``."""
+    start = data.rfind(f'{{"id":"{session}"'.encode())
+    try:
+        title = start >= 0 and word(load_object_untrusted(data[start:].partition(b"\n")[0]).get("thread_name"), TEXT_CHARS_MAX)
+    except BadLine:
+        return None
+    return Row(Kind.TITLE, text=title) if title else None
 
 
 def is_bookkeeping(line: bytes) -> bool:
@@ -108,7 +132,7 @@ def parse_line_untrusted(line: bytes) -> Row | None:
         BadLine: The line is not a record.
     """
     if is_bookkeeping(line):
-        if not line.rstrip().endswith(b"}") or line.rfind(_RECORD, 1) > 0:
+        if not line[-64:].rstrip().endswith(b"}") or line.rfind(_RECORD, 1) > 0:
             raise BadLine("the line is incomplete")
         return None
     row = load_object_untrusted(line)
@@ -121,7 +145,9 @@ def parse_line_untrusted(line: bytes) -> Row | None:
 def _meta(payload: dict[str, Any], at_ms: int | None) -> Row:
     source = payload.get("source")
     session = word(payload.get("id"), 64) or word(payload.get("session_id"), 64)
-    root = word(payload.get("session_id"), 64)
+    spawn = mapping(mapping(mapping(source).get("subagent")).get("thread_spawn"))
+    starter = word(payload.get("parent_thread_id"), 64) or word(spawn.get("parent_thread_id"), 64)
+    root = word(payload.get("session_id"), 64) or starter
     helper = payload.get("thread_source") == "subagent" or type(source) is dict
     return Row(
         Kind.START,
@@ -134,6 +160,9 @@ def _meta(payload: dict[str, Any], at_ms: int | None) -> Row:
         and payload.get("thread_source", "user") == "user",
         helper=helper,
         subagent=session if helper else None,
+        started_by=starter if starter != root else None,
+        role=word(spawn.get("agent_role")),
+        text=(word(spawn.get("agent_path")) or "").rpartition("/")[2],
         forked=payload.get("forked_from_id") is not None,
     )
 
@@ -173,48 +202,47 @@ def _item(payload: dict[str, Any], at_ms: int | None) -> Row | None:
     if call_id is None:
         return None
     if kind in ("function_call_output", "custom_tool_call_output"):
-        output = payload.get("output")
-        text = output if type(output) is str else ""
-        stopped = _ABORTED.search(text[-200:].rstrip()) is not None
-        runs = _STILL_RUNS.search(text[:400])
-        ran_ms = int(float(runs[1]) * 1000) if runs else None
-        return Row(Kind.RESULTS, at_ms, results=(ToolResult(call_id, "deny" if stopped else None, stopped, text_of(output, TEXT_CHARS_MAX)),), ran_ms=ran_ms)
+        return _output(call_id, payload.get("output"), at_ms)
     if kind not in ("function_call", "custom_tool_call", "local_shell_call"):
         return None
     written = payload.get("input")
-    if payload.get("name") == "exec" and type(written) is str:
-        found = enumerate(_script_calls(written[:SCRIPT_CHARS_MAX]))
-        calls = tuple(ToolCall(f"{call_id}#{number}", "exec_command", text, asks=asks) for number, (text, asks) in found)
-        if calls:
-            return Row(Kind.REPLY, at_ms, calls=calls)
-    arguments = _arguments(payload)
-    asks = arguments.get("sandbox_permissions") == "require_escalated" or arguments.get("with_escalated_permissions") is True
-    tool, given = word(payload.get("name")) or "shell", arguments or {"input": written}
-    call = ToolCall(call_id, tool, subject_of(arguments) or word(written, 2000) or "", asks, False, edited_paths(tool, given), given)
-    return Row(Kind.REPLY, at_ms, calls=(call,))
+    calls = _script_calls(call_id, written[:SCRIPT_CHARS_MAX]) if payload.get("name") == "exec" and type(written) is str else ()
+    arguments = {"input": written} if type(written) is str else _arguments(payload)
+    return Row(Kind.REPLY, at_ms, calls=calls or (tool_call(call_id, word(payload.get("name")) or "shell", arguments),))
 
 
-def _script_calls(script: str) -> list[tuple[str, bool]]:
-    """Read the shell commands in a script of the tool ``exec``: newer models call all tools from JavaScript.
+def _output(call_id: str, output: Any, at_ms: int | None) -> Row:
+    text = text_of(output, TEXT_CHARS_MAX)
+    stopped = type(output) is str and _ABORTED.search(output[-200:].rstrip()) is not None
+    runs = _STILL_RUNS.search(output[:400]) if type(output) is str else None
+    dropped = text.startswith(_NOT_RUN)
+    failed = stopped or dropped or _FAILED.match(text) is not None
+    # Hooks are called for the tools in a script, and not for the script.
+    result = ToolResult(call_id, "deny" if stopped else None, failed, text, ran=not (dropped or text.startswith("Script ")))
+    return Row(Kind.RESULTS, at_ms, results=(result,), ran_ms=int(float(runs[1]) * 1000) if runs else None)
 
-    Args:
-        script: As written by the model.
+
+def _script_calls(call_id: str, script: str) -> tuple[ToolCall, ...]:
+    """Read the commands and patches in a script of the tool ``exec``: newer models call all tools from JavaScript.
 
     Returns:
-        For each ``tools.exec_command({...})`` the command, or an empty text if the script computes it, and whether it
-        requests a permission.
+        A call for each ``tools.exec_command({...})``, whose command is empty if the script computes it, then one for each patch.
     """
-    calls = []
+    found: list[tuple[str, dict[str, Any]]] = []
     for start in itertools.islice(_SCRIPT_CALL.finditer(script), SCRIPT_CALLS_MAX):
         arguments: dict[str, str] = {}
         at = start.end()
-        while start[1] and (found := _SCRIPT_FIELD.match(script, at)):
-            if found[2][0] in "\"'`":
-                arguments[found[1]] = _script_text(found[2])
-            at = found.end()
-        command = word(arguments.get("cmd"), TEXT_CHARS_MAX) or ""
-        calls.append((command, arguments.get("sandbox_permissions") == "require_escalated"))
-    return calls
+        while start[1] and (field := _SCRIPT_FIELD.match(script, at)):
+            if field[2][0] in "\"'`":
+                arguments[field[1]] = _script_text(field[2])
+            at = field.end()
+        found.append(("exec_command", arguments))
+    if "tools.apply_patch(" in script:
+        for start in itertools.islice(_PATCH_START.finditer(script, 1), SCRIPT_CALLS_MAX):
+            if literal := _SCRIPT_STRING.match(script, start.start() - 1):
+                found.append(("apply_patch", {"input": _script_text(literal[0])}))
+    calls = [tool_call(f"{call_id}#{number}", tool, given) for number, (tool, given) in enumerate(found)]
+    return tuple(call if call.edits or call.input.get("cmd") else replace(call, subject="") for call in calls)
 
 
 def _script_text(literal: str) -> str:
@@ -286,11 +314,8 @@ def _window_name(minutes: int | None) -> str | None:
     return f"{minutes // 60}h" if minutes % 60 == 0 else f"{minutes}m"
 
 
-def _command_run(item: dict[str, Any], payload: dict[str, Any], at_ms: int | None) -> Row | None:
+def _command_run(call_id: str, item: dict[str, Any], payload: dict[str, Any], at_ms: int | None) -> Row:
     """Compute how long a command waited before it ran; a longer wait means that a person was asked."""
-    call_id = word(item.get("id"))
-    if item.get("type") != "CommandExecution" or call_id is None:
-        return None
     begun, done = instant_ms(payload.get("started_at_ms"), 1), instant_ms(payload.get("completed_at_ms"), 1)
     length = mapping(item.get("duration"))
     seconds, nanos = count(length.get("secs")), count(length.get("nanos"))
@@ -299,7 +324,17 @@ def _command_run(item: dict[str, Any], payload: dict[str, Any], at_ms: int | Non
     waited = None if begun is None or done is None or ran_ms is None else done - begun - ran_ms
     command = item.get("command")
     text = word(command[-1], TEXT_CHARS_MAX) if type(command) is list and command else None
-    return Row(Kind.RAN, at_ms, results=(ToolResult(call_id, "deny" if declined else None),), waited_ms=waited, text=text or "")
+    output = word(item.get("aggregated_output"), TEXT_CHARS_MAX) or ""
+    result = ToolResult(call_id, "deny" if declined else None, declined or item.get("status") == "failed", output)
+    return Row(Kind.RAN, at_ms, results=(result,), waited_ms=waited, text=text or "")
+
+
+def _file_change(call_id: str, item: dict[str, Any], at_ms: int | None) -> Row:
+    """Parse the outcome of a patch, which names its files even if a script has computed it."""
+    done = item.get("status") == "completed"
+    paths = [word(path, PATH_CHARS_MAX) for path in itertools.islice(mapping(item.get("changes")), CALLS_MAX)]
+    result = ToolResult(call_id, "deny" if item.get("status") == "declined" else None, not done)
+    return Row(Kind.PATCHED, at_ms, results=(result,), edited=tuple(path for path in paths if path and done))
 
 
 def _event(payload: dict[str, Any], at_ms: int | None) -> Row | None:
@@ -313,32 +348,45 @@ def _started(payload: dict[str, Any], at_ms: int | None) -> Row:
 
 def _item_done(payload: dict[str, Any], at_ms: int | None) -> Row | None:
     item = mapping(payload.get("item"))
-    content = item.get("content")
-    first = mapping(content[0]) if type(content) is list and content else {}
-    if item.get("type") == "UserMessage":
-        return Row(Kind.PROMPT, at_ms, text=word(first.get("text"), 2000) or "")
-    if item.get("type") == "AgentMessage":
-        return Row(Kind.REPLY, at_ms, text=word(first.get("text"), 2000) or "")
-    return _command_run(item, payload, at_ms)
+    kind, call_id = item.get("type"), word(item.get("id"))
+    if kind in ("UserMessage", "AgentMessage"):
+        return Row(Kind.PROMPT if kind == "UserMessage" else Kind.REPLY, at_ms, text=text_of(item.get("content"), PROSE_CHARS_MAX))
+    if call_id is None:
+        return None
+    if kind == "CommandExecution":
+        return _command_run(call_id, item, payload, at_ms)
+    if kind == "FileChange":
+        return _file_change(call_id, item, at_ms)
+    threads = item.get("receiver_thread_ids") if item.get("tool") == "spawn_agent" else [item.get("agent_thread_id")]
+    if item.get("kind", "started") == "started" and type(threads) is list and threads and (thread := word(threads[0], 64)):
+        return Row(Kind.SPAWNED, at_ms, results=(ToolResult(call_id, subagent=thread),))
+    return None
 
 
 def _error(payload: dict[str, Any], at_ms: int | None) -> Row:
-    message = word(payload.get("message"), 300) or ""
-    used_up = payload.get("codex_error_info") == "usage_limit_exceeded" or "usage limit" in message.lower()
-    return Row(Kind.LIMIT, at_ms, limit=QuotaNote(None, 100, None)) if used_up else Row(Kind.RETRY, at_ms, text=message)
+    """Parse the error with which a turn ended; Codex writes nothing while it retries."""
+    message = word(payload.get("message"), TEXT_CHARS_MAX) or ""
+    if payload.get("codex_error_info") == "usage_limit_exceeded" or "usage limit" in message.lower():
+        return Row(Kind.LIMIT, at_ms, limit=QuotaNote(None, 100, None))
+    return Row(Kind.ENDED, at_ms, text=message, failed=True)
+
+
+def _complete(payload: dict[str, Any], at_ms: int | None) -> Row:
+    error = mapping(payload.get("error"))
+    return _error(error, at_ms) if error else Row(Kind.ENDED, at_ms)
 
 
 def _legacy_prompt(payload: dict[str, Any], at_ms: int | None) -> Row:
-    return Row(Kind.PROMPT, at_ms, text=word(payload.get("message"), 2000) or "")
+    return Row(Kind.PROMPT, at_ms, text=word(payload.get("message"), PROSE_CHARS_MAX) or "")
 
 
 def _legacy_reply(payload: dict[str, Any], at_ms: int | None) -> Row:
-    return Row(Kind.REPLY, at_ms, text=word(payload.get("message"), 2000) or "")
+    return Row(Kind.REPLY, at_ms, text=word(payload.get("message"), PROSE_CHARS_MAX) or "")
 
 
 _EVENT_READERS = {
     "task_started": _started,
-    "task_complete": lambda payload, at_ms: Row(Kind.ENDED, at_ms),
+    "task_complete": _complete,
     "turn_aborted": lambda payload, at_ms: Row(Kind.INTERRUPTED, at_ms),
     "token_count": _count,
     "item_completed": _item_done,

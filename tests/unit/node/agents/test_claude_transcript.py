@@ -135,10 +135,10 @@ def test_a_quota_used_up():
     assert last(session).limit.resets_at_ms == 1_796_003_600_000
 
 
-def test_other_failures_are_retried():
+def test_other_failures_end_the_turn():
     session = Claude("s")
     session.add("assistant", message={"content": [{"type": "text", "text": "API Error: 529"}]}, isApiErrorMessage=True)
-    assert last(session).kind is Kind.RETRY
+    assert (last(session).kind, last(session).failed) == (Kind.ENDED, True)
 
 
 def test_a_title():

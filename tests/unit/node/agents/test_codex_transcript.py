@@ -94,7 +94,7 @@ def test_a_quota_used_up():
     session.event("error", message="You've hit your usage limit.")
     assert last(session).kind is Kind.LIMIT
     session.event("error", message="stream closed")
-    assert last(session).kind is Kind.RETRY
+    assert (last(session).kind, last(session).failed) == (Kind.ENDED, True)
 
 
 def test_standing_rules_are_seen():

@@ -20,7 +20,7 @@ from node.agents.transcript import (
 
 @pytest.mark.parametrize(
     "line",
-    [b"", b"[]", b"3", b'{"a"', b"\0" * 4096, b'{"a":"\xff"}', b"[" * 100_000, b'{"a":' + b"9" * 5000 + b"}"],
+    [b"", b"[]", b"3", b'{"a"', b"\0" * 4096, b'{"a":\xff}', b"[" * 100_000, b'{"a":' + b"9" * 5000 + b"}"],
 )
 def test_an_invalid_record_is_a_bad_line(line):
     with pytest.raises(BadLine):
@@ -38,7 +38,7 @@ def test_salvage_finds_the_record_after_an_incomplete_one():
 
 
 def test_salvage_tries_a_bounded_number_of_places():
-    assert len(list(salvage(b'{"type"' * 100))) == SALVAGE_TRIES_MAX
+    assert len(list(salvage(b'{"type":"user"' * 100))) == SALVAGE_TRIES_MAX
 
 
 @pytest.mark.parametrize("value", [-1, 1.5, True, "3", None, 1 << 60])

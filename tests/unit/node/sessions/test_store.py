@@ -51,7 +51,7 @@ def test_a_read_position_is_stored_and_loaded(database):
     assert store.position_of(database.reader, "/p/s.jsonl") == position(skipping=True, helper=True)
     assert store.position_by_inode(database.reader, 1, 2) == position(skipping=True, helper=True)
     assert store.position_of(database.reader, "/p/other") is None
-    assert store.known_files(database.reader) == [("/p/s.jsonl", 10, 3, 2)]
+    assert list(store.known_files(database.reader)) == [("/p/s.jsonl", 10, 3, 2)]
 
 
 def test_a_file_with_an_unreadable_state_is_read_from_its_start(database):
@@ -160,7 +160,7 @@ def test_a_deleted_transcript_stays_counted_until_its_time(database):
     database.write_now(lambda connection: store.note_gone(connection, ["/p/s.jsonl"], 1_000))
     database.write_now(lambda connection: store.take_decisions(connection, [decision(1).source_id], 1_000))
     assert store.is_gone(database.reader, "/p/s.jsonl")
-    assert [path for path, *_ in store.known_files(database.reader)] == ["/p/t.jsonl"]
+    assert [path for path, *_ in list(store.known_files(database.reader))] == ["/p/t.jsonl"]
     database.write_now(lambda connection: store.prune(connection, 1_000 + KEEP_D * DAY_MS))
     assert totals(database) == {"x": (10, 5)}
     database.write_now(lambda connection: store.prune(connection, 1_001 + KEEP_D * DAY_MS))
@@ -174,7 +174,7 @@ def test_a_failed_commit_stores_nothing(database):
     bad = FileReading(position("/p/b.jsonl", state=TranscriptState(session="x" * 100)), True, (), ())
     with pytest.raises(Exception, match="wrong length"):
         commit(database, FileReading(position(), True, (usage("m"),), (decision(1),)), bad)
-    assert store.known_files(database.reader) == []
+    assert list(store.known_files(database.reader)) == []
     assert totals(database) == {}
     assert store.decisions_waiting(database.reader, 10) == []
 

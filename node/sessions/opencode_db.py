@@ -1,0 +1,200 @@
+"""Reads sessions from opencode's database, read-only and while opencode writes it.
+
+A session counts as a transcript with the path ``DATABASE/ID``. Only the tables of sessions, messages and parts are queried;
+others hold the user's credentials. Columns are read as bytes, since they need not be UTF-8. All functions block.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, TypeVar
+
+from mesh.base.db import Connection
+from mesh.base.errors import MeshError
+from mesh.base.readonly_db import WholeFile
+from node.agents.opencode import transcript as opencode
+from node.agents.transcript import LINE_BYTES_MAX, BadLine, Row, instant_ms
+
+AGENT = "opencode"
+READ_MS_MAX = 20_000
+"""Milliseconds that one reading of opencode's database may take; then it is left out until it changes."""
+PARTS_MAX = 256
+"""Parts of one of opencode's messages that are read; further ones are ignored."""
+MESSAGES_MAX = 2_000
+"""Messages of one of opencode's sessions that are read in one pass; the rest is read in the next."""
+LINEAGE_MAX = 64
+"""Parents of one of opencode's sessions that are followed; the last one counts as the session."""
+
+T = TypeVar("T")
+Cursor = tuple[int, bytes]
+"""Creation time and id of a message."""
+
+_ID = re.compile(rb"[\w-]{1,64}\Z")
+_DATA = f"iif(octet_length(data) <= {LINE_BYTES_MAX}, CAST(data AS BLOB), x'')"
+_MESSAGES = "SELECT time_created, CAST(id AS BLOB) FROM message WHERE session_id=? AND typeof(time_created)='integer' AND length(id) <= 200"
+_SESSIONS = """
+    SELECT CAST(s.id AS BLOB), s.parent_id IS NOT NULL, s.updated, (
+        SELECT total(m.time_updated + octet_length(m.data)
+            + (SELECT total(time_updated + octet_length(data)) FROM part WHERE message_id=m.id))
+        FROM (SELECT * FROM message WHERE session_id=s.id ORDER BY time_created DESC, id DESC LIMIT 8) m)
+    FROM (SELECT id, parent_id, CAST(time_updated AS INTEGER) AS updated FROM session ORDER BY time_updated DESC LIMIT ?) s
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Listed:
+    """A session in the database.
+
+    Attributes:
+        checksum: Changes with its latest messages and their parts, which ``updated_ms`` does not.
+    """
+
+    session: str
+    helper: bool
+    updated_ms: int
+    checksum: int
+
+
+@dataclass(slots=True)
+class MessagesRead:
+    """Result of reading on in a session.
+
+    Attributes:
+        cursor: The last message that will not change any more; the next reading starts after it.
+        bad: Number of invalid records up to it.
+    """
+
+    cursor: Cursor
+    messages: int = 0
+    bytes_read: int = 0
+    bad: int = 0
+    more: bool = False
+
+
+def stamp(database: str) -> tuple[tuple[int, int, int], ...]:
+    """Return a value that changes when the database is written; empty if it is not a regular file."""
+    found = []
+    for path in (database, f"{database}-wal"):
+        try:
+            status = os.lstat(path)
+        except OSError:
+            break
+        if not stat.S_ISREG(status.st_mode):
+            return ()
+        found.append((status.st_size, status.st_mtime_ns, status.st_ino))
+    return tuple(found)
+
+
+def _query(database: str, work: Callable[[Connection], T]) -> T:
+    if not stamp(database):
+        raise BadLine("it is not a regular file")
+    try:
+        with closing(WholeFile(Path(database), changing=True)) as file:
+            return file.read(work, time_ms_max=READ_MS_MAX)
+    except MeshError as error:
+        raise BadLine(error.message) from None
+
+
+def list_sessions(database: str, limit: int) -> list[Listed]:
+    """List the most recently updated sessions.
+
+    Raises:
+        BadLine: The database is locked, damaged or has other tables.
+    """
+    rows: list[Any] = _query(database, lambda connection: connection.execute(_SESSIONS, (limit,)).fetchall())
+    return [
+        Listed(session.decode(), bool(helper), min(instant_ms(updated, 1) or 0, 1 << 43), hash(checksum or 0))
+        for session, helper, updated, checksum in rows
+        if _ID.match(session or b"")
+    ]
+
+
+def read_after(path: str, cursor: Cursor, budget_bytes: int, take: Callable[[Row], None]) -> MessagesRead | None:
+    """Pass on the events of a session after a cursor; None if the session does not exist.
+
+    The reading ends with the first message that may still change, so only that one's events are ever repeated.
+
+    Raises:
+        BadLine: The database is locked, damaged or has other tables.
+    """
+    database, session = os.path.split(path)
+
+    def work(connection: Connection) -> MessagesRead | None:
+        head = _session_rows(connection, session)
+        if not head:
+            return None
+        for row in head:
+            take(row)
+        after = " AND (time_created, id) > (?, CAST(? AS TEXT)) ORDER BY time_created, id LIMIT ?"
+        keys: list[Any] = connection.execute(_MESSAGES + after, (session, *cursor, MESSAGES_MAX + 1)).fetchall()
+        read = MessagesRead(cursor)
+        for at, key in enumerate(keys):
+            if at == MESSAGES_MAX or read.bytes_read >= budget_bytes:
+                read.more = True
+                break
+            message = _message(connection, key, read, copied=key[0] < (head[0].at_ms or 0))
+            for row in message.rows:
+                take(row)
+            if not _is_settled(connection, message, keys[at + 1 :]):
+                break
+            read.cursor, read.bad = key, read.bad + message.bad
+        return read
+
+    return _query(database, work)
+
+
+def _is_settled(connection: Connection, message: opencode.Message, later: list[Cursor]) -> bool:
+    """Return whether a message is final. Prompts may queue up behind an incomplete reply; another reply means it was abandoned."""
+    if message.complete or not message.reply:
+        return message.complete or bool(later)
+    return any(_message(connection, key, MessagesRead(key)).reply for key in later)
+
+
+def last_rows(path: str, bytes_max: int) -> list[Row]:
+    """Read the events of a session's last messages, oldest first; empty if they cannot be read."""
+    database, session = os.path.split(path)
+
+    def work(connection: Connection) -> list[Row]:
+        keys: list[Any] = connection.execute(_MESSAGES + " ORDER BY time_created DESC, id DESC LIMIT ?", (session, MESSAGES_MAX)).fetchall()
+        read = MessagesRead((0, b""))
+        messages = [_message(connection, key, read) for key in keys if read.bytes_read < bytes_max]
+        return [row for message in reversed(messages) for row in message.rows]
+
+    try:
+        return _query(database, work)
+    except BadLine:
+        return []
+
+
+def _session_rows(connection: Connection, session: str) -> list[Row]:
+    texts = ", ".join(f"CAST(substr(coalesce({name}, ''), 1, 4096) AS BLOB)" for name in ("directory", "title", "permission"))
+    row = connection.execute(f"SELECT {texts}, CAST(time_created AS INTEGER) FROM session WHERE id=? LIMIT 1", (session,)).get
+    if row is None:
+        return []
+    lineage = [session]
+    while len(lineage) <= LINEAGE_MAX:
+        parent = connection.execute("SELECT CAST(parent_id AS BLOB) FROM session WHERE id=? LIMIT 1", (lineage[-1],)).get
+        if not _ID.match(parent or b"") or parent.decode() in lineage:
+            break
+        lineage.append(parent.decode())
+    folder, title, permission = ((text or b"").decode(errors="replace") for text in row[:3])
+    return opencode.session_rows(lineage, folder, title, permission, row[3])
+
+
+def _message(connection: Connection, key: Cursor, read: MessagesRead, *, copied: bool = False) -> opencode.Message:
+    """Read a message, then its parts: if it is complete, so are they."""
+
+    def records(table: str, column: str) -> Iterator[bytes]:
+        for (data,) in connection.execute(f"SELECT {_DATA} FROM {table} WHERE {column}=CAST(? AS TEXT) ORDER BY id LIMIT ?", (key[1], PARTS_MAX)):
+            read.bytes_read += len(data)
+            yield data
+
+    read.messages += 1
+    data = b"".join(records("message", "id"))
+    return opencode.parse_message_untrusted(key[1].decode(errors="replace"), data, records("part", "message_id"), copied=copied)
