@@ -1,1 +1,1 @@
-"""Patterns for shell commands, paths and URLs, so that one decision also covers similar tool calls."""
+"""Shell command lines: their parser, the programs that they start, and patterns that cover similar tool calls."""

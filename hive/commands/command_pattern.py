@@ -7,9 +7,9 @@ or program could read as an option, address, variable or glob. The rest of the c
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 from typing import NamedTuple
 
+from hive.commands.placeholders import covers
 from hive.commands.programs import ACTS, FOLDERS, SENSITIVE_PARTS, WHOLE_TARGETS, Shape
 from hive.commands.shell_words import Command, split_line
 
@@ -74,22 +74,6 @@ def segments(pattern: str) -> list[str]:
             pieces[-1].append(character)
         at += 1
     return ["".join(piece) for piece in pieces]
-
-
-def covers(pieces: Sequence[str], text: str) -> bool:
-    """Match a text against the literal parts of a pattern, with anything between them, in one pass over the text."""
-    if len(pieces) == 1:
-        return pieces[0] == text
-    first, *middle, last = pieces
-    if len(text) < len(first) + len(last) or not text.startswith(first) or not text.endswith(last):
-        return False
-    at, end = len(first), len(text) - len(last)
-    for piece in middle:
-        at = text.find(piece, at, end)
-        if at < 0:
-            return False
-        at += len(piece)
-    return True
 
 
 def is_sensitive(argument: str) -> bool:

@@ -16,7 +16,8 @@ import re
 import unicodedata
 
 from hive.commands import command_pattern as commands
-from hive.commands.command_pattern import covers, escape, is_open, segments
+from hive.commands.command_pattern import escape, is_open, segments
+from hive.commands.placeholders import covers
 from hive.redaction.redact import PLACEHOLDERS, redact, strip_hidden
 
 PATTERN_BYTES_MAX = 512
