@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Callable, Mapping
+from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped
@@ -71,6 +72,13 @@ class Rule:
     def __str__(self) -> str:
         return self.text
 
+    def compiled(self, origin: str) -> dict[str, Any]:
+        """Convert it to the JSON object that the gate matches: its pairs, ``action``, ``text``, ``id``, and a pattern's ``words``."""
+        fields: dict[str, Any] = {"id": origin, "action": self.action, "text": self.text, **self.pairs}
+        if "command" in fields and fields.get("exact") != "yes":
+            fields["words"] = pattern_commands(fields.pop("command"))
+        return fields
+
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Rule) and (self.action, self.pairs) == (other.action, other.pairs)
 
@@ -96,6 +104,8 @@ def parse_rule_untrusted(line: str) -> Rule:
     try:
         words, text = _split(line)
         action = words[0].lower() if words else ""
+        if action == "limit":
+            raise ValueError("this version has no limit lines; `deny cost_usd=5` denies the calls of a session from that cost on")
         if action not in ACTIONS:
             raise ValueError("it must begin with deny, ask, allow or when")
         pairs = _pairs(action, words[1:])
@@ -144,9 +154,15 @@ def pattern_commands(pattern: str) -> list[list[str]]:
             raise ValueError("command cannot hold a redirection; name the file with path=, or add exact=yes")
         else:
             commands.append([])
-    if not any(commands):
+    if not any(word.strip() for command in commands for word in command):
         raise ValueError("command names no program")
     return [command for command in commands if command]
+
+
+def pattern_from_substring(text: str) -> str:
+    """Convert a text that claudectl looks for anywhere in a line to a pattern for ``deny``: a last long option may go on."""
+    text = text.strip()
+    return text + "*" if re.search(r"(^| )--[\w-]+\Z", text[-200:]) else text
 
 
 def _split(line: str) -> tuple[list[str], str]:

@@ -1,0 +1,67 @@
+"""The gate's entry: gathers the call and the rules in force, and returns the decision."""
+
+from __future__ import annotations
+
+import os
+import time
+
+from node.gate.call import Call
+from node.gate.compiled import read_session_facts
+from node.gate.decide import Decider, outcome
+from node.gate.repository import RulesInForce
+from node.gate.work_tree import TreeFinder, resolved
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+SUBJECT_CHARS_MAX = 2000
+"""Characters of a decision's subject; the rest is cut."""
+_NO_RULES: dict[str, Any] = {"rules": [], "danger": "ask", "protected": [], "tree": None, "project": None}
+_DAMAGED = "its file of compiled rules is damaged or missing"
+
+
+def check_call(
+    gate_dir: str, compiled: dict[str, Any] | None, *, agent: str, session: str, cwd: str, tool: str, tool_input: object, remember: bool = True
+) -> dict[str, Any]:
+    """Decide about a tool call; blocks while it reads files, and once per commit for git.
+
+    Args:
+        gate_dir: The gate's folder; it may be read-only or missing.
+        compiled: The result of ``read_compiled``. With None, every call that no repository denies asks.
+        agent: The agent's name.
+        session: Its session's id, or empty.
+        cwd: The session's folder.
+        tool: The agent's name of the tool.
+        tool_input: The tool's arguments; any JSON value.
+        remember: Store the lines and repositories that the call meets.
+
+    Returns:
+        The decision as JSON values. ``reason`` is the sentence for dialog and agent; ``subject`` is not redacted.
+    """
+    started = time.perf_counter()
+    own = compiled or _NO_RULES
+    call = Call(cwd, tool, tool_input)
+    repositories = RulesInForce(gate_dir, remember=remember, built_in=own["tree"])
+    repositories.add_session(agent, session, call.trees())
+    decided = Decider(call, own, repositories, agent, lambda: read_session_facts(gate_dir, agent, session)).decide()
+    if compiled is None and decided["verdict"] != "deny":
+        decided = outcome("ask", "rule", [("rules.json", _DAMAGED)], f"{_DAMAGED}. `hivemesh up` or `hivemesh config reload` writes it again.")
+    return {
+        "decision": os.urandom(8).hex(),
+        "at": time.time_ns() // 1_000_000,
+        "session": session,
+        "project": own["project"] or call.tree.project(),
+        "tool": call.tool,
+        "subject": call.subject[:SUBJECT_CHARS_MAX].encode(errors="replace").decode(),
+        **decided,
+        "confidence": None if decided["verdict"] == "none" else 1.0,
+        "took_ms": round((time.perf_counter() - started) * 1000, 1),
+        "person": None,
+        "outcome": None,
+    }
+
+
+def meet(gate_dir: str, agent: str, session: str, cwd: str) -> None:
+    """Put a session under the rules of the folder in which it begins."""
+    RulesInForce(gate_dir, remember=True).add_session(agent, session, TreeFinder().around(resolved(cwd)))

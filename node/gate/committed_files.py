@@ -1,0 +1,86 @@
+"""Reads files of HEAD with ``git cat-file``, so that nothing which the repository configures is started."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import signal
+import subprocess
+import time
+from collections.abc import Sequence
+
+from node.gate.work_tree import WorkTree, is_within, resolved
+
+_FOLDERS = ("/opt/homebrew/bin", "/usr/local/bin", "/usr/bin", "/bin", "/run/current-system/sw/bin")
+_SETTINGS = ("core.fsmonitor=", "core.hooksPath=/dev/null", "core.useReplaceRefs=false", "core.warnAmbiguousRefs=false")
+_ENVIRONMENT = {
+    "PATH": "/usr/bin:/bin",
+    "GIT_CONFIG_NOSYSTEM": "1",
+    "GIT_CONFIG_GLOBAL": "/dev/null",
+    "GIT_NO_REPLACE_OBJECTS": "1",
+    "GIT_NO_LAZY_FETCH": "1",
+    "GIT_ALLOW_PROTOCOL": "",  # stops the lazy fetch of a git that does not know the variable above
+    "GIT_ALLOC_LIMIT": "512m",
+    "GIT_OPTIONAL_LOCKS": "0",
+}
+
+
+def read_committed(tree: WorkTree, names: Sequence[str], bytes_max: int, timeout_s: float) -> dict[str, bytes | None]:
+    """Read files of HEAD.
+
+    Returns:
+        The content of each that exists; None for a folder or a link that leads to no file of the commit.
+
+    Raises:
+        OSError: Git is missing, failed or took too long, or the files are too large; the message is the cause.
+    """
+    config = f"{tree.common_dir}/config"
+    if timeout_s <= 0 or (os.path.exists(config) and not os.path.isfile(config)):
+        raise OSError("git does not answer")
+    settings = [word for setting in _SETTINGS for word in ("-c", setting)]
+    argv = [_find_git(tree), "--no-pager", f"--git-dir={tree.git_dir}", *settings, "cat-file", "--batch", "--follow-symlinks"]
+    output = _run(argv, "".join(f"HEAD:{name}\n" for name in names).encode(), len(names) * (bytes_max + 200), timeout_s)
+    files: dict[str, bytes | None] = {}
+    for name in names:
+        header, _, output = output.partition(b"\n")
+        kind, _, size = header.rpartition(b" ")
+        if size.isdigit():
+            content, output = output[: int(size)], output[int(size) + 1 :]
+            if kind != b"notdir":
+                files[name] = content if kind.endswith(b" blob") else None
+    return files
+
+
+def _find_git(tree: WorkTree) -> str:
+    """Find git in the system's folders, or else in a folder of PATH that lies in no project."""
+    for folder in (*_FOLDERS, *os.environ.get("PATH", "").split(":")):
+        program = f"{folder}/git"
+        is_trusted = folder in _FOLDERS or (folder.startswith("/") and "node_modules" not in folder and not is_within(resolved(folder), tree.top))
+        if is_trusted and os.access(program, os.X_OK):
+            return program
+    raise OSError("git is not installed")
+
+
+def _run(argv: list[str], request: bytes, bytes_max: int, timeout_s: float) -> bytes:
+    pipe, output = subprocess.PIPE, b""
+    with subprocess.Popen(argv, 0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, env=_ENVIRONMENT, cwd="/", process_group=0) as git:
+        assert git.stdin is not None
+        assert git.stdout is not None
+        until, poller = time.monotonic() + timeout_s, select.poll()
+        poller.register(git.stdout, select.POLLIN)
+        try:
+            with contextlib.suppress(BrokenPipeError), git.stdin:
+                git.stdin.write(request)
+            while len(output) <= bytes_max:
+                if not poller.poll(1000 * max(0.0, until - time.monotonic())):
+                    raise OSError("git does not answer")
+                if not (piece := git.stdout.read(65_536)):
+                    if git.wait():
+                        raise OSError("git cannot read the repository")
+                    return output
+                output += piece
+            raise OSError("the file is too large")
+        finally:
+            if git.returncode is None:
+                os.killpg(git.pid, signal.SIGKILL)

@@ -1,0 +1,93 @@
+"""The files that the node writes for the hook: the compiled rules, and the figures of live sessions."""
+
+from __future__ import annotations
+
+import os
+
+from node.gate.storage import read_object, with_checksum, write_object
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+    from typing import Any
+
+FORMAT = 1
+FACTS = ("status", "health", "cost_usd", "context_pct", "errors", "conflict")
+
+
+def compile_rules(
+    lines: Iterable[str],
+    *,
+    danger: str = "ask",
+    protected: Iterable[str] = (),
+    hook: Mapping[str, Any] | None = None,
+    tree: str | None = None,
+    project: str | None = None,
+) -> dict[str, Any]:
+    """Build the content of ``rules.json``; ``when`` lines, which can hold secrets, are left out.
+
+    Args:
+        lines: The user's own rules.
+        danger: The verdict of the danger table, ``ask`` or ``deny``.
+        protected: HiveMesh's own folders.
+        hook: Settings of the hook program.
+        tree: A task's work tree; its lines hold for every call.
+        project: A task's project, since the name of its folder says nothing.
+
+    Raises:
+        Usage: A line is not valid.
+    """
+    from node.gate.repository import read_repository
+    from node.gate.rules.grammar import parse_rule_untrusted
+
+    rules = [parse_rule_untrusted(line) for line in lines]
+    fields = {
+        "format": FORMAT,
+        "rules": [rule.compiled(f"rule {number}") for number, rule in enumerate(rules, 1) if rule.action != "when"],
+        "danger": danger,
+        "protected": sorted({os.path.realpath(path) for path in protected}),
+        "hook": dict(hook or {}),
+        "tree": None if tree is None else read_repository(tree),
+        "project": project,
+    }
+    return with_checksum(fields)
+
+
+def write_compiled(gate_dir: str, lines: Iterable[str], **options: Any) -> None:
+    """Write ``rules.json``, with the options of :func:`compile_rules`.
+
+    Raises:
+        Usage: A line is not valid.
+        OurFault: The file cannot be written; an older one stays.
+    """
+    _write(f"{gate_dir}/rules.json", compile_rules(lines, **options), durable=True)
+
+
+def read_compiled(gate_dir: str) -> dict[str, Any] | None:
+    """Read ``rules.json``; None if it is missing or damaged, with which the gate asks about every call."""
+    compiled = read_object(f"{gate_dir}/rules.json")
+    return compiled if compiled and compiled.get("format") == FORMAT else None
+
+
+def write_session_facts(gate_dir: str, sessions: Mapping[tuple[str, str], Mapping[str, Any]]) -> None:
+    """Write the figures that rules can name, of all live sessions by agent and id.
+
+    Raises:
+        OurFault: The file cannot be written.
+    """
+    fields = {f"{agent} {session}": {name: row.get(name) for name in FACTS} for (agent, session), row in sessions.items()}
+    _write(f"{gate_dir}/facts.json", fields, durable=False)
+
+
+def read_session_facts(gate_dir: str, agent: str, session: str) -> dict[str, Any]:
+    """Read the last figures of a session; empty if there are none."""
+    return dict((read_object(f"{gate_dir}/facts.json") or {}).get(f"{agent} {session}", {}))
+
+
+def _write(path: str, fields: dict[str, Any], *, durable: bool) -> None:
+    from mesh.base.errors import OurFault
+
+    try:
+        write_object(path, fields, durable=durable)
+    except OSError as error:
+        raise OurFault(f"cannot write {path}: {error.strerror}") from None

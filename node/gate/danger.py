@@ -1,0 +1,208 @@
+"""The danger table: calls that ask, or are denied, without any rule."""
+
+from __future__ import annotations
+
+import os
+
+from hive.commands.file_arguments import DELETES_TREE, MOVES, NAMES, READS_TREE, WRITES
+from hive.commands.invocation import Invocation
+from hive.commands.placeholders import DOWNLOAD, fits, is_unknown
+from node.gate.call import Access, Call
+from node.gate.patterns import MAYBE, NO, YES, match_command
+from node.gate.places import Places
+from node.gate.work_tree import RULE_FILES, is_within, resolved
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+ROWS = {
+    "recursive-delete": "deletes a folder outside the work tree, or the whole work tree",
+    "force-push": "overwrites a remote branch",
+    "rewrite-history": "rewrites or deletes shared history",
+    "no-verify": "skips git's hooks",
+    "disks": "writes to a disk or device",
+    "rights-for-all": "lets every user write a file",
+    "drop-data": "drops or empties a table or database",
+    "cloud-delete": "deletes something in a cluster or cloud",
+    "network-to-shell": "runs code from the network",
+    "publish": "publishes a package",
+    "read-keys": "reads or changes keys or credentials",
+    "agent-settings": "changes an agent's settings or plugins",
+    "hivemesh-home": "changes HiveMesh's own files",
+    "repository-rules": "changes a repository's rules",
+}
+"""Each row's id, and the end of the sentence "This call ..."."""
+
+COMMANDS = {
+    "force-push": ("git push|send-pack --force|--force-with-lease",),
+    "rewrite-history": ("git push --delete|--prune", "git filter-branch|filter-repo", "bfg"),
+    "no-verify": ("git commit|push|merge|rebase|am|pull --no-verify",),
+    "disks": (
+        "mkfs|mkfs.*|mke2fs|mkswap|blkdiscard|fdisk|sfdisk|gdisk|sgdisk|parted|lvremove|vgremove|pvremove", "wipefs -a|--all|-o",
+        "diskutil erase*|zeroDisk|partitionDisk|secureErase", "cryptsetup luksFormat|erase", "zfs|zpool destroy",
+    ),
+    "drop-data": (
+        "dropdb", "mysqladmin drop", "redis-cli flushall|flushdb", "rails|rake db:drop*|db:reset", "prisma migrate reset", "supabase db reset",
+    ),
+    "cloud-delete": (
+        "kubectl|oc delete|drain", "helm uninstall", "terraform|tofu|terragrunt|pulumi|cdk destroy", "terraform|tofu apply -destroy",
+        "aws s3 rm|rb", "aws s3 sync --delete", "aws ** delete-*|terminate-*", "gcloud|az|doctl|eksctl|hcloud delete", "gcloud storage rm",
+        "gsutil|bq rm|rb", "fly|flyctl|heroku destroy|*:destroy", "gh repo|release delete", "rclone delete|purge",
+    ),
+    "network-to-shell": ("nc|ncat -e|--exec|--sh-exec",),
+    "publish": (
+        "npm|pnpm|yarn|bun publish|unpublish", "yarn npm publish", "cargo publish|yank", "twine upload", "gem push|yank",
+        "uv|poetry|hatch|flit|pdm|maturin|lerna|vsce|deno|changeset publish", "mvn|mvnw deploy", "gradle|gradlew publish",
+        "dotnet nuget push", "docker|podman|helm push", "docker image push", "gh release create",
+    ),
+    "read-keys": ("gpg --export-secret-*", "security dump-keychain|find-generic-password|find-internet-password"),
+    "agent-settings": (
+        "claude|codex plugin|plugins disable|uninstall|remove|install|add", "claude config set|add|remove", "claude|codex mcp add*",
+        "codex features disable", "hivemesh init --remove|--purge",
+    ),
+}  # fmt: skip
+"""Patterns as in a ``deny`` line, with ``|`` between the alternatives for a word."""
+
+_CLAUDE = ("settings*.json", "hooks", "plugins", "skills/hivemesh", "skills/*/hooks", "skills/*/.claude-plugin")
+_CODEX = ("config.toml", "hooks.json", "plugins", "rules")
+WRITTEN = {
+    "agent-settings": (
+        *(f".claude/{name}" for name in _CLAUDE), *(f".codex/{name}" for name in _CODEX), ".claude.json", ".mcp.json",
+        ".gemini/settings.json", ".config/opencode", ".agents/plugins", "/etc/claude-code", "/etc/codex", "/Library/Application Support/ClaudeCode",
+    ),
+    "repository-rules": RULE_FILES,
+}  # fmt: skip
+"""Paths that are dangerous to change; a relative one counts in any folder."""
+KEYS = (
+    ".ssh", ".gnupg", ".aws/credentials", ".aws/sso", ".azure", ".config/gcloud", ".config/gh/hosts.yml", ".kube/config", ".docker/config.json",
+    ".netrc", ".git-credentials", ".npmrc", ".pypirc", ".cargo/credentials.toml", ".password-store", ".claude/.credentials.json",
+    ".codex/auth.json", "Library/Keychains",
+)  # fmt: skip
+"""Keys and credentials, below the user's home."""
+DATABASE_CLIENTS = ("psql", "mysql", "mariadb", "sqlite3", "duckdb", "clickhouse-client", "sqlcmd", "cqlsh", "mongo", "mongosh")
+_PUBLIC = ("*.pub", "*/.ssh/known_hosts", "*/.ssh/config")
+_DEVICES = ("sd", "hd", "vd", "xvd", "nvme", "mmcblk", "disk", "rdisk", "mapper", "dm-", "md", "loop", "mem", "kmem")
+_TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm", "/private/tmp", "/private/var/tmp", "/private/var/folders")
+_CONFIG_VARIABLES = {"CLAUDE_CONFIG_DIR": _CLAUDE, "CODEX_HOME": _CODEX}
+
+Finding = tuple[str, int, Invocation | Access]
+"""A row's id, ``YES`` or ``MAYBE``, and the part of the call that it concerns."""
+
+
+def find_dangers(call: Call, places: Places, protected: list[str]) -> Iterator[Finding]:
+    """Find the rows that a call meets; ``protected`` are HiveMesh's own folders."""
+    patterns: dict[str, list[tuple[str, list[str]]]] = {}
+    for command in call.commands:
+        places.check_time()
+        if command.program not in patterns:
+            patterns[command.program] = _patterns_for(command.program)
+        results = [("network-to-shell", YES if DOWNLOAD in command.script else NO), ("rights-for-all", _opens_to_all(command))]
+        results += [("drop-data", _drops_data(statement)) for statement in statements(command)]
+        if not _is_rehearsal(command):
+            results += [(row, match_command(pattern, command)) for row, pattern in patterns[command.program]]
+        yield from ((row, result, command) for row, result in results if result)
+    for access in call.accesses:
+        if access.use == DELETES_TREE and (result := _deletes_too_much(access.real, call)):
+            yield "recursive-delete", result, access
+        if _touches_keys(access, places, protected):
+            yield "read-keys", YES, access
+        if access.use >= WRITES:
+            yield from ((row, YES, access) for row in _written_rows(access, places, protected))
+
+
+def statements(command: Invocation) -> list[list[str]]:
+    """Split the SQL that a database client is given into statements of lower-case words, without texts and comments."""
+    if command.program not in DATABASE_CLIENTS:
+        return []
+    import re
+
+    given = command.arguments
+    operands = [word for position, word in enumerate(given.operands) if position or not is_unknown(word)]
+    texts = [*given.values("-c", "-e"), *given.implied, *operands, command.stdin or ""]
+    code = ";".join(re.sub(r"(?s)'[^']*+'|--[^\n]*+|/\*.*?(?:\*/|\Z)", " ", text) for text in texts)
+    return [words for statement in dict.fromkeys(code.lower().split(";")) if (words := statement.split())]
+
+
+def _patterns_for(program: str) -> list[tuple[str, list[str]]]:
+    found, stem = [], program.partition(".")[0]
+    for row, pattern in ((row, pattern) for row, patterns in COMMANDS.items() for pattern in patterns if stem in pattern):
+        programs, *words = pattern.split()
+        spelled = [[name] for name in programs.split("|") if fits(name, program)]
+        for word in words:
+            spelled = [[*start, choice] for start in spelled for choice in word.split("|")]
+        found += [(row, one) for one in spelled]
+    return found
+
+
+def _is_rehearsal(command: Invocation) -> bool:
+    given = command.arguments
+    if command.program in ("fdisk", "sfdisk", "gdisk", "parted") and given.has("-l", "--list"):
+        return True
+    is_undone = given.open or given.has("--no-dry-run") or {"false", "none", "0"} & {*given.values("--dry-run"), *given.operands}
+    return given.has("--dry-run", "--dryrun", "--help") and not is_undone
+
+
+def _opens_to_all(command: Invocation) -> int:
+    given = command.arguments
+    modes = given.operands[:1] if command.program == "chmod" else given.values("-m") if command.program in ("mkdir", "install") else []
+    for clause in ",".join(modes).split(","):
+        changes = clause.lstrip("ugoa")
+        granted = "".join(part.partition("-")[0] for part in changes.replace("=", "+").split("+")[1:])
+        if (clause.lstrip("+=").isdigit() and clause[-1] in "2367") or (set(clause.removesuffix(changes)) & {"o", "a"} and "w" in granted):
+            return YES
+    return MAYBE if any(map(is_unknown, modes)) else NO
+
+
+def _drops_data(words: list[str]) -> int:
+    drops = words[0] == "drop" and "".join(words[1:2]) in ("table", "database", "schema", "keyspace", "owned")
+    empties = (words[0] == "truncate" and len(words) > 1) or (words[:2] == ["delete", "from"] and "where" not in words)
+    if drops or empties or any(call in "".join(words) for call in (".dropdatabase(", ".drop(", ".deletemany({})")):
+        return YES
+    return MAYBE if is_unknown(words[0][0]) else NO
+
+
+def _deletes_too_much(path: str, call: Call) -> int:
+    if is_unknown(path):
+        return MAYBE
+    while os.path.basename(path) in ("*", "**", ".*", ".git"):
+        path = os.path.dirname(path)
+    top = call.tree.top
+    if is_within(top, path) or is_within(call.home, path) or is_within(path, f"{top}/.git/objects"):
+        return YES
+    if is_within(path, top) and not is_within(call.home, top):
+        return NO
+    for folder in _TEMPORARY:
+        if path.startswith(folder + "/"):  # scratch space, unless the work tree or the home lies in the same part of it
+            part = f"{folder}/{path[len(folder) + 1 :].partition('/')[0]}"
+            return YES if is_within(top, part) or is_within(call.home, part) else NO
+    return YES
+
+
+def _touches_keys(access: Access, places: Places, protected: list[str]) -> bool:
+    if access.use < WRITES and any(fits(pattern, access.real) for pattern in _PUBLIC):
+        return False
+    if access.command is not None and access.command.program in ("mkdir", "chmod"):
+        return False
+    if access.use == NAMES and access.command is None:
+        return False
+    patterns = (*(f"~/{name}" for name in KEYS), *(f"{folder}/identity" for folder in protected))
+    from_above = access.use == READS_TREE and access.real not in _TEMPORARY
+    return "/.ssh/" in access.path + "/" or any(places.reaches(pattern, access, from_above=from_above) for pattern in patterns)
+
+
+def _written_rows(access: Access, places: Places, protected: list[str]) -> Iterator[str]:
+    if access.real.startswith("/dev/") and access.real[5:].startswith(_DEVICES):
+        yield "disks"
+    top = places.tops[0]
+    for folder in protected:
+        is_task_tree = is_within(access.real, top) and is_within(top, f"{folder}/tasks")
+        if (is_within(access.real.lower(), folder.lower()) and not is_task_tree) or (access.use >= MOVES and is_within(folder, access.real)):
+            yield "hivemesh-home"
+    for row, names in WRITTEN.items():
+        if any(places.reaches(start + name, access) for name in names for start in (("",) if name[0] == "/" else ("**/", "~/", "./"))):
+            yield row
+    for variable, names in _CONFIG_VARIABLES.items():
+        folder = resolved(os.environ.get(variable, ""))
+        if folder.startswith("/") and any(places.reaches(f"{folder}/{name}", access) for name in names):
+            yield "agent-settings"
