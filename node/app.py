@@ -439,7 +439,10 @@ class _Sessions:
 async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: Notifier, curator: Curator) -> AsyncIterator[_Sessions]:
     """Open the watcher of this machine's sessions, and all that builds on it."""
     settings, replica, overlay = base.live.current, base.replica, base.overlay
-    watcher = Watcher(base.stores.sessions, settings.sessions_claude_dir, settings.sessions_codex_dir, settings.sessions_listed_h, redact, read_clock)
+    watcher = Watcher(
+        base.stores.sessions, settings.sessions_claude_dir, settings.sessions_codex_dir, settings.sessions_listed_h, redact, read_clock,
+        settings.sessions_gemini_dir, settings.sessions_opencode_dir,
+    )  # fmt: skip
     async with (
         open_hooks(base.home, journal, read_clock) as hooks,
         open_say(base.home, base.live, replica, overlay, watcher, hooks, journal) as say,
