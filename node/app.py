@@ -455,7 +455,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         hooks.observe(shown.conversations.hook_rows.observe)
         callers = Callers(watcher, replica, runs.task)
         knowledge = HiveHandlers(curator, watcher, trio.Lock())
-        for run in (shown.run, callers.run):
+        for run in (shown.run, callers.run, partial(last_look.run, watcher.list_since)):
             nursery.start_soon(run)
         to_hive, for_hive = trio.open_memory_channel[None](1)
         nursery.start_soon(_run_wakes, watcher.changed, to_hive)
