@@ -48,7 +48,7 @@ class MessageState:
     Attributes:
         text: Its start, without secrets.
         by: Name of the machine that sent it, or ``rule``.
-        state: ``queued``, ``delivered`` or ``dropped``.
+        state: ``queued``, ``handed`` (the agent has it, but has begun no turn with it), ``delivered`` or ``dropped``.
         reason: Explanation of the state, or empty.
     """
 

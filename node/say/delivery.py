@@ -1,7 +1,7 @@
 """Delivery of queued messages to this machine's sessions; nothing is ever typed into a terminal.
 
 A busy session gets them from its Stop hook. An idle Claude Code is woken by the hook that waits in its background, and an idle
-Codex through its own queue.
+Codex through its app server. Both agents can hold a wake-up back, so one counts as delivered only when its turn begins.
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Protocol
 
 import trio
@@ -30,19 +29,26 @@ from node.sessions.summary import SessionState
 
 KEPT_MS = 24 * 3_600_000
 """Age of a waiting message; then it is dropped."""
-OUTCOME_S = 10.0
-"""Seconds that a sender waits for the delivery to an idle session; then it is told that the message is queued."""
+OUTCOME_S = 12.0
+"""Seconds that a sender waits for the delivery to an idle session; then it is told how far the message has come."""
 WAITER_S = 3.0
 """Seconds of these in which the background hook of Claude Code may still be starting or reconnecting."""
 RETRY_S = 30.0
-"""Pause after Codex or the disk failed."""
-SESSIONS_MAX = 1_000
+"""Pause after Codex failed."""
+CONTINUED_MAX = 8
+"""Times in a row that Claude Code lets a Stop hook continue a turn; then the turn ends, and the session is woken."""
+SESSIONS_MAX = 256
 """Sessions whose last delivery is remembered; the oldest are forgotten."""
 _BUSY = {
     "working": "the session is working; it gets the message at the end of its turn",
     "stuck": "the session seems stuck; it gets the message at the end of its turn",
     "needs_you": "the session waits for an answer in `hivemesh inbox`; it gets the message at the end of its turn",
 }
+_HELD_BACK = {
+    CLAUDE: "no turn has begun yet; after about 8 wake-ups in a row, Claude Code keeps messages until somebody types a prompt there",
+    CODEX: "no turn has begun yet; Codex reads its queue every 10 seconds, but after an interruption only when its next turn ends",
+}
+_LABEL = "(hivemesh say):"
 
 _log = logging.getLogger(__name__)
 
@@ -74,7 +80,16 @@ def check_text(text: str) -> None:
 def labelled(entries: list[Entry]) -> str:
     """Join messages, each after a line with its source; so none begins with a slash either."""
     sources = (f"your user on {one.message.sender_name}" if one.message.sender else "a rule of your user" for one in entries)
-    return "\n\n".join(f"Message from {source} (hivemesh say):\n{one.message.text}" for source, one in zip(sources, entries, strict=True))
+    return "\n\n".join(f"Message from {source} {_LABEL}\n{one.message.text}" for source, one in zip(sources, entries, strict=True))
+
+
+@dataclass(slots=True)
+class _Handover:
+    """The last messages that a session got, and how often its present turn was continued."""
+
+    at_ms: int
+    entries: list[Entry]
+    continued: int
 
 
 @dataclass(slots=True)
@@ -84,7 +99,7 @@ class Delivery:
     Attributes:
         refusal: Returns the error for a machine that may not speak to sessions here, else None.
         hooked: Lists the agents that have hooks here.
-        wake_codex: Gives a text to an idle Codex session by its id; returns a remark, or raises ``MeshError``.
+        wake_codex: Gives a text to an idle Codex session by its id; returns whether its turn began, or raises ``MeshError``.
     """
 
     messages: MessageQueue
@@ -92,10 +107,10 @@ class Delivery:
     clock: Callable[[], Now]
     refusal: Callable[[NodeId], Refused | None]
     hooked: Callable[[], list[str]]
-    wake_codex: Callable[[str, str], Awaitable[str]]
+    wake_codex: Callable[[str, str], Awaitable[bool]]
     _waiters: list[Key] = field(default_factory=list)
     _waking: set[Key] = field(default_factory=set)
-    _delivered_ms: dict[Key, int] = field(default_factory=dict)
+    _last: dict[Key, _Handover] = field(default_factory=dict)
 
     def pending(self, agent: str, session: str) -> bool:
         """Tell whether a message waits for a session, or is being handed over."""
@@ -103,7 +118,8 @@ class Delivery:
 
     def delivered_ms(self, agent: str, session: str) -> int | None:
         """Return the time of the last delivery to a session since the node started."""
-        return self._delivered_ms.get((agent, session))
+        last = self._last.get((agent, session))
+        return None if last is None else last.at_ms
 
     async def queue(self, agent: str, session: str, text: str, *, by: str = "rule", sender: NodeId | None = None) -> Entry:
         """Queue a message of a machine's user or, without a sender, of a rule; returns once it is on disk.
@@ -130,8 +146,8 @@ class Delivery:
         """Wait until a message is delivered, unless that is not about to happen."""
         key, began_s = entry.message.key, trio.current_time()
         with trio.CancelScope() as scope:
-            while entry.state == "queued" and not entry.reason and (entry.taken or self._is_idle(key)):
-                scope.deadline = began_s + (OUTCOME_S if entry.taken else WAITER_S)
+            while (under_way := entry.taken or entry.state == "handed") or (entry.state == "queued" and not entry.reason and self._is_idle(key)):
+                scope.deadline = began_s + (OUTCOME_S if under_way else WAITER_S)
                 await self.messages.changed.wait()
         await self.flush()
 
@@ -139,7 +155,7 @@ class Delivery:
         """Say why a message is in its state."""
         key = entry.message.key
         if entry.state != "queued":
-            return entry.reason
+            return _HELD_BACK[key[0]] if entry.state == "handed" else entry.reason
         if entry.taken:
             return "it is being handed to the session"
         if busy := _BUSY.get(self._status(key)):
@@ -175,20 +191,34 @@ class Delivery:
         self._drop_void()
         return self.messages.take(key)
 
-    def _finish(self, entries: list[Entry], delivered: bool, reason: str = "") -> None:
-        if delivered:
+    def _finish(self, entries: list[Entry], state: str, reason: str = "") -> None:
+        if state != "queued":
             key = entries[0].message.key
-            self._delivered_ms.pop(key, None)
-            self._delivered_ms[key] = self.clock().wall_ms
-            if len(self._delivered_ms) > SESSIONS_MAX:
-                del self._delivered_ms[next(iter(self._delivered_ms))]
+            before = self._last.pop(key, None)
+            self._last[key] = _Handover(self.clock().wall_ms, entries, (before.continued if before else 0) + 1)
+            if len(self._last) > SESSIONS_MAX:
+                del self._last[next(iter(self._last))]
         for entry in entries:
-            self.messages.settle(entry, "delivered" if delivered else "queued", reason)
+            self.messages.settle(entry, state, reason)
+
+    def _reply(self, entries: list[Entry], state: str) -> HookReply:
+        return HookReply(text=labelled(entries), on_taken=lambda taken: self._finish(entries, state if taken else "queued"))
+
+    def observe(self, event: HookEvent) -> None:
+        """Confirm a wake-up when a turn begins with it."""
+        last = self._last.get((event.agent, event.session))
+        if last and event.name == "UserPromptSubmit":
+            last.continued = 0
+            for entry in last.entries:
+                if entry.state == "handed" and _LABEL in event.text:
+                    self.messages.settle(entry, "delivered")
 
     async def at_stop(self, event: HookEvent) -> HookReply:
         """Give a session its messages at the end of a turn."""
-        entries = [] if event.subagent else self._take((event.agent, event.session))
-        return HookReply(text=labelled(entries), on_taken=partial(self._finish, entries)) if entries else HookReply()
+        key = (event.agent, event.session)
+        must_end = key in self._last and self._last[key].continued >= CONTINUED_MAX
+        entries = [] if event.subagent or must_end else self._take(key)
+        return self._reply(entries, "delivered") if entries else HookReply()
 
     async def while_idle(self, event: HookEvent) -> HookReply:
         """Keep Claude Code's background hook until its session is idle and has messages; it also waits through later turns."""
@@ -199,13 +229,13 @@ class Delivery:
                 await self.messages.changed.wait()
         finally:
             self._waiters.remove(key)
-        return HookReply(text=labelled(entries), on_taken=partial(self._finish, entries))
+        return self._reply(entries, "handed")
 
     async def _wake(self, key: Key, entries: list[Entry]) -> None:
         try:
-            self._finish(entries, True, await self.wake_codex(key[1], labelled(entries)))
+            self._finish(entries, "delivered" if await self.wake_codex(key[1], labelled(entries)) else "handed")
         except MeshError as error:
-            self._finish(entries, False, f"{error.message}; the node tries again")
+            self._finish(entries, "queued", f"{error.message}; the node tries again")
             await trio.sleep(RETRY_S)
         self._waking.remove(key)
         self.messages.notify()
@@ -242,6 +272,7 @@ class Delivery:
 @asynccontextmanager
 async def open_delivery(delivery: Delivery, hooks: Hooks) -> AsyncIterator[Delivery]:
     """Deliver messages while the block runs."""
+    hooks.observe(delivery.observe)
     hooks.respond(STOP, delivery.at_stop)
     hooks.respond(IDLE, delivery.while_idle)
     async with trio.open_nursery() as nursery:

@@ -29,8 +29,8 @@ class Entry:
     """A message in the queue.
 
     Attributes:
-        state: ``queued``, ``delivered`` or ``dropped``.
-        reason: Why it was dropped or its last delivery failed, or a remark on its delivery.
+        state: As in :class:`node.messages.say.MessageState`.
+        reason: Cause of its drop, or of the failure of its last delivery.
         taken: It is being delivered or dropped, so nothing else may take it.
     """
 

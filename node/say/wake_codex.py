@@ -1,4 +1,8 @@
-"""Starts a turn in an idle Codex session, with the request that ``codex queue`` makes."""
+"""Starts a turn in an idle Codex session.
+
+Its background server is asked for the turn itself, because the queue of ``codex queue`` rests after an interrupted turn. A
+session without that server can be reached only through the queue.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ from node.hooks.protocol import CODEX
 from node.sessions.processes import AgentProcess
 
 
-async def wake_codex(folders: Sequence[Path], process_of: Callable[[str, str], AgentProcess | None], session: str, text: str) -> str:
+async def wake_codex(folders: Sequence[Path], process_of: Callable[[str, str], AgentProcess | None], session: str, text: str) -> bool:
     """Give a session a text as its next prompt.
 
     Args:
@@ -23,7 +27,7 @@ async def wake_codex(folders: Sequence[Path], process_of: Callable[[str, str], A
         text: The prompt.
 
     Returns:
-        A remark for the sender, or an empty text.
+        True if the turn has started, False if the text is in Codex's queue.
 
     Raises:
         Refused: Codex did not confirm it.
@@ -34,10 +38,10 @@ async def wake_codex(folders: Sequence[Path], process_of: Callable[[str, str], A
     folder = _folder_of(Path(process.path or ""), folders)
     params = {"threadId": session, "input": [{"type": "text", "text": text}], "clientUserMessageId": str(uuid.uuid4())}
     if process.served:
-        await ask_background_server(folder, "thread/queue/add", params)
-        return ""
+        await ask_background_server(folder, "turn/start", params)
+        return True
     await ask_new_server(folder, os.environ, "thread/queue/add", params)
-    return "it is in Codex's own queue, which a session without the background server reads every 10 seconds"
+    return False
 
 
 def _folder_of(transcript: Path, folders: Sequence[Path]) -> Path:

@@ -16,7 +16,7 @@ from node.cli.machines.invites import settle_runs
 from node.cli.node.daemonize import stop_node
 from node.cli.node.service import find_service, install_service, offer_service, start_in_background
 from node.config.settings import Settings, load_settings, set_setting
-from node.control.caller import judge, read_chain, read_makers
+from node.control.caller import judge, read_chain, read_makers, refuse_agents_here
 from node.home.lock import lock_holder, make_home
 from node.home.paths import Home
 from node.hooks.command import hook_argv
@@ -154,7 +154,9 @@ def _set(console: Console, key: str, value: str) -> None:
 
 
 def _make_home(console: Console) -> None:
-    for warning in make_home(console.home):
+    warnings = make_home(console.home)
+    refuse_agents_here("init", console.home)  # Records that a person made a new home.
+    for warning in warnings:
         console.warn(f"warning: {shown(warning)}")
 
 

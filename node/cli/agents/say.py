@@ -41,7 +41,7 @@ def say_to_session(console: Console, session: dict[str, Any], text: str) -> int:
     if console.as_json:
         console.json(found)
     else:
-        where = f"{'to' if found['state'] == 'delivered' else 'for'} {found['agent']} in {found['project']} on {found['name']}"
+        where = f"{'to' if found['state'] in ('handed', 'delivered') else 'for'} {found['agent']} in {found['project']} on {found['name']}"
         console.text(shown(f"{found['state']} {where}" + (f": {found['reason']}" if found["reason"] else "")))
         console.flush()
         if found["state"] == "queued":
@@ -57,7 +57,7 @@ def list_messages(console: Console, session: str | None) -> int:
     if console.as_json:
         console.json(found["messages"])
         return 0
-    rows = [(one["message"], one["name"], one["session"][:8], one["project"], one["by"], _age(one["at"]), one["text"]) for one in found["messages"]]
+    rows = [(one["message"], one["name"], one["session"][:13], one["project"], one["by"], _age(one["at"]), one["text"]) for one in found["messages"]]
     print_table(console, HEADS, rows, empty="no message waits")
     return 0
 

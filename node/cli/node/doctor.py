@@ -13,6 +13,7 @@ import time
 from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
+from node.cli.agents.hook_checks import check_hooks
 from node.cli.client import call
 from node.cli.console import Console, counted, size
 from node.cli.node.service import check_service
@@ -66,6 +67,7 @@ def _doctor(arguments: argparse.Namespace, console: Console) -> int:
     try:
         settings = load_settings(console.home, console.environ)
         checks += [check_settings(settings), check_kept(console.home, settings), *check_agents(settings)]
+        checks += [Check(*row) for row in check_hooks(console, settings)]
         of_node = _node_checks(console, settings)
         # The node knows the other machines, so its results for clock and root key replace those above.
         checks = [check for check in checks if check.check not in {one.check for one in of_node}] + of_node
