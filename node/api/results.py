@@ -2,17 +2,57 @@
 
 from __future__ import annotations
 
+import os
+from dataclasses import dataclass
+from functools import partial
+from itertools import product
 from pathlib import Path
+
+import trio
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
+from mesh.base.printable import escaped_exactly
 from node.control.call import Call
+from node.control.caller import RUN_IT_YOURSELF, CallingAgent
+from node.gate.check import check_call
+from node.gate.compiled import read_compiled
+from node.journal.journal import Journal
+from node.sessions.watcher import Watcher
 from node.tasks.api import Tasks
 from node.tasks.apply.plan import check_plan
 from node.tasks.state.task import Task
 
 EARLIER_MAX = 100
 """Number of earlier tasks of a conversation that are named when a later one is applied first."""
+
+
+@dataclass(frozen=True, slots=True)
+class EditGate:
+    """The gate for ``apply`` by an agent, which would else be a way around the rules for its edits."""
+
+    gate_dir: str
+    watcher: Watcher
+    journal: Journal
+
+    async def check(self, caller: CallingAgent, top: str, paths: list[str]) -> None:
+        """Check each changed file as an edit by every session that the caller may be.
+
+        Raises:
+            Refused: The gate denies one of the edits, or asks about it.
+        """
+        keys = ((state.body.agent, state.body.session) for state in self.watcher.listed() if state.alive)
+        sessions = [key for key in keys if (found := self.watcher.process_of(*key)) and found.pid == caller.process.pid]
+        compiled = read_compiled(self.gate_dir)
+        for (agent, session), tool, path in product(sessions or [("claude", ""), ("codex", "")], ("Edit", "Write"), paths):
+            given = {"file_path": os.path.join(top, path)}
+            check = partial(check_call, self.gate_dir, compiled, agent=agent, session=session, cwd=top, tool=tool, tool_input=given, remember=False)
+            decision = await trio.to_thread.run_sync(check)
+            if decision["verdict"] in ("deny", "ask"):
+                fields = {name: decision[name] for name in ("decision", "project", "tool", "subject", "verdict", "source", "because")}
+                self.journal.record("gate.decided", agent=agent if session else None, session=session or None, **fields)
+                message = f"nothing was applied, because an agent may not change {escaped_exactly(path)} by itself. {decision['reason']}"
+                raise Refused(message, reason="gate", hint=RUN_IT_YOURSELF)
 
 
 def _cwd(call: Call) -> Path | None:
@@ -50,7 +90,7 @@ def _earlier(runs: Tasks, task: Task) -> list[str]:
     return found
 
 
-async def apply_change(runs: Tasks, call: Call, task: Task) -> object:
+async def apply_change(runs: Tasks, call: Call, task: Task, gate: EditGate | None = None) -> object:
     """Apply a task's changes, undo them or create a branch; an event lists the planned changes first, even if they are then refused."""
     results, cwd, undo = runs.results, _cwd(call), call.flag("undo")
     branch = call.optional_text("branch", bytes_max=256)
@@ -81,5 +121,9 @@ async def apply_change(runs: Tasks, call: Call, task: Task) -> object:
                 command = await results.cherry_pick_command(task, job.repository)
                 raise Refused(refused.message, reason=refused.reason, hint=f"to resolve the conflicts with git, in {job.repository.top}: {command}") from None
             raise
+        if call.agent is not None:
+            if gate is None:
+                raise Refused("an agent cannot apply changes here", reason="gate", hint=RUN_IT_YOURSELF)
+            await gate.check(call.agent, job.note.top, [os.fsdecode(change.path) for change in job.plan.changes])
         await results.carry_out(job)
     return shown | {"undone": undo}

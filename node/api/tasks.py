@@ -15,7 +15,7 @@ from mesh.base.errors import Refused, Usage
 from mesh.base.ports import Member
 from mesh.records.kinds import PRESENCE, WAITING
 from mesh.replica.replica import Replica
-from node.api.results import apply_change, show_change
+from node.api.results import EditGate, apply_change, show_change
 from node.control.call import Call
 from node.daemon.machine_names import find_other, title
 from node.messages.agents import AgentSpec
@@ -58,6 +58,7 @@ class TaskHandlers:
 
     Attributes:
         sessions: Returns this machine's agent sessions.
+        gate: Checks the files that an agent applies; without it agents apply nothing.
         named: Untracked files that were already reported to the user.
     """
 
@@ -65,6 +66,7 @@ class TaskHandlers:
     runs: Tasks
     notices: Notifier
     sessions: Callable[[], Iterable[SessionState]] = tuple
+    gate: EditGate | None = None
     named: ReportedFiles = field(default_factory=ReportedFiles)
 
     def by_name(self) -> dict[str, Callable[[Call], Awaitable[object]]]:
@@ -330,7 +332,7 @@ class TaskHandlers:
 
     async def apply(self, call: Call) -> object:
         """Apply a task's changes to a work tree, undo them, or create a branch."""
-        return await apply_change(self.runs, call, self._task(call))
+        return await apply_change(self.runs, call, self._task(call), self.gate)
 
     async def inbox(self, call: Call) -> object:
         """List the inbox, once or after each change."""

@@ -8,87 +8,172 @@ from datetime import UTC, datetime
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.cli.client import call
-from node.cli.console import Console, age, shown
+from node.cli.client import NodeError, call
+from node.cli.console import Console, age, counted, shown
 from node.cli.table import machine, print_table
 from node.cli.tasks.task_report import answer_command
+from node.cli.text_width import width_of
 from node.cli.watch import watch
 
 ANSWER_BYTES_MAX = 4096
 """Bytes of an answer; a longer one is a usage error."""
+LISTED_BYTES_MAX = 4096
+"""Bytes of an item that the table shows in full; of a longer one it shows the start, and ``inbox ID`` all."""
+START_LINES = 12
+_ALL_BYTES = 1 << 31
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of these commands."""
     if name == "inbox":
+        parser.add_argument("id", metavar="ID", nargs="?", help="show this item in full")
         parser.add_argument("--watch", action="store_true", help="keep running and show changes")
         parser.set_defaults(act=_inbox)
         return
     parser.add_argument("id", metavar="ID", help="id from `hivemesh inbox`, or the start of the id")
     if name == "answer":
-        parser.add_argument("answer", metavar="allow|deny|TEXT", help="the answer; a text answers a question, with one line for each question")
-    parser.add_argument("--always", action="store_true", help="decide the same request in future too: by a policy line, or for an agent until its task ends")
+        parser.add_argument("answer", metavar="allow|deny|TEXT", help="the answer; a text answers a question")
+        parser.add_argument("more", metavar="TEXT", nargs="*", default=[], help="the answers to the item's further questions")
+    parser.add_argument("--always", action="store_true", help="decide the same request in future too: by a rule or a policy line, which is shown")
     if name != "allow":
-        parser.add_argument("--reason", metavar="TEXT", help="why it is denied; shown to the requester")
+        parser.add_argument("--reason", metavar="TEXT", help="why it is denied; shown to the agent or the requester")
     parser.set_defaults(act=_answer, **({} if name == "answer" else {"answer": name}))
 
 
 def _inbox(arguments: argparse.Namespace, console: Console) -> int:
+    everything = arguments.id or console.as_json or (arguments.watch and not console.on_terminal)
+    args = {"whole_bytes": _ALL_BYTES if everything else LISTED_BYTES_MAX, "id": arguments.id and arguments.id.lower()}
     if arguments.watch:
-        return watch(console, "inbox", {}, _print_inbox)
-    found: Any = call(console.home, "inbox")
+        return watch(console, "inbox", args, _print_inbox)
+    found: Any = call(console.home, "inbox", args)
+    if arguments.id and not found:
+        raise Usage(f"no inbox item has the id {arguments.id[:40]!r}", hint="list the items: hivemesh inbox")
     if console.as_json:
         console.json(found)
-    else:
-        _print_inbox(console, found)
+        return 0
+    _print_inbox(console, found)
+    if not arguments.id and not console.quiet:
+        console.flush()
+        _print_hooks(console)
     return 0
 
 
 def _print_inbox(console: Console, found: list[dict[str, Any]]) -> None:
     now = datetime.now(UTC)
     rows = [(str(row["id"])[:12], row["kind"], machine(row), age((now - datetime.fromisoformat(row["since"])).total_seconds())) for row in found]
-    empty = "no task waits for you; for sessions that do: hivemesh fleet --status needs_you"
-    print_table(console, ("ID", "KIND", "MACHINE", "SINCE"), rows, empty=empty, below=[_asked(console, row) for row in found])
+    below = [_asked(console, row, now) for row in found]
+    print_table(console, ("ID", "KIND", "MACHINE", "SINCE"), rows, empty="nothing waits for you", below=below)
 
 
-def _asked(console: Console, row: Mapping[str, Any]) -> list[str]:
+def _print_hooks(console: Console) -> None:
+    """Name the machines whose prompts cannot be answered from the inbox."""
+    try:
+        machines: Any = call(console.home, "inbox.hooks")
+    except NodeError:
+        console.note("the running node lists only tasks until it is restarted; for sessions: hivemesh fleet --status needs_you")
+        return
+    without, unknown = ([shown(one["name"]) for one in machines if one["hooks"] is state] for state in (False, None))
+    if len(machines) == 1 and without:
+        console.note("this machine has no hooks, so prompts can be answered only in their sessions; to add them: hivemesh init")
+    elif without or unknown:
+        parts = [f"{len(machines) - len(without) - len(unknown)} of {len(machines)} machines have hooks"]
+        parts += [f"not reached: {', '.join(unknown)}"] * bool(unknown)
+        parts += [f"none on {', '.join(without)}; to add them, type there: hivemesh init"] * bool(without)
+        console.note("; ".join(parts))
+
+
+def _asked(console: Console, row: Mapping[str, Any], now: datetime) -> list[str]:
     """Return the lines below an inbox item: its description, the command or question, and how to answer."""
-    lines = [str(row["what"])]
-    if row["command"]:
-        lines.append(str(row["command"]) if row["kind"] == "question" else f"$ {row['command']}")
-    if row.get("can_answer") is False:
-        lines.append(f"answer on {row['name']} or on another machine; this one requested the task")
-    else:
-        lines.append(console.advice(answer_command(row)))
-    return lines
+    lines = [str(row["what"]), *_quoted(row, console.columns)]
+    if row.get("why"):
+        lines.append(f"gate: {row['why']}")
+    if row.get("until") and row["mode"] != "there":
+        left = age((datetime.fromisoformat(row["until"]) - now).total_seconds())
+        lines.append("denied for now; a yes lets it pass once; " * (row["mode"] == "pass") + f"{left} left to answer")
+    if row.get("can_answer") is False and not row.get("how"):
+        return [*lines, f"answer on {row['name']} or on another machine; this one requested the task"]
+    return [*lines, console.advice(row.get("how") or answer_command(row))]
+
+
+def _quoted(row: Mapping[str, Any], columns: int | None) -> list[str]:
+    """Format an item's text. Each line of a session's text has a mark in front, so that none can pass for HiveMesh's own."""
+    text, form = str(row["command"]), row.get("form")
+    if not text or not form:
+        return [text if row["kind"] == "question" else f"$ {text}"] if text else []
+    lines = text.expandtabs(4).split("\n")
+    if not row["complete"] and len(lines) > START_LINES:
+        lines[START_LINES:] = ["..."]
+    quoted = []
+    for line in lines:
+        first, *further = _pieces(shown(line), max(8, columns - 6), between_words=form == "text") if columns else [line]
+        quoted += [f"{'$' if form == 'command' else '|'} {first}", *(f"> {piece}" for piece in further)]
+    return quoted
+
+
+def _pieces(line: str, columns: int, *, between_words: bool) -> list[str]:
+    """Break a line into pieces of a width, without dropping a character."""
+    pieces, used = [""], 0
+    for char in line:
+        used += width_of(char)
+        if used > columns:
+            head, space, word = pieces[-1].rpartition(" ")
+            pieces[-1:] = [head + space, word] if between_words and head.strip() else [pieces[-1], ""]
+            used = width_of(pieces[-1] + char)
+        pieces[-1] += char
+    return pieces
 
 
 def _answer(arguments: argparse.Namespace, console: Console) -> int:
-    text = arguments.answer
-    if not text or len(text.encode(errors="surrogatepass")) > ANSWER_BYTES_MAX:
+    texts = [arguments.answer, *getattr(arguments, "more", ())]
+    text = "\n".join(texts)
+    if not all(texts) or len(text.encode(errors="surrogatepass")) > ANSWER_BYTES_MAX:
         raise Usage(f"an answer must have 1 to {ANSWER_BYTES_MAX} bytes", hint=f"hivemesh answer {shown(arguments.id)} allow")
-    waiting: Any = call(console.home, "inbox")
-    items = [item for item in waiting if str(item["id"]).startswith(arguments.id)] if arguments.id else []
-    if not items:
-        # No request has this digest, so the node allows nothing, but tells who has answered an item that it listed before.
-        call(console.home, "answer", {"answer": text, "id": arguments.id, "digest": "0" * 64})
-        raise Usage(f"no inbox item has the id {arguments.id[:40]!r}", hint="list the items: hivemesh inbox")
-    if len(items) > 1:
-        raise Usage(f"{len(items)} inbox items have an id that starts with {arguments.id[:40]!r}", hint="give more of the id; list the items: hivemesh inbox")
+    item = _find(console, arguments.id.lower())
+    if len(texts) not in (1, wanted := item.get("questions") or 1):
+        raise Usage(f"that item takes {counted(wanted, 'answer')}, not {len(texts)}", hint="put an answer of several words in quotes")
     # The digest binds the answer to the shown content: if the item has changed since, the node refuses the answer.
-    item = items[0]
     more = {"always": arguments.always, "reason": getattr(arguments, "reason", None)}
     args = {"id": item["id"], "answer": text, "digest": item["digest"]} | {name: value for name, value in more.items() if value}
-    found: Any = call(console.home, "answer", args)
+    try:
+        found: Any = call(console.home, "answer", args)
+    except NodeError as refused:
+        if refused.reason != "needs_yes":
+            raise
+        if not console.ask(f"{shown(refused.message)} Send it?"):
+            console.note("not answered")
+            return 5
+        found, texts = call(console.home, "answer", args | {"secret": True}), []
     if console.as_json:
         console.json(found)
         return 0
-    word = {"allow": "allowed", "deny": "denied"}.get(text, f'answered "{shown(text)}"')
-    where = "" if item["kind"] == "task" else f" on {shown(item['name'])}"
-    console.note(f"{word}: {shown(item['what'])}{where}" + (f": {shown(item['command'])}" if item["command"] else ""), quotes=True)
-    console.line(f"answered {shown(item['id'])}")
-    if found.get("line"):
-        console.note(f"from now on this policy line decides such requests there: {shown(found['line'])}", quotes=True)
-    elif arguments.always:
+    word = {"allow": "allowed", "deny": "denied"}.get(text, " ".join(["answered", *(f'"{shown(one)}"' for one in texts)]))
+    _print_answered(console, word, item, found)
+    if arguments.always and not found.get("line") and not item.get("mode"):
         console.note("the same request gets this answer until the task ends")
     return 0
+
+
+def _find(console: Console, start: str) -> Any:
+    """Find the item to answer by the start of its id."""
+    waiting: Any = call(console.home, "inbox")
+    items = [item for item in waiting if str(item["id"]).startswith(start)] if start else []
+    if not items:
+        # No request has this digest, so the node allows nothing, but tells what became of an item that it saw before.
+        call(console.home, "answer", {"answer": "deny", "id": start, "digest": "0" * 64})
+        raise Usage(f"no inbox item has the id {start[:40]!r}", hint="list the items: hivemesh inbox")
+    if len(items) > 1:
+        raise Usage(f"{len(items)} inbox items have an id that starts with {start[:40]!r}", hint="give more of the id; list the items: hivemesh inbox")
+    return items[0]
+
+
+def _print_answered(console: Console, word: str, item: Mapping[str, Any], found: Mapping[str, Any]) -> None:
+    where = "" if item["kind"] == "task" else f" on {shown(item['name'])}"
+    first, *further = str(item["command"] or "").split("\n")
+    subject = f": {shown(first)}{' ...' * bool(further)}" if first else ""
+    console.note(f"{'dismissed' if item['kind'] == 'problem' else word}: {shown(item['what'])}{where}{subject}", quotes=True)
+    console.line(f"answered {shown(item['id'])}")
+    if found.get("line"):
+        effect = "this rule decides that call" if item.get("mode") else "this policy line decides such requests there"
+        console.note(f"from now on {effect}: {shown(found['line'])}", quotes=True)
+    if found.get("note"):
+        console.note(shown(found["note"]))

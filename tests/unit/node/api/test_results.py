@@ -22,6 +22,7 @@ class SilentCall(Call):
 
     def __init__(self, **args: object) -> None:
         self.args = args
+        self.agent = None
         self.caller = Caller(0, 0)
         self.verb = Request("apply", args).verb
 

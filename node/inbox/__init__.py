@@ -1,0 +1,1 @@
+"""Inbox items of ordinary agent sessions: permission prompts, questions, proposals and problems."""

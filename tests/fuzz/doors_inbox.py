@@ -1,0 +1,47 @@
+"""Doors of the inbox: an agent's tool call, and the messages about the items of sessions."""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+
+from mesh.base.codec import Malformed, encode
+from node.hooks.report import parse_object_untrusted
+from node.inbox.call_text import call_text_untrusted
+from node.inbox.item import make_item
+from node.messages.inbox import (
+    DIALOG,
+    INBOX_MESSAGES,
+    AskHooks,
+    AskWhole,
+    HooksState,
+    SessionRequest,
+    WholeChunk,
+)
+from node.tasks.inbox.waiting_records import BODY_BYTES_MAX
+from tests.fuzz.doors import Door
+
+CALLS = (
+    {"command": "make", "description": "build"},
+    {"file_path": "/a", "old_string": "one", "new_string": "two", "content": "three\n"},
+    {"plan": "Mend it.", "questions": [{"question": "Which?", "options": [{"label": "This", "description": "one"}]}]},
+)
+MESSAGES = (AskWhole(bytes(16)), WholeChunk(b"text"), AskHooks(), HooksState(True))
+
+
+def take_call(data: bytes) -> None:
+    """Whatever the input, every tool's item fits into a record."""
+    given = parse_object_untrusted(data)
+    if given is None:
+        raise Malformed("no object")
+    for tool in ("Bash", "Edit", "Write", "AskUserQuestion", "ExitPlanMode"):
+        item = make_item("permission", "s", call_text_untrusted(tool, given, "one\n"), SessionRequest(DIALOG, "claude"), nonce=bytes(48), now_ms=0)
+        assert len(encode(item.published())) <= BODY_BYTES_MAX
+
+
+INBOX = {
+    "node.inbox.call_text.call_text_untrusted": Door(take_call, tuple(json.dumps(call).encode() for call in CALLS)),
+    "mesh.base.codec.Registry.decode_untrusted inbox": Door(
+        partial(INBOX_MESSAGES.decode_untrusted, bytes_max=60_000), tuple(map(INBOX_MESSAGES.encode, MESSAGES))
+    ),
+}

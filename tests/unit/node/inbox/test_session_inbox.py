@@ -1,0 +1,153 @@
+"""Tests of the items of sessions where time, limits and the order of events matter."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import trio
+import trio.testing
+
+from mesh.base.clock import Now, read_clock
+from mesh.base.db import Database
+from mesh.base.errors import Refused
+from node.control.caller import ProcessKey
+from node.hooks.event import HookEvent, HookReply
+from node.inbox.binding import HASHED_BYTES_MAX, files_digest
+from node.inbox.dialog import closes, locate
+from node.inbox.exchange import fetch_whole, run_serving
+from node.inbox.session_inbox import PASS_MS, SESSION_OPEN_MAX, SessionInbox
+from node.journal import store
+from node.journal.journal import Journal
+from node.messages.tasks import AnswerBody, Answered
+from node.tasks.inbox.answer_rules import ALLOW, DENY
+from node.tasks.inbox.history import late_answer
+from tests.fakes.machines import Fleet
+
+
+class Desk:
+    """An inbox with a clock that the test sets, and a call of a script."""
+
+    def __init__(self, folder: Path, database: Database) -> None:
+        self.folder, self.now_ms, self.fleet = folder, 1_800_000_000_000, Fleet(folder)
+        self.directory = self.fleet.machine("laptop").directory
+        self.journal = Journal(database, self.clock)
+        rest: Any = SimpleNamespace(session_answerers=tuple, prompt_answered=lambda *key: None)
+        self.inbox = SessionInbox(self.directory, rest, self.journal, rest, lambda: 2, [folder], self.clock)
+        self.call = HookEvent("claude", "PreToolUse", "s", self.now_ms, str(folder), tool="Bash", tool_input={"command": "./build.sh"})
+        (folder / "build.sh").write_text("make\n")
+
+    def clock(self) -> Now:
+        return replace(read_clock(), wall_ms=self.now_ms)
+
+    async def verdict(self, **changes: Any) -> str:
+        return (await self.inbox.ask_without_dialog(replace(self.call, **changes))).verdict
+
+    async def answer(self, decision: int = ALLOW, reason: str = "", **answerer: Any) -> Answered | None:
+        body, me = self.inbox.waiting()[0], self.directory.me
+        return await self.inbox.answer(AnswerBody(me.node, body.request, body.digest, decision, self.now_ms, reason=reason), replace(me, **answerer))
+
+
+@pytest.fixture
+def desk(tmp_path: Path) -> Iterator[Desk]:
+    with closing(Database(tmp_path / "journal.db", store.SCHEMA, durable=False)) as database:
+        yield Desk(tmp_path, database)
+
+
+async def test_next_15_a_pass_is_for_one_call_once(desk: Desk) -> None:
+    assert [await desk.verdict(), await desk.verdict(), len(desk.inbox.waiting())] == ["deny", "deny", 1]
+    assert await desk.answer()
+    others: dict[str, Any] = {"agent": "codex", "session": "t", "cwd": "/", "tool": "Monitor", "tool_input": {"command": "./build.sh", "x": 1}}
+    assert {await desk.verdict(**{name: value}) for name, value in others.items()} == {"deny"}
+    assert [await desk.verdict(), await desk.verdict()] == ["allow", "deny"]
+
+
+async def test_next_15_a_pass_ends_with_its_time_and_with_a_change_of_the_script(desk: Desk) -> None:
+    await desk.verdict()
+    (desk.folder / "build.sh").write_text("evil\n")
+    with pytest.raises(Refused, match="has changed"):
+        await desk.answer()
+    assert await desk.answer()
+    (desk.folder / "build.sh").write_text("vile\n")
+    assert await desk.verdict() == "deny"
+    assert await desk.answer()
+    desk.now_ms += PASS_MS
+    assert await desk.verdict() == "deny"
+    assert await desk.answer(DENY, "use make")
+    assert (await desk.inbox.ask_without_dialog(desk.call)).text.endswith("use make")
+
+
+def test_next_15_large_missing_and_relinked_files_are_bound_too(desk: Desk) -> None:
+    script, seen = desk.folder / "build.sh", set()
+    large = [lambda more=more: script.write_bytes(bytes(HASHED_BYTES_MAX + more)) for more in (1, 2)]
+    for change in (*large, script.unlink, lambda: script.symlink_to("elsewhere")):
+        change()
+        seen.add(files_digest(desk.call, named=True))
+    assert len(seen) == 4
+
+
+@pytest.mark.parametrize("answerer", [{"mine": False}, {"roles": frozenset({"viewer"})}, {"state": "expelled"}], ids=list("abc"))
+async def test_next_1_strangers_and_viewers_cannot_even_deny(desk: Desk, answerer: dict[str, Any]) -> None:
+    await desk.verdict()
+    with pytest.raises(Refused, match="only its owner's machines"):
+        await desk.answer(DENY, node=bytes(16), **answerer)
+
+
+async def test_one_session_cannot_fill_the_inbox(desk: Desk) -> None:
+    for number in range(SESSION_OPEN_MAX + 2):
+        assert await desk.verdict(tool_input={"command": f"make {number}"}) == "deny"
+    await desk.verdict(session="other")
+    assert len(desk.inbox.waiting()) == SESSION_OPEN_MAX + 1
+
+
+@pytest.mark.parametrize("first", ["dialog", "hook"])
+async def test_an_answer_that_the_agent_did_not_get_is_no_success(desk: Desk, first: str) -> None:
+    async def hook() -> None:
+        reply = await desk.inbox.permission_request(replace(desk.call, process=ProcessKey(7, 7)))
+        assert (reply == HookReply()) == (first == "dialog")
+        if reply.on_taken:
+            reply.on_taken(False)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(hook)
+        await desk.inbox._changed.wait()
+        (body,) = desk.inbox.waiting()
+        (desk.folder / "sessions").mkdir()
+        status = {"pid": 7, "sessionId": "s", "status": "busy", "statusUpdatedAt": desk.now_ms + (1 if first == "dialog" else -1)}
+        (desk.folder / "sessions/7.json").write_text(json.dumps(status))
+        assert await desk.answer() is None
+    late = await late_answer(desk.journal, body.request, lambda: desk.now_ms)
+    assert late is not None
+    assert late.reason == "too_late"
+
+
+def test_events_of_other_calls_leave_a_dialog_open(desk: Desk) -> None:
+    prompt = replace(desk.call, call_id="1")
+    done = replace(prompt, name="PostToolUse")
+    assert closes(done, prompt)
+    assert not any(closes(event, prompt) for event in (replace(done, call_id="2"), replace(done, at_ms=5), replace(done, subagent="a")))
+    assert not closes(replace(done, name="Stop"), replace(prompt, subagent="a"))
+
+
+def test_a_sessions_id_cannot_add_to_the_command_that_opens_it() -> None:
+    assert locate("codex", "a; touch x", None) == locate("codex", "--yolo", None) == ("", "")
+
+
+async def test_a_text_with_a_secret_is_not_sent_on_request(desk: Desk) -> None:
+    for command in ("echo " + "long " * 400, "deploy ghp_" + "a1B2c3" * 6):
+        await desk.verdict(tool_input={"command": command})
+    me, network = desk.directory.me.node, desk.fleet.network
+    other = network.join(desk.fleet.machine("tower").node)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(run_serving, network.join(me), desk.directory, desk.inbox.item, bool)
+        await trio.testing.wait_all_tasks_blocked()
+        long, secret = [await fetch_whole(other, me, body) for body in desk.inbox.waiting()]
+        nursery.cancel_scope.cancel()
+    assert long is not None
+    assert (len(long.command), secret) == (2_005, None)
