@@ -14,6 +14,7 @@ from node.hooks.replies import WAKE_EXIT_CODE
 SCRIPT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "start.py")
 TIMEOUT_S = 30
 """Seconds after which an agent ends a hook and runs the call unchecked; the hook gives up long before."""
+_WAKING = {"asyncRewake": True, "rewakeMessage": "HiveMesh:", "rewakeSummary": "Message from hivemesh say"}
 _WEEK_S = 7 * 86_400
 _TIMEOUTS_S = {
     (CLAUDE, PERMISSION_REQUEST): _WEEK_S,
@@ -47,4 +48,4 @@ def _handler(home: Home, agent: str, event: str) -> dict[str, Any]:
     otherwise = f"{{ [ $? = {WAKE_EXIT_CODE} ] && [ -r {shlex.quote(SCRIPT)} ] && exit {WAKE_EXIT_CODE}; exit 0; }}" if event == IDLE else "exit 0"
     command = f"{shlex.join(hook_argv(home, agent, event))} || {otherwise}"
     handler = {"type": "command", "command": command, "timeout": _TIMEOUTS_S.get((agent, event), TIMEOUT_S)}
-    return {**handler, "asyncRewake": True} if event == IDLE else handler
+    return {**handler, **_WAKING} if event == IDLE else handler

@@ -198,8 +198,9 @@ class Hook:
         if self._report["interactive"] is False:
             return
         wait_s = _FOREVER if self._agent == CLAUDE else self._setting("codex_wait_s", 0) + REPLY_S
-        # If it is unknown whether a dialog stands, a silent node must not hold the agent up for ever.
-        reply = self._ask(wait_s if self._report["interactive"] or self._agent == CODEX else REPLY_S, wait_s)
+        # A silent node must not hold the agent up for ever. The dialog of a background sub-agent appears only after the hook.
+        beside_dialog = self._report["interactive"] and not self._report["subagent"]
+        reply = self._ask(wait_s if beside_dialog or self._agent == CODEX else REPLY_S, wait_s)
         if reply.get("verdict") == "deny" or self._report["complete"]:
             self._reply(text_of(reply, "verdict"), text_of(reply, "text"), reply.get("tool_input"))
 
