@@ -25,7 +25,7 @@ ROWS_MAX = 100
 """Hook events that are kept for the turns of one session; older ones are dropped."""
 CHARS_MAX = 3_000
 """Characters of the text or the arguments of one such event; the rest is cut off."""
-_KINDS = {"UserPromptSubmit": Kind.PROMPT, "Stop": Kind.REPLY, "SubagentStop": Kind.REPLY, "StopFailure": Kind.RETRY}
+_KINDS = {"UserPromptSubmit": Kind.PROMPT, "Stop": Kind.REPLY, "SubagentStop": Kind.REPLY, "StopFailure": Kind.ENDED}
 
 
 class HookRows:
@@ -52,7 +52,7 @@ class HookRows:
 def _row_of(event: HookEvent) -> Row | None:
     row, text = Row(Kind.REPLY, event.at_ms, subagent=event.subagent), _start(event.text, CHARS_MAX)
     if event.name in _KINDS:
-        return replace(row, kind=_KINDS[event.name], text=text, final=True)
+        return replace(row, kind=_KINDS[event.name], text=text, final=True, failed=event.name == "StopFailure")
     if event.name == "PreToolUse":
         call = tool_call(event.call_id or str(event.at_ms), event.tool, _arguments(event.tool_input))
         denied = (event.decision or {}).get("verdict") == "deny"

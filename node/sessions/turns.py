@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -36,6 +37,12 @@ NOTICES = {
     Kind.RETRY: "the model's API failed",
     Kind.LIMIT: "the quota is used up",
 }
+_CODEX_HEAD = re.compile(
+    r"\A(?:(?:(?:Chunk ID: .*|Wall time:? .*|Original token count: .*|Process exited with code 0|Exit code: 0|Script \w+)\n)+Output:\n*)+"
+)
+"""Bookkeeping that Codex puts before the output of a call, and that would fill its folded lines."""
+_BACKGROUND_NEWS = "<task-notification>"
+"""Start of the prompt with which Claude Code tells its model that a background task has ended."""
 _AGENT_TOOLS = frozenset({"Agent", "Task", "task", "spawn_agent", "invoke_agent"})
 
 
@@ -46,6 +53,12 @@ class _Part:
     text: str
     call: ToolCall | None = None
     result: ToolResult | None = None
+
+    def add_result(self, new: ToolResult) -> None:
+        """Merge a result into what is known; Codex writes the sub-agent, the exit code and the output in separate lines."""
+        old = self.result or new
+        failed = old.failed or new.failed or new.verdict == "deny"
+        self.result = replace(new, failed=failed, text=old.text or new.text, subagent=old.subagent or new.subagent)
 
 
 @dataclass(slots=True)
@@ -61,24 +74,29 @@ class _Conversation:
     def __init__(self) -> None:
         self.turns: list[_Turn] = []
         self._calls: dict[str, _Part] = {}
+        self._scripted: dict[str, _Part] = {}
 
     def add(self, row: Row) -> None:
-        if row.kind is Kind.PROMPT and row.text:
-            self._end("done")
+        if row.kind is Kind.PROMPT and row.text.startswith(_BACKGROUND_NEWS):
+            self._append(_Part("notice", row.at_ms, "a background task has ended"), "running")
+        elif row.kind is Kind.PROMPT and row.text:
+            self._end()
             if not (self.turns and self.turns[-1].role == "user" and self.turns[-1].parts[0].text == row.text):
                 self.turns.append(_Turn("user", "done", [_Part("text", row.at_ms, row.text)]))
         elif row.kind is Kind.REPLY:
             self._reply(row)
+        elif row.kind is Kind.ENDED and row.failed:
+            self._append(_Part("notice", row.at_ms, row.text or NOTICES[Kind.RETRY]), "failed")
         elif row.kind is Kind.ENDED:
-            self._end("done")
+            self._end()
         elif row.kind in NOTICES:
             notice = _Part("notice", row.at_ms, row.text or NOTICES[row.kind])
-            self._append(notice, "interrupted" if row.kind is Kind.INTERRUPTED else "failed")
+            self._append(notice, {Kind.INTERRUPTED: "interrupted", Kind.RETRY: "running"}.get(row.kind, "failed"))
         for result in row.results:
-            part = self._calls.get(result.call_id)
+            # A command that a script ran has an id of its own, so it is found by its text.
+            part = self._calls.get(result.call_id) or (self._scripted.pop(row.text, None) if row.kind is Kind.RAN else None)
             if part is not None:
-                failed = result.failed or result.verdict == "deny" or (part.result is not None and part.result.failed)
-                part.result = replace(result, failed=failed, text=result.text or (part.result.text if part.result else ""))
+                part.add_result(result)
 
     def _reply(self, row: Row) -> None:
         if row.text:
@@ -88,9 +106,11 @@ class _Conversation:
                 part = _Part("call", row.at_ms, call.subject, call)
                 # The calls of a script, SCRIPT#0 and so on, have one result, which is shown with the last.
                 self._calls[call.call_id] = self._calls[call.call_id.partition("#")[0]] = part
+                if "#" in call.call_id:
+                    self._scripted[call.subject] = part
                 self._append(part, "running")
         if row.final:
-            self._end("done")
+            self._end()
 
     def _append(self, part: _Part, state: str) -> None:
         """Add a part to the agent's turn; agents write some texts twice."""
@@ -101,9 +121,9 @@ class _Conversation:
         if part.call or not turn.parts or (turn.parts[-1].kind, turn.parts[-1].text) != (part.kind, part.text):
             turn.parts.append(part)
 
-    def _end(self, state: str) -> None:
+    def _end(self) -> None:
         if self.turns and self.turns[-1].state == "running":
-            self.turns[-1].state = state
+            self.turns[-1].state = "done"
 
 
 def last_parts(rows: Iterable[Row], subagents: Mapping[str, str], redact: Redact, *, count: int, open_state: str) -> list[TurnPart]:
@@ -145,7 +165,7 @@ def _with_call(part: TurnPart, call: ToolCall, result: ToolResult | None, subage
         tool=one_line(redact(call.tool), NAME_BYTES_MAX),
         input=tuple(_argument(name, value, redact) for name, value in itertools.islice(call.input.items(), ARGUMENTS_MAX)),
         diff=_clean(diff, DIFF_BYTES_MAX, redact) if diff else None,
-        result=_clean(result.text, RESULT_BYTES_MAX, redact) if result else None,
+        result=_CODEX_HEAD.sub("", _clean(result.text, RESULT_BYTES_MAX, redact)) if result else None,
         ok=not result.failed if result else None,
         agent=one_line(subagent, NAME_BYTES_MAX) if subagent else None,
     )

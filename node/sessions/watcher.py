@@ -220,13 +220,6 @@ class Watcher:
             partial(detail.describe, detail.load(self._database.reader, row), state, life, PRICES, self._redact)
         )
 
-    async def recent_events(self, agent: str, session: str) -> list[dict[str, Any]]:
-        """Read the latest events of one session of this machine; empty if it has no transcript here."""
-        position = store.main_position(self._database.reader, agent, session)
-        if position is None or position.helper or store.is_gone(self._database.reader, position.path):
-            return []
-        return await trio.to_thread.run_sync(detail.recent_events, agent, position.path, self._redact)
-
     async def scan_once(self) -> ScanReport:
         """Run one pass: find changes, read new lines, store the results, update the states.
 

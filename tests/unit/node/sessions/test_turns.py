@@ -24,7 +24,8 @@ from node.sessions import hook_rows, store
 from node.sessions.conversations import Conversations
 from node.sessions.turns import last_parts, turns_json
 from node.sessions.watcher import Watcher
-from tests.fakes.transcripts import Claude, Codex
+from tests.fakes.transcripts import Claude
+from tests.homes import AGENTS, recorded
 
 TOKEN = "ghp_" + "a1B2c3D4e5F6" * 3
 EDIT = {"file_path": "a.py", "old_string": "x = 1", "new_string": "x = 2"}
@@ -33,7 +34,8 @@ EDIT = {"file_path": "a.py", "old_string": "x = 1", "new_string": "x = 2"}
 @pytest.fixture
 def conversations(tmp_path: Path) -> Iterator[Conversations]:
     database = Database(tmp_path / "sessions.db", store.SCHEMA)
-    yield Conversations(database, Watcher(database, [tmp_path / "claude"], [tmp_path / "codex"], 24, redact, read_clock), redact)
+    claude, codex, gemini, opencode = ([tmp_path / agent] for agent in AGENTS)
+    yield Conversations(database, Watcher(database, claude, codex, 24, redact, read_clock, gemini, opencode), redact)
     database.close()
 
 
@@ -71,15 +73,22 @@ async def test_terminals_a13_a_subagent_is_a_part_and_can_be_opened(conversation
     assert [outline(one)[0][1] for one in await turns_of(conversations, "claude", "s", "a1")] == ["find the callers", "two"]
 
 
-async def test_terminals_a13_codex(conversations: Conversations, tmp_path: Path):
-    made = Codex("a")
-    made.start("plan it")
-    made.output(made.call("ls"))
-    made.reply("planned")
-    made.ended()
-    made.write(tmp_path / "codex")
-    turns = await turns_of(conversations, "codex", made.session)
-    assert list(map(outline, turns)) == [[("text", "plan it", None)], [("call", "ls", True), ("text", "planned", None)]]
+async def test_terminals_a13_what_the_four_real_agents_wrote(conversations: Conversations, tmp_path: Path):
+    recorded(tmp_path)
+    while (await conversations.watcher.scan_once()).more:
+        pass
+    sessions = {"878b": "claude", "01a2ab31-87": "codex", "01a2ab31-a6": "codex", "bb50": "gemini", "ses_d54ce68": "opencode"}
+    for prefix, agent in sessions.items():
+        session, _ = conversations.find(prefix, ())
+        prompt, turn, *_ = await turns_of(conversations, agent, session)
+        assert prompt["parts"][0]["text"].startswith("Tidy the shop")
+        assert {("call", "false", False), ("text", "all done", None)} <= set(outline(turn))
+        write = turn["parts"][0]
+        assert ("\n+one" in write["diff"], write["ok"], "Wall time" in write["result"]) == (True, True, False)
+        (started,) = (part["agent"] for part in turn["parts"] if part["kind"] == "agent")
+        assert await turns_of(conversations, agent, session, started)
+    troubled = await turns_of(conversations, "claude", conversations.find("0e5f", ())[0])
+    assert [turn["state"] for turn in troubled] == ["done", "failed", "done", "interrupted"]
 
 
 async def test_terminals_a13_hooks_alone_give_turns_in_the_order_of_their_times(conversations: Conversations):
