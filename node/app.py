@@ -78,6 +78,7 @@ from node.daemon.restore import RestoreRecovery
 from node.daemon.restore_mark import RestoreMarkFile
 from node.home.lock import choose_control_address
 from node.home.paths import Home
+from node.hooks.rules_file import RulesFile
 from node.hooks.server import open_hooks
 from node.journal import store as journal_store
 from node.journal.journal import Journal, open_journal
@@ -443,6 +444,8 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         base.stores.sessions, settings.sessions_claude_dir, settings.sessions_codex_dir, settings.sessions_listed_h, redact, read_clock,
         settings.sessions_gemini_dir, settings.sessions_opencode_dir,
     )  # fmt: skip
+    rules_file = RulesFile(base.home, lambda: base.live.current)
+    base.live.on_reload(rules_file.write)
     async with (
         open_hooks(base.home, journal, read_clock) as hooks,
         open_say(base.home, base.live, replica, overlay, watcher, hooks, journal) as say,
@@ -474,7 +477,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **EventHandlers(journal, replica).by_name(),
             **say.by_name(),
         }
-        yield _Sessions(watcher, callers, verbs, _joined())
+        yield _Sessions(watcher, callers, verbs, _joined(rules_file.warnings))
         nursery.cancel_scope.cancel()
 
 

@@ -102,6 +102,8 @@ class LiveSettings:
             policy=now.policy,
             answer_from=_machine_ids(now.answer_from),
             env=now.tasks_env,
+            rules=now.rules,
+            danger=now.danger,
         )
 
     def _hidden_folders(self) -> tuple[str, ...]:
