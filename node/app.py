@@ -53,6 +53,7 @@ from node.api.callers import Callers
 from node.api.events import EventHandlers, record_task
 from node.api.fleet import FleetHandlers
 from node.api.hive import HiveHandlers
+from node.api.inbox import open_inbox
 from node.api.invites import InviteHandlers
 from node.api.key_rotation import KeyRotationHandlers
 from node.api.machines import MachineHandlers
@@ -61,6 +62,7 @@ from node.api.move import MeshMove
 from node.api.node import NodeHandlers
 from node.api.pair import PairHandlers
 from node.api.promote import PromoteHandlers
+from node.api.results import EditGate
 from node.api.say import open_say
 from node.api.sessions import SessionHandlers
 from node.api.tasks import TaskHandlers, busy
@@ -449,6 +451,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
     async with (
         open_hooks(base.home, journal, read_clock) as hooks,
         open_say(base.home, base.live, replica, overlay, watcher, hooks, journal) as say,
+        open_inbox(base.home, base.live, replica, overlay, base.sealer, watcher=watcher, hooks=hooks, journal=journal, runs=runs) as inbox,
         trio.open_nursery() as nursery,
     ):
         nursery.start_soon(run_sessions, watcher, hooks, journal, base.home, read_clock)
@@ -473,7 +476,8 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             "hive.show": knowledge.show,
             "hive.learn": knowledge.learn,
             "hive.forget": knowledge.forget,
-            **TaskHandlers(replica, runs, notices, watcher.listed).by_name(),
+            **TaskHandlers(replica, runs, notices, watcher.listed, EditGate(base.home.gate_dir, watcher, journal)).by_name(),
+            **inbox.by_name(),
             **EventHandlers(journal, replica).by_name(),
             **say.by_name(),
         }

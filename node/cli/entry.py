@@ -29,7 +29,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "fleet": ("node.fleet", "list the agent sessions on your machines"),
     "run": ("tasks.run", "run a command on another machine, with your work tree"),
     "delegate": ("tasks.delegate", "run a coding agent on another machine, with your work tree"),
-    "inbox": ("tasks.inbox", "list tasks that wait for you on all your machines"),
+    "inbox": ("tasks.inbox", "list prompts and tasks that wait for you on all machines"),
     "doctor": ("node.doctor", "check everything the node needs and show how to fix it"),
     "init": ("agents.init", "set this machine up: agents' hooks, start at login, rights"),
     "down": ("node.up", "stop this machine's node"),
