@@ -33,7 +33,8 @@ def headline(notice: Notice) -> str:
     row, event = notice.row, notice.trigger.event
     if "session" not in row:
         return f"Test notice from {row['name']}"
-    where = f"Session {row['session'][:8]} of {row['project'] or row['agent']} on {row['name']}"
+    short_id = row["session"][: 13 if row["agent"] == "codex" else 8]  # Codex's ids begin with the time.
+    where = f"Session {short_id} of {row['project'] or row['agent']} on {row['name']}"
     return f"{where} {_PHRASES[event]}" if event in _PHRASES else f"{where}: {event}"
 
 

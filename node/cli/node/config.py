@@ -9,15 +9,27 @@ from typing import Any
 from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.node.offline_change import open_change
 from node.cli.table import Column, print_table
 from node.config.file import Value, read_keys
 from node.config.setting import check_value
-from node.config.settings import CHANGES, SETTINGS, load_settings, parse_setting, setting_of, value_of
+from node.config.settings import (
+    CHANGES,
+    SETTINGS,
+    how_to_fix,
+    load_settings,
+    parse_setting,
+    setting_of,
+    value_of,
+)
 from node.control.caller import refuse_agents_here
-from node.home.lock import lock_holder, make_home
+from node.gate.rules.grammar import masked
+from node.home.lock import lock_holder
 from node.home.paths import Home
 
 HEADS = (Column("KEY"), Column("VALUE", 0, 12), Column("FROM", 2), Column("ABOUT", 1, 20))
+_OF_THE_HOOK = ("rules", "danger")
+"""Settings that take effect without a node."""
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -50,7 +62,7 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
     rows = [
         {
             "key": one.key,
-            "value": None if one.key in bad and one.stops else value_of(settings, one.key),
+            "value": None if one.key in bad and one.stops else _masked(one.key, value_of(settings, one.key)),
             "default": one.default,
             "set": one.key in good or one.key in bad,
             "bad": bad.get(one.key),
@@ -91,13 +103,13 @@ def _read_each(console: Console) -> tuple[dict[str, Value], dict[str, str], list
             good[key] = check_value(one, raw)
         except Usage as error:
             bad[key] = error.message
-            warnings.append(f"{error.message}; " + (f"the node cannot start until you fix it: hivemesh config set {key} VALUE" if one.stops else "the default is used"))
+            warnings.append(f"{error.message}; " + (f"the node cannot start until you fix it: {how_to_fix(key)}" if one.stops else "the default is used"))
     return good, bad, warnings
 
 
 def _get(arguments: argparse.Namespace, console: Console) -> int:
     setting_of(arguments.key)
-    value = value_of(load_settings(console.home, console.environ), arguments.key)
+    value = _masked(arguments.key, value_of(load_settings(console.home, console.environ), arguments.key))
     if console.as_json:
         console.json({"key": arguments.key, "value": value})
     else:
@@ -111,14 +123,20 @@ def _change(arguments: argparse.Namespace, console: Console) -> int:
     if lock_holder(console.home) is not None:
         found = call(console.home, "config.set", dict(key=key, value=value, how=how))
     else:
-        parse_setting(key, value)  # Before a home is created: an invalid value must leave nothing behind.
+        # Before a home is created: an invalid value must leave nothing behind. A rule may hold commas, and be removed when invalid.
+        if key != "rules" or how == "set":
+            parse_setting(key, value)
+        elif how == "add":
+            check_value(setting_of(key), [value])
         refuse_agents_here("config set", console.home)
-        make_home(console.home)
-        found = {"key": key, "value": CHANGES[how](console.home, key, value), "applied": False}
+        with open_change(console) as outcome:
+            changed = CHANGES[how](console.home, key, value)
+        found = {"key": key, "value": changed, "applied": key in _OF_THE_HOOK and outcome["applied"]}
+    assert isinstance(found, dict)
+    found["value"] = _masked(key, found["value"])
     if console.as_json:
         console.json(found)
         return 0
-    assert isinstance(found, dict)
     console.line(f"{arguments.key} = {_text(found['value'])}")
     console.note("applied" if found["applied"] else "applies at the next start of the node")
     return 0
@@ -129,8 +147,12 @@ def _reload(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json:
         console.json(found)
     else:
-        console.note("applied; `listen`, `advertise`, `discovery`, `api.listen`, `sessions.*` and `log.*` apply at the next start")
+        console.note("applied; `listen`, `advertise`, `discovery`, `api.listen`, `sessions.*_dir`, `sessions.listed_h` and `log.*` apply at the next start")
     return 0
+
+
+def _masked(key: str, value: Value | None) -> Value | None:
+    return [masked(line) for line in value] if key == "rules" and isinstance(value, list) else value
 
 
 def _text(value: object) -> str:

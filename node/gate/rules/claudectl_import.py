@@ -12,7 +12,13 @@ from itertools import islice, product
 from typing import NamedTuple
 
 from mesh.base.errors import Usage
-from node.gate.rules.grammar import STATUSES, InvalidRule, format_rule, parse_rule_untrusted
+from node.gate.rules.grammar import (
+    STATUSES,
+    InvalidRule,
+    format_rule,
+    parse_rule_untrusted,
+    pattern_from_substring,
+)
 
 PARTS_MAX = 500
 """Lines and unused keys of one file; a file with more is refused."""
@@ -196,11 +202,17 @@ def _subject(action: str, tool: str, text: str) -> list[Pairs]:
     named = {"tool": tool} if tool else {}
     if not text:
         return [named]
+    if action != "deny":
+        return [named | {"command": f"{text} *"}] if tool.lower() in ("", "bash") else []
+    is_file = " " not in text and not text.startswith("-") and ("." in text or "/" in text)
+    found = []
     if tool.lower() in ("", "bash"):
-        return [named | {"command": f"{text} *" if action == "allow" else text}]
-    if action == "deny" and tool.lower() in _FILE_TOOLS:
-        return [named | {"path": f"**/*{text}*"}]
-    return [named | {"url": f"*{text}*"}] if action == "deny" and tool.lower() == "webfetch" else []
+        found += [{"command": f"*{text}*" if is_file and "/" not in text else pattern_from_substring(text)}]
+    if tool.lower() in _FILE_TOOLS or (is_file and tool.lower() in ("", "bash")):
+        found += [{"path": "**/" + (text.lstrip("/") if text[0] == "/" else "*" + text.removeprefix("./").removeprefix("~/")) + "*"}]
+    if tool.lower() == "webfetch":
+        found += [{"url": f"*{text}*"}]
+    return [named | pairs for pairs in found]
 
 
 def _hook(key: str, table: Mapping[str, object], keys: Mapping[str, object]) -> Iterator[Part]:

@@ -1,0 +1,249 @@
+"""``claudectl`` and ``anthrex``: translate the command lines of these programs into those of HiveMesh, by one table.
+
+An option is translated, or passed on if the new command has it too, or refused. None is left out without a message.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import shlex
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+from mesh.base.errors import Usage
+from node.cli.client import call
+from node.cli.console import Console, shown
+from node.gate.rules.claudectl_import import status_of, webhook_lines
+from node.gate.rules.grammar import masked
+from node.home.lock import lock_holder
+
+Option = str | Callable[[str], list[str]] | None
+"""New form of an option: words in which ``{}`` is its value, a function of the value, or None if ``finish`` gets the value."""
+
+
+class Row(NamedTuple):
+    """Translation of one old command.
+
+    Attributes:
+        new: The new command.
+        options: Options that differ.
+        finish: Returns the new command's last arguments, from the remaining ones and the values of the options that are None.
+        idle: Flags that have no effect here; each causes a warning.
+    """
+
+    new: str
+    options: Mapping[str, Option] = {}
+    finish: Callable[[list[str], dict[str, str], Console], list[str]] | None = None
+    idle: tuple[str, ...] = ()
+
+
+def _status(value: str) -> list[str]:
+    return ["--all"] if value.lower() == "all" else ["--status", status_of(value)]
+
+
+def _format(value: str) -> list[str]:
+    return ["--format=" + value.replace("{cost}", "{cost_usd}").replace("{context}", "{context_pct}")]
+
+
+def _query(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    if "--tool" not in values:
+        raise Usage("--brain-query needs --tool", hint='hivemesh gate ask Bash "COMMAND"')
+    return [*rest, "--", values["--tool"], values.get("--tool-input", "")]
+
+
+def _webhook(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    if not rest:
+        raise Usage("--webhook needs a URL")
+    return [*webhook_lines(rest[0], values["--webhook-on"].split(",") if "--webhook-on" in values else []), *rest[1:]]
+
+
+def _with_node(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    from node.cli.node.service import start_in_background
+
+    if lock_holder(console.home) is None and not {"-h", "--help"} & set(rest):
+        console.note("runs: hivemesh up -d")
+        start_in_background(console, {})
+    return rest
+
+
+def _in_folder(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    """Change to the folder of ``--cwd``, whose tree is sent: a task never names a path on the worker."""
+    if "--cwd" in values:
+        try:
+            os.chdir(os.path.expanduser(values["--cwd"]))
+        except OSError as error:
+            hint = "name the project's folder on this machine; its tree is sent along"
+            raise Usage(f"--cwd {values['--cwd']}: {error.strerror}", hint=hint) from None
+        console.note(f"runs: cd {shown(shlex.quote(values['--cwd']))}", quotes=True)
+    return rest
+
+
+def _with_machine(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    """Put the machine before a bare address: the one that is known by it, else the only one without a direct link."""
+    if len(rest) != 1 or rest[0].startswith("-"):
+        return rest
+    listed: Any = call(console.home, "peers")
+    peers = [peer for peer in listed if peer["state"] not in ("expelled", "expired")]
+    known = [peer for peer in peers if rest[0] in peer["addresses"] or re.split("[.:]", rest[0])[0] == peer["name"]]
+    found = known or [peer for peer in peers if peer["link"] != "direct"] or peers
+    if len(found) != 1:
+        raise Usage("it is not known which machine has this address", hint=f"hivemesh connect NODE {shlex.quote(rest[0])}")
+    return [found[0]["node"], *rest]
+
+
+def _interrupt(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    if rest[1:2] not in (["stop"], ["nudge"]):
+        raise Usage("relay interrupt has a counterpart only for TASK stop and TASK nudge TEXT", hint=_HELP.format("claudectl"))
+    if values:
+        console.note("--peer is not needed: a task's id names its machine")
+    if rest[1] == "nudge":
+        return ["say", rest[0], " ".join(rest[2:])]
+    if rest[2:]:
+        console.warn("warning: the reason is not kept")
+    return ["cancel", rest[0]]
+
+
+_HELP = "list the lines that work: hivemesh {} --help"
+_NOTIFY = "'when status=needs_you then=notify'"
+_FLEET: Mapping[str, Option] = {
+    "-l": "",
+    "--list": "",
+    "-w": "--watch",
+    "--filter-status": _status,
+    "--focus": lambda value: ["--focus", value.lower().removesuffix("-telemetry")],
+    "--format": _format,
+}
+_GRANT: Mapping[str, Option] = {"--project": "{}", "--scopes": lambda value: ["--scope", value.replace("project.", "")]}
+TABLE: Mapping[str, Mapping[str, Row]] = {
+    "claudectl": {
+        "demo": Row("demo"),
+        "init": Row("init", {"--non-interactive": "--yes"}),
+        "doctor": Row("doctor"),
+        "coord events": Row("events"),
+        "relay invite": Row("invite"),
+        "relay join": Row("join"),
+        "relay discover": Row("discover"),
+        "relay serve": Row("up", {"--port": "--listen :{}"}),
+        "relay connect": Row("connect", finish=_with_machine),
+        "relay peers": Row("peers"),
+        "relay fleet": Row("fleet", _FLEET),
+        "relay delegate": Row("delegate", {"--git-ref": "--ref {}", "--cwd": None}, _in_folder),
+        "relay status": Row("tasks"),
+        "relay interrupt": Row("", {"--peer": None}, _interrupt),
+        "relay identity": Row("mesh identity"),
+        "relay forget": Row("peers forget"),
+        "hive status": Row("hive status"),
+        "hive knowledge": Row("hive lessons"),
+        "hive distill": Row("hive learn"),
+        "hive curriculum": Row("hive lessons"),
+        "access grant": Row("access grant", _GRANT),
+        "access list": Row("access list"),
+        "access revoke": Row("access revoke"),
+        "query serve": Row("query serve"),
+        "--demo": Row("demo"),
+        "--init": Row("init"),
+        "--uninstall": Row("init --remove"),
+        "--doctor": Row("doctor"),
+        "--config": Row("config show"),
+        "--hooks": Row("rules"),
+        "--policy init": Row("rules init"),
+        "--policy": Row("rules"),
+        "--brain-query": Row("gate ask --json", {"--tool": None, "--tool-input": None}, _query, ("--brain",)),
+        "--headless": Row("events --follow", finish=_with_node, idle=("--brain", "--auto-run")),
+        "--webhook": Row("rules add", {"--webhook-on": None}, _webhook),
+        "--notify": Row(f"rules add {_NOTIFY}"),
+        "": Row("fleet", _FLEET),
+    },
+    "anthrex": {
+        "ls": Row("fleet"),
+        "daemon start --foreground": Row("up"),
+        "daemon start": Row("up -d"),
+        "daemon stop": Row("down"),
+        "daemon status": Row("status"),
+    },
+}
+"""Rows by program and by the words that select them; the first that fits counts. Words that begin with a dash may stand anywhere."""
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare ``claudectl`` or ``anthrex`` for its help; the entry point translates its arguments before any are parsed."""
+    lines = [f"  {old or '(the dashboard)':<27}{row.new or 'cancel, or say'}" for old, row in TABLE[name].items()]
+    parser.usage = "\n".join([f"hivemesh {name} ARGUMENTS", "", f"  {name.upper():<27}HIVEMESH", *lines])
+
+
+def translate(words: list[str], console: Console, parser_of: Callable[[str], argparse.ArgumentParser]) -> list[str] | None:
+    """Translate an old command line, and say so on stderr.
+
+    Args:
+        words: The command line without global options; for claudectl's commands the program's name may be missing.
+        console: Gets the global options that the new line has.
+        parser_of: Returns the parser of a command.
+
+    Returns:
+        The new command line; None if the words are one already.
+
+    Raises:
+        Usage: The command or an option has no counterpart.
+    """
+    program, old = (words[0], words[1:]) if words[0] in TABLE else ("claudectl", words)
+    old = [part for word in old for part in (word.split("=", 1) if re.match("--[a-z-]+=[^-]", word) else [word])]
+    if words[0] in ("hive", "access") and old[1:2] not in (["distill"], ["curriculum"]) and not _GRANT.keys() & old:
+        return None
+    if words[1:] in (["-h"], ["--help"], ["help"]):
+        return [program, "--help"]
+    row, rest = _find(program, old)
+    new = shlex.split(row.new)
+    rest, values = _options(program, row, rest, _own_options(parser_of(new[0]), new[1:]) if new else set(), console)
+    new += row.finish(rest, values, console) if row.finish else rest
+    secret = new[0] == "join" and len(new) > 1
+    console.note(console.advice("runs: hivemesh " + ("join ***" if secret else shown(shlex.join(map(masked, new))))), quotes=True)
+    console.as_json |= "--json" in new
+    console.yes |= "--yes" in new
+    return [word for word in new if word not in ("--json", "--yes")]
+
+
+def _find(program: str, old: list[str]) -> tuple[Row, list[str]]:
+    has_command = bool(old) and not old[0].startswith("-")
+    for key, row in TABLE[program].items():
+        head = key.split()
+        if has_command == key[:1].isalpha():
+            for at in range(1 if has_command else len(old) + 1):
+                if old[at : at + len(head)] == head:
+                    return row, old[:at] + old[at + len(head) :]
+    named = [word for word in old[:2] if re.fullmatch("[a-z-]{1,30}", word)]
+    raise Usage(f"`{' '.join([program, *named])}` has no counterpart in this version", hint=_HELP.format(program))
+
+
+def _own_options(parser: argparse.ArgumentParser, words: list[str]) -> set[str]:
+    """List the options of a command, or of its subcommand."""
+    for action in parser._actions:
+        if words and isinstance(action.choices, dict) and words[0] in action.choices:
+            return _own_options(action.choices[words[0]], words[1:])
+    return {option for action in parser._actions for option in action.option_strings}
+
+
+def _options(program: str, row: Row, old: list[str], own: set[str], console: Console) -> tuple[list[str], dict[str, str]]:
+    """Translate the arguments behind a row's words; also returns the values for its ``finish``."""
+    new: list[str] = []
+    values: dict[str, str] = {}
+    left = iter(old)
+    for word in left:
+        name, equals, inline = word.partition("=")
+        if word in row.idle:
+            console.warn(f"warning: {word} has no effect: no model decides here, only your rules and the danger table")
+        elif name not in row.options:
+            if re.fullmatch(r"--?[A-Za-z][\w-]*", name) and name not in own:
+                where = f"in `hivemesh {row.new.split()[0]}`" if row.new else "here"
+                raise Usage(f"the option {name[:40]} of {program} has no counterpart {where}", hint=_HELP.format(program))
+            new.append(word)
+        elif isinstance(form := row.options[name], str) and "{}" not in form:
+            new += form.split()
+        elif (value := inline if equals else next(left, None)) is None:
+            raise Usage(f"{name} needs a value")
+        elif form is None:
+            values[name] = value
+        else:
+            new += [part.replace("{}", value) for part in form.split()] if isinstance(form, str) else form(value)
+    return new, values

@@ -1,0 +1,299 @@
+"""``rules``: lists, checks and changes the rules for agents. Every subcommand also works while no node runs."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import shlex
+import sys
+from itertools import groupby
+from pathlib import Path
+from typing import Any
+
+from mesh.base.errors import OurFault, Refused, Usage
+from node.api.rules import CAUTIOUS, LINE_BYTES_MAX, add_line, own_lines
+from node.cli.agents.gate import compiled_rules, current_folder, declare_question
+from node.cli.client import NodeError, call
+from node.cli.console import Console, counted, shown
+from node.cli.node.offline_change import open_change, write_journal
+from node.config.file import read_keys
+from node.config.settings import remove_from_setting
+from node.control.caller import refuse_agents_here
+from node.gate.repository import RULES_FILE, end_rule, list_rules
+from node.gate.rules.claudectl_import import Part, convert_untrusted
+from node.gate.rules.grammar import ACTIONS, InvalidRule, masked, parse_rule_untrusted, quoted
+from node.home.lock import lock_holder
+from node.system.files import inner_place, opened_folder
+
+TEMPLATE = """\
+# Rules for the coding agents that work in this repository, read by HiveMesh.
+# Only deny and ask count here. Try one: hivemesh rules test Bash "git push -f"
+deny command="git push --force*"
+deny command="git push -f"
+deny command="git push +*"
+# ask path="migrations/**" say="A migration needs a review"
+"""
+OWN_FILES = ("~/.config/claudectl/config.toml", "~/.claudectl/policy.toml")
+"""Files that ``rules import`` reads by itself; never one of the current folder, which may be a stranger's clone."""
+_ORIGINS = {"HEAD": "only in HEAD", "remembered": "no longer in the file; holds until you remove it"}
+
+Row = dict[str, Any]
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``rules``."""
+    parser.set_defaults(act=_list)
+    inner = parser.add_subparsers(metavar="[add|remove|init|check|test|import]", prog=parser.prog)
+    add = inner.add_parser("add", help="add a line to your own rules")
+    add.add_argument("lines", metavar="LINE", nargs="+", help="such as 'deny command=\"npm publish\"'; - reads it from stdin, for a secret URL")
+    add.set_defaults(act=_add)
+    remove = inner.add_parser("remove", help="remove one of your lines, or end a remembered line of this repository")
+    remove.add_argument("number", metavar="N", type=int, help="its number in `hivemesh rules`")
+    remove.set_defaults(act=_remove)
+    inner.add_parser("init", help=f"create {RULES_FILE} in this repository").set_defaults(act=_init)
+    inner.add_parser("check", help="name the lines that are invalid or ignored").set_defaults(act=_check)
+    declare_question(inner.add_parser("test", help="show what the rules decide about a tool call in this folder, and why"))
+    taking = inner.add_parser("import", help="convert the rules, hooks and webhook of claudectl")
+    taking.add_argument("file", metavar="FILE", nargs="?", help=f"default: {' and '.join(OWN_FILES)}")
+    taking.set_defaults(act=_import)
+
+
+def _rows(console: Console) -> list[Row]:
+    """List the own lines and those of the current repository, not masked."""
+    rows: list[Row] = []
+
+    def add(rule: str, origin: str, file: str, line: int | None, state: str, why: str | None) -> None:
+        rows.append({"number": len(rows) + 1, "rule": rule, "origin": origin, "file": file, "line": line, "state": state, "why": why})
+
+    for text in own_lines(console.home):
+        why = _fault(text)
+        add(text, "own", str(console.home.config_file), None, "invalid" if why else "active", why)
+    if found := list_rules(console.home.gate_dir, current_folder()):
+        for group, state in (("rules", "active"), ("broken", "invalid"), ("ignored", "ignored")):
+            for one in found[group]:
+                add(one["text"], one.get("origin", "work tree"), os.path.join(found["top"], one["file"]), one["line"], state, one.get("why"))
+    for key in read_keys(console.home.config_file):
+        if key.endswith(".rules") or key.startswith("rules."):
+            console.warn(f"warning: {shown(key[:64])} in config.toml is ignored: rules is a list above the first [table]")
+    return rows
+
+
+def _fault(line: str) -> str | None:
+    try:
+        parse_rule_untrusted(line)
+    except InvalidRule as error:
+        return error.why
+    return None
+
+
+def _masked(rows: list[Row]) -> list[Row]:
+    return [row | {"rule": masked(row["rule"])} for row in rows]
+
+
+def _print(rows: list[Row], console: Console) -> None:
+    for file, group in groupby(_masked(rows), lambda row: row["file"]):
+        console.line(shown(file))
+        for row in group:
+            console.text(shown(f"{row['number']:>4}  {row['rule']}"), indent=8)
+            where = f" (line {row['line']})" if row["line"] else ""
+            if remark := f"{row['state']}{where}: {row['why']}" if row["why"] else _ORIGINS.get(row["origin"]):
+                console.text(shown(f"      ^ {remark}"), indent=8)
+    console.flush()
+    invalid = [row for row in rows if row["state"] == "invalid"]
+    if invalid and invalid[0]["origin"] == "own":
+        console.warn(f"the node does not start with an invalid line; correct it, or: hivemesh rules remove {invalid[0]['number']}")
+    if invalid and invalid[-1]["origin"] != "own":
+        console.warn("until the repository's file is corrected, every call that changes something there asks")
+
+
+def _list(arguments: argparse.Namespace, console: Console) -> int:
+    rows = _rows(console)
+    if console.as_json:
+        console.json(_masked(rows))
+    elif rows:
+        _print(rows, console)
+    else:
+        console.note("no rules; only the danger table decides. Add one: hivemesh rules add 'deny command=\"npm publish\"'")
+    return 0
+
+
+def _check(arguments: argparse.Namespace, console: Console) -> int:
+    rows = _rows(console)
+    problems = [row for row in rows if row["state"] != "active"]
+    invalid = sum(row["state"] == "invalid" for row in problems)
+    if not invalid:
+        compiled_rules(console)
+    if console.as_json:
+        console.json({"ok": not invalid, "active": len(rows) - len(problems), "problems": _masked(problems)})
+    else:
+        _print(problems, console)
+        console.line(f"{counted(len(rows) - len(problems), 'valid rule')}, {invalid} invalid, {len(problems) - invalid} ignored")
+    return 1 if invalid else 0
+
+
+def _add(arguments: argparse.Namespace, console: Console) -> int:
+    lines: list[str] = arguments.lines
+    if lines == ["-"]:
+        lines = _read_lines(console)
+    elif lines[0].lower() in ACTIONS:  # One line without quotes around it: the shell has split it, and taken its own quotes.
+        lines = [" ".join(re.sub(r"(?<==).+", lambda value: quoted(value[0]), word, count=1) for word in lines)]
+    for line in lines:
+        parse_rule_untrusted(line)
+    for line in lines:
+        try:
+            found = _add_one(line, console)
+        except (NodeError, Refused) as error:
+            if error.reason == "agent_caller" and masked(line) != line and arguments.lines != ["-"]:
+                error.hint += ", and paste the line: hivemesh rules add -"
+            raise
+        if console.as_json:
+            console.json(found)
+        else:
+            console.text(shown(f"{'added as' if found['added'] else 'is already'} rule {found['number']}: {found['rule']}"))
+    if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "when" for line in lines):
+        console.note("notices are sent only while the node runs: hivemesh up -d")
+    return 0
+
+
+def _read_lines(console: Console) -> list[str]:
+    if sys.stdin.isatty():
+        console.note("type or paste the line, then Enter")
+    data = (sys.stdin.buffer.readline if sys.stdin.isatty() else sys.stdin.buffer.read)(LINE_BYTES_MAX + 1)
+    if len(data) > LINE_BYTES_MAX:
+        raise Usage(f"standard input has more than {LINE_BYTES_MAX} bytes", hint="add the lines in parts")
+    try:
+        text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")
+    except UnicodeDecodeError:
+        raise Usage("standard input is not UTF-8 text") from None
+    lines = [line.strip() for line in text.splitlines() if line.strip()[:1] not in ("", "#")]
+    if not lines:
+        raise Usage("standard input has no line")
+    return lines
+
+
+def _add_one(line: str, console: Console) -> Any:
+    if lock_holder(console.home) is not None:
+        return call(console.home, "rules.add", {"line": line}, on_event=console.show_event)
+    action, by = parse_rule_untrusted(line).action, "person"
+    try:
+        refuse_agents_here(f"rules add {action}", console.home)
+    except Refused:
+        if action not in CAUTIOUS:
+            raise
+        by = "agent"
+    with open_change(console, by) as outcome:
+        found = add_line(console.home, line)
+    return found | outcome
+
+
+def _remove(arguments: argparse.Namespace, console: Console) -> int:
+    home = console.home
+    row = next((row for row in _rows(console) if row["number"] == arguments.number), None)
+    if row is None:
+        raise Usage(f"there is no rule {arguments.number}", hint="list them: hivemesh rules")
+    if row["origin"] not in ("own", "remembered"):
+        hint = "delete it there and commit; if it is still listed then, remove it again"
+        raise Usage(f"rule {arguments.number} is line {row['line']} of {row['file']} ({row['origin']})", hint=hint)
+    folder = None if row["origin"] == "own" else current_folder()
+    outcome: Any = {"applied": True}
+    if lock_holder(home) is not None:
+        outcome = call(home, "rules.remove", {"line": row["rule"], "folder": folder}, on_event=console.show_event)
+    else:
+        refuse_agents_here("rules remove", home)
+        if folder is None:
+            with open_change(console) as outcome:
+                remove_from_setting(home, "rules", row["rule"])
+        else:
+            end_rule(home.gate_dir, folder, row["rule"])
+            write_journal(console, [("rule.removed", masked(row["rule"]))], by="person", repository=folder)
+    if console.as_json:
+        console.json({"number": row["number"], "rule": masked(row["rule"]), "removed": True, **outcome})
+    else:
+        console.text(f"removed: {shown(masked(row['rule']))}")
+    return 0
+
+
+def _init(arguments: argparse.Namespace, console: Console) -> int:
+    found = list_rules(console.home.gate_dir, current_folder())
+    if found is None:
+        raise Usage("the current folder is not in a git repository", hint="your own rules need none: hivemesh rules add LINE")
+    path = os.path.join(found["top"], RULES_FILE)
+    if created := not os.path.lexists(path):
+        try:
+            with opened_folder(Path(found["top"])) as top, inner_place(top, os.fsencode(RULES_FILE), make=True) as (folder, name):
+                handle = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o666, dir_fd=folder)
+            with open(handle, "w", encoding="utf-8") as file:
+                file.write(TEMPLATE)
+        except OSError as error:
+            raise OurFault(f"{path} cannot be created: {error.strerror}") from None
+    if console.as_json:
+        console.json({"file": path, "created": created})
+    elif created:
+        console.text(f"created {shown(path)}")
+        console.note("it denies force pushes; commit it, and it holds in every clone")
+    else:
+        console.text(f"{shown(path)} exists already and was not changed")
+    return 0
+
+
+def _import(arguments: argparse.Namespace, console: Console) -> int:
+    if lock_holder(console.home) is None:
+        refuse_agents_here("rules import", console.home, creates=False)
+    else:
+        call(console.home, "rules.import")
+    wanted = OWN_FILES if arguments.file is None else (arguments.file,)
+    files = [path for name in wanted if os.path.exists(path := os.path.expanduser(name))]
+    if not files:
+        raise Usage(f"there is no file {' or '.join(wanted)}", hint="name a settings file of claudectl: hivemesh rules import FILE")
+    parts = [part for file in files for part in _convert(file)]
+    rows = [_take(part, console) for part in parts]
+    if console.as_json:
+        console.json({"files": files, "parts": rows})
+    else:
+        states = [row["state"] for row in rows]
+        console.line(", ".join(f"{states.count(state)} {state}" for state in ("added", "present", "off", "skipped")))
+        console.flush()
+        console.note('rules match words, where claudectl matched any text; try a call: hivemesh rules test Bash "COMMAND"')
+    return 0
+
+
+def _convert(file: str) -> list[Part]:
+    keys = read_keys(Path(file))
+    try:
+        return convert_untrusted(keys)
+    except Usage as error:
+        raise Usage(f"{file}: {error.message}; nothing was imported", hint=error.hint) from None
+
+
+def _take(part: Part, console: Console) -> Row:
+    """Add the line of one part if it may be added, and print the outcome."""
+    line, command = masked(part.line), None
+    if not part.line:
+        state = "skipped"
+    elif part.line in own_lines(console.home):
+        state = "present"
+    elif not part.needs_yes or _accepted(part, console):
+        state = "added" if _add_one(part.line, console)["added"] else "present"
+    else:
+        state, command = "off", console.advice("hivemesh rules add ") + (shlex.quote(line) if line == part.line else "-")
+    if not console.as_json:
+        console.text(shown(f"{state:<8} {part.origin}: {line or part.note}"), indent=11)
+        if line and part.note:
+            console.text(shown(f"{'':9}({part.note})"), indent=11)
+        if command:
+            console.line(shown(f"{'':9}to switch it on: {command}"))
+        if command and line != part.line:
+            console.line(f"{'':9}and paste the line, with its URL in place of ***")
+        console.flush()
+    return {"origin": part.origin, "state": state, "rule": line or None, "note": part.note or None, "command": command}
+
+
+def _accepted(part: Part, console: Console) -> bool:
+    """Ask about one line, also with ``--yes``. The question shows the host of a URL, and hides nothing that a shell would run."""
+    if not console.may_ask():
+        return False
+    rest = r"\S*" if parse_rule_untrusted(part.line).pairs.get("then", "").startswith("webhook:") else r"[\w./~%=?+:@,-]*"
+    line = re.sub(rf"(?i)(https?://)(?:[\w.:%~-]*@)?([\w.:\[\]-]*)[/?]{rest}", r"\1\2/***", part.line)
+    console.warn(shown(f"{part.origin}: {line}"), quotes=True)
+    return Console(console.home.data_dir, console.environ).ask("Switch this line on?")

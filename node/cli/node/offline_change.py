@@ -1,0 +1,66 @@
+"""Changes of the settings while no node runs: the command itself brings them to the hook's file and the journal."""
+
+from __future__ import annotations
+
+import fcntl
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+
+from mesh.base.errors import MeshError, Usage
+from node.api.rules import changes, own_lines
+from node.cli.console import Console, shown
+from node.config.settings import load_settings
+from node.home.lock import make_home
+from node.hooks.rules_file import write_rules_file
+from node.system.files import opened_folder
+
+
+@contextmanager
+def open_change(console: Console, by: str = "person") -> Iterator[dict[str, object]]:
+    """Let the block change the settings file while other commands wait, and apply the change.
+
+    Yields:
+        An object whose ``applied`` says afterwards whether the hook has the new settings.
+
+    Raises:
+        Refused, OurFault: The home or the hook's file cannot be written.
+    """
+    home = console.home
+    make_home(home)
+    with opened_folder(Path(home.config_dir).resolve()) as folder:
+        with suppress(OSError):  # NFS locks no folder.
+            fcntl.flock(folder, fcntl.LOCK_EX)
+        before = _lines(console)
+        outcome: dict[str, object] = {"applied": False}
+        yield outcome
+        try:
+            write_rules_file(home, load_settings(home, console.environ))
+            outcome["applied"] = True
+        except Usage as error:
+            console.warn(f"warning: saved, but not in force: {shown(error.message)}")
+        write_journal(console, list(changes(before, _lines(console))), by=by)
+
+
+def _lines(console: Console) -> list[str]:
+    try:
+        return own_lines(console.home)
+    except Usage:
+        return []
+
+
+def write_journal(console: Console, events: Sequence[tuple[str, str]], **fields: str) -> None:
+    """Write events, each with its masked line, to the journal; a failure is a warning, because the change has happened."""
+    if not events:
+        return
+    from mesh.base.clock import read_clock
+    from mesh.base.db import Database
+    from node.journal import store
+    from node.journal.events import stored
+
+    entries = [store.Entry(read_clock().wall_ms, event, stored({"rule": line, **fields})) for event, line in events]
+    try:
+        with closing(Database(console.home.journal_db, store.SCHEMA)) as database:
+            database.write_now(lambda connection: store.append(connection, entries))
+    except MeshError as error:
+        console.warn(f"warning: the change is missing from the journal: {shown(error.message)}")

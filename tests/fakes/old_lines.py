@@ -1,0 +1,76 @@
+"""A command line for each row of the table of claudectl and anthrex, by the test that runs it."""
+
+ASKING = {
+    "claudectl": "fleet",
+    "claudectl -l --filter-status=waiting": "fleet --status your_turn",
+    "claudectl relay fleet --all": "fleet --all",
+    "claudectl relay invite": "invite",
+    "claudectl relay discover": "discover",
+    "claudectl relay connect mini 127.0.0.1:9": "connect mini 127.0.0.1:9",
+    "claudectl relay peers": "peers",
+    "relay peers": "peers",
+    'claudectl relay delegate mac-mini "run the full test suite" --cwd ~/run': "delegate mac-mini 'run the full test suite'",
+    "relay delegate mini x --git-ref main --detach": "delegate mini x --ref main --detach",
+    "claudectl relay status": "tasks",
+    "claudectl relay interrupt --peer mini a stop": "cancel a",
+    "relay interrupt a nudge go on": "say a 'go on'",
+    "claudectl relay identity": "mesh identity",
+    "claudectl relay forget mini": "peers forget mini",
+    "claudectl hive status": "hive status",
+    "claudectl hive knowledge": "hive lessons",
+    "claudectl hive distill": "hive learn",
+    "claudectl hive curriculum": "hive lessons",
+    "hive distill": "hive learn",
+    "claudectl access grant --project p --label 'a b' --scopes project.query --expires 30d": (
+        "access grant p --label 'a b' --scope query --expires 30d"
+    ),
+    "access grant --project=p": "access grant p",
+    "claudectl access list": "access list",
+    "claudectl access revoke gr_a38487": "access revoke gr_a38487",
+    "anthrex ls": "fleet",
+    "anthrex daemon status": "status",
+}
+"""Lines that only ask the node, with their counterparts."""
+WITH_NODES = {
+    "anthrex daemon start --foreground": "reachable at",
+    "claudectl relay serve --listen 127.0.0.1:0": "reachable at",
+    "anthrex daemon start": "reachable at",
+    "claudectl relay join LINK": "joined",
+    "relay connect ADDRESS": "mini",
+    "claudectl --config": "tasks.slots",
+    "claudectl --policy init": "created",
+    "claudectl --policy": "git push",
+    'claudectl --brain-query --tool Bash --tool-input "git push -f"': '"verdict":"deny"',
+    "claudectl --notify": "then=notify",
+    "claudectl --webhook URL --webhook-on NeedsInput,Finished": "status=ended then=webhook:***",
+    "claudectl --hooks": "then=notify",
+    "claudectl coord events": "rule.added",
+    "claudectl init --non-interactive": "claude",
+    "claudectl --init --upgrade --yes": "claude",
+    "claudectl doctor": "hooks",
+    "claudectl --doctor": "hooks",
+    "claudectl --uninstall --yes": "claude",
+    "claudectl query serve --listen 127.0.0.1:0": "127.0.0.1:",
+    "anthrex daemon stop": "stopped",
+    "claudectl --headless": "events --follow",
+}
+"""Lines that run in this order on a real machine, with a part of what each prints."""
+WITH_THE_DEMO = ("claudectl demo", "claudectl --demo")
+README_RULES = """\
+[[rules]]
+name = "approve-cargo"
+match_tool = ["Bash"]
+match_command = ["cargo"]
+action = "approve"
+
+[[rules]]
+name = "deny-rm-rf"
+match_command = ["rm -rf"]
+action = "deny"
+
+[[rules]]
+name = "kill-runaway"
+match_cost_above = 20.0
+action = "terminate"
+"""
+"""The three rules in the README of claudectl."""

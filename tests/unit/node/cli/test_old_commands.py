@@ -1,0 +1,72 @@
+"""The command lines of claudectl and anthrex; ``tests/process/test_nodes_rules.py`` runs those that need real nodes."""
+
+import shlex
+
+import pytest
+
+from node.cli.agents.old_commands import TABLE, _find
+from node.home.paths import find_home
+from tests.fakes.answers import MANY
+from tests.fakes.commands import call_here
+from tests.fakes.daemon import FakeDaemon
+from tests.fakes.old_lines import ASKING, WITH_NODES, WITH_THE_DEMO
+
+
+@pytest.fixture(scope="module")
+def served(tmp_path_factory):
+    home = tmp_path_factory.mktemp("old")
+    with FakeDaemon(find_home(str(home), {}), MANY) as daemon:
+        yield home, daemon
+
+
+def test_every_row_has_a_line_that_is_run():
+    lines = map(shlex.split, [*ASKING, *WITH_NODES, *WITH_THE_DEMO])
+    found = {id(_find(program, old)[0]) for program, *old in lines if program in TABLE}
+    assert not [key for rows in TABLE.values() for key, row in rows.items() if id(row) not in found]
+
+
+@pytest.mark.parametrize(("old", "new"), ASKING.items())
+def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkeypatch):
+    home, daemon = served
+    monkeypatch.chdir(home.parent)
+    daemon.asked.clear()
+    ran = call_here(home, *shlex.split(old), environ={"HOME": str(home)})
+    asked = list(daemon.asked)
+    daemon.asked.clear()
+    assert (ran.code, call_here(home, *shlex.split(new)).out, daemon.asked) == (0, ran.out, asked)
+    assert f"runs: hivemesh {new}\n" in ran.err
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ("claudectl --budget 5 --kill-on-budget", "--budget of claudectl has no counterpart"),
+        ("claudectl --brain", "--brain of claudectl has no counterpart"),
+        ("claudectl --notify --budget 5", "--budget"),
+        ("claudectl --headless --budget 5", "--budget"),
+        ("claudectl init --budget 5", "--budget"),
+        ("relay serve --auth-token SECRET --http-port 9876", "--auth-token"),
+        ("relay interrupt --peer mini a reroute", "only for TASK stop"),
+        ("relay delegate mini x --cwd /nonexistent", "folder on this machine"),
+        ("claudectl bus send impl SECRET", "`claudectl bus send` has no counterpart"),
+        ("coord leases", "no counterpart"),
+        ("claudectl --filter-status", "needs a value"),
+        ("claudectl --filter-status Bored", "not a status"),
+        ("claudectl --webhook http://127.0.0.1/SECRET --webhook-on Never", "not a status"),
+        ("claudectl --policy drop", "invalid choice"),
+        ("anthrex", "no counterpart"),
+        ("anthrex new --runtime claude", "no counterpart"),
+        ("anthrex ls --dir .", "--dir"),
+    ],
+)
+def test_a_line_without_a_counterpart_says_so_and_does_nothing(tmp_path, line, cause):
+    ran = call_here(tmp_path, *line.split(), environ={"HOME": str(tmp_path)})
+    assert (ran.code, ran.out, list(tmp_path.iterdir())) == (2, "", [])
+    assert cause in ran.err
+    assert "SECRET" not in ran.err
+
+
+def test_own_lines_are_not_translated_and_old_ones_are_not_in_the_help(served):
+    assert "runs:" not in call_here(served[0], "hive", "status").err + call_here(served[0], "access", "grant", "shop").err
+    assert "relay" not in call_here(served[0], "--help").out
+    assert "relay invite" in call_here(served[0], "claudectl", "--help").out
