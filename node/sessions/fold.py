@@ -184,8 +184,10 @@ def _subagent(sub: StoredSubagent, evidence: Evidence, now_ms: int) -> Subagent:
         own_life = replace(life, word=None, commands={MAIN: life.commands.get(sub.id, 0)})
         status = by_files(sub.seen, own_life, last_ms, now_ms)
         status = status if status.word == "needs_you" else replace(status, word="working", health=())
-    if status is None or status.word == "your_turn" or any(last_ms < at_ms for at_ms in _without_subagents(evidence)):
+    if status is None or status.word == "your_turn":
         status = Status("ended", actor.since_ms if actor and not actor.working else last_ms)
+    elif gone_ms := [at_ms for at_ms in _without_subagents(evidence) if at_ms > last_ms]:
+        status = Status("ended", min(gone_ms))
     return Subagent(sub.id, sub.parent, sub.kind or (actor and actor.role) or None, sub.title, status)
 
 

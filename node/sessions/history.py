@@ -19,7 +19,7 @@ RECALLED_ROWS = 2_000
 RECALLED_MS = 14 * 86_400_000
 """Age of the rows that are read at the node's start."""
 _STARTED, _STATUS, _ENDED = "session.started", "session.status", "session.ended"
-_HEALTH = ("died", "retrying", "api_error", "conflict", "unguarded", "no_growth")
+_HEALTH = ("died", "retrying", "api_error", "conflict", "unguarded", "stuck")
 
 
 class SessionHistory:

@@ -80,11 +80,13 @@ class ProcessLook:
         found: Each session with a status file or an open transcript, running or ended.
         hooked: The processes named by hooks that still run.
         terminals: The agents' processes whose session is not certain.
+        retries: Time of the latest retry of some sessions of Codex.
     """
 
     found: list[AgentProcess] = field(default_factory=list)
     hooked: list[AgentProcess] = field(default_factory=list)
     terminals: list[AgentTerminal] = field(default_factory=list)
+    retries: Mapping[str, int] = field(default_factory=dict)
 
 
 @dataclass(slots=True)

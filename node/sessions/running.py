@@ -43,8 +43,9 @@ class RunningSessions:
             if not known and self._listing.knows(key) and not self._has_left(process, look, now_ms):
                 found[key] = process
         for key, process in found.items():
-            if key[1] in (commands := process.life.commands):
-                found[key] = replace(process, life=replace(process.life, commands={**commands, MAIN: commands[key[1]]}))
+            if process.agent == "codex":
+                commands = {MAIN if thread == key[1] else thread: at_ms for thread, at_ms in process.life.commands.items()}
+                found[key] = replace(process, life=replace(process.life, commands=commands, retry_ms=look.retries.get(key[1], 0)))
         self.processes = self._in_terminals(found, look, now_ms)
 
     def _has_left(self, process: AgentProcess, look: ProcessLook, now_ms: int) -> bool:

@@ -2,18 +2,29 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from functools import partial
 
 import trio
 
 from mesh.base.clock import Now
+from mesh.base.errors import OurFault
+from node.gate.compiled import write_session_facts
 from node.home.paths import Home
 from node.hooks.plugins.receipts import installed_since_ms
 from node.hooks.server import Hooks
 from node.journal.journal import Journal
 from node.sessions.history import SessionHistory
+from node.sessions.summary import SessionBody, published
 from node.sessions.watcher import Watcher, run_watch
+
+FACTS_PAUSE_S = 0.1
+"""Least time between two writes of the gate's file of session figures."""
+RETRY_S = 10.0
+"""Pause after that file could not be written."""
+
+_log = logging.getLogger(__name__)
 
 
 async def run_sessions(watcher: Watcher, hooks: Hooks, journal: Journal, home: Home, clock: Callable[[], Now]) -> None:
@@ -24,5 +35,31 @@ async def run_sessions(watcher: Watcher, hooks: Hooks, journal: Journal, home: H
     watcher.expect_hooks(partial(installed_since_ms, home))
     async with trio.open_nursery() as nursery, watcher.changes() as changes:
         nursery.start_soon(run_watch, watcher)
+        nursery.start_soon(_run_facts, watcher, home.gate_dir)
         async for _ in changes:
             history.record(watcher.listed(), clock().wall_ms)
+
+
+async def _run_facts(watcher: Watcher, gate_dir: str) -> None:
+    """Keep the figures current that rules can name; those of ended sessions stay, since one can be resumed."""
+    written = None
+    with watcher.changes() as changes:
+        async for _ in changes:
+            while (facts := {(s.body.agent, s.body.session): _facts(s.body) for s in published(watcher.listed())}) != written:
+                try:
+                    await trio.to_thread.run_sync(write_session_facts, gate_dir, facts)
+                    written = facts
+                except OurFault as error:
+                    _log.error("rules see old figures of the sessions: %s", error.message)
+                await trio.sleep(FACTS_PAUSE_S if written is facts else RETRY_S)
+
+
+def _facts(body: SessionBody) -> dict[str, object]:
+    return {
+        "status": body.status,
+        "health": list(body.health),
+        "cost_usd": None if body.cost_micro is None else body.cost_micro / 1_000_000,
+        "context_pct": body.context_pct,
+        "errors": body.errors,
+        "conflict": "conflict" in body.health,
+    }

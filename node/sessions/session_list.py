@@ -296,7 +296,7 @@ class Listing:
             status = replace(recalled, subagents=status.subagents)
         session.status = status
         session.settled = status.word == "ended" and now_ms - session.active_ms > UNKNOWN_MS + 2 * CONFLICT_MS
-        if not (session.used or (status.word != "ended" and (session.alive or session.log))):
+        if not (session.used or (status.word != "ended" and (session.alive or session.hooks.actors))):
             session.built = None
             return
         found = {"unguarded": self.guard.is_unguarded(key, evidence, now_ms), "conflict": key in self._conflicts}

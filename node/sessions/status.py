@@ -187,5 +187,5 @@ def stuck_if_idle(status: Status, seen: TranscriptState, life: Life, last_active
     young = max([life.newest_child_ms or 0, *life.commands.values()]) >= called_ms - SETTLE_MS
     quiet = life.quiet_since_ms is not None and now_ms - life.quiet_since_ms >= STUCK_MS
     if life.children_known and not young and quiet and now_ms - started_ms >= STUCK_MS:
-        return replace(status, word="stuck", since_ms=started_ms, health=(*health, "no_growth"))
+        return replace(status, word="stuck", since_ms=started_ms, health=(*health, "stuck", "no_growth"))
     return replace(status, health=health)

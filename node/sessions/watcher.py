@@ -7,7 +7,7 @@ state of every session. The processes come first, so that the last lines of one 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -22,6 +22,7 @@ from node.agents.pricing import PRICES
 from node.hooks.event import HookEvent
 from node.hooks.protocol import EVENTS
 from node.sessions import detail, store
+from node.sessions.codex_retries import latest_retries
 from node.sessions.processes import BY_FOLDER, AgentProcess, AgentProcesses, ProcessLook
 from node.sessions.running import RunningSessions
 from node.sessions.scan import roots
@@ -95,6 +96,7 @@ class Watcher:
         self._database = database
         self._redact = redact
         self._clock = clock
+        self._codex_dirs = codex_dirs
         self._listing = Listing(PRICES, redact, listed_h)
         self._processes = AgentProcesses(claude_dirs, [root for agent, root in roots((), codex_dirs)])
         self._readers: list[trio.MemorySendChannel[None]] = []
@@ -239,8 +241,12 @@ class Watcher:
             touched = {key for key, last_ms in read.touched.items() if last_ms >= oldest_ms or self._listing.knows(key)}
             if read.deleted:
                 touched |= {(state.body.agent, state.body.session) for state in self.listed()}
+            new = not all(map(self._listing.knows, touched))
             for key in touched:
                 self._load_session(key)
+            if new and look is None:  # Else a new session would begin as unknown.
+                self._due.set()
+                look = await self._look(now)
             if look is not None:
                 self._note_running(look, now)
             changed = False
@@ -263,17 +269,19 @@ class Watcher:
 
     async def _look(self, now: Now) -> ProcessLook | None:
         """Check the processes and the installed hooks, if that is due."""
-        busy = any(state.alive and state.body.status in ("working", "needs_you") for state in self.listed())
+        busy = [state.body for state in self.listed() if state.alive and state.body.status in ("working", "needs_you", "stuck")]
         if self._due.is_set():
             self._due = trio.Event()
         elif now.steady_s - self._looked_s < (BUSY_PERIOD_S if busy else PROCESS_PERIOD_S - PAUSE_S_MIN):
             return None
         self._looked_s = now.steady_s
         hooked, by_folder = self._listing.begin_check(), any(self._listing.candidates(BY_FOLDER))
+        thinking = [body.session for body in busy if body.agent == "codex" and not (body.doing or body.waiting_for)]
 
         def look() -> tuple[ProcessLook, dict[str, int]]:
             expected = {agent: at_ms for agent in EVENTS if (at_ms := self._hooks_since(agent)) is not None}
-            return self._processes.look(now, hooked, by_folder=by_folder), expected
+            retries = latest_retries(self._codex_dirs, thinking, now.wall_ms)
+            return replace(self._processes.look(now, hooked, by_folder=by_folder), retries=retries), expected
 
         found, self._listing.guard.expected_ms = await trio.to_thread.run_sync(look)
         return found

@@ -40,6 +40,24 @@ def look(folder, now=None):
     return AgentProcesses([folder], [str(folder / "rollouts")]).look(now or read_clock()).found
 
 
+@pytest.mark.parametrize(("program", "script", "agent"), [("node", "gemini", "gemini"), ("opencode", "run", "opencode"), ("node", "vite", None)])
+def test_agents_without_files_of_their_process_are_found_by_their_program(tmp_path, program, script, agent):
+    shutil.copy(shutil.which("sh"), tmp_path / program)
+    (tmp_path / script).write_text("echo; read line")
+    with subprocess.Popen([tmp_path / program, script], cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        found = AgentProcesses([], []).look(read_clock(), by_folder=True).terminals
+    assert [(one.agent, one.pid) for one in found if one.cwd == str(tmp_path)] == ([(agent, process.pid)] if agent else [])
+
+
+def test_a_status_file_that_is_being_rewritten_does_not_end_its_session(tmp_path, sleeper):
+    note(tmp_path, sleeper.pid)
+    processes = AgentProcesses([tmp_path], [])
+    processes.look(read_clock())
+    (tmp_path / "sessions" / f"{sleeper.pid}.json").write_text("")
+    assert [running.life.state for running in processes.look(read_clock()).found] == ["alive"]
+
+
 def test_a_running_process_with_a_status_of_its_own(tmp_path, sleeper):
     note(tmp_path, sleeper.pid, status="waiting", waitingFor="permission prompt", statusUpdatedAt=1_796_000_000_000)
     (running,) = look(tmp_path)
