@@ -12,10 +12,12 @@ from typing import TypeVar
 import apsw
 
 from mesh.base.db import CACHE_KIB, Connection, fault_of, sync
-from mesh.base.errors import OurFault, Refused
+from mesh.base.errors import Damaged, OurFault, Refused
 
 T = TypeVar("T")
 
+BUSY_MS = 500
+"""Milliseconds to wait while another program has locked its database."""
 READ_STEPS = 4_000
 """Number of SQLite instructions that a read with a time limit runs between two checks of the clock."""
 
@@ -101,17 +103,22 @@ class WholeFile:
     """
 
     def __init__(self, path: Path, *, changing: bool = False) -> None:
-        self.path = path
+        self.path, self._changing = path, changing
         address = "file:" + urllib.parse.quote(os.fsencode(path)) + ("" if changing else "?immutable=1")
         try:
             self._connection = apsw.Connection(address, flags=apsw.SQLITE_OPEN_READONLY | apsw.SQLITE_OPEN_URI)
+            self._connection.set_busy_timeout(BUSY_MS)
             self._connection.config(apsw.SQLITE_DBCONFIG_DEFENSIVE, 1)
             self._connection.execute(f"PRAGMA cache_size=-{CACHE_KIB}")
             self._connection.execute("PRAGMA trusted_schema=OFF")
             self._connection.execute("SELECT count(*) FROM sqlite_schema")
             self._connection.authorizer = _allow_reading
         except apsw.Error as error:
-            raise fault_of(error, path) from error
+            raise self._fault(error) from error
+
+    def _fault(self, error: apsw.Error) -> BaseException:
+        """Convert an error; in another program's database, a missing table is no programming mistake."""
+        return Damaged(f"{self.path} cannot be read: {error}", path=str(self.path)) if self._changing else fault_of(error, self.path)
 
     def close(self) -> None:
         """Close the file; further use is a programming mistake."""
@@ -138,6 +145,6 @@ class WholeFile:
         except apsw.InterruptError:
             raise ReadTooLong(f"the search took longer than {time_ms_max} ms", reason="too_costly", hint="ask with fewer or rarer words") from None
         except apsw.Error as error:
-            raise fault_of(error, self.path) from error
+            raise self._fault(error) from error
         finally:
             self._connection.set_progress_handler(None)
