@@ -12,7 +12,7 @@ import os
 import secrets
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from contextlib import closing as closes
 from dataclasses import dataclass
 from functools import partial
@@ -217,14 +217,6 @@ async def _run_sightings(discovery: Discovery | None, gatehouse: HandshakeFactor
     async for sighting in discovery.sightings:
         if sighting.instance != discovery.instance and gatehouse.knows_tag(sighting.tag):
             overlay.sighted(sighting.instance, tuple(str(Endpoint(host, port)) for host, port in sighting.addresses))
-
-
-async def _run_wakes(source: trio.MemoryReceiveChannel[None], *targets: trio.MemorySendChannel[None]) -> None:
-    """Pass each notification on to several readers."""
-    async for _ in source:
-        for target in targets:
-            with suppress(trio.WouldBlock):
-                target.send_nowait(None)
 
 
 async def _run_ending(ending: trio.Event, over: trio.Event) -> None:
@@ -463,10 +455,8 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         knowledge = HiveHandlers(curator, watcher, trio.Lock())
         for run in (shown.run, callers.run, partial(last_look.run, watcher.list_since)):
             nursery.start_soon(run)
-        to_hive, for_hive = trio.open_memory_channel[None](1)
-        nursery.start_soon(_run_wakes, watcher.changed, to_hive)
         nursery.start_soon(SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
-        nursery.start_soon(knowledge.run_learning, for_hive)
+        nursery.start_soon(knowledge.run_learning, watcher.changes())
         verbs = {
             "fleet": fleet.fleet,
             "fleet.looked": fleet.looked,
