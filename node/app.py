@@ -36,6 +36,7 @@ from mesh.link.listener import ListenerHandlers, open_listeners, run_listener
 from mesh.overlay.overlay import HeldLink, Overlay
 from mesh.overlay.presence_publisher import LocalPresence
 from mesh.records.clone_proof import boot_start_ms, make_boot
+from mesh.records.kinds import PRESENCE, SESSION
 from mesh.records.sealing import AddressedSealer, FleetSealer
 from mesh.replica import store
 from mesh.replica.forgotten import ForgottenMachines
@@ -63,6 +64,7 @@ from node.api.node import NodeHandlers
 from node.api.pair import PairHandlers
 from node.api.promote import PromoteHandlers
 from node.api.results import EditGate
+from node.api.rules import RuleHandlers
 from node.api.say import open_say
 from node.api.sessions import SessionHandlers
 from node.api.tasks import TaskHandlers, busy
@@ -85,6 +87,7 @@ from node.hooks.server import open_hooks
 from node.journal import store as journal_store
 from node.journal.journal import Journal, open_journal
 from node.messages.purposes import refusal
+from node.notices.notices import Notices
 from node.sessions import store as sessions_store
 from node.sessions.conversations import Conversations
 from node.sessions.publisher import SessionPublisher
@@ -457,6 +460,8 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             nursery.start_soon(run)
         nursery.start_soon(SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
         nursery.start_soon(knowledge.run_learning, watcher.changes())
+        sender = Notices(base32(replica.me.node), base.home.notices_file, fleet.rows, say.delivery.queue, os.environ, read_clock)
+        nursery.start_soon(sender.run, watcher.changes, partial(replica.changes, {SESSION, PRESENCE}))
         verbs = {
             "fleet": fleet.fleet,
             "fleet.looked": fleet.looked,
@@ -470,8 +475,9 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **inbox.by_name(),
             **EventHandlers(journal, replica).by_name(),
             **say.by_name(),
+            **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
-        yield _Sessions(watcher, callers, verbs, _joined(rules_file.warnings))
+        yield _Sessions(watcher, callers, verbs, _joined(rules_file.warnings, sender.warnings))
         nursery.cancel_scope.cancel()
 
 

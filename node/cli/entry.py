@@ -56,6 +56,11 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "answer": ("tasks.inbox", "answer an inbox item with allow, deny or a text"),
     "allow": ("tasks.inbox", "allow what an inbox item asks for"),
     "deny": ("tasks.inbox", "deny what an inbox item asks for"),
+    "rules": ("agents.rules", "list and change the rules for what agents may do, and for notices"),
+    "gate": ("agents.gate", "explain the decision about an agent's tool call"),
+    "notify": ("agents.notify", "test the notices of your rules"),
+    "claudectl": ("agents.old_commands", "run a command line of claudectl"),
+    "anthrex": ("agents.old_commands", "run a command line of anthrex"),
     "hive": ("node.hive", "show and delete lessons: what you allowed and denied in sessions"),
     "access": ("node.access", "create, list and revoke tokens for outsiders"),
     "query": ("node.query", "index a project, search it, and answer outsiders"),
@@ -66,6 +71,8 @@ COMMANDS: dict[str, tuple[str, str]] = {
 """Every command, with its module in ``node.cli`` and its line of help."""
 SHOWN = ("up", "join", "invite", "fleet", "run", "delegate", "inbox", "doctor")
 """Commands that ``hivemesh --help`` describes, in this order; it only names the others."""
+TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "hive", "access")
+"""First words of command lines that may be those of another program."""
 SHORT = frozenset("vqdfh")
 """Letters of all short options, which can be combined, as in ``-vq``."""
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
@@ -118,7 +125,7 @@ class ArgumentParser(argparse.ArgumentParser):
         Raises:
             Usage: Always.
         """
-        raise Usage(f"{self.prog.removeprefix('hivemesh ')}: {message}", hint=self.advice)
+        raise Usage(f"{self.prog.removeprefix('hivemesh ')}: {_masked(message)}", hint=self.advice)
 
     def print_help(self, file: IO[str] | None = None) -> None:  # type: ignore[override]  # the base takes less than a file
         """Print the help; unlike argparse, report if it cannot be written.
@@ -130,6 +137,13 @@ class ArgumentParser(argparse.ArgumentParser):
             (file or sys.stdout).write(self.format_help())
         except OSError as error:
             raise OutputLost(file or sys.stdout, error) from None
+
+
+def _masked(text: str) -> str:
+    """Hide URLs in a text that repeats arguments: they may be the secret of a notice."""
+    from node.gate.rules.grammar import masked
+
+    return masked(text)
 
 
 def _sentence(text: str) -> str:
@@ -247,7 +261,8 @@ def _own_command(given: GlobalOptions) -> str:
     import shlex
 
     command = shlex.join(["hivemesh", *sys.argv[1:]])
-    return f": {command}" if given.head[:1] != ["join"] and len(command) <= COMMAND_CHARS_MAX else ""
+    is_secret = given.head[:1] == ["join"] or (given.head[:1] in (["rules"], ["config"]) and _masked(command) != command)
+    return f": {command}" if not is_secret and len(command) <= COMMAND_CHARS_MAX else ""
 
 
 def _report(error: MeshError, console: Console) -> int:
@@ -267,6 +282,10 @@ def _report(error: MeshError, console: Console) -> int:
 def _dispatch(given: GlobalOptions, console: Console) -> int:
     if not given.head:
         return _without_command(given, console)
+    if given.head[0] in TRANSLATED:
+        from node.cli.agents.old_commands import translate
+
+        given.head = translate(given.head, console, command_parser) or given.head
     name, *rest = given.head
     if name == "help" and rest and rest[0] in PAGES:
         return _print_page(rest[0], console)

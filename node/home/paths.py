@@ -92,6 +92,11 @@ class Home:
         return os.path.join(self.data_dir, "gate")
 
     @property
+    def notices_file(self) -> str:
+        """File of the notices that were sent."""
+        return os.path.join(self.data_dir, "notices.json")
+
+    @property
     def grants_db(self) -> Path:
         """Database of outsiders' grants, their use and the audit log."""
         return self._data("grants.db")
