@@ -63,7 +63,9 @@ def test_all_seven_steps_pass_in_a_hostile_environment(tmp_path: Path) -> None:
     titles = " ".join(row["title"].lower() for row in found["steps"])
     for word in ("pair", "fleet", "run the tests", "uncommitted", "learned", "outsider", "revoke"):
         assert word in titles
-    assert "packaged sample" in err
+    for text in ("packaged sample", "a script plays Claude Code", "origin main: denied", "needs_you studio", "ended     studio", "hivemesh allow"):
+        assert text in err
+    assert "unknown " not in err.partition("[4/7]")[0]
     lessons = [line.partition("(")[2].rpartition(")")[0] for line in err.splitlines() if "x, denied " in line]
     assert len(lessons) == len(set(lessons)) > 0
     assert list(other.iterdir()) == []

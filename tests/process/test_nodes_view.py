@@ -8,17 +8,23 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
+from mesh.base.db import Database
+from mesh.replica import store
 from node.cli.client import call
 from node.home.paths import find_home
+from node.hooks.command import hook_argv
 from tests.fakes.screens import Screen, Terminal
 from tests.fakes.transcripts import Claude, process_note, start_of
 from tests.process.nodes import Node, git, open_network, repository, until
+from tests.released.installation import RELEASED, Installation
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
 
@@ -50,7 +56,9 @@ class Agent:
     def __init__(self, node: Node, name: str, folder: Path, words: str) -> None:
         self.node, self.name = node, name
         self.transcript = write_session(node, name, folder, words)
-        self.process = subprocess.Popen(["sh"], cwd=folder, env=node.environ, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        program, pipe = folder / ".git" / "claude", subprocess.PIPE
+        program.symlink_to("/bin/sh")
+        self.process = subprocess.Popen(["sh"], executable=program, cwd=folder, env=node.environ, stdin=pipe, stdout=pipe)
         node.network.begun.append(self.process)
         self.report("idle")
 
@@ -62,10 +70,15 @@ class Agent:
         path.with_suffix(".new").write_text(json.dumps(note))
         path.with_suffix(".new").replace(path)
 
-    def shell(self, line: str, stdin: str = "") -> tuple[int, str]:
+    def hook(self, event: str, *, background: bool = False, **fields: object) -> str:
+        given = json.dumps({"session_id": self.name, "cwd": self.transcript.cwd, "hook_event_name": event, **fields})
+        hook = shlex.join(hook_argv(find_home(str(self.node.home), {}), "claude", event))
+        return self.shell(f"printf %s {shlex.quote(given)} | CLAUDE_CODE_ENTRYPOINT=cli {hook} " + (">/dev/null &" if background else "2>&1"))[1]
+
+    def shell(self, line: str) -> tuple[int, str]:
         assert self.process.stdin is not None
         assert self.process.stdout is not None
-        self.process.stdin.write(f"printf %s {shlex.quote(stdin)} | ({line}) 2>&1; printf '\\nEXIT %s\\n' $?\n".encode())
+        self.process.stdin.write(f"{line}\nprintf '\\nEXIT %s\\n' $?\n".encode())
         self.process.stdin.flush()
         said = ""
         while not (read := self.process.stdout.readline().decode()).startswith("EXIT "):
@@ -74,7 +87,7 @@ class Agent:
         return int(read.split()[1]), said
 
     def run(self, words: str, before: str = "") -> tuple[int, str]:
-        return self.shell(f"{before} {shlex.join(self.node.words())} {words}")
+        return self.shell(f"({before} {shlex.join(self.node.words())} {words}) </dev/null 2>&1")
 
 
 @dataclass
@@ -100,7 +113,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
             for node in (laptop, mini)
             for project, words in (("shop", "the tax"), ("vault", CANARY))
         ]
-        for name, hours in (("night", 5), ("yesterday", 20), ("saturday", 50), ("thursday", 100)):
+        for name, hours in (("night", 5), ("yesterday", 20)):
             write_session(mini, name, mini.user / "shop", f"{name} work", hours * HOUR_MS)
         write_session(laptop, "vault-old", laptop.user / "vault", CANARY, 1000 * HOUR_MS)
         for node in (laptop, mini):
@@ -195,6 +208,75 @@ def test_agents_e20_watch_and_wait_follow_a_session_of_another_machine(world: Wo
     assert list(statuses(laptop, focus="attention")) == list(statuses(laptop, status="needs_you")) == ["shop-mini"]
     assert laptop.run("wait", "vault-old").out == "ended\n"
     assert "no such session" in laptop.run("wait", "nothing", code=125).err
+
+
+def test_next_24_prompts_of_other_projects_are_not_shown_to_an_agent(world: World) -> None:
+    laptop, agent = world.laptop, world.agents["shop-laptop"]
+    for name in ("vault-laptop", "vault-mini"):
+        world.agents[name].hook("PermissionRequest", background=True, tool_name="Bash", tool_input={"command": f"make {CANARY}"})
+    items = until("both prompts", lambda: (found := [item for item in laptop.ask("inbox") if CANARY in item["command"]])[1:] and found)
+    for words in ("inbox", *(f"inbox {item['id']}" for item in items), "events", "fleet", "wait vault-mini"):
+        code, said = agent.run(f"--json {words}", "cd ../vault &&")
+        assert (code in (0, 5), CANARY in said) == (True, False), words
+    assert "hivemesh" in on_terminal(laptop, "fleet", "--search", "vault-laptop").partition(f"make {CANARY}")[2]
+    for item in items:
+        laptop.ask("deny", item["id"])
+
+
+@pytest.mark.soak
+def test_wait_after_say_returns_only_when_the_turn_for_the_message_is_over(world: World) -> None:
+    laptop, mini = world.laptop, world.mini
+    agent = Agent(mini, "spoken-to", repository(mini, "talk"), "nothing")
+    agent.hook("Stop", last_assistant_message="the old answer")
+    mini.ask("config", "add", "sessions.answer_from", "laptop")
+    until("it is idle", lambda: statuses(laptop).get(agent.name) == "your_turn")
+    laptop.ask("say", agent.name, "count the files")
+    waiting = laptop.begin("--json", "wait", agent.name)
+    assert waiting.stderr is not None
+    assert b"not taken up your message" in waiting.stderr.readline()
+    assert "count the files" in agent.hook("Idle")
+    laptop.run("wait", agent.name, "--timeout", "2s", code=124)
+    agent.hook("UserPromptSubmit", prompt="count the files")
+    agent.hook("Stop", last_assistant_message="seven")
+    assert json.loads(laptop.finish(waiting).out)["last_words"] == "seven"
+
+
+@pytest.mark.soak
+def test_a_released_machine_carries_the_look_and_its_sessions_are_shown_as_published(world: World, tmp_path: Path) -> None:
+    laptop = world.laptop
+    old = laptop.network.node("old")
+    Installation(tmp_path / "installed", RELEASED[0]).given_to(old)
+    agent = Agent(old, "released", repository(old), "old times")
+    on_terminal(laptop, "fleet")
+    laptop.network.pair(laptop, old.up())
+    until("its session", lambda: statuses(laptop).get(agent.name) == "your_turn")
+    shown = laptop.run("session", "show", agent.name)
+    assert ("about old times" in shown.out, "update hivemesh there" in shown.err) == (True, True), shown
+    assert laptop.ask("session", "show", agent.name)["recent"] is None
+    assert laptop.fault("session", "show", agent.name, "--turns", code=5)["reason"] == "version"
+    assert laptop.run("wait", agent.name).out == "your_turn\n"
+    until("it has the look", lambda: b"\x44look" in old.bytes_at_rest())
+    old.end()
+
+
+@pytest.mark.soak
+def test_after_a_weekend_the_table_goes_back_to_friday(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, mini = network.mesh("laptop", "mini")
+        listen = laptop.ask("status")["listen"][0]
+        for node in (laptop, mini):
+            node.end()
+            with closing(Database(node.home / "mesh.db", store.SCHEMA)) as database:
+                trio.run(database.write, lambda connection: store.put_fact(connection, "last look", (now_ms() - 65 * HOUR_MS).to_bytes(8)))
+        for name, hours in (("saturday", 50), ("thursday", 100)):
+            write_session(mini, name, mini.user / "shop", f"{name} work", hours * HOUR_MS)
+        laptop.up(listen=listen)
+        mini.up()
+        until("the weekend", lambda: statuses(laptop, table=True) == {"saturday": "ended"})
+        assert laptop.ask("fleet", "--all") == []
+        assert "finished saturday work" in on_terminal(laptop, "fleet")
+        until("mini knows of the look", lambda: not statuses(mini, table=True))
+        assert "please, saturday work" in laptop.run("session", "show", "sat").out
 
 
 @pytest.mark.soak

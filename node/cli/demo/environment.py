@@ -81,7 +81,7 @@ class DemoEnvironment:
             )
             self._running.append(process)
         assert process.stdout is not None
-        line = _first_line(process)
+        line = first_line(process)
         try:
             found = json.loads(line)
         except ValueError:
@@ -89,6 +89,18 @@ class DemoEnvironment:
         if until not in found:
             raise StepFailed(f"`hivemesh {' '.join(words)}` did not start on {name}: {_start_error(stderr, found)}")
         return dict(found)
+
+    def start_shell(self, name: str, folder: Path) -> subprocess.Popen[str]:
+        """Start a shell whose process has this name, and that reads its commands from a pipe."""
+        program, pipe = self.folder / name, subprocess.PIPE
+        program.symlink_to("/bin/sh")
+        with _uninterrupted():
+            process = subprocess.Popen(
+                ["sh"], executable=program, cwd=folder, env=self.environ, stdin=pipe, stdout=pipe, text=True,
+                start_new_session=True, preexec_fn=_be_child,
+            )  # fmt: skip
+            self._running.append(process)
+        return process
 
     def call(self, name: str, *words: str, cwd: Path | None = None) -> Any:
         """Run a command with ``--json`` and return the last line of its output.
@@ -150,7 +162,7 @@ class DemoEnvironment:
             except subprocess.TimeoutExpired:
                 process.kill()
                 process.wait()
-            for stream in (process.stdout, process.stderr):
+            for stream in (process.stdin, process.stdout, process.stderr):
                 if stream is not None:
                     stream.close()
 
@@ -212,7 +224,8 @@ def _be_child() -> None:
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
 
 
-def _first_line(process: subprocess.Popen[str]) -> str:
+def first_line(process: subprocess.Popen[str]) -> str:
+    """Read the next line that a process prints; empty if none comes within START_S."""
     import select
 
     assert process.stdout is not None

@@ -13,11 +13,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from node.cli.demo.agent import SESSION, ScriptedAgent
 from node.cli.demo.environment import DemoEnvironment, StepFailed, wait_for
+from node.cli.table import cut
 
 LAPTOP, STUDIO, BUILDER = "laptop", "studio", "builder"
 STEPS = 7
 ASK_S = 10.0
+SAMPLE_AGE_S = 3 * 3600
+RULE = 'deny command="git push --force*"'
 
 _MODULE = '''"""Prices of the demo shop."""
 
@@ -91,7 +95,7 @@ class Demo:
         steps: list[tuple[str, Callable[[], str]]] = [
             ("Start three nodes, and create a repository", self._set_up),
             ("Pair the machines with invites", self._pair),
-            ("Show the fleet: the agent sessions of all machines", self._fleet),
+            ("Watch the fleet, deny a force push, answer a prompt from another machine", self._fleet),
             ("Run the tests on another machine, with an uncommitted change", self._delegate),
             ("Share what one machine learned with the others", self._learn),
             ("Answer an outsider's question about one project, over HTTP", self._ask),
@@ -116,6 +120,8 @@ class Demo:
         git(repository, "init", "-q", "-b", "main")
         for name, text in (("shop.py", _MODULE), ("test_shop.py", _TEST), ("README.md", _GUIDE)):
             (repository / name).write_text(text)
+        (repository / ".hivemesh").mkdir()
+        (repository / ".hivemesh" / "rules").write_text(f"{RULE}\n")
         git(repository, "add", "-A")
         git(repository, "commit", "-q", "-m", "A small shop")
         self._write_sessions()
@@ -135,14 +141,14 @@ class Demo:
         from node.sessions.sample import write_sample
 
         claude, codex = self._env.folder / "agents" / "claude", self._env.folder / "agents" / "codex"
-        write_sample(claude, codex, int(time.time() * 1000))
+        write_sample(claude, codex, int((time.time() - SAMPLE_AGE_S) * 1000))
         nowhere = self._env.folder / "agents" / "none"
         nowhere.mkdir()
-        for name, folders in ((STUDIO, (claude, codex)), (BUILDER, (nowhere, nowhere))):
+        for name, folders in ((STUDIO, {"claude": claude, "codex": codex}), (BUILDER, {})):
             home = self._env.home(name)
             home.mkdir(mode=0o700)
-            text = f"[sessions]\nclaude_dir = {json.dumps(str(folders[0]))}\ncodex_dir = {json.dumps(str(folders[1]))}\n"
-            (home / "config.toml").write_text(text)
+            lines = [f"{agent}_dir = {json.dumps(str(folders.get(agent, nowhere)))}" for agent in ("claude", "codex", "gemini", "opencode")]
+            (home / "config.toml").write_text("\n".join(["[sessions]", *lines, ""]))
 
     # 2 ---------------------------------------------------------------------------------------------------------
 
@@ -162,18 +168,49 @@ class Demo:
     # 3 ---------------------------------------------------------------------------------------------------------
 
     def _fleet(self) -> str:
-        rows = wait_for(f"{BUILDER} shows the sessions of {STUDIO}", lambda: self._rows_of(STUDIO))
+        self._say(f"      On {STUDIO} a script plays Claude Code: it calls the real hook, and")
+        self._say("      runs no model and no tool. The ended sessions there are a packaged sample.")
+        self._env.call(STUDIO, "config", "add", "sessions.answer_from", LAPTOP)
+        agent = ScriptedAgent(self._env, STUDIO, self._repository)
+        agent.report("UserPromptSubmit", prompt="Release the new prices")
+        push = agent.report("PreToolUse", tool_name="Bash", tool_input={"command": "git push --force origin main"}, tool_use_id="1")
+        if push.get("permissionDecision") != "deny":
+            raise StepFailed("the hook did not deny a force push")
+        self._say(f"      .hivemesh/rules has: {RULE}")
+        self._say("      the agent tries git push --force origin main: denied")
+        release = {"tool_name": "Bash", "tool_input": {"command": "make release"}}
+        agent.report("PreToolUse", **release, tool_use_id="2")
+        agent.begin("PermissionRequest", **release)
+        self._show_fleet(self._wait_for_status("needs_you"))
+        item = wait_for(f"the prompt is in the inbox of {LAPTOP}", self._prompt)
+        self._env.call(LAPTOP, "allow", item["id"])
+        if agent.reply().get("decision", {}).get("behavior") != "allow":
+            raise StepFailed(f"the answer on {LAPTOP} did not reach the agent")
+        self._say(f"      on {LAPTOP}: hivemesh allow {item['id'][:12]}")
+        agent.report("PostToolUse", **release, tool_use_id="2")
+        agent.report("Stop", last_assistant_message="The release is built.")
+        self._wait_for_status("your_turn")
+        return f"the agent on {STUDIO} got the yes, and is now at your_turn"
+
+    def _prompt(self) -> dict[str, Any] | None:
+        return next((item for item in self._env.call(LAPTOP, "inbox") if item["session"] == SESSION and item["can_answer"]), None)
+
+    def _wait_for_status(self, status: str) -> list[dict[str, Any]]:
+        """Wait until another machine shows the samples as ended and the scripted session with a status, and return their rows."""
+
+        def rows() -> list[dict[str, Any]]:
+            found = self._rows_of(STUDIO)
+            true = {(row["session"] == SESSION, row["status"], row["stale"]) for row in found} == {(True, status, False), (False, "ended", False)}
+            return found if true else []
+
+        return list(wait_for(f"{BUILDER} shows the session on {STUDIO} as {status}", rows))
+
+    def _show_fleet(self, rows: list[dict[str, Any]]) -> None:
         own = self._rows_of(LAPTOP)
-        if own:
-            self._say(f"      your own sessions: {len(own)} on this machine, listed as {LAPTOP}")
-        else:
-            self._say(f"      you had no session today; those of {STUDIO} are a packaged sample")
-        for row in [*own[:3], *rows[:4]]:
-            tokens = sum(n for n in row["tokens"].values() if n)
-            self._say(f"      {row['status']:<9} {row['name']:<8} {row['agent']:<7} {row['project'] or '-':<14} {tokens:>8} tokens")
-        if any(row["stale"] for row in rows):
-            raise StepFailed("the sessions of a reachable machine are marked as stale")
-        return f"{BUILDER} shows {len(rows)} sessions of {STUDIO}"
+        self._say(f"      the fleet on {BUILDER}" + (f", with the newest of your own {len(own)} sessions as {LAPTOP}:" if own else ":"))
+        for row in [*rows, *sorted(own, key=lambda row: row["last_active"], reverse=True)[:3]]:
+            text = row["waiting_for"] or row["title"] or row["last_words"] or ""
+            self._say(cut(f"        {row['status']:<9} {row['name']:<7} {row['agent']:<7} {row['project'] or '-':<11} {text}", 80))
 
     def _rows_of(self, name: str) -> list[dict[str, Any]]:
         return [row for row in self._env.call(BUILDER, "fleet", "--all") if row["name"] == name]
