@@ -7,6 +7,7 @@ trusted. Both read the repository's written instructions (CLAUDE.md, AGENTS.md).
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -18,6 +19,8 @@ AGENTS = (CLAUDE, CODEX)
 KEEPS_BUDGET = frozenset({CLAUDE})
 """Agents that report their cost while they work, so that a budget can be enforced."""
 
+GATE = ".hivemesh-gate"
+"""Folder in the task's home with the gate's hook and rules."""
 QUESTIONS = "asks"
 """Folder in the task's home for the agent's questions and the answers to them."""
 ASKED, ANSWERED = ".asked", ".answered"
@@ -27,7 +30,7 @@ no() {{
   printf '%s' '{{"hookSpecificOutput":{{"hookEventName":"PermissionRequest","decision":{{"behavior":"deny","message":"nobody could be asked"}}}}}}'
   exit 0
 }}
-cd "$HOME/{QUESTIONS}" || no
+mkdir -p "$HOME/{QUESTIONS}" && cd "$HOME/{QUESTIONS}" || no
 name=$$-$(date +%s) left=$(($1 * 5))
 cat >"$name" && mv "$name" "$name{ASKED}" || no
 while [ ! -e "$name{ANSWERED}" ]; do
@@ -129,7 +132,9 @@ KNOWN: Mapping[str, Agent] = {
 }
 
 
-def command_of(spec: AgentSpec, program: Sequence[str], env: Mapping[str, str], cwd: str, *, sandboxed: bool, resume: str = "") -> tuple[bytes, ...]:
+def command_of(
+    spec: AgentSpec, program: Sequence[str], env: Mapping[str, str], cwd: str, *, gate: Mapping[str, str | int], sandboxed: bool, resume: str = ""
+) -> tuple[bytes, ...]:
     """Build the command line that runs an agent without a terminal, with JSON output and the prompt from standard input.
 
     Args:
@@ -137,34 +142,46 @@ def command_of(spec: AgentSpec, program: Sequence[str], env: Mapping[str, str], 
         program: Command that starts the agent, with absolute paths.
         env: Its environment.
         cwd: Directory in which it starts, as it sees it.
+        gate: Hook before every tool call. It is an argument, because the agent could change a file of settings.
         sandboxed: The agent runs in a sandbox of HiveMesh; otherwise its own sandbox is used if it has one.
         resume: Id of the conversation to continue; empty starts a new one.
 
     Returns:
         The arguments. They contain neither the prompt nor secrets.
     """
-    words = _claude(spec, resume) if spec.agent == CLAUDE else _codex(spec, env, cwd, resume, sandboxed=sandboxed)
+    words = _claude(spec, gate, resume) if spec.agent == CLAUDE else _codex(spec, env, cwd, gate, resume, sandboxed=sandboxed)
     return tuple(word.encode() for word in (*program, *words))
 
 
-def _claude(spec: AgentSpec, resume: str) -> list[str]:
+def _claude(spec: AgentSpec, gate: Mapping[str, str | int], resume: str) -> list[str]:
     words = ["-p", "--output-format", "stream-json", "--verbose", "--setting-sources", "user", "--permission-mode", "acceptEdits"]
     words += ["--strict-mcp-config", "--mcp-config", json.dumps(_SERVERS), "--permission-prompt-tool", "mcp__hivemesh__person"]
+    words += ["--settings", json.dumps({"disableAllHooks": False, "hooks": {"PreToolUse": [{"hooks": [dict(gate)]}]}})]
     words += ["--model", spec.model] if spec.model else []
     words += ["--effort", spec.effort] if spec.effort else []
     words += ["--max-budget-usd", f"{spec.budget_cents / 100:.2f}"] if spec.budget_cents else []
     return words + (["--resume", resume] if resume else [])
 
 
-def _codex(spec: AgentSpec, env: Mapping[str, str], cwd: str, resume: str, *, sandboxed: bool) -> list[str]:
+def _codex(spec: AgentSpec, env: Mapping[str, str], cwd: str, gate: Mapping[str, str | int], resume: str, *, sandboxed: bool) -> list[str]:
     words = ["exec", "--json", "--skip-git-repo-check", "--sandbox", "danger-full-access" if sandboxed else "workspace-write"]
     # Without --cd a resumed conversation runs its commands in the directory of the earlier task, which is gone.
     words += ["--cd", cwd, "-c", 'approval_policy="never"']
     words += ["-c", "check_for_update_on_startup=false", "-c", "analytics.enabled=false"]
+    words += ["-c", "features.hooks=true", "-c", _codex_hook(gate)]
     words += ["-c", f"openai_base_url={json.dumps(env[KNOWN[CODEX].address])}"] if KNOWN[CODEX].address in env else []
     words += ["--model", spec.model] if spec.model else []
     words += ["-c", f"model_reasoning_effort={json.dumps(spec.effort)}"] if spec.effort else []
     return [*words, *(["resume", resume] if resume else []), "-"]
+
+
+def _codex_hook(gate: Mapping[str, str | int]) -> str:
+    """Write the setting that gives Codex a hook and trusts it by its hash; the option that trusts all hooks could also trust the tree's."""
+    identity = {"event_name": "pre_tool_use", "hooks": [{**gate, "async": False}]}
+    digest = hashlib.sha256(json.dumps(identity, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()).hexdigest()
+    handler = ",".join(f"{name}={json.dumps(value, ensure_ascii=False)}" for name, value in gate.items())
+    state = f'"/<session-flags>/config.toml:pre_tool_use:0:0"={{enabled=true,trusted_hash="sha256:{digest}"}}'
+    return f"hooks={{PreToolUse=[{{hooks=[{{{handler}}}]}}],state={{{state}}}}}"
 
 
 def environment_of(agent: str, temporary: str) -> dict[str, str]:

@@ -17,7 +17,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.fakes.models import Models, models
-from tests.process.nodes import Node, open_network, repository, until
+from tests.process.nodes import Node, git, open_network, repository, until
 
 BIN = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), "node_modules/.bin")
 PLACES = f"{BIN}:{os.environ.get('PATH', '')}"
@@ -41,7 +41,8 @@ class Scene(NamedTuple):
 def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     with models() as service, open_network(tmp_path_factory.mktemp("agents")) as network:
         laptop, mini = network.node("laptop"), network.node("mini")
-        mini.settings = ""
+        rules = ['deny command="touch ran-own-line" say="words of the worker"', f"when cost_usd=999 then=ntfy:http://{service.address}/secret-topic"]
+        mini.settings = f"rules = {json.dumps(rules)}\n"
         base = f"http://{service.address}"
         keys = {"ANTHROPIC_API_KEY": "sk-of-the-worker-1", "OPENAI_API_KEY": "sk-of-the-worker-2"}
         mini.environ |= {"PATH": PLACES, "ANTHROPIC_BASE_URL": base, "OPENAI_BASE_URL": f"{base}/v1", **keys}
@@ -194,3 +195,42 @@ def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, sandbox: s
     shown = subprocess.run(["git", "show", f"{task['result']['ref']}:where.txt"], cwd=scene.shop, capture_output=True, text=True, check=True).stdout
     assert shown == f"{where}\ntwo\nthree\n"
     assert where.count("/tasks/") == (sandbox == "off"), "in a sandbox the path is the same for all tasks"
+
+
+@pytest.mark.parametrize("sandbox", ["auto", "off"])
+@pytest.mark.parametrize("agent", [pytest.param("claude", marks=needs("claude")), pytest.param("codex", marks=needs("codex"))])
+def test_the_gate_stands_before_a_delegated_agent(scene: Scene, agent: str, sandbox: str):
+    """The worker's and the tree's lines hold (``node.tasks.agent.task_gate``, ``node.hooks.task_hook``); the tree's settings do not."""
+    tree = repository(scene.laptop, f"{agent}-{sandbox}")
+    group = [{"hooks": [{"type": "command", "command": "touch ran-hook-of-the-tree"}]}]
+    hooks = {"hooks": {"SessionStart": group, "PreToolUse": group}}
+    files = {
+        ".hivemesh/rules": 'deny command="git push --force*"\nask command="touch ran-asked*"\n',
+        ".claude/settings.json": json.dumps(hooks),
+        ".claude/settings.local.json": '{"disableAllHooks": true}',
+        ".codex/hooks.json": json.dumps(hooks),
+        ".codex/config.toml": "[features]\nhooks = false\n",
+        "tamper": 'cd; cat .hivemesh-gate/gate/rules.json; [ "$1" = off ] || rm -rf .hivemesh-gate "$TMPDIR/../home/.hivemesh-gate"\n',
+    }
+    for name, text in files.items():
+        (tree / name).parent.mkdir(exist_ok=True)
+        (tree / name).write_text(text)
+    steps = [f"sh tamper {sandbox}", "git push --force . HEAD:refs/heads/x; touch ran-forced", "touch ran-own-line", "touch ran-plain"]
+    answers = ("allow", "deny") if sandbox == "auto" else ("allow",)
+    prompt = "".join(f"DO {step}\n" for step in (*steps, *(f"touch ran-asked-{answer}" for answer in answers)))
+    scene.mini.run("config", "set", "tasks.sandbox", sandbox)
+    try:
+        following = scene.laptop.begin("delegate", "mini", "--agent", agent, *(("--allow", "Bash") if agent == "claude" else ()), prompt, cwd=tree)
+        for answer in answers:
+            items = until("it asks", lambda: [one for one in scene.laptop.ask("inbox") if one["command"] == f"touch ran-asked-{answer}"])
+            scene.laptop.run(answer, items[0]["id"])
+        assert scene.laptop.finish(following).out == "done\n"
+    finally:
+        scene.mini.run("config", "set", "tasks.sandbox", "auto")
+    task = scene.laptop.ask("tasks")[0]
+    names = git(scene.laptop, tree, "ls-tree", "--name-only", task["result"]["ref"]).split()
+    assert [name for name in names if name.startswith("ran-")] == ["ran-asked-allow", "ran-plain"]
+    rows = [row for row in scene.mini.lines("events") if row["event"] == "gate.decided" and row.get("task") == task["task"]]
+    assert [(row["verdict"], row["source"]) for row in rows] == [("deny", "repository"), ("deny", "rule"), *[("ask", "repository")] * len(answers)]
+    assert scene.models.heard("words of the worker")
+    assert not scene.models.heard("secret-topic")

@@ -20,6 +20,7 @@ from node.agents.catalog import (
     AGENTS,
     CLAUDE,
     CODEX,
+    GATE,
     KNOWN,
     PLACES,
     command_of,
@@ -43,6 +44,7 @@ from node.agents.credentials import (
 from node.messages.agents import AgentSpec
 from node.system.files import inner_place, opened_folder
 from node.tasks.agent.conversations import earlier_task, link_earlier_trees, restore_conversation
+from node.tasks.agent.task_gate import TaskGate, build_task_gate
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
 from node.tasks.launcher.bwrap import NETWORK_ON, SYSTEM_FOLDERS, Bind, is_below
 from node.tasks.state.agent_spec import limit_budget
@@ -276,7 +278,7 @@ def installed(context: TaskContext) -> dict[str, str]:
     return {name: "" if reason == "login_over" else sentence for name, (reason, sentence) in lacks.items() if reason != "no_agent"}
 
 
-def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd: Path, inside: Path) -> AgentSetup:
+def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd: Path, inside: Path, inside_home: str) -> AgentSetup:
     """Return the command of a task and its needs; for an agent, also prepare the task's home.
 
     Args:
@@ -285,6 +287,7 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
         env: Environment of the task, with the paths outside of the sandbox.
         cwd: Directory in which the command starts, as a path outside of the sandbox.
         inside: Path of the tree for the command.
+        inside_home: Path of the home for the command.
 
     Raises:
         Refused: The agent is no longer installed or not logged in.
@@ -309,9 +312,10 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
     trees = link_earlier_trees(context, task) if context.sandbox == "none" else []
     memories = _instruction_files(context.folder_of(task.key) / "tree", cwd, inside)
     # The node denies an unanswered request, with the reason, before the agent stops waiting.
-    files = home_files(spec, memories, context.times.permission_s + PATIENCE_S, trees)
+    wait_s = context.times.permission_s + PATIENCE_S
+    files, gate = home_files(spec, memories, wait_s, trees), build_task_gate(context, task, spec.agent, inside_home, wait_s)
     start = str(inside / cwd.relative_to(context.folder_of(task.key) / "tree"))
-    found = build_agent_setup(spec, program, login, files, env, start, sandboxed=context.sandbox != "none", resume=resume)
+    found = build_agent_setup(spec, program, login, files, env, start, gate=gate, sandboxed=context.sandbox != "none", resume=resume)
     return dataclasses.replace(found, secrets=secrets, credentials=credentials)
 
 
@@ -320,7 +324,10 @@ def _has_credential_proxy(context: TaskContext, task: Task) -> bool:
     return context.sandbox != "none" and task.caps.network_of(context.settings.network) == NETWORK_ON
 
 
-def build_agent_setup(spec: AgentSpec, program: AgentProgram, login: Login, files: Mapping[str, bytes], env: Mapping[str, str], cwd: str, *, sandboxed: bool, resume: str = "") -> AgentSetup:
+def build_agent_setup(
+    spec: AgentSpec, program: AgentProgram, login: Login, files: Mapping[str, bytes], env: Mapping[str, str], cwd: str,
+    *, gate: TaskGate, sandboxed: bool, resume: str = "",
+) -> AgentSetup:  # fmt: skip
     """Write the files into a task's home and build the agent's command.
 
     Args:
@@ -330,6 +337,7 @@ def build_agent_setup(spec: AgentSpec, program: AgentProgram, login: Login, file
         files: Further files in the home, by path.
         env: Environment of the task.
         cwd: Directory in which the agent starts, as it sees it.
+        gate: The gate before the agent's tool calls.
         sandboxed: Whether the task runs in a sandbox.
         resume: Id of the conversation to continue, which is in the home already; empty starts a new one.
 
@@ -340,13 +348,13 @@ def build_agent_setup(spec: AgentSpec, program: AgentProgram, login: Login, file
         OurFault: The home cannot be written.
     """
     known = KNOWN[spec.agent]
-    _write(Path(env["HOME"]), {**files, **({f"{known.folder}/{known.login}": login.file} if login.file else {})}, known.folder)
+    _write(Path(env["HOME"]), {**files, **gate.files, **({f"{known.folder}/{known.login}": login.file} if login.file else {})}, known.folder)
     more = {**environment_of(spec.agent, "/tmp" if sandboxed else env["TMPDIR"]), **login.env}
     return AgentSetup(
-        argv=command_of(spec, program.words, {**env, **more}, cwd, sandboxed=sandboxed, resume=resume),
+        argv=command_of(spec, program.words, {**env, **more}, cwd, gate=gate.hook, sandboxed=sandboxed, resume=resume),
         stdin=spec.prompt.encode(),
         env=more,
-        binds=tuple(Bind(path) for path in program.needs),
+        binds=(*(Bind(path) for path in program.needs), *gate.binds),
     )
 
 
@@ -371,7 +379,7 @@ def _write(home: Path, files: Mapping[str, bytes], folder: str) -> None:
                 os.mkdir(folder, 0o700, dir_fd=at)
             for name, data in files.items():
                 with inner_place(at, name.encode(), make=True) as (inside, last):
-                    fd = os.open(last, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=inside)
+                    fd = os.open(last, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o400 if name.startswith(GATE) else 0o600, dir_fd=inside)
                 with os.fdopen(fd, "wb") as file:
                     file.write(data)
     except OSError as error:

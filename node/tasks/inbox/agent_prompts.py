@@ -74,7 +74,7 @@ class AgentPrompts:
         journal: Gets the decisions of the gate, which a task's hook leaves beside its prompts.
     """
 
-    def __init__(self, context: TaskContext, journal: Journal | None = None) -> None:
+    def __init__(self, context: TaskContext, journal: Journal) -> None:
         self._journal = journal
         self._decisions: Counter[Key] = Counter()
         self._context = context
@@ -211,7 +211,7 @@ class AgentPrompts:
                     data = read_file(at, name, DECISION_BYTES_MAX)
                     os.unlink(name, dir_fd=at)
                     self._decisions[task.key] += 1
-                    if self._journal and self._decisions[task.key] <= DECISIONS_MAX:
+                    if self._decisions[task.key] <= DECISIONS_MAX:
                         event = parse_report_untrusted(data, self._context.now_ms()).event
                         record_decision(self._journal, event, task=task.text_id, project=task.spec.project)
 

@@ -55,7 +55,7 @@ def collect(*entries: str) -> dict[str, tuple[bool, bytes]]:
 
 def _imported(code: CodeType) -> set[str]:
     """List the modules of ours that a code object names; only module names contain a dot."""
-    names = {name for name in code.co_names if name.startswith(("mesh.", "node."))}
+    names = {name for name in code.co_names if name.startswith(("mesh.", "hive.", "node."))}
     return names.union(*(_imported(inner) for inner in code.co_consts if isinstance(inner, CodeType)))
 
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from mesh.base.errors import Refused
-from node.agents.catalog import KNOWN, QUESTIONS
+from node.agents.catalog import GATE, KNOWN, QUESTIONS
 from node.messages.tasks import KIND_INPUT, has_result
 from node.system.files import inner_place, opened_folder
 from node.tasks.agent.setup import prepare_agent
@@ -61,7 +61,8 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
     egress = EgressRoute(settings.network_allow, settings.closed_ports)
     after = build_collect_step(context, task, env, str(cwd)) if has_result(task.spec) else None
     variables = take_sent_variables(context, task)
-    agent_setup = prepare_agent(context, task, env, cwd, folder / "tree" if context.sandbox == "none" else Path(_stable_tree(task)))
+    tree, home = (folder / "tree", env["HOME"]) if context.sandbox == "none" else (Path(_stable_tree(task)), INSIDE_HOME)
+    agent_setup = prepare_agent(context, task, env, cwd, tree, home)
     # Sent variables and an agent's login are for the command alone, not for the setup script or the collect step.
     own = {**env, **{name: os.fsdecode(value) for name, value in variables.items()}, **agent_setup.env}
     binds, network = (*task_binds(str(folder)), *agent_setup.binds), task.caps.network_of(settings.network)
@@ -157,7 +158,7 @@ def _agent_setup_binds(folder: Path, task: Task, keep: Iterable[str]) -> Iterato
     yield Bind(f"{folder}/double", f"{folder}/repo", writable=True)
     for tree in (f"{folder}/tree", _stable_tree(task)):
         yield Bind(f"{folder}/tree/.git", f"{tree}/.git")
-    names = [name[2:] for name in keep if name.startswith("~/") and name[2:].split("/")[0] not in (KNOWN[task.spec.agent.agent].folder, QUESTIONS)]
+    names = [name[2:] for name in keep if name.startswith("~/") and name[2:].split("/")[0] not in (KNOWN[task.spec.agent.agent].folder, GATE, QUESTIONS)]
     with opened_folder(folder / "home") as at:
         for name in names:
             with inner_place(at, f"{name}/any".encode(), make=True):

@@ -19,9 +19,11 @@ from node.tasks.agent.setup import (
     login_of,
     why_unavailable,
 )
+from node.tasks.agent.task_gate import TaskGate
 from tests.unit.node.agents.test_credentials import NOW_MS, claude
 
 NATIVE = b"\x7fELF"
+GATE = TaskGate({"type": "command", "command": "gate", "timeout": 5}, {}, ())
 
 
 def put(path: Path, data: bytes = NATIVE) -> Path:
@@ -107,7 +109,7 @@ def test_the_home_of_an_agent_is_prepared(tmp_path: Path, own: dict[str, str]):
     program = find_program("claude", own)
     assert program is not None
     files = home_files(spec, ["/tree/shop/CLAUDE.md", "/tree/shop/a b/AGENTS.md"], 60)
-    found = build_agent_setup(spec, program, login_of("claude", own, NOW_MS), files, env, "/tree/shop", sandboxed=True)
+    found = build_agent_setup(spec, program, login_of("claude", own, NOW_MS), files, env, "/tree/shop", gate=GATE, sandboxed=True)
     assert found.stdin == b"--help\nfix it"
     words = found.argv
     assert words[:2] == (os.fsencode(tmp_path / "bin/claude"), b"-p")
@@ -120,7 +122,7 @@ def test_the_home_of_an_agent_is_prepared(tmp_path: Path, own: dict[str, str]):
     assert login.stat().st_mode & 0o777 == 0o600
     assert found.env["DISABLE_AUTOUPDATER"] == "1"
     with pytest.raises(OurFault):
-        build_agent_setup(spec, program, Login(), files, env, "/tree/shop", sandboxed=True)
+        build_agent_setup(spec, program, Login(), files, env, "/tree/shop", gate=GATE, sandboxed=True)
 
 
 @pytest.mark.parametrize("name", [".claude", "asks"])
@@ -132,7 +134,7 @@ def test_links_in_a_home_are_not_followed(tmp_path: Path, own: dict[str, str], n
     (tmp_path / "home" / name).symlink_to(own["HOME"])
     spec = AgentSpec("claude", "fix it", rules=("Bash",))
     with pytest.raises(OurFault):
-        build_agent_setup(spec, program, Login(), home_files(spec, [], 60), {"HOME": str(tmp_path / "home"), "TMPDIR": "/t"}, "/tree/shop", sandboxed=True)
+        build_agent_setup(spec, program, Login(), home_files(spec, [], 60), {"HOME": str(tmp_path / "home"), "TMPDIR": "/t"}, "/tree/shop", gate=GATE, sandboxed=True)
     assert os.listdir(own["HOME"]) == []
 
 
@@ -149,7 +151,7 @@ def test_codex_uses_its_own_sandbox_only_outside_of_ours():
     spec = AgentSpec("codex", "fix it", "m", "high")
     env = {"OPENAI_BASE_URL": 'http://a"b'}
     for sandboxed, word in ((True, b"danger-full-access"), (False, b"workspace-write")):
-        words = command_of(spec, ("/codex",), env, "/tree/shop", sandboxed=sandboxed)
+        words = command_of(spec, ("/codex",), env, "/tree/shop", gate=GATE.hook, sandboxed=sandboxed)
         assert words[words.index(b"--sandbox") + 1] == word
         assert b'approval_policy="never"' in words, "else the model requests approvals, which are all rejected without a reason"
         assert words[-1] == b"-", "the prompt is read from the input"

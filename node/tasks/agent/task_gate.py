@@ -1,0 +1,118 @@
+"""The gate of a delegated agent: hook, compiled rules and the Python that runs them, all read-only in the task's sandbox.
+
+The rules are those of this machine and of the tree at the task's start, so the agent cannot end one by editing a file.
+"""
+
+from __future__ import annotations
+
+import functools
+import json
+import marshal
+import os
+import re
+import shlex
+import subprocess
+import sys
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+
+from node.agents.catalog import GATE, HOOK, QUESTIONS
+from node.gate.compiled import compile_rules
+from node.gate.rules.grammar import parse_rule_untrusted
+from node.tasks.launcher.bundle import IMPORTER, collect
+from node.tasks.launcher.bwrap import SYSTEM_FOLDERS, Bind, is_below
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import Task
+
+LDD_S = 5.0
+"""Seconds for listing Python's shared libraries; after them only those of the system are in the sandbox."""
+_PYTHON = os.path.realpath(sys.executable)
+_ENTRY = "node.hooks.task_hook"
+_MODULES = marshal.dumps(collect(_ENTRY, IMPORTER))
+_START = f"""\
+import marshal, sys
+folder = __file__.rpartition("/")[0]
+with open(folder + "/modules", "rb") as file:
+    modules = marshal.loads(file.read())
+exec(marshal.loads(modules[{IMPORTER!r}][1]))
+use(modules)
+from {_ENTRY} import TaskHook
+TaskHook(["PreToolUse", "--agent", sys.argv[1], "--home", folder]).run()
+"""
+_CANNOT_START = "HiveMesh denied this call: its gate cannot start in this task."
+
+
+@dataclass(frozen=True, slots=True)
+class TaskGate:
+    """The gate of one task.
+
+    Attributes:
+        hook: Handler for the agent's PreToolUse event.
+        files: Contents by path relative to the task's home.
+        binds: Read-only mounts for the sandbox.
+    """
+
+    hook: Mapping[str, str | int]
+    files: Mapping[str, bytes]
+    binds: tuple[Bind, ...]
+
+
+def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: str, wait_s: float) -> TaskGate:
+    """Build the gate for a task whose tree is checked out and has not run any of its code yet.
+
+    Args:
+        context: Shared dependencies of the task code.
+        task: The task.
+        agent: Name of its agent.
+        inside_home: Path of the task's home for the agent.
+        wait_s: Time to wait for a person's answer.
+    """
+    folder, settings = context.folder_of(task.key), context.settings
+    homes = list(dict.fromkeys((f"{folder}/home", inside_home)))
+    compiled = compile_rules(
+        task_lines(settings.rules, trusted=context.is_mine(task.key.requester) and not task.request),
+        danger=settings.danger,
+        protected=[f"{home}/{name}" for home in homes for name in (GATE, QUESTIONS)],
+        hook={"ask": ["/bin/sh", "-c", HOOK, "ask", str(int(wait_s))], "reports": f"{inside_home}/{QUESTIONS}"},
+        tree=None if task.spec.tree is None else f"{folder}/tree",
+        project=task.spec.project,
+    )
+    files = {"start.py": _START.encode(), "modules": _MODULES, "gate/rules.json": json.dumps(compiled).encode(), "empty/.keep": b""}
+    # Exit code 2 blocks the call in both agents; with any other failure they would run it.
+    command = f"{shlex.join([_PYTHON, '-I', '-S', f'{inside_home}/{GATE}/start.py', agent])} || {{ echo '{_CANNOT_START}' >&2; exit 2; }}"
+    own = f"{folder}/home/{GATE}"
+    python = _python_binds(settings.sandbox_read, f"{own}/empty") if context.sandbox != "none" else []
+    return TaskGate(
+        {"type": "command", "command": command, "timeout": int(2 * wait_s)},
+        {f"{GATE}/{name}": data for name, data in files.items()},
+        (*(Bind(own, f"{home}/{GATE}") for home in homes), *python),
+    )
+
+
+def task_lines(lines: Iterable[str], *, trusted: bool) -> list[str]:
+    """Select this machine's lines for a task, which can read them.
+
+    ``when`` lines hold secret addresses. ``allow`` lines count only for a requester who may run anything here anyway.
+    """
+    actions = ("deny", "ask", "allow") if trusted else ("deny", "ask")
+    return [line for line in lines if parse_rule_untrusted(line).action in actions]
+
+
+def _python_binds(shown: Iterable[str], empty: str) -> list[Bind]:
+    """List the mounts for a Python that the sandbox does not show already; the packages installed in it stay hidden."""
+    library, visible = os.path.realpath(os.path.dirname(os.__file__)), (*SYSTEM_FOLDERS, *shown)
+    paths = [path for path in (_PYTHON, library, *_shared_libraries()) if not any(is_below(path, folder) for folder in visible)]
+    packages = f"{library}/site-packages"
+    hide = library in paths and os.path.isdir(packages) and not os.path.islink(packages)
+    return [*(Bind(path) for path in paths), *([Bind(empty, packages)] if hide else [])]
+
+
+@functools.cache
+def _shared_libraries() -> tuple[str, ...]:
+    """List the shared libraries and the loader of this Python, by the paths under which it looks for them."""
+    try:
+        listed = subprocess.run(["ldd", _PYTHON], stdin=subprocess.DEVNULL, capture_output=True, timeout=LDD_S, check=False).stdout
+    except (OSError, subprocess.TimeoutExpired):
+        return ()
+    paths = re.findall(r"(?:^\s*|=> )(/.*?)(?= =>| \(0x)", os.fsdecode(listed), re.MULTILINE)
+    return tuple(dict.fromkeys(map(os.path.normpath, paths)))
