@@ -14,7 +14,7 @@ from mesh.base.names import NodeId, OwnerId
 if TYPE_CHECKING:
     import trio
 
-NOT_SERVED = "this machine does not serve such requests"
+NOT_SERVED = "nobody serves that here"
 """Reason with which every version closes a channel whose purpose it does not know."""
 CHANNEL_MESSAGE_BYTES_MAX = 60 * 1024
 """The largest message that one ``Channel.send`` accepts."""
