@@ -59,6 +59,8 @@ class Trigger:
         pairs = self.pairs
         if row["status"] == "ended" and "status" not in pairs and pairs.get("health") != "died":
             return False
+        if self.kind == "say" and row["status"] == "your_turn" and row["tokens"]["output"] is None and row["last_words"] is None:
+            return False  # The session was just opened, and has nothing to go on with.
         return (
             all(row[name] == pairs[name] for name in ("status", "agent") if name in pairs)
             and all(row[name] is not None and fnmatchcase(row[name], pairs[name]) for name in ("project", "branch") if name in pairs)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 import subprocess
 import time
@@ -225,13 +226,13 @@ def test_a_real_agent_is_told_to_go_on_as_often_as_the_line_says(network: Networ
         terminal = agents.terminal(agent, repository(node))
         terminal.prompt("SAY first")
         terminal.wait_said("first")
-        terminal.until("keys count as typing", lambda: terminal.keys("Left") or any(row["typing"] for row in ask(node, "fleet")))
+        terminal.until("keys count as typing", lambda: terminal.keys("End") or any(row["typing"] for row in ask(node, "fleet")))
         here(node, "rules", "add", 'when status=your_turn then=say:"carry on" times=2')
-        here(node, "rules", "add", 'when status=your_turn for=30s then=run:"touch rested"')
+        here(node, "rules", "add", 'when status=your_turn for=15s then=run:"touch rested"')
         terminal.until("the session rests", (node.user / "rested").exists)
         rows = map(json.loads, here(node, "events", "--json").out.splitlines())
-        assert [row["status"] for row in rows if row["event"] == "session.status"][-4:] == ["working", "your_turn"] * 2
-        assert (terminal.screen().count(" done"), ask(node, "status")["warnings"]) == (2, []), terminal.screen()
+        assert [row["event"] for row in rows if row["event"] in ("say.queued", "say.delivered")] == ["say.queued", "say.delivered"] * 2
+        assert (len(re.findall("[\u25cf\u23fa\u2022] first", terminal.screen())), ask(node, "status")["warnings"]) == (3, [])
 
 
 @pytest.mark.soak

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 from typing import Any
 
 from hive.redaction.redact import redact
@@ -28,7 +29,7 @@ _SOURCES = {"rule": "your rules", "repository": "the repository's rules", "dange
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``gate``."""
-    inner = parser.add_subparsers(metavar="ask", required=True)
+    inner = parser.add_subparsers(metavar="COMMAND", required=True)
     declare_question(inner.add_parser("ask", help="show what the gate decides about a tool call in this folder, and why"))
 
 
@@ -70,6 +71,8 @@ def compiled_rules(console: Console) -> dict[str, Any] | None:
 
 
 def _ask(arguments: argparse.Namespace, console: Console) -> int:
+    if not re.fullmatch(r"[\w.:-]+", arguments.tool):
+        raise Usage("TOOL must be the name of a tool", hint='for example: hivemesh gate ask Bash "git push"')
     found = check_call(
         console.home.gate_dir,
         compiled_rules(console),

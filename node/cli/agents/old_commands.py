@@ -169,8 +169,8 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare ``claudectl`` or ``anthrex`` for its help; the entry point translates its arguments before any are parsed."""
-    lines = [f"  {old or '(the dashboard)':<27}{row.new or 'cancel, or say'}" for old, row in TABLE[name].items()]
-    parser.usage = "\n".join([f"hivemesh {name} ARGUMENTS", "", f"  {name.upper():<27}HIVEMESH", *lines])
+    lines = [f"  {old or '--watch, --search, filters':<28}{row.new or 'cancel, or say'}" for old, row in TABLE[name].items()]
+    parser.usage = "\n".join([f"hivemesh {name} ARGUMENTS", "", f"  {name.upper():<28}HIVEMESH", *lines])
 
 
 def translate(words: list[str], console: Console, parser_of: Callable[[str], argparse.ArgumentParser]) -> list[str] | None:
@@ -191,7 +191,7 @@ def translate(words: list[str], console: Console, parser_of: Callable[[str], arg
     old = [part for word in old for part in (word.split("=", 1) if re.match("--[a-z-]+=[^-]", word) else [word])]
     if words[0] in ("hive", "access") and old[1:2] not in (["distill"], ["curriculum"]) and not _GRANT.keys() & old:
         return None
-    if words[1:] in (["-h"], ["--help"], ["help"]):
+    if words[1:] in (["-h"], ["--help"], ["help"]) or old == ["relay"]:
         return [program, "--help"]
     row, rest = _find(program, old)
     new = shlex.split(row.new)

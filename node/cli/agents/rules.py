@@ -30,7 +30,6 @@ TEMPLATE = """\
 # Rules for the coding agents that work in this repository, read by HiveMesh.
 # Only deny and ask count here. Try one: hivemesh rules test Bash "git push -f"
 deny command="git push --force*"
-deny command="git push -f"
 deny command="git push +*"
 # ask path="migrations/**" say="A migration needs a review"
 """
@@ -44,7 +43,8 @@ Row = dict[str, Any]
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``rules``."""
     parser.set_defaults(act=_list)
-    inner = parser.add_subparsers(metavar="[add|remove|init|check|test|import]", prog=parser.prog)
+    inner = parser.add_subparsers(metavar="[list|add|remove|init|check|test|import]", prog=parser.prog)
+    inner.add_parser("list", help="list your lines and those of this repository; the default")
     add = inner.add_parser("add", help="add a line to your own rules")
     add.add_argument("lines", metavar="LINE", nargs="+", help="such as 'deny command=\"npm publish\"'; - reads it from stdin, for a secret URL")
     add.set_defaults(act=_add)

@@ -18,6 +18,7 @@ from node.gate.rules.grammar import (
     format_rule,
     parse_rule_untrusted,
     pattern_from_substring,
+    quoted,
 )
 
 PARTS_MAX = 500
@@ -44,6 +45,7 @@ _TYPES: Mapping[str, tuple[type, ...]] = {
 }
 _VARIABLES = {name: name for name in ("project", "status", "model", "cwd", "tokens_in", "tokens_out", "old_status", "context_pct")}
 _VARIABLES |= {"cost": "cost_usd", "session_id": "session", "new_status": "status"}
+_PLACEHOLDER = rf"(\\?\$)?\{{({'|'.join(_VARIABLES)})\}}"
 _FILE_TOOLS = ("read", "edit", "write", "multiedit", "notebookedit")
 _NO_COUNTERPART = "no counterpart in this version"
 
@@ -151,7 +153,7 @@ def _rule(name: str, table: object) -> Iterator[Part]:
     """Check a rule's table. TOML reads a ``[rules.NAME]`` that follows a ``[[rules]]`` as a part of that."""
     if not isinstance(table, dict):
         raise Usage(f"rule {name[:40]} must be a table below [[rules]] or [rules.NAME]")
-    origin = f"rule {table['name'] if isinstance(table.get('name'), str) else name}"[:60]
+    origin = f"rule {table['name'] or name if isinstance(table.get('name'), str) else name}"[:60]
     inner = {key: value for key, value in table.items() if isinstance(value, dict) and key not in _TYPES and name.isdecimal()}
     for key, value in table.items():
         if key not in _TYPES and key not in inner:
@@ -230,21 +232,26 @@ def _hook(key: str, table: Mapping[str, object], keys: Mapping[str, object]) -> 
         if missing := re.search(r"\{(pid|elapsed)\}", command):
             yield Part(key, note=f"{missing[0]} has {_NO_COUNTERPART}")
         else:
-            yield from (Part(key, format_rule("when", event | {"then": f"run:{with_variables(command)}"})) for event in events)
+            yield from (Part(key, _run_line(event, with_variables(command))) for event in events)
+
+
+def _run_line(event: Pairs, command: str) -> str:
+    """Write a line with the quotes that leave its command easiest to read."""
+    written = quoted(command) if "'" in command or '"' not in command else f"'{command}'"
+    return f"{format_rule('when', event)} then=run:{written}"
 
 
 def with_variables(command: str) -> str:
-    """Replace claudectl's ``{name}`` in a shell command by a quoted environment variable, so that the shell runs no value."""
-    quote = ""
+    """Replace claudectl's ``{name}`` in a shell command by an environment variable in double quotes, so that the shell runs no value."""
 
-    def replace(found: re.Match[str]) -> str:
-        nonlocal quote
-        if found["name"] is None:
-            mark = found[0][-1] if quote == "'" else found[0]  # A backslash escapes nothing between single quotes.
-            if mark in ("'", '"') and quote in ("", mark):
-                quote = "" if quote else mark
-            return found[0]
-        value = ("\\$" if found["dollar"] else "") + f"${{HIVEMESH_{_VARIABLES[found['name']].upper()}}}"
-        return value if quote == '"' else f'{quote}"{value}"{quote}'
+    def variable(found: re.Match[str]) -> str:
+        return ("\\$" if found[1] else "") + f"${{HIVEMESH_{_VARIABLES[found[2]].upper()}}}"
 
-    return re.sub(rf"""(?P<dollar>\$)?\{{(?P<name>{"|".join(_VARIABLES)})\}}|\\.|['"]""", replace, command)
+    def requote(found: re.Match[str]) -> str:
+        text = found[0]
+        if not re.search(_PLACEHOLDER, text):
+            return text
+        inner = re.sub(r'[\\"$`]', r"\\\g<0>", text[1:-1]) if text[0] == "'" else text[1:-1] if text[0] == '"' else text
+        return f'"{re.sub(_PLACEHOLDER, variable, inner)}"'
+
+    return re.sub(rf"""'[^']*+'|"(?:[^"\\]|\\.)*+"|\\.|{_PLACEHOLDER}""", requote, command)

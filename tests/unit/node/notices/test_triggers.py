@@ -16,6 +16,7 @@ NEEDS = "status=needs_you then=notify"
 def row(status="needs_you", since=0.0, **more):
     at = rfc3339(START_MS + int(1000 * since))
     known = {"node": "me", "session": "s", "agent": "claude", "project": "shop", "status": status, "since": at, "last_active": at}
+    known |= {"tokens": {"output": None}, "last_words": "done"}
     return dict.fromkeys(("branch", "cost_usd", "context_pct", "errors", "task", "stale", "typing")) | {"health": []} | known | more
 
 
@@ -116,6 +117,10 @@ def test_say_ends_after_its_times_also_over_restarts(times, count):
 def test_each_condition(condition, meets, misses):
     lines = Lines(f"{condition} then=notify")
     assert [lines.at(0, row(**misses)), lines.at(1, row(**meets))] == [[], ["notify"]]
+
+
+def test_nothing_is_said_to_a_session_before_its_first_turn():
+    assert not Lines("status=your_turn then=say:more").at(0, row("your_turn", last_words=None))
 
 
 def test_the_memory_is_bounded(monkeypatch):
