@@ -99,6 +99,8 @@ def _query(database: str, work: Callable[[Connection], T]) -> T:
             return file.read(work, time_ms_max=READ_MS_MAX)
     except MeshError as error:
         raise BadLine(error.message) from None
+    except UnicodeError:
+        raise BadLine(f"{database} is damaged") from None
 
 
 def list_sessions(database: str, limit: int) -> list[Listed]:

@@ -21,6 +21,7 @@ from typing import BinaryIO, cast
 import msgspec
 
 from mesh.base.clock import parse_rfc3339_ms
+from node.agents.claude.transcript import Skimmer
 from node.agents.formats import FORMATS
 from node.agents.transcript import LINE_BYTES_MAX, BadLine, Row, TokenUsage, load_object_untrusted, salvage
 from node.sessions import opencode_db
@@ -42,7 +43,8 @@ if sys.version_info >= (3, 14):
 else:
     from backports import zstd
 
-BLOCK_BYTES = 1 << 20
+BLOCK_BYTES = 120 << 10
+"""Bytes read at a time; the allocator maps fresh pages for every larger block."""
 HEAD_BYTES = 1_024
 TAIL_BYTES = 64
 ANSWERS_MAX = 1_000
@@ -100,6 +102,7 @@ class _Progress:
     """Intermediate results while one transcript is read."""
 
     reducer: TranscriptReducer
+    skimmer: Skimmer | None = None
     usages: dict[str, TokenUsage] = field(default_factory=dict)
     answers: list[PromptOutcome] = field(default_factory=list)
     lines: int = 0
@@ -109,7 +112,7 @@ class _Progress:
 
     def take(self, lines: list[bytes]) -> None:
         """Process complete lines; an invalid one is counted, and a complete record after an incomplete one is used."""
-        parse = FORMATS[self.reducer.agent].parse
+        parse = self.skimmer.parse if self.skimmer else FORMATS[self.reducer.agent].parse
         for line in lines:
             if len(line) > LINE_BYTES_MAX:
                 self.skip(line[:4096] + line[-4096:])
@@ -198,9 +201,10 @@ def read_new(
 
     if found.agent == opencode_db.AGENT:
         return _read_messages(found, position, budget_bytes, freeze)
+    skimmer = Skimmer() if brief and found.agent == "claude" else None
     with open_transcript(found.path) as file:
         try:
-            return None if file is None else _read(file, os.fstat(file.fileno()), found, position, budget_bytes, freeze)
+            return None if file is None else _read(file, found, position, budget_bytes, freeze, skimmer)
         except OSError:
             return None
 
@@ -219,7 +223,7 @@ def open_transcript(path: str) -> Iterator[BinaryIO | None]:
     if handle is None:
         yield None
         return
-    with open(handle, "rb", buffering=0) as file:
+    with io.FileIO(handle) as file:
         if not path.endswith(".zst"):
             yield file
             return
@@ -257,24 +261,25 @@ def _read_messages(found: TranscriptFile, position: ReadPosition | None, budget_
 
 
 def _read(
-    file: BinaryIO, status: os.stat_result, found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, freeze: _Freeze
+    file: BinaryIO, found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, freeze: _Freeze, skimmer: Skimmer | None
 ) -> ReadOutcome:
+    status = os.fstat(file.fileno())
     head = _at(file, 0, HEAD_BYTES)
     checked = len(head)
     fresh = position is None or not _continues(file, status, position, head)
     if not fresh and position is not None:
         checked += min(position.offset, TAIL_BYTES)
     start = _START if fresh or position is None else position
-    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper))
+    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper), skimmer)
     sidecar = _sidecar(found)
     if sidecar:  # Before the lines for its working folder, and after them because it is newer.
         progress.apply(sidecar)
     offset, skipping, count, more = _read_lines(file, start.offset, start.skipping, progress, budget_bytes)
     if sidecar:
         progress.apply(sidecar)
-    more = more and not (isinstance(file, zstd.ZstdFile) and offset >= PACKED_BYTES_MAX)
+    more = more and not (offset >= PACKED_BYTES_MAX and isinstance(file, zstd.ZstdFile))
     reducer = progress.reducer
-    moment_ms = max(start.last_ms, progress.last_ms, reducer.last_ms or 0) or status.st_mtime_ns // 1_000_000
+    moment_ms = max(start.last_ms, progress.last_ms, reducer.last_ms or 0, skimmer.last_ms() if skimmer else 0) or status.st_mtime_ns // 1_000_000
     session, helper = _session_of(found, reducer)
     tail_bytes = min(offset, TAIL_BYTES)
     position = ReadPosition(
@@ -329,7 +334,7 @@ def _read_lines(
     file.seek(start)
     offset, count, rest, more = start, 0, b"", True
     while offset == start or (count < budget_bytes and len(progress.answers) < ANSWERS_MAX):
-        block = file.read(BLOCK_BYTES)
+        block = file.read(max(BLOCK_BYTES, len(rest)))
         if not block:
             more = False
             break

@@ -13,7 +13,7 @@ import os
 import stat
 import time
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -34,9 +34,9 @@ FILES_MAX = 400_000
 FOLDERS_MAX = 200_000
 """Folders of transcripts that are tracked; further ones are ignored, with a warning."""
 HOT_FILES_MAX = 100
-"""Most recently changed transcripts that are polled in every pass; others are polled in the next full scan."""
+"""Most recently changed transcripts that are polled, in every pass unless they are watched; others are polled in the next full scan."""
 HOT_FOLDERS_MAX = 50
-"""Most recently changed folders that are polled for new files in every pass; others are polled in the next full scan."""
+"""Most recently changed folders that are polled for new files; others are polled in the next full scan."""
 HOT_SESSIONS_MAX = 32
 """Most recently updated sessions of opencode that are checked when its database changes; others in the next full scan."""
 WATCHES_MAX = 4_096
@@ -44,7 +44,7 @@ WATCHES_MAX = 4_096
 WALK_PERIOD_S = 5.0
 """Least time between two full scans, in seconds; after a slow one the pause is longer."""
 WALK_REST = 500
-"""Pause after a full scan, as a multiple of its processor time."""
+"""Pause after a full scan, as a multiple of its processor time; four times as long if all folders are watched."""
 _INODE_MASK = (1 << 63) - 1
 _SUFFIXES = (".jsonl", ".jsonl.zst")
 _NO_TRANSCRIPTS = frozenset({"tool-results", "tool-outputs"})
@@ -106,7 +106,7 @@ class TranscriptScan:
         self._stamps: dict[str, object] = {}
         self._sessions: dict[str, TranscriptFile] = {}
         self._troubles: dict[str, str] = {}
-        self._next_walk_s = float("-inf")
+        self._next_walk_s = self._next_poll_s = float("-inf")
         self._recent_ns = 0
         self._warned = False
 
@@ -131,9 +131,13 @@ class TranscriptScan:
         if now.steady_s >= self._next_walk_s or self.watches.overflowed:
             begun_s, self.watches.overflowed = time.thread_time(), False
             self._scan_all()
-            self._next_walk_s = now.steady_s + max(WALK_PERIOD_S, WALK_REST * (time.thread_time() - begun_s))
+            watched = all(path in self.watches.watched or path in self._roots for path in self._folders)
+            self._next_walk_s = now.steady_s + max(WALK_PERIOD_S, WALK_REST * (4 if watched else 1) * (time.thread_time() - begun_s))
+        elif now.steady_s >= self._next_poll_s:  # Network disks accept watches, but do not report other machines' changes.
+            self._next_poll_s = now.steady_s + WALK_PERIOD_S
+            self._poll(notified, ())
         else:
-            self._poll(notified)
+            self._poll(notified, self.watches.watched)
         if self.watches.limit and not self._warned:
             self._warned = True
             log.warning("the system's limit %s is reached; some transcripts are polled, so changes show later", self.watches.limit)
@@ -155,8 +159,8 @@ class TranscriptScan:
                 self._check(path)
         return {folder for folder, _, _ in changes}
 
-    def _poll(self, notified: set[str]) -> None:
-        for path in {*self._roots, *self._hot_folders}:
+    def _poll(self, notified: set[str], skipped: Container[str]) -> None:
+        for path in {*self._roots, *notified.intersection(self._folders), *(path for path in self._hot_folders if path not in skipped)}:
             if self._roots.get(path) == opencode_db.AGENT:
                 self._list_database(path, HOT_SESSIONS_MAX)
                 continue
@@ -166,7 +170,7 @@ class TranscriptScan:
                 folder.mtime_ns = mtime_ns
             elif mtime_ns != (folder.mtime_ns if folder else None):
                 self._hot_folders.extend([inner for inner in self._walk(path, again=False) if inner not in self._hot_folders])
-        for path in {*(path for _, path in self._hot), *self.live}:
+        for path in {*(path for _, path in self._hot if path.rpartition("/")[0] not in skipped), *self.live}:
             if path.endswith(_SUFFIXES):
                 self._check(path)
 

@@ -62,7 +62,7 @@ SCHEMA = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class ReadPosition:
     """Position up to which a transcript has been read, with data to recognise a replaced file.
 
@@ -189,7 +189,7 @@ _POSITION_COLUMNS = (
 _PUT_FILE = (
     f"INSERT INTO files({_POSITION_COLUMNS}) VALUES({','.join('?' * 17)}) ON CONFLICT(path) DO UPDATE SET "
     + ", ".join(f"{name}=excluded.{name}" for name in _POSITION_COLUMNS.split(", "))
-    + ", gone_ms=NULL RETURNING id"
+    + ", gone_ms=NULL"
 )
 
 
@@ -344,7 +344,8 @@ def _put_file(connection: Connection, reading: FileReading) -> int:
         position.offset, int(position.skipping), position.head_bytes, position.head, position.tail, position.bad, position.oversized, position.last_ms,
         encode(position.state),
     )  # fmt: skip
-    file_id = connection.execute(_PUT_FILE, values).get
+    connection.execute(_PUT_FILE, values)
+    file_id = old[0] if old else connection.last_insert_rowid()
     _count_session(connection, position.agent, position.session, position.last_ms, int(position.helper), position.bad + position.oversized)
     assert isinstance(file_id, int)
     return file_id

@@ -34,7 +34,8 @@ PASS_FILES_MAX = 500
 """Transcripts read in one pass, most recently changed first; the others are read in the next."""
 BRIEF_BYTES_MAX = 256 << 10
 """Bytes of an old transcript for which a long scan stores no title or last words; it is read again if they are needed."""
-BRIEF_AGE_MS = 2 * store.DAY_MS
+BRIEF_AFTER = 50
+"""Transcripts older than a day after which a scan counts as long."""
 SUBAGENTS_MAX = 64
 """Most recently active sub-agents of a session that are loaded; the others are only counted."""
 GATHER_S = 0.1
@@ -98,7 +99,8 @@ class Transcripts:
         self._reported: dict[str, str] = {}
         self._stale: set[Key] = set()
         self._outdated: set[str] = set()
-        self._in_a_row = 0
+        self._old_files = 0
+        self._place_of = functools.lru_cache(PASS_FILES_MAX)(read_place)
 
     @property
     def trouble(self) -> str:
@@ -160,7 +162,9 @@ class Transcripts:
             self._scan.note_read(position.path, position.size, position.mtime_ns, position.inode, more=read.more)
             key = position.agent, position.session
             touched[key] = max(touched.get(key, 0), position.last_ms)
-        self._in_a_row = self._in_a_row + len(reads) if self._scan.waiting else 0
+        if not self._scan.waiting:
+            self._old_files = 0
+            self._place_of.cache_clear()
         size, lines = sum(read.bytes_read for read in reads), sum(read.lines for read in reads)
         return ReadPass(len(reads), size, lines, decisions, touched, bool(gone), self._scan.waiting)
 
@@ -184,16 +188,12 @@ class Transcripts:
             Results to store, reports, and files that could not be read.
         """
         budget_bytes = PASS_BYTES_MAX
-        place_of = functools.cache(read_place)
         readings, reads, unreadable = [], [], []
         for found, position in work:
             if budget_bytes <= 0:
                 break
-            # Redacting the texts of a small transcript costs as much as reading it, and those of old ones are rarely shown.
-            old = self._in_a_row >= PASS_FILES_MAX // 2 and found.mtime_ns < (now.wall_ms - BRIEF_AGE_MS) * 1_000_000
-            brief = old and position is None and found.size <= BRIEF_BYTES_MAX and not found.path.endswith(".zst")
             try:
-                read = read_new(found, position, budget_bytes, self._redact, place_of, brief)
+                read = self._read_one(found, position, budget_bytes, now.wall_ms - store.DAY_MS)
                 reading = None if read is None else self._reading_of(read)
             except CONTENT_FAULTS as error:
                 self._leave_out(found.path, error)
@@ -205,6 +205,17 @@ class Transcripts:
             reads.append(read)
             readings.append(reading)
         return readings, reads, unreadable
+
+    def _read_one(self, found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, old_ms: int) -> ReadOutcome | None:
+        """Read one transcript. A long scan reads small old ones briefly: redacting their texts would double its time."""
+        small = found.inode != 0 and found.size <= BRIEF_BYTES_MAX and not found.path.endswith(".zst")
+        brief = small and position is None and self._old_files >= BRIEF_AFTER
+        read = read_new(found, position, budget_bytes, self._redact, self._place_of, brief)
+        if read is not None and read.position.last_ms < old_ms:
+            self._old_files += 1
+        elif brief:
+            return read_new(found, position, budget_bytes, self._redact, self._place_of)
+        return read
 
     def _leave_out(self, path: str, error: Exception) -> None:
         """Report a transcript whose content causes an error; the node goes on without it until the file changes."""

@@ -6,8 +6,11 @@ their models. Paths are renamed, and long texts and the inner objects of bookkee
 
 from __future__ import annotations
 
+import json
+import os
 import shutil
 import sqlite3
+import subprocess
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
@@ -21,9 +24,11 @@ from node.sessions import store
 from node.sessions.reader import last_rows
 from node.sessions.session_list import StoredSession
 from node.sessions.transcripts import ReadPass, Transcripts
+from tests.fakes.agents import PLACES
 from tests.fakes.transcripts import START_MS, Claude, claude_usage
 
 RECORDED = Path(__file__).with_name("recorded")
+CCUSAGE = shutil.which("ccusage", path=PLACES)
 AGENTS = ("claude", "codex", "gemini", "opencode")
 Tokens = tuple[int, ...]
 """Input, output, cache read and cache write."""
@@ -65,6 +70,13 @@ class Home:
         sums = "total(input), total(output), total(cache_read), total(write_5m + write_1h)"
         found = self.database.reader.execute(f"SELECT {sums} FROM totals WHERE agent=? AND session GLOB ?", (agent, f"{prefix}*"))
         return tuple(map(int, found.get))
+
+
+def ccusage_tokens(claude: Path) -> Tokens:
+    environ = {"PATH": os.environ["PATH"], "HOME": str(claude.parent), "CLAUDE_CONFIG_DIR": str(claude)}
+    done = subprocess.run([CCUSAGE, "daily", "--json", "--offline"], env=environ, cwd=claude, capture_output=True, check=True)
+    totals = json.loads(done.stdout)["totals"]
+    return tuple(totals[f"{name}Tokens"] for name in ("input", "output", "cacheRead", "cacheCreation"))
 
 
 def recorded(folder: Path) -> None:

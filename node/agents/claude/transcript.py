@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import itertools
 import re
+from collections import deque
 from collections.abc import Sequence
 
 from msgspec import UNSET
@@ -95,11 +96,56 @@ def parse_line_untrusted(line: bytes) -> Row | None:
     Raises:
         BadLine: The line is not a record.
     """
+    record = _record(line)
+    return None if record is None else _parse(record)
+
+
+class Skimmer:
+    """Faster parser of one transcript, which leaves out the tool calls that no person has answered.
+
+    Tokens, turns, times and answers come out as from :func:`parse_line_untrusted`; edits, errors and open calls do not.
+    """
+
+    def __init__(self) -> None:
+        self._calls: deque[Record] = deque(maxlen=CALLS_MAX)
+        self._counted: object = None
+        self._last: Record | None = None
+
+    def parse(self, line: bytes) -> Sequence[Row]:
+        """Return the events of the next line; raises BadLine if it is not a record."""
+        if (record := _record(line)) is None:
+            return ()
+        message = record.message
+        block = message.content[0] if isinstance(message.content, list) and len(message.content) == 1 else None
+        if block and block.type == "tool_use" and (message.id, message.model, message.usage) == self._counted:
+            self._calls.append(record)
+            self._last = record
+            return ()
+        if block and block.type == "tool_result":
+            if _verdict(record) is None:
+                self._last = record
+                return ()
+            asked = [call for call in self._calls if isinstance(blocks := call.message.content, list) and blocks[0].id == block.tool_use_id]
+            rows = [replace(_reply(call), message_id=None) for call in asked[-1:]]
+            return [*rows, row] if (row := _parse(record)) else ()
+        if record.type == "assistant":
+            self._counted = (message.id, message.model, message.usage)
+        return (row,) if (row := _parse(record)) else ()
+
+    def last_ms(self) -> int:
+        """Return the time of the last line that was left out, or 0."""
+        return (_row(Kind.CONTEXT, self._last).at_ms or 0) if self._last else 0
+
+
+def _record(line: bytes) -> Record | None:
     if is_bookkeeping(line):
         if not line[-64:].rstrip().endswith(b"}") or line.rfind(_RECORD, 1) > 0:
             raise BadLine("the line is incomplete")
         return None
-    record = load_record_untrusted(line)
+    return load_record_untrusted(line)
+
+
+def _parse(record: Record) -> Row | None:
     read = _READERS.get(record.type or "")
     return read(record) if read else None
 

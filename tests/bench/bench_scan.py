@@ -1,0 +1,169 @@
+"""The cost of reading and watching transcripts, in real nodes: ``python -m tests.bench.bench_scan [--files N] [--many N]``.
+
+The transcripts have 100 kB on average and are spread over 30 days. Their lines are those recorded from Claude Code 2.1.357, with
+new ids and texts. ccusage is looked for in the folder that HIVEMESH_AGENTS names, else on PATH. Linux only.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import random
+import resource
+import shutil
+import sqlite3
+import statistics
+import tempfile
+import time
+import uuid
+from contextlib import closing
+from pathlib import Path
+
+from node.home.paths import find_home
+from tests.bench.bench_fleet import asked, cpu_s, pid_of
+from tests.fakes.transcripts import Claude, claude_usage, compact, stamp, write
+from tests.homes import CCUSAGE, RECORDED, ccusage_tokens
+from tests.process.nodes import ROOT, Network, Node, until
+
+DAY_MS = 86_400_000
+PROSE, CODE = (ROOT / "README.md").read_text(), Path(argparse.__file__).read_text()
+RECORDS = [json.loads(line) for line in max(RECORDED.glob("claude/projects/*/*.jsonl")).read_text().splitlines()]
+LINES = {"result" if "toolUseResult" in record else record["type"]: record for record in reversed(RECORDS)}
+OPENING = [*(("attachment", size) for size in (1_000, 400, 900, 3_400, 13_700, 900, 100, 800, 7_100)), ("api-request-blob", 11_000)]
+"""Kinds and sizes of the bookkeeping after the first prompt of the recorded session, without its two lines of over 30 kB."""
+
+
+def transcript(chance: random.Random, session: str, cwd: str, at_ms: int, *, bookkeeping: bool) -> str:
+    """Make one transcript of 50 to 150 kB: a prompt, rounds of prose, a call and its result, and last words."""
+    lines: list[str] = []
+
+    def text(source: str, size: int) -> str:
+        return (source * (1 + size // 2_000))[(start := chance.randrange(2_000)) : start + size]
+
+    def add(kind: str, **more: object) -> None:
+        own = {"sessionId": session, "cwd": cwd, "timestamp": stamp(at_ms + len(lines)), "uuid": str(uuid.uuid4())}
+        lines.append(compact(LINES[kind] | {key: value for key, value in own.items() if key in LINES[kind]} | more) + "\n")
+
+    def reply(stop: str, *blocks: object) -> None:
+        name, message = uuid.uuid4().hex, LINES["assistant"]["message"]
+        usage = message["usage"] | claude_usage(*(chance.randrange(1, top) for top in (20, 900, 90_000, 4_000)))
+        if bookkeeping:
+            add("api-request")
+        for block in blocks:
+            add("assistant", requestId=f"req_{name}", message=message | {"id": name, "content": [block], "stop_reason": stop, "usage": usage})
+
+    add("user", message={"role": "user", "content": text(PROSE, 200)})
+    for kind, size in OPENING if bookkeeping else ():
+        add(kind, attachment={"type": "note", "text": text(PROSE, size)})
+    size = chance.randrange(45_000, 145_000)
+    while sum(map(len, lines)) < size:
+        call, output = f"toolu_{uuid.uuid4().hex}", text(CODE, int(chance.expovariate(1 / 1_500)))
+        edit = {"file_path": f"{cwd}/f{chance.randrange(9)}.py", "old_string": text(CODE, 150), "new_string": text(CODE, 250)}
+        tool, given = ("Edit", edit) if chance.random() < 0.25 else ("Bash", {"command": "make test", "description": "Run the tests"})
+        reply("tool_use", {"type": "text", "text": text(PROSE, 150)}, {"type": "tool_use", "id": call, "name": tool, "input": given})
+        block = {"tool_use_id": call, "type": "tool_result", "content": output}
+        add("result", message={"role": "user", "content": [block]}, toolUseResult={"stdout": output, "stderr": ""})
+    reply("end_turn", {"type": "text", "text": text(PROSE, 800)})
+    return "".join(lines)
+
+
+def write_home(claude: Path, files: int, *, bookkeeping: bool) -> list[Path]:
+    """Write the transcripts, the newest first."""
+    chance, paths = random.Random(1), []
+    for number in range(files):
+        made = Claude(str(uuid.uuid4()), f"/srv/p{number % 100}", at_ms=int(time.time() * 1000) - 30 * DAY_MS * number // files - 9_000)
+        paths.append(write(made.path(claude), transcript(chance, made.session, made.cwd, made.at_ms, bookkeeping=bookkeeping), made.at_ms))
+    return paths
+
+
+def first_scan(node: Node, files: int) -> tuple[float, tuple[int, ...]]:
+    """Start a node and wait until it has read all files; returns the seconds, its start included, and the tokens."""
+    os.sync()
+    begun_s = time.monotonic()
+    node.up()
+    with closing(sqlite3.connect(f"file:{find_home(str(node.home), {}).sessions_db}?mode=ro", uri=True)) as database:
+        until("all is read", lambda: database.execute("SELECT max(id) FROM files").fetchall() == [(files,)], 1_800)
+        took_s = time.monotonic() - begun_s
+        tokens = database.execute("SELECT sum(input), sum(output), sum(cache_read), sum(write_5m + write_1h) FROM totals").fetchone()
+    peak_kb = int(Path(f"/proc/{pid_of(node)}/status").read_text().partition("VmHWM:")[2].split()[0])
+    print(f"  first scan, with the node's start: {took_s:.1f} s, {cpu_s(pid_of(node)):.1f} s of CPU, at most {peak_kb * 1.024e-3:.0f} MB")
+    return took_s, tokens
+
+
+def compare(node: Node, files: int, *, bookkeeping: bool) -> list[Path]:
+    paths = write_home(node.user / ".claude", files, bookkeeping=bookkeeping)
+    print(f"{files} transcripts, {sum(path.stat().st_size for path in paths) / 1e6:.0f} MB, {'with' if bookkeeping else 'without'} bookkeeping")
+    ours_s, tokens = first_scan(node, files)
+    ours_cpu_s = cpu_s(pid_of(node))
+    if CCUSAGE is None:
+        print("  ccusage: not installed (npm install ccusage@18.0.5)")
+        return paths
+    begun_s, before_s = time.monotonic(), sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+    same = ccusage_tokens(node.user / ".claude") == tokens
+    took_s, used_s = time.monotonic() - begun_s, sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before_s
+    print(f"  ccusage: {took_s:.1f} s ({took_s / ours_s:.1f}x), {used_s:.1f} s of CPU ({used_s / ours_cpu_s:.1f}x); equal totals: {same}")
+    return paths
+
+
+def watch(node: Node, empty: Node, seconds: float) -> None:
+    before = [cpu_s(pid_of(one)) for one in (node, empty)]
+    time.sleep(seconds)
+    shares = [100 * (cpu_s(pid_of(one)) - start) / seconds for one, start in zip((node, empty), before, strict=True)]
+    print(f"  idle for {seconds:.0f} s: {shares[0]:.2f} % of a core; a node without transcripts: {shares[1]:.2f} %")
+
+
+def append(node: Node, other: Node, paths: list[Path], what: str) -> None:
+    """Append a reply of 1 kB to each file in turn, and wait until the other node shows it."""
+    delays, before_s = [], cpu_s(pid_of(node))
+    for number, path in enumerate(paths):
+        made, words = Claude(path.stem, at_ms=int(time.time() * 1000) - 1_000), f"{what} {number}."
+        made.reply(f"{words} {PROSE[:350]}", message_id=uuid.uuid4().hex)
+        begun_s = time.monotonic()
+        with path.open("a") as file:
+            file.write(made.text)
+        until("it is shown", lambda: words in json.dumps(asked(other, "fleet", {"all": True})))
+        delays.append(time.monotonic() - begun_s)
+        time.sleep(random.uniform(0.2, 0.6))
+    each_ms = 1000 * (cpu_s(pid_of(node)) - before_s) / len(paths)
+    print(f"  1 kB appended to {what}: {each_ms:.0f} ms of CPU; on another node in {statistics.median(delays):.2f} s, at most {max(delays):.2f} s")
+
+
+def write_many(claude: Path, files: int) -> None:
+    """Write sessions with 99 sub-agents each, in files of one line."""
+    for number in range(files):
+        at_ms = int(time.time() * 1000) - 30 * DAY_MS * number // files
+        made = Claude(f"s{number // 100}", f"/srv/p{number // 100 % 100}", at_ms=at_ms, helper=f"h{number}" if number % 100 else None)
+        made.reply()
+        made.write(claude)
+
+
+def main(words: list[str] | None = None) -> None:
+    parser = argparse.ArgumentParser(description=__doc__.split("\n", maxsplit=1)[0])
+    parser.add_argument("--files", type=int, default=10_000)
+    parser.add_argument("--many", type=int, default=0, help="instead, a home of so many small files, such as 300000")
+    parser.add_argument("--seconds", type=float, default=120, help="time for which the idle node is measured")
+    options = parser.parse_args(words)
+    with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as folder, closing(Network(Path(folder))) as network:
+        node, dense, other = network.node("scans"), network.node("dense"), network.node("other").up()
+        if options.many:
+            write_many(node.user / ".claude", options.many)
+            print(f"{options.many} transcripts of one line")
+            first_scan(node, options.many)
+            watch(node, other, options.seconds)
+            return
+        compare(dense, options.files, bookkeeping=False)
+        dense.end()
+        shutil.rmtree(dense.user)
+        paths = compare(node, options.files, bookkeeping=True)
+        watch(node, other, options.seconds)
+        network.pair(node, other)
+        until("the sessions are shown", lambda: paths[0].stem in json.dumps(asked(other, "fleet", {"all": True})))
+        time.sleep(3)
+        append(node, other, paths[:1] * 20, "an active file")
+        append(node, other, paths[-20:], "a long idle file")
+    print(f"  load {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores")
+
+
+if __name__ == "__main__":
+    main()
