@@ -59,12 +59,15 @@ class SessionHistory:
             old = _fields(before)
         if old is not None and _gist(old) == _gist(new):
             return
+        event = _ENDED if new["status"] == "ended" else _STATUS
         if old is not None and old["status"] == new["status"] == "ended":
-            if new["source"] not in ("hook", "process") or old["since"] == new["since"]:
+            if "unguarded" in new["health"] and "unguarded" not in old["health"]:
+                event = _STATUS
+            elif new["source"] not in ("hook", "process") or old["since"] == new["since"]:
                 return
         elif old["status"] == "ended" if old else state.started_ms >= self._start_ms:
             self._journal.record(_STARTED, **new)
-        self._journal.record(_ENDED if new["status"] == "ended" else _STATUS, **new)
+        self._journal.record(event, **new)
         self._written[key] = new
 
 

@@ -105,7 +105,11 @@ class HookState:
 
 @dataclass(frozen=True, slots=True)
 class Signal:
-    """The part of a hook event that is kept; ``text`` is redacted, and for a tool call it is the subject."""
+    """The part of a hook event that is kept; ``text`` is redacted, and for a tool call it is the subject.
+
+    Attributes:
+        prompted: A start is part of the first turn, as in scripts and always in Codex.
+    """
 
     name: str
     at_ms: int
@@ -118,6 +122,7 @@ class Signal:
     question: bool = False
     denied: bool = False
     background: bool = False
+    prompted: bool = False
     edits: tuple[str, ...] = ()
 
 
@@ -177,6 +182,7 @@ def _signal_of(event: HookEvent, redact: Redact) -> Signal:
         question=call.question and event.interactive is not False,
         denied=event.decision is not None and event.decision.get("verdict") == "deny",
         background=event.background_tasks > 0,
+        prompted=event.process is not None and (event.agent == "codex" or event.interactive is False),
         edits=tuple(fit(posixpath.normpath(posixpath.join(event.cwd, path)), 1_024) for path in edited),
     )
 
@@ -213,7 +219,7 @@ def _start(state: HookState, signal: Signal) -> HookState:
     if signal.reason == "compact" or signal.actor != MAIN:
         return state
     anew = replace(state, actors={}, started_ms=signal.at_ms, ended_ms=None, end_reason="", failure=None, background=False)
-    return _moved(anew, signal, working=False)
+    return _moved(anew, signal, working=signal.prompted)
 
 
 def _end(state: HookState, signal: Signal) -> HookState:

@@ -73,7 +73,6 @@ class RunningSessions:
         for key, process in loaded.items():
             if self._listing.knows(key):
                 evidence = replace(self._listing.evidence(key), life=process.life)
-                starting = now_ms - evidence.hooks.started_ms < SETTLE_MS and not evidence.hooks.used
-                if not starting and fold(evidence, now_ms).word in ("your_turn", "limited", "ended"):
+                if fold(evidence, now_ms).word in ("your_turn", "limited", "ended"):
                     found[key] = replace(process, life=_CLOSED)
         return found

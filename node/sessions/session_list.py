@@ -92,7 +92,7 @@ class _Session:
 
     @property
     def cwd(self) -> str | None:
-        return self.stored.seen.cwd or (self.log.cwd if self.log else None)
+        return self.stored.seen.cwd or (self.log and self.log.cwd) or (self.note and self.note.cwd) or None
 
     @property
     def folder(self) -> str | None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import time
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -127,11 +128,10 @@ class LinuxProcesses:
     def open_files(self, pid: int) -> list[str]:
         """List the paths of a process's open files."""
         found = []
-        try:
+        with suppress(OSError):
             for handle in os.listdir(f"/proc/{pid}/fd")[:HANDLES_MAX]:
-                found.append(os.readlink(f"/proc/{pid}/fd/{handle}"))
-        except OSError:
-            return found
+                with suppress(FileNotFoundError):  # It was closed meanwhile.
+                    found.append(os.readlink(f"/proc/{pid}/fd/{handle}"))
         return found
 
 

@@ -94,7 +94,7 @@ class Machine:
 
 def asking(agent="claude"):
     machine = Machine(agent)
-    assert machine.hook("SessionStart", 0) == ("your_turn", 0, None)
+    assert machine.hook("SessionStart", 1) == ("your_turn" if agent == "claude" else "working", 1, None)
     assert machine.hook("UserPromptSubmit", 1, text="use hunter2") == ("working", 1, None)
     assert machine.hook("PreToolUse", 2, call_id="a", **MAKE) == ("working", 1, "Bash make")
     assert machine.hook("PermissionRequest", 3, **MAKE) == ASKED

@@ -61,6 +61,14 @@ def test_one_that_has_ended_is_gone_before_it_is_collected(table: LinuxProcesses
     assert (table.facts(process.pid), table.name(process.pid), table.open_files(process.pid), table.children(process.pid)) == (None, "", [], [])
 
 
+@pytest.mark.skipif(not os.path.exists("/proc/self/fd"), reason="needs /proc")
+def test_a_file_that_is_closed_meanwhile_hides_no_other(tmp_path: Path) -> None:
+    """The handle that lists the open files is such a file."""
+    with (tmp_path / "first").open("w") as first, (tmp_path / "held").open("w"):
+        first.close()
+        assert os.path.realpath(tmp_path / "held") in LinuxProcesses().open_files(os.getpid())
+
+
 def test_start_times_are_written_as_claude_code_does(parent: tuple[int, int]) -> None:
     pid, _ = parent
     linux, other = (table.facts(pid) for table in TABLES)
