@@ -276,6 +276,8 @@ class Agents:
     def close(self) -> None:
         """Kill every process that came of this object."""
         until("the agents' processes are gone", lambda: not _kill(list(self.processes())))
+        for link in self.user.glob(".codex/app-server-*/*.sock"):
+            link.resolve().unlink(missing_ok=True)
         shutil.rmtree(self.user / ".codex/packages", ignore_errors=True)
 
 

@@ -207,7 +207,8 @@ def _purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
     paths = [*own_paths(home), *([service.file] if service.file.exists() else [])]
     _show(console, plan)
     for path in paths:
-        _print(console, f"delete {path}")
+        if not path.name.endswith(("-wal", "-shm")):
+            _print(console, f"delete {path}")
     console.flush()
     if not paths and not any(plan.values()):
         _print(console, "there is nothing of HiveMesh to delete")
