@@ -24,6 +24,7 @@ def main() -> int:
     # Last the directory of this installation: with ``pip install --target`` it has the dependencies, and only PYTHONPATH names it.
     sys.path[:] = [_find_packages(here), *sys.path, os.path.dirname(here)]
     if (words := _hook_arguments(sys.argv[1:])) is not None:
+        sys.dont_write_bytecode = False  # As with -I: compiling at every call would take several times as long as the hook.
         from node.hooks.program import Hook
 
         Hook(words).run()

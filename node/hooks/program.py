@@ -12,7 +12,7 @@ import select
 import sys
 import time
 
-from node.home.paths import control_address, find_home
+from node.home.paths import Home, control_address, find_home
 from node.hooks.client import NODE_S, NodeClient
 from node.hooks.heard import note_heard
 from node.hooks.protocol import (
@@ -78,6 +78,18 @@ def _read_input() -> tuple[dict[str, Any] | None, bytes]:
     return parse_object_untrusted(b"".join(pieces)) if len(pieces) > 1 else None, pieces[0] if pieces else b""
 
 
+def _never_had_rules(home: Home) -> bool:
+    """Tell a new, removed or older home, where the default rules hold, from one whose compiled rules are lost."""
+    if os.path.lexists(f"{home.gate_dir}/rules.json") or os.path.lexists(f"{home.data_dir}/journal.db"):
+        return False
+    try:
+        with open(f"{home.config_dir}/config.toml", "rb") as file:
+            settings = b" ".join(line.partition(b"#")[0] for line in file).replace(b"\0", b"")
+    except FileNotFoundError:
+        return True
+    return b"rules" not in settings and b"danger" not in settings
+
+
 def _write(descriptor: int, text: str) -> None:
     data = text.encode(errors="replace")
     while data:
@@ -125,6 +137,7 @@ class Hook:
         self._report.update(report_fields(fields), agent=self._agent, name=self._event, interactive=is_interactive(self._agent, os.environ))
         if self._report["session"] == PROBE_SESSION:
             self._dry, self._node = True, NodeClient("")
+        self._dry = self._dry or not os.path.isdir(self._home.data_dir)
         if not self._dry and self._event != IDLE:
             note_heard(self._home, self._agent, self._event)
         handlers = {PRE_TOOL_USE: self._before_call, PERMISSION_REQUEST: self._at_prompt, STOP: self._at_stop, IDLE: self._while_idle}
@@ -159,15 +172,17 @@ class Hook:
     def _decide(self) -> tuple[str, str]:
         """Ask the gate and add its decision to the report; returns the verdict and its reason."""
         from node.gate.check import check_call
-        from node.gate.compiled import read_compiled
+        from node.gate.compiled import compile_rules, read_compiled
 
         report, gate_dir, tool_input = self._report, self._home.gate_dir, self._fields.get("tool_input")
         if not report["tool"]:
             self.give_up("it names no tool")
         self._compiled = read_compiled(gate_dir)
+        if self._compiled is None and _never_had_rules(self._home):
+            self._compiled = compile_rules((), protected=[self._home.data_dir])
         decision = check_call(
             gate_dir, self._compiled, agent=self._agent, session=report["session"], cwd=report["cwd"] or os.getcwd(),
-            tool=report["tool"], tool_input=tool_input if isinstance(tool_input, dict) else {"input": tool_input}, remember=not self._dry,
+            tool=report["tool"], tool_input=tool_input, remember=not self._dry,
         )  # fmt: skip
         report["decision"] = {name: value[:TEXT_CHARS_MAX] if isinstance(value, str) else value for name, value in decision.items()}
         return text_of(decision, "verdict"), text_of(decision, "reason")

@@ -19,8 +19,7 @@ class TaskHook(Hook):
     _dry = True
 
     def _tell(self) -> None:
-        if not (folder := self._setting("reports", "")):
-            return
+        folder = self._setting("reports", "")
         path = f"{folder}/{self._report['at_ms']}-{os.getpid()}"
         try:
             os.makedirs(folder, exist_ok=True)
@@ -32,6 +31,8 @@ class TaskHook(Hook):
 
     def _before_call(self) -> None:
         verdict, reason = self._decide()
+        if not (command := self._setting("ask", None)):
+            self._reply("deny", "HiveMesh denied this call: the rules of this task are missing or damaged.")
         if verdict != "none":
             self._tell()
         if verdict != "ask":
@@ -39,7 +40,6 @@ class TaskHook(Hook):
         import subprocess
 
         _signal.alarm(0)
-        command = self._setting("ask", None) or self.give_up("its rules are damaged")
         question = dumps({"tool_name": self._report["tool"], "tool_input": self._fields.get("tool_input"), "reason": reason})
         asked = subprocess.run(command, input=question.encode(), capture_output=True, check=True)
         answer = loads(asked.stdout)["hookSpecificOutput"]["decision"]

@@ -89,6 +89,16 @@ def test_next_18_o_s12_verdicts_do_not_depend_on_the_node(tmp_path):
         for damage in ('{"rules', "[]", "{}"):
             Path(home.gate_dir, "rules.json").write_text(damage)
             assert verdict(installed(home), call("make test")) == "ask"
+        shutil.rmtree(home.gate_dir)
+        assert verdict(installed(home), call("ls")) == "ask"
+
+
+def test_a_home_that_never_had_rules_has_the_default_ones(tmp_path):
+    words = installed(home := find_home(str(tmp_path / "new"), {}))
+    assert (verdict(words, call("ls")), verdict(words, call("git push --force"))) == (None, "ask")
+    os.mkdir(home.data_dir)
+    home.config_file.write_text(f"rules = {json.dumps(RULES)}")
+    assert verdict(words, call("ls")) == "ask"
 
 
 def test_o_s12_bad_input_is_never_a_silent_pass(home):

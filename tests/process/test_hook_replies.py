@@ -67,6 +67,7 @@ def test_agents_d_check_10_every_cell_of_the_reply_table(tmp_path: Path, agent: 
         assert script.used == {cell for cell in REPLIES if cell[0] == agent}
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("agent", AGENTS)
 def test_agents_d_check_10_replies_beside_the_table(tmp_path: Path, agent: str):
     with open_agents(tmp_path / "user") as agents:

@@ -39,5 +39,6 @@ def session_of(task: Task, asked: WaitingBody | None) -> SessionState:
         health=(),
         task=task.text_id,
         last_active_ms=since_ms,
+        source="task",
     )
     return SessionState(body, alive=True, source="task", helpers=0, bad_lines=0, unpriced=())

@@ -120,7 +120,8 @@ async def test_an_answer_can_hold_until_the_task_ends(tmp_path: Path):
         async with mini.up(), laptop.up() as asks:
             key = await start(asks, mini)
             first = await item(asks)
-            assert await asks.answer(first.text_id, allow=True, always=True) == (first, "")
+            asked, answered = await asks.answer(first.text_id, allow=True, always=True)
+            assert (asked, answered.taken, answered.detail) == (first, True, "")
             other = await item(asks, "permission", first)
             assert other.body.command == "other"
             await asks.answer(other.text_id, allow=True)
