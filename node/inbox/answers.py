@@ -79,21 +79,29 @@ def check_session_answer(item: Item, answer: AnswerBody, me: Member, answerer: M
         raise Refused(answer_there(request, me.name, refusing=True), reason="answer_there")
     if answer.digest not in (item.body.digest, item.cut_digest):
         raise Refused("the request differs from what was shown; look at it again", reason="changed")
-    if allowed and request.mode == PROBLEM:
-        raise Refused(f"a problem cannot be allowed; to dismiss it: hivemesh deny {short}", reason="problem")
     if allowed and remote and request.mode == PROPOSAL:
         raise Refused(f"a rule can be accepted only on {me.name}; type there: hivemesh allow {short}", reason="local_only")
     if refusal is not None and (allowed or request.mode == PROBLEM):
         raise refusal
     if allowed and remote and request.withheld:
         raise Refused(f"only {me.name} can allow this: {WITHHELD[request.withheld]}", reason="incomplete")
-    if allowed and answer.digest != item.body.digest:
-        raise Refused(f"this was not shown in full; read it first: hivemesh inbox {short}", reason="incomplete")
+    _check_fit(item, answer)
+    return refusal is None
+
+
+def _check_fit(item: Item, answer: AnswerBody) -> None:
+    """Check that an answer suits the kind of its item, and that a yes is to all of it."""
+    request, short = item.request, base32(answer.request)[:12]
     if answer.always and (request.questions or request.mode not in (DIALOG, PASS)):
         raise Refused(f"--always does not apply to a {item.body.kind}; answer it without --always", reason="always")
-    if allowed and request.questions and (not answer.reason.strip() or request.questions not in (1, len(answer.reason.splitlines()))):
+    if answer.decision != ALLOW:
+        return
+    if request.mode == PROBLEM:
+        raise Refused(f"a problem cannot be allowed; to dismiss it: hivemesh deny {short}", reason="problem")
+    if answer.digest != item.body.digest:
+        raise Refused(f"this was not shown in full; read it first: hivemesh inbox {short}", reason="incomplete")
+    if request.questions and (not answer.reason.strip() or request.questions not in (1, len(answer.reason.splitlines()))):
         raise Refused(f"each question needs one answer: {_answer_command(short, request.questions)}", reason="answers")
-    return refusal is None
 
 
 def hook_reply(item: Item, call: HookEvent, allowed: bool, words: str) -> HookReply:

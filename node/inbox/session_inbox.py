@@ -201,8 +201,12 @@ class SessionInbox:
                 self._expire(other, "withdrawn")
             elif event.agent == "claude":
                 one.shared = other.shared = True
-        if not self._add(one) or mode == THERE:
-            return HookReply()
+        if self._add(one) and mode == DIALOG:
+            await self._wait_answer(one, deadline)
+        return one.reply
+
+    async def _wait_answer(self, one: _Open, deadline: float) -> None:
+        """Wait until an item closes; after the deadline only if its dialog stands, and else leave the answer to that dialog."""
         try:
             with trio.move_on_at(deadline):
                 await one.closed.wait()
@@ -214,7 +218,7 @@ class SessionInbox:
         except trio.Cancelled:
             if one.reply.on_taken is not None:
                 one.reply.on_taken(False)
-            if event.agent == "claude":
+            if one.session[0] == "claude":
                 self._expire(one, "hook_ended")
             raise
         finally:
@@ -223,7 +227,6 @@ class SessionInbox:
                 one.shown_ms = self._now_ms()
                 self._locate(one)
                 self.wake()
-        return one.reply
 
     async def ask_without_dialog(self, event: HookEvent) -> HookReply:
         """Decide a call about which the gate asks where the agent has no dialog: by an earlier answer, or else deny it and open an item."""
@@ -262,9 +265,7 @@ class SessionInbox:
             if written:
                 self._rights.add_rule(written)
             await self._journal.commit("inbox.answered", **item_fields(one.item.published()), **answer_fields(answer, answerer))
-        if not self._can_take(one, answer, answerer):
-            return None
-        if not await self._deliver(one, allowed, answer.reason if speaks else ""):
+        if not self._can_take(one, answer, answerer) or not await self._deliver(one, allowed, answer.reason if speaks else ""):
             return None
         notes = []
         if one.mode == PASS and allowed:
