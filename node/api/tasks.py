@@ -1,4 +1,4 @@
-"""Handlers of the commands for tasks and the inbox."""
+"""Handlers of the commands for tasks."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ import trio
 from mesh.base.clock import parse_duration_s
 from mesh.base.errors import Refused, Usage
 from mesh.base.ports import Member
-from mesh.records.kinds import PRESENCE, WAITING
+from mesh.records.kinds import WAITING
 from mesh.replica.replica import Replica
 from node.api.results import EditGate, apply_change, show_change
 from node.control.call import Call
 from node.daemon.machine_names import find_other, title
 from node.messages.agents import AgentSpec
-from node.messages.tasks import OFFSET_MAX, REASON_BYTES_MAX, VALUES_BYTES_MAX, VARIABLES_MAX
+from node.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX
 from node.sessions.summary import SessionState
 from node.sessions.workspace import read_place
 from node.tasks.api import Tasks
 from node.tasks.inbox.notify import Notifier
-from node.tasks.inbox.prompt_format import QUESTION, read_answer
+from node.tasks.inbox.prompt_format import QUESTION
 from node.tasks.requester.placement import REQUIREMENTS_MAX
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.submit import RunRequest
@@ -40,8 +40,6 @@ ARGV_BYTES_MAX = 256 * 1024
 UNTRACKED_SHOWN_MAX = 60
 """Untracked files that `run` lists when it sends them; the others are counted."""
 STREAMS = {1: "stdout", 2: "stderr"}
-INBOX_LOOK_S = 5.0
-"""Longest time between two events of `inbox --watch`."""
 REPLY_S = 2.0
 """Longest wait of ``run --detach`` on a terminal for the reply of the worker, which may need approval."""
 PROGRESS_S = 0.5
@@ -54,7 +52,7 @@ ANY = "any"
 
 @dataclass(frozen=True, slots=True)
 class TaskHandlers:
-    """Handlers of the commands for tasks and the inbox.
+    """Handlers of the commands for tasks.
 
     Attributes:
         sessions: Returns this machine's agent sessions.
@@ -72,7 +70,7 @@ class TaskHandlers:
     def by_name(self) -> dict[str, Callable[[Call], Awaitable[object]]]:
         """Return the handlers by the name of their operation."""
         handlers = (self.run, self.run_with_input, self.input, self.delegate, self.say, self.tasks, self.task, self.logs, self.wait, self.cancel, self.retry)
-        return {one.__name__: one for one in (*handlers, self.diff, self.apply, self.inbox, self.answer)}
+        return {one.__name__: one for one in (*handlers, self.diff, self.apply)}
 
     async def run(self, call: Call) -> object:
         """Run a command on another machine; returns the finished task, or with ``detach`` the new one."""
@@ -333,26 +331,6 @@ class TaskHandlers:
     async def apply(self, call: Call) -> object:
         """Apply a task's changes to a work tree, undo them, or create a branch."""
         return await apply_change(self.runs, call, self._task(call), self.gate)
-
-    async def inbox(self, call: Call) -> object:
-        """List the inbox, once or after each change."""
-        if not call.flag("watch"):
-            return self.runs.inbox_json()
-        with self.replica.changes({WAITING, PRESENCE}) as changes:
-            while True:
-                await call.event({"kind": "inbox", "inbox": self.runs.inbox_json()})
-                with trio.move_on_after(INBOX_LOOK_S):
-                    await changes.receive()
-
-    async def answer(self, call: Call) -> object:
-        """Answer an inbox item."""
-        word, text = call.text("answer", bytes_max=REASON_BYTES_MAX), call.text("id", bytes_max=128)
-        digest = call.optional_text("digest", bytes_max=256)
-        reason = call.optional_text("reason", bytes_max=REASON_BYTES_MAX) or ""
-        asked = self.runs.item(text)
-        allow, words = read_answer(asked.body.kind, word, reason, asked.text_id[:12])
-        item, line = await self.runs.answer(text, allow=allow, digest=digest, always=call.flag("always"), reason=words)
-        return {"id": item.text_id, "answer": word, "line": line.detail or None}
 
 
 class _Answers:

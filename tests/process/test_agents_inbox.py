@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -35,7 +36,7 @@ class Desk:
 
     def opened(self, command: str, folder: Path, agent: str) -> Terminal:
         """Type an item's command in a new terminal."""
-        window = ("-d", "-P", "-F", "#{pane_pid}", "-s", folder.name, "-x", "200", "-y", "100", "-c", str(self.laptop.user))
+        window = ("-d", "-P", "-F", "#{pane_pid}", "-s", folder.name, "-x", "200", "-y", "100", "-c", str(folder))
         pid = self.agents.tmux("new-session", *window, "env", "TMUX=", *shlex.split(command))
         return Terminal(self.agents, agent, f"{folder.name}:", int(pid))
 
@@ -60,7 +61,7 @@ def test_claude_takes_questions_edits_and_plans_and_a_local_yes_ends_the_item(de
     questions = [{"question": text, "header": "Pick", "multiSelect": False, "options": options} for text in ("First?", "Second?")]
     steps = (f"TOOL AskUserQuestion {json.dumps({'questions': questions})}", f"READ {shop}/a.txt", f"EDIT {shop}/a.txt one => two")
     (shop / "slow.sh").write_text("touch begun; until [ -e go ]; do sleep 0.1; done\n")
-    claude.prompt(*steps, "DO sh slow.sh", "TOOL EnterPlanMode {}", 'TOOL ExitPlanMode {"plan": "Mend it."}', "SAY over")
+    claude.prompt(*steps, "DO sh slow.sh", "TOOL EnterPlanMode {}", "HOLD plan", "TOOL ExitPlanMode {}", "SAY over")
     answer(desk.tower, desk.item(shop, claude, questions=2), "That\nmy own words")
     edit = desk.item(shop, claude, form="diff")
     assert desk.agents.models.heard("my own words")
@@ -72,11 +73,17 @@ def test_claude_takes_questions_edits_and_plans_and_a_local_yes_ends_the_item(de
     claude.until("the item is gone while the tool runs", lambda: (shop / "begun").exists() and not desk.items(shop))
     assert "too late: it was answered or closed in the session itself" in desk.tower.run("deny", slow["id"], code=5).err
     (shop / "go").touch()
+    transcript = next(desk.laptop.user.glob(f".claude/projects/*/{slow['session']}.jsonl"))
+    path = Path(claude.until("the plan has a file", lambda: re.search(r"/[\w/.-]+/plans/[\w-]+\.md", transcript.read_text()))[0])
+    path.parent.mkdir(exist_ok=True)
+    path.write_text("Mend it.\n")
+    desk.agents.models.release("plan")
     plan = desk.item(shop, claude, mode="dialog")
     assert "approval of a plan" in plan["what"]
     assert plan["command"].startswith("Mend it.")
     answer(desk.tower, plan, "allow")
     claude.wait_said("over")
+    claude.wait_gone("plan mode on")
     claude.close()
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from shlex import quote
 from typing import Any
 
-from mesh.base.errors import NotRunning
+from mesh.base.errors import MeshError
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import machine
@@ -23,7 +23,7 @@ def settle_answer_from(console: Console) -> None:
         return
     try:
         peers: Any = call(console.home, "peers")
-    except NotRunning:
+    except MeshError:
         return
     own = [machine(peer) for peer in peers if peer["mine"] and "member" in peer["roles"] and peer["state"] not in ("expelled", "expired")]
     if not own:
