@@ -173,6 +173,8 @@ class Transcripts:
         position = store.position_of(self._database.reader, found.path)
         if position is None and found.inode:
             before = store.position_by_inode(self._database.reader, found.device, found.inode)
+            if before is not None and Path(before.path).name != Path(found.path).name and before.mtime_ns != found.mtime_ns:
+                before = None  # The inode of a deleted transcript was used again.
             if before is None and found.path.endswith(".zst"):
                 before = store.position_of(self._database.reader, found.path.removesuffix(".zst"))
             if before is not None and not self._scan.stands(before.path, before.inode):

@@ -20,7 +20,7 @@ MANAGER_S = 30.0
 FILE_BYTES_MAX = 1 << 20
 """Bytes read from a definition file; a longer one is not ours."""
 KEPT_VARIABLES = (
-    "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME", "CLAUDE_CONFIG_DIR", "CODEX_HOME", "LANG", "TZ",
+    "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME", "CLAUDE_CONFIG_DIR", "CODEX_HOME", "GEMINI_CLI_HOME", "LANG", "TZ",
 )  # fmt: skip
 """Variables copied into the service besides PATH: places of files, language and time zone, which a service manager does not know."""
 _UNWRITABLE = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")

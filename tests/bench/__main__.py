@@ -9,6 +9,7 @@ from tests.bench import (
     bench_link,
     bench_rsync,
     bench_runs,
+    bench_scan,
     bench_spread,
     bench_trees,
 )
@@ -20,5 +21,6 @@ if __name__ == "__main__":
     bench_spread.main()
     bench_commands.main()
     bench_runs.main()
+    bench_scan.main([])
     bench_trees.main()
     bench_rsync.main()

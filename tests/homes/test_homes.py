@@ -134,6 +134,18 @@ async def test_exit_after_an_interruption_is_no_prompt_and_notes_are_no_title(ho
     assert (seen.turn_over, seen.closed, seen.title, home.rows("s")[-1].text) == (False, False, "mine", "/review 12")
 
 
+async def test_o_s9_a_deleted_transcript_keeps_its_tokens_when_a_new_one_gets_its_inode(home):
+    old, new = Claude("old"), Claude("new", at_ms=START_MS + 60_000)
+    old.reply()
+    new.reply()
+    path = old.write(home.claude)
+    await home.read()
+    path.rename(new.path(home.claude))
+    new.write(home.claude)
+    await home.read()
+    assert (home.session("old").deleted, home.tokens("claude", "old"), home.tokens("claude", "new")) == (True, (10, 5, 0, 0), (10, 5, 0, 0))
+
+
 async def test_codex_tokens_count_for_the_model_of_their_turn(home):
     made = Codex("a")
     for made.model in ("first", "second"):
@@ -158,9 +170,12 @@ def spoiled(line, value, tried):
             yield path, json.dumps(changed, separators=(",", ":")).encode()
 
 
-@pytest.mark.parametrize("value", ["a\ud83d", *(pytest.param(v, marks=pytest.mark.soak) for v in ([{}], {"\udc00": 1}, None, -1e400, 10**30, "é" * 5_000))], ids=lambda v: ascii(v)[:12])
+OTHER_VALUES = [pytest.param(value, marks=pytest.mark.soak) for value in ([{}], {"\udc00": 1}, None, -1e400, 10**30, "é" * 5_000)]
+
+
+@pytest.mark.parametrize("value", ["a\ud83d", *OTHER_VALUES], ids=lambda v: ascii(v)[:12])
 def test_a_bad_value_in_any_field_costs_only_that_field(tmp_path, value):
-    tried, counted = set(), {"type", "id", "usage", "tokens", "response_id", "message", "payload", "info", "total_token_usage"}
+    tried, counted = set(), {"type", "id", "usage", "tokens", "response_id", "info", "total_token_usage"}
     for agent, form in FORMATS.items():
         for line in (line for path in sorted(RECORDED.glob(f"{agent}/*/**/*.jsonl")) for line in path.read_bytes().splitlines()):
             whole = form.parse(line)
@@ -170,7 +185,7 @@ def test_a_bad_value_in_any_field_costs_only_that_field(tmp_path, value):
                     reducer.apply(row)
                     assert "\\ud83d" not in repr(row), path
                 encode(reducer.freeze(str))
-                if whole[0].usage and not counted & set(path[-2:]) - ({"message", "payload"} - {path[-1]}):
+                if whole[0].usage and not counted & set(path[-2:]) and path not in (("message",), ("payload",)):
                     assert rows[0].usage.output == whole[0].usage.output, path
     recorded(tmp_path)
     with closing(sqlite3.connect(tmp_path / "opencode/opencode.db")) as database:

@@ -5,6 +5,7 @@ A file named MARK in the task's directory records it, so that no clean-up delete
 
 from __future__ import annotations
 
+import logging
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -14,6 +15,7 @@ import trio
 from mesh.base.printable import escaped_exactly
 from node.system.cache import kept_at, superfluous
 from node.system.open_at import open_file, open_inner, read_file
+from node.system.process_table import process_table
 from node.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import DAY_MS, UNFETCHED_D_MAX
@@ -26,6 +28,8 @@ WORK = ("repo", "tree")
 """Directories of a task that stay."""
 NAMED_MAX = 5
 """Number of files that the note for the user names; further ones are only counted."""
+
+_log = logging.getLogger(__name__)
 
 
 def keep_uncollected(context: TaskContext, task: Task, *, collected: bool) -> str:
@@ -79,9 +83,21 @@ def is_kept(folder: Path) -> bool:
 
 
 async def sweep_uncollected(context: TaskContext) -> None:
-    """Delete uncollected work after UNFETCHED_D_MAX days, and the oldest if all of it together exceeds ``tasks.kept_bytes_max``."""
+    """Delete uncollected work after UNFETCHED_D_MAX days, and the oldest if all of it together exceeds ``tasks.kept_bytes_max``.
+
+    The user was told where it is and may be working there, so it stays while it is the working directory of a process.
+    """
     kept = [Path(entry.path) for entry in os.scandir(context.folder) if entry.is_dir(follow_symlinks=False) and is_kept(Path(entry.path))]
     sizes = await trio.to_thread.run_sync(lambda: list(map(kept_at, kept)))
     before_s = (context.now_ms() - UNFETCHED_D_MAX * DAY_MS) / 1000
     for one in superfluous(sizes, bytes_max=context.settings.kept_bytes_max, before_s=before_s):
-        await remove_parts(one.folder, (*WORK, MARK))
+        if pids := await trio.to_thread.run_sync(_working_in, one.folder):
+            _log.warning("%s is not deleted while processes work in it: pid %s", one.folder, ", ".join(map(str, pids[:NAMED_MAX])))
+        else:
+            await remove_parts(one.folder, (*WORK, MARK))
+
+
+def _working_in(folder: Path) -> list[int]:
+    """List the processes whose working directory is in a folder."""
+    table, real = process_table(), folder.resolve()
+    return [pid for pid in table.pids() if Path(table.command(pid)[1]).is_relative_to(real)]

@@ -24,8 +24,7 @@ def test_a_date_or_a_context_behind_the_name_is_ignored(model):
 
 
 @pytest.mark.parametrize("model", ["model-never-heard-of-9", "claude-opus-5-5:fast", "gpt-5-codex", "unknown", ""])
-def test_an_unknown_model_makes_the_sum_unknown_and_is_named(model):
-    """O-S7"""
+def test_o_s7_an_unknown_model_makes_the_sum_unknown_and_is_named(model):
     cost = cost_of([total("claude-opus-5-5", 1_000_000), total(model, 5, 7)], PRICES)
     assert cost.micro is None
     assert cost.known_micro == 4_000_000

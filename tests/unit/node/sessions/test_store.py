@@ -61,8 +61,8 @@ def test_a_file_with_an_unreadable_state_is_read_from_its_start(database):
     assert (found.offset, found.state) == (0, TranscriptState())
 
 
-def test_a_reply_in_several_files_counts_once(database):
-    """O-S6, and a fork copies its parent's replies"""
+def test_o_s6_a_reply_in_several_files_counts_once(database):
+    """a fork copies its parent's replies"""
     commit(database, FileReading(position(), True, (usage("m", 1), usage("n", 2)), ()))
     commit(database, FileReading(position(), False, (usage("m", 100),), ()))
     commit(database, FileReading(position("/p/fork.jsonl", "fork"), True, (usage("m", 100), usage("o", 3)), ()))
@@ -105,8 +105,7 @@ def test_a_running_sum_belongs_to_its_session(database):
     assert (totals(database), totals(database, "b")) == ({"x": (10, 5)}, {"x": (10, 6)})
 
 
-def test_helpers_count_under_their_session(database):
-    """O-S8"""
+def test_o_s8_helpers_count_under_their_session(database):
     commit(database, FileReading(position(), True, (usage("m"),), ()))
     for number in range(3):
         helper = position(f"/p/s/h{number}.jsonl", helper=True, last_ms=2_000 + number)
@@ -144,8 +143,7 @@ def test_decisions_beyond_the_bound_drop_the_oldest(database, monkeypatch):
     assert [found.subject for found in store.decisions_waiting(database.reader, 10)] == ["make 2", "make 3", "make 4"]
 
 
-def test_a_renamed_file_keeps_its_session(database):
-    """O-S9"""
+def test_o_s9_a_renamed_file_keeps_its_session(database):
     commit(database, FileReading(position(), True, (usage("m"),), ()))
     database.write_now(lambda connection: store.note_gone(connection, ["/p/s.jsonl"], 5))
     database.write_now(lambda connection: store.rename_file(connection, "/p/s.jsonl", "/q/s.jsonl"))
@@ -153,8 +151,7 @@ def test_a_renamed_file_keeps_its_session(database):
     assert store.position_of(database.reader, "/q/s.jsonl").offset == 10
 
 
-def test_a_deleted_transcript_stays_counted_until_its_time(database):
-    """O-S9"""
+def test_o_s9_a_deleted_transcript_stays_counted_until_its_time(database):
     commit(database, FileReading(position(), True, (usage("m"),), (decision(1),)))
     commit(database, FileReading(position("/p/t.jsonl", "t", inode=9), True, (usage("n"),), ()))
     database.write_now(lambda connection: store.note_gone(connection, ["/p/s.jsonl"], 1_000))

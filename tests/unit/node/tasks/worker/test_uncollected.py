@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -47,7 +48,7 @@ def worked(p: Pair, task: Task) -> Path:
     return p.works._context.folder_of(Key(WORKED, p.laptop.node, task.key.task, task.key.attempt))
 
 
-async def test_files_that_are_left_out_stay_on_the_worker_and_are_named(tmp_path: Path):
+async def test_o_s13_files_that_are_left_out_are_named_and_stay_while_a_process_works_there(tmp_path: Path, caplog):
     async with pair(tmp_path) as p:
         over = await p.run("echo '*.rc working-tree-encoding=UTF-16LE' > .gitattributes; printf abc > x.rc; echo fixed > a.txt")
         assert over.result is not None
@@ -65,6 +66,13 @@ async def test_files_that_are_left_out_stay_on_the_worker_and_are_named(tmp_path
         assert not (folder / "home").exists()
         past_s = (context.now_ms() - 91 * DAY_MS) / 1000
         os.utime(folder, (past_s, past_s))
+        async with trio.open_nursery() as nursery:
+            visitor = await nursery.start(partial(trio.run_process, ["sleep", "1000"], cwd=folder / "tree"))
+            await sweep_uncollected(context)
+            await sweep_old(context)
+            nursery.cancel_scope.cancel()
+        assert (folder / "tree" / "x.rc").exists()
+        assert f"pid {visitor.pid}" in caplog.text
         await sweep_uncollected(context)
         assert not (folder / "tree").exists()
         await sweep_old(context)
