@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from hive.commands.placeholders import DOWNLOAD, TEXT, WORDS, is_unknown
+from hive.commands.placeholders import DOWNLOAD, NAME, TEXT, WORDS, is_glob, is_unknown
 
 _GREP = "-e,--regexp= -f,--file= -A= -B= -C= -m= --include= --exclude= --exclude-dir= -l,--files-with-matches"
 _COPY = "-t,--target-directory= -T,--no-target-directory -f,--force -S="
@@ -69,6 +69,7 @@ OPTIONS = {
     "mysql": _MYSQL,
     "mariadb": _MYSQL,
     "redis-cli": "-h= -p= -a= -n= -u=",
+    "read": "-d= -p= -t= -n= -N= -u= -a=",
     "su": "-c,--command=",
     "script": "-c,--command=",
     "nix-shell": "-c,--run,--command=",
@@ -146,7 +147,7 @@ class Arguments:
         else:
             name, value = self._cluster(word, known)
             attached = value
-        self.open |= is_unknown(name)
+        self.open |= is_unknown(name) or (name[:2] == "--" and NAME in name)
         spelling, takes = known.get(name, (name, ""))
         values = self.options.setdefault(spelling, [])
         if attached:
@@ -171,6 +172,7 @@ class Arguments:
         front = Arguments("git", words, OPTIONS["git"])
         self.global_options, self.operands, self.open = front.options, front.operands[:1], front.open
         subcommand = "".join(self.operands)
+        self.open |= NAME in subcommand or is_glob(subcommand)
         self._read("git", front.operands[1:], OPTIONS.get(f"git {subcommand}", ""), False)
         settings = [setting.lower() for setting in front.values("-c", "--config-env")]
         if any(setting.startswith("core.hookspath") for setting in settings):

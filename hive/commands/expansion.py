@@ -35,7 +35,8 @@ class Expander:
 
     def text(self, word: Word) -> str:
         """Expand a word that is not split: an assignment or a here-document."""
-        text = "".join(map(self._value, word))
+        values = [(part.kind, self._value(part)) for part in word]
+        text = "".join(value if kind == "array" else value.removesuffix(ELEMENT).replace(ELEMENT, " ") for kind, value in values)
         name, equals, value = text.partition("=")
         if word and not word[0].quoted and word[0].text.startswith(name + "=~"):
             return name + equals + self._tilde(value)
@@ -84,7 +85,8 @@ class Expander:
         if name in ("#", "?", "$", "!"):
             return NAME
         if name in ("@", "*"):
-            return self.variables.get("@", WORDS).replace(ELEMENT, ELEMENT if name == "@" else " ")
+            values = self.variables.get("@", WORDS)
+            return values if name == "@" else values.removesuffix(ELEMENT).replace(ELEMENT, self.variables.get("IFS", " ")[:1])
         if name.isdigit() and int(name[:6]) > 0 and not is_unknown(self.variables.get("@", TEXT).replace(TEXT + ELEMENT, "")):
             return "".join(self.variables["@"].split(ELEMENT)[int(name[:6]) - 1 :][:1])
         return self.variables.get(name, " \t\n" if name == "IFS" else TEXT).partition(ELEMENT)[0]

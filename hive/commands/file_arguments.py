@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 
 from hive.commands.invocation import Invocation, joined
-from hive.commands.wrappers import found_paths
+from hive.commands.wrappers import found_paths, started_by
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ _READERS = (
 _LOOKERS = ("echo", "printf", "ls", "stat", "test", "[", "du", "df", "which", "type", "basename", "dirname", "realpath", "readlink", "cd", "pwd")
 """Programs that do not open the files which they name."""
 _KEY_USERS = ("ssh", "ssh-add", "ssh-copy-id", "sftp")
-_WRITERS = ("tee", "touch", "truncate", "shred", "unlink", "rmdir", "mkdir", "sponge", "ed", "ex", "vi", "vim", "nvim", "nano", "gzip", "xz", "trash")
+_WRITERS = ("tee", "touch", "truncate", "shred", "unlink", "rmdir", "mkdir", "sponge", "ed", "ex", "vi", "vim", "nvim", "gzip", "trash")
 _GIT_READERS = ("status", "log", "diff", "show", "blame", "rev-parse", "ls-files", "describe", "shortlog")
 
 
@@ -76,7 +76,7 @@ def _each(use: int, paths: list[str]) -> Uses:
 
 def _named(command: Invocation) -> Uses:
     words = (*command.arguments.operands, *command.arguments.implied, *command.arguments.values("-C", "--prefix"))
-    return _each(NAMES, [word for word in words if "/" in word and "://" not in word and "\n" not in word and len(word) < 1024])
+    return _each(NAMES, [word for word in words if ("/" in word or "*" in word) and "://" not in word and "\n" not in word and len(word) < 1024])
 
 
 def _copy(command: Invocation, is_folder: Callable[[str], bool], skip: int = 0) -> Uses:
@@ -101,7 +101,8 @@ def _remove(command: Invocation) -> Uses:
 
 
 def _find(command: Invocation) -> Uses:
-    return _each(DELETES_TREE, found_paths(command)) if command.arguments.has("-delete") else []
+    deletes = command.arguments.has("-delete") or any(inner.program == "rm" for inner in started_by(command))
+    return _each(DELETES_TREE, found_paths(command)) if deletes else []
 
 
 def _change_rights(command: Invocation) -> Uses:
@@ -136,7 +137,8 @@ def _archive(command: Invocation) -> Uses:
     if command.program == "unzip" or (command.program == "tar" and (given.has("-x") or (first.isalpha() and "x" in first))):
         return _each(WRITES, given.values("-C", "-d"))
     folder = "".join(given.values("-C")[-1:])
-    return _each(READS_TREE, [posixpath.join(folder, path) for path in given.operands]) + _each(WRITES if given.has("-c") else READS, given.values("-f"))
+    packed = [posixpath.join(folder, path) for path in given.operands]
+    return _each(READS_TREE, packed) + _each(WRITES if given.has("-c") else READS, given.values("-f"))
 
 
 def _sort(command: Invocation) -> Uses:

@@ -25,6 +25,7 @@ class Invocation:
         reads: Files that redirections read.
         writes: Files that redirections write.
         script: The code that a shell or interpreter is given.
+        wrapper: The command that starts it with some of its own words.
         wraps: It starts commands that are listed on their own.
         transparent: A wrapper such as ``timeout``, which adds no effect to the commands that it starts.
     """
@@ -42,6 +43,7 @@ class Invocation:
         self.reads: list[str] = []
         self.writes: list[str] = []
         self.script = ""
+        self.wrapper: Invocation | None = None
         self.wraps = False
         self.transparent = False
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import posixpath
 
 from hive.commands.invocation import FETCHERS, Invocation
-from hive.commands.placeholders import DOWNLOAD, NAME, TEXT, is_unknown
+from hive.commands.placeholders import DOWNLOAD, NAME, TEXT, is_glob, is_unknown
 from hive.commands.wrappers import found_paths
 
 _NAMES = ("nproc", "whoami", "id", "hostname", "uname", "uuidgen", "wc", "pgrep", "pidof", "lsof")
@@ -38,7 +38,9 @@ def _filtered(command: Invocation) -> str:
     if command.program in ("cat", "tee"):
         return command.stdin
     are_names = all(NAME in line or "*" in line for line in command.stdin.split("\n", 64) if line)
-    return command.stdin if command.program in _LINE_FILTERS and are_names and not given.has("-o", "-c") else TEXT
+    if command.program not in _LINE_FILTERS or not are_names or given.has("-o", "-c"):
+        return TEXT
+    return command.stdin if command.program == "sort" else (command.stdin + "\n").replace("/*\n", f"/{NAME}\n").rstrip("\n")
 
 
 def _below(folders: list[str]) -> str:
@@ -100,7 +102,8 @@ def _number(command: Invocation) -> str:
 
 
 def _listing(command: Invocation) -> str:
-    return "\n".join(command.arguments.operands) if command.arguments.has("-d") else _below(command.arguments.operands)
+    given = command.arguments
+    return "\n".join(path if given.has("-d") or is_glob(path) else f"{path}/*" for path in given.operands or ["."])
 
 
 def _found(command: Invocation) -> str:

@@ -10,7 +10,7 @@ from hive.commands.expansion import ELEMENT, Expander
 from hive.commands.invocation import FETCHERS, RESERVED_WORDS, SHELLS, Invocation, joined, normalised
 from hive.commands.outputs import output_of
 from hive.commands.placeholders import DOWNLOAD, NAME, RESERVED, TEXT, WORDS, is_glob, is_unknown
-from hive.commands.shell_syntax import Budget, Node, Part, Unparsable, is_assignment, parse_untrusted
+from hive.commands.shell_syntax import Budget, Node, Part, Unparsable, Word, is_assignment, parse_untrusted
 from hive.commands.wrappers import code_of, started_by
 
 TYPE_CHECKING = False
@@ -21,15 +21,15 @@ LINE_CHARS_MAX = 4 << 20
 """Characters of a line; a longer one is not understood."""
 STATES_MAX = 8
 """States that are followed separately; more are merged into one, in which their differences are unknown."""
-INVOCATIONS_MAX = 1000
+INVOCATIONS_MAX = 500
 """Commands that one line may start; a line with more is not understood."""
 DEPTH_MAX = 40
 """Nesting of commands, wrappers and calls of functions; a deeper line is not understood."""
 
 State = dict[str, str]
 Outcome = tuple[list[State], list[State]]
-_FOLDER, _STACK = ".", ".."
-"""Keys of a state that no variable can have: the working folder, and the folders of ``pushd``."""
+_FOLDER, _STACK, _ERREXIT = ".", "..", "-e"
+"""Keys of a state that no variable can have: the working folder, the folders of ``pushd``, and ``set -e``."""
 _DECLARATIONS = ("export", "declare", "typeset", "local", "readonly")
 _SETTERS = ("read", "unset", "mapfile", "readarray", "getopts", "printf")
 
@@ -40,7 +40,7 @@ class Reading:
     Attributes:
         invocations: Wrappers and what they start, in order.
         problem: The cause why the list may be incomplete, or empty.
-        literal: The line has no variable, substitution or function, so it does what its words say.
+        literal: The line has no variable, substitution, here-document or control structure, so it does what its words say.
     """
 
     def __init__(self) -> None:
@@ -112,7 +112,7 @@ class _Walker:
             self.output = []
             outcome = self._simple(node, state) if node.kind == "simple" else self._compound(node, state)
             passed += outcome[0]
-            failed += outcome[1]
+            failed += outcome[1] + ([state] if any(map(_may_fail, node.redirects)) else [])
             outputs.add("".join(self.output))
             self.stdin = stdin
         self.output = outer
@@ -152,7 +152,8 @@ class _Walker:
                 self.stdin = _either({TEXT, stdin or ""})
             text, self.stdin = self._captured(part.script, [state]), stdin
             if part.kind == "command":
-                return text.rstrip("\n")
+                known = text.rstrip("\n" + TEXT)
+                return known + TEXT if TEXT in text[len(known) :] else known
             path = f"/dev/fd/{63 + len(self.contents)}"
             self.contents[path] = text
             return path
@@ -163,6 +164,7 @@ class _Walker:
 
     def _redirect(self, node: Node, expander: Expander, command: Invocation) -> None:
         for descriptor, operator, word in node.redirects:
+            self.reading.literal &= not operator.startswith("<<") and not descriptor.startswith("{")
             if operator.startswith("<<"):
                 text = expander.text(word)
                 command.stdin = text if descriptor in ("", "0") else _either({text, command.stdin or ""})
@@ -259,6 +261,8 @@ class _Walker:
                 passed, failed = self._pipeline(pipeline, start)
             if operator == "&":
                 passed, failed = start, []
+            elif self.depth == 1 and before == operator == ";" and child.kind == "simple" and not pipeline[0].prefix:
+                failed = [state for state in failed if state.get(_ERREXIT) != "on"]
             before, pipeline = operator, []
         return passed, failed
 
@@ -279,7 +283,8 @@ class _Walker:
         words: list[str] = []
         for word in node.words:
             declares = words and words[0] in _DECLARATIONS and is_assignment(word)
-            words += [expander.text(word)] if declares else expander.fields(word)
+            has_braces = any("{" in part.text and not part.quoted for part in word)
+            words += [expander.text(word)] if declares and not has_braces else expander.fields(word)
         command = Invocation(words, state[_FOLDER], self.stdin)
         self._redirect(node, expander, command)
         for word in node.assignments:
@@ -333,7 +338,7 @@ class _Walker:
         if code is not None and command.program in SHELLS:
             self._child_shell(command, state, code, arguments)
         elif inners := started_by(command):
-            command.wraps = True
+            command.wraps, inners[0].wrapper = True, command
             outcomes = [self._start(inner, state) for inner in inners]
             if command.program in ("command", "builtin", "time", "noglob"):
                 return outcomes[0]
@@ -350,7 +355,7 @@ class _Walker:
         command.wraps = True
         inherited = {name: value for name, value in state.items() if name in self.exported}
         inherited |= {_FOLDER: command.folder, "PWD": command.folder, "@": _array(arguments[1:]), "0": "".join(arguments[:1]) or "sh"}
-        command.transparent = command.words[0].removeprefix("/usr").removeprefix("/bin/") in ("sh", "bash", "zsh")
+        command.transparent = command.words[0] in (folder + name for folder in ("", "/bin/", "/usr/bin/") for name in ("sh", "bash", "zsh"))
         command.transparent &= command.words[1:] in (["-c", code], ["-lc", code])
         self.stdin = None if code is command.stdin else command.stdin
         self.script(code, self._assigned(inherited, command.assignments))
@@ -387,8 +392,10 @@ class _Walker:
             state = self._declared(command, state)
         elif name in _SETTERS and (name != "printf" or "".join(command.words[1:2]).startswith("-v")):
             state = self._overwritten(command, state)
-        elif name == "shift" or (name == "set" and ("--" in command.words or set(command.arguments.operands) - {"pipefail"})):
-            state = {**state, "@": _array(command.words[2:]) if command.words[:2] == ["set", "--"] else WORDS}
+        elif name == "set" and "--" not in command.words and set(command.arguments.operands) <= {"pipefail"}:
+            state = {**state, _ERREXIT: "on"} if command.arguments.has("-e") else state
+        elif name in ("set", "shift"):
+            state = {**state, _ERREXIT: TEXT, "@": _array(command.words[2:]) if command.words[:2] == ["set", "--"] else WORDS}
         else:
             return None
         return [state], [state]
@@ -412,7 +419,7 @@ class _Walker:
         if given.has("-n") or any(map(is_unknown, names)):
             self.untracked |= set(names) | {word.partition("=")[2] for word in given.operands}
             return _forgotten(state)
-        if given.has("-l", "-u", "-i", "-A", "-c"):
+        if given.options.keys() - {"-a", "-r", "-x", "-g"} or (command.program == "local" and not self.functions):
             self.untracked.update(names)
         if command.program == "export" or given.has("-x"):
             self.exported.update(names)
@@ -423,7 +430,8 @@ class _Walker:
         return state
 
     def _overwritten(self, command: Invocation, state: State) -> State:
-        names = [word.removeprefix("-v").removeprefix("-a") for word in command.words[1:] if word != "-r"]
+        given = command.arguments
+        names = given.operands + given.values("-a") if command.program == "read" else [word.removeprefix("-v") for word in command.words[1:]]
         if any(map(is_unknown, names)):
             return _forgotten(state)
         line = (command.stdin or "").strip()
@@ -447,6 +455,12 @@ class _Walker:
         exists = NAME in folder or is_glob(folder) or folder in self.made or self.is_folder(folder)
         is_certain = exists and len(command.arguments.operands) < 2
         return [{**state, _FOLDER: folder, "PWD": folder, "OLDPWD": state[_FOLDER], _STACK: stack}], [] if is_certain else [state]
+
+
+def _may_fail(redirect: tuple[str, str, Word]) -> bool:
+    """Return whether a redirection may fail, so that its command does not run."""
+    _, operator, target = redirect
+    return not operator.startswith("<<") and [part.text for part in target] not in (["/dev/null"], ["1"], ["2"])
 
 
 def _array(words: list[str]) -> str:

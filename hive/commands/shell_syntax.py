@@ -6,7 +6,7 @@ characters are skipped with ``find``, so time depends on the number of tokens, w
 
 from __future__ import annotations
 
-TOKENS_MAX = 30_000
+TOKENS_MAX = 15_000
 """Tokens of one line, with the scripts inside it; parsing stops there, and the line counts as not understood."""
 DEPTH_MAX = 24
 """Nesting of commands and substitutions; parsing stops there too."""

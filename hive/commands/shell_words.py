@@ -91,7 +91,7 @@ def _command(node: Node) -> Command:
     redirects = []
     for descriptor, symbol, word in node.redirects:
         operator, target = descriptor + symbol, _literal(word)
-        if operator + target in _STANDALONE:
+        if operator + target in _STANDALONE and len(word) == 1:
             continue
         if symbol.startswith("<<") or symbol.endswith("&") or descriptor.startswith("{"):
             raise _Opaque

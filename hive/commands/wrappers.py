@@ -42,8 +42,10 @@ def started_by(outer: Invocation) -> list[Invocation]:
         return _SPECIAL[outer.program](outer)
     if outer.program.startswith("git-"):
         return [_inner(outer, ["git", outer.program[4:], *outer.words[1:]])]
-    if outer.program.startswith("python") and "-m" in outer.words[1:4]:
-        return [_inner(outer, outer.words[outer.words.index("-m") + 1 :])]
+    if outer.program.startswith("python") and "-m" in outer.words:
+        at = outer.words.index("-m")
+        before = Arguments("python", outer.words[1:at], _INTERPRETERS["python"])
+        return [] if before.operands or before.has("-c") else [_inner(outer, outer.words[at + 1 :])]
     for size in (1, 2, 3):
         spec = _PREFIXES.get(" ".join([outer.program, *outer.words[1:size]]))
         if spec is not None:
@@ -79,9 +81,10 @@ def found_paths(find: Invocation) -> list[str]:
     """Describe the paths that ``find`` yields: everything in its folders, or with a filter some names below them."""
     words = [word for word in find.words[1:] if word not in ("-H", "-L", "-P", "-E", "-x", "--")]
     end = next((at for at, word in enumerate(words) if word.startswith(("-", "(", "!"))), len(words))
-    filters = [(word, "".join(words[at + 1 : at + 2])) for at, word in enumerate(words) if word in _FILTERS and words[at - 1] not in ("!", "-not")]
+    tests = zip(["", *words], words, [*words[1:], ""], strict=False)
+    filters = [(word, value) for before, word, value in tests if word in _FILTERS and before not in ("!", "-not")]
     names = [f"{NAME}/{value}" if word.endswith("name") else NAME for word, value in filters[:8] if value != "*"]
-    return [f"{folder.rstrip('/')}/{name}" for folder in words[:end] or ["."] for name in names or ["*"]]
+    return [f"{folder.rstrip('/')}/{name}" for folder in (words[:end] if end < 256 else [TEXT]) or ["."] for name in names or ["*"]]
 
 
 def _inner(outer: Invocation, words: list[str]) -> Invocation:
@@ -114,7 +117,7 @@ def _after_prefix(outer: Invocation, given: Arguments) -> list[Invocation]:
     inner.assignments += [word for word in words[:first] if "=" in word]
     for folder in given.values("--chdir"):
         inner.folder = joined(inner.folder, folder)
-    outer.transparent = outer.words[0] in _TRANSPARENT
+    outer.transparent = outer.words[0] in _TRANSPARENT and not first
     return [inner]
 
 
@@ -171,7 +174,8 @@ def _git(outer: Invocation) -> list[Invocation]:
     for folder in given.global_options.get("-C", []):
         outer.folder = joined(outer.folder, folder)
     subcommand, *rest = Arguments("git", outer.words[1:], OPTIONS["git"]).operands or [""]
-    settings = [*given.global_options.get("-c", []), *(f"{name.partition('=')[0]}={TEXT}" for name in given.global_options.get("--config-env", []))]
+    settings = [f"{name.partition('=')[0]}={TEXT}" for name in given.global_options.get("--config-env", [])]
+    settings += given.global_options.get("-c", [])
     if subcommand == "config":
         settings, rest = ["=".join(given.operands[-2:])], []
     aliases = [setting.partition("=")[2] for setting in settings if setting.lower().startswith("alias.")]

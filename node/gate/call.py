@@ -55,15 +55,18 @@ class Access:
         use: A constant of ``hive.commands.file_arguments``.
         path: As it was named, made absolute.
         real: With links resolved.
+        folded: Both in lower case, with a slash at the end.
         command: The command that uses it; None for a tool that works on files itself.
     """
 
-    __slots__ = ("command", "path", "real", "use")
+    __slots__ = ("command", "folded", "is_unknown", "path", "real", "use")
 
     def __init__(self, use: int, path: str, real: str, command: Invocation | None) -> None:
         self.use = use
         self.path = path
         self.real = real
+        self.folded = {text.lower().rstrip("/") + "/" for text in (path, real)}
+        self.is_unknown = is_unknown(path)
         self.command = command
 
 
@@ -248,7 +251,7 @@ def _text(fields: Mapping[str, Any], *names: str) -> str:
 def _command_line(fields: Mapping[str, Any]) -> str | None:
     lines = []
     for value in (fields[name] for name in ("command", "cmd", "input") if name in fields):
-        if isinstance(value, list) and all(isinstance(word, str) for word in value):
+        if isinstance(value, list) and value and all(isinstance(word, str) for word in value):
             import shlex
 
             value = shlex.join(value)

@@ -54,4 +54,8 @@ def _text(tokens: list[str], at: int) -> str:
     token = tokens[at]
     if not token.startswith(('"', "'", "`")) or tokens[at + 1] not in (",", "}", ")") or (token[0] == "`" and "${" in token):
         return TEXT
-    return _ESCAPE.sub(lambda found: _LETTERS.get(found[4], found[4]) if found[4] else chr(int(found[1] or found[2] or found[3], 16)), token[1:-1])
+    return _ESCAPE.sub(_unescaped, token[1:-1])
+
+
+def _unescaped(found: re.Match[str]) -> str:
+    return _LETTERS.get(found[4], found[4]) if found[4] else chr(int(found[1] or found[2] or found[3], 16))

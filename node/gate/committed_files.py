@@ -56,8 +56,8 @@ def _find_git(tree: WorkTree) -> str:
     """Find git in the system's folders, or else in a folder of PATH that lies in no project."""
     for folder in (*_FOLDERS, *os.environ.get("PATH", "").split(":")):
         program = f"{folder}/git"
-        is_trusted = folder in _FOLDERS or (folder.startswith("/") and "node_modules" not in folder and not is_within(resolved(folder), tree.top))
-        if is_trusted and os.access(program, os.X_OK):
+        is_outside = folder.startswith("/") and "node_modules" not in folder and not is_within(resolved(folder), tree.top)
+        if (folder in _FOLDERS or is_outside) and os.access(program, os.X_OK):
             return program
     raise OSError("git is not installed")
 

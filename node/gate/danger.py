@@ -6,7 +6,7 @@ import os
 
 from hive.commands.file_arguments import DELETES_TREE, MOVES, NAMES, READS_TREE, WRITES
 from hive.commands.invocation import Invocation
-from hive.commands.placeholders import DOWNLOAD, fits, is_unknown
+from hive.commands.placeholders import DOWNLOAD, TEXT, fits, is_unknown
 from node.gate.call import Access, Call
 from node.gate.patterns import MAYBE, NO, YES, match_command
 from node.gate.places import Places
@@ -69,7 +69,8 @@ _CODEX = ("config.toml", "hooks.json", "plugins", "rules")
 WRITTEN = {
     "agent-settings": (
         *(f".claude/{name}" for name in _CLAUDE), *(f".codex/{name}" for name in _CODEX), ".claude.json", ".mcp.json",
-        ".gemini/settings.json", ".config/opencode", ".agents/plugins", "/etc/claude-code", "/etc/codex", "/Library/Application Support/ClaudeCode",
+        ".gemini/settings.json", ".config/opencode", ".agents/plugins", "/etc/claude-code", "/etc/codex",
+        "/Library/Application Support/ClaudeCode",
     ),
     "repository-rules": RULE_FILES,
 }  # fmt: skip
@@ -84,6 +85,9 @@ DATABASE_CLIENTS = ("psql", "mysql", "mariadb", "sqlite3", "duckdb", "clickhouse
 _PUBLIC = ("*.pub", "*/.ssh/known_hosts", "*/.ssh/config")
 _DEVICES = ("sd", "hd", "vd", "xvd", "nvme", "mmcblk", "disk", "rdisk", "mapper", "dm-", "md", "loop", "mem", "kmem")
 _TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm", "/private/tmp", "/private/var/tmp", "/private/var/folders")
+_WRITTEN_PATTERNS = [
+    (row, start + name) for row, names in WRITTEN.items() for name in names for start in (("/",) if name[0] == "/" else ("**/", "~/", "./"))
+]
 _CONFIG_VARIABLES = {"CLAUDE_CONFIG_DIR": _CLAUDE, "CODEX_HOME": _CODEX}
 
 Finding = tuple[str, int, Invocation | Access]
@@ -119,7 +123,8 @@ def statements(command: Invocation) -> list[list[str]]:
 
     given = command.arguments
     operands = [word for position, word in enumerate(given.operands) if position or not is_unknown(word)]
-    texts = [*given.values("-c", "-e"), *given.implied, *operands, command.stdin or ""]
+    piped = command.stdin if command.stdin and command.stdin != TEXT else ""  # `cat a.sql | psql` is like `psql -f a.sql`
+    texts = [*given.values("-c", "-e"), *given.implied, *operands, piped]
     code = ";".join(re.sub(r"(?s)'[^']*+'|--[^\n]*+|/\*.*?(?:\*/|\Z)", " ", text) for text in texts)
     return [words for statement in dict.fromkeys(code.lower().split(";")) if (words := statement.split())]
 
@@ -146,7 +151,7 @@ def _is_rehearsal(command: Invocation) -> bool:
 def _opens_to_all(command: Invocation) -> int:
     given = command.arguments
     modes = given.operands[:1] if command.program == "chmod" else given.values("-m") if command.program in ("mkdir", "install") else []
-    for clause in ",".join(modes).split(","):
+    for clause in set(",".join(modes).split(",")):
         changes = clause.lstrip("ugoa")
         granted = "".join(part.partition("-")[0] for part in changes.replace("=", "+").split("+")[1:])
         if (clause.lstrip("+=").isdigit() and clause[-1] in "2367") or (set(clause.removesuffix(changes)) & {"o", "a"} and "w" in granted):
@@ -165,7 +170,7 @@ def _drops_data(words: list[str]) -> int:
 def _deletes_too_much(path: str, call: Call) -> int:
     if is_unknown(path):
         return MAYBE
-    while os.path.basename(path) in ("*", "**", ".*", ".git"):
+    while (name := os.path.basename(path)) == ".git" or ("*" in name and not name.lstrip(".").strip("*?[!^.]")):
         path = os.path.dirname(path)
     top = call.tree.top
     if is_within(top, path) or is_within(call.home, path) or is_within(path, f"{top}/.git/objects"):
@@ -186,7 +191,7 @@ def _touches_keys(access: Access, places: Places, protected: list[str]) -> bool:
         return False
     if access.use == NAMES and access.command is None:
         return False
-    patterns = (*(f"~/{name}" for name in KEYS), *(f"{folder}/identity" for folder in protected))
+    patterns = (*(f"~/{name}" for name in KEYS), *(f"/{folder}/identity" for folder in protected))
     from_above = access.use == READS_TREE and access.real not in _TEMPORARY
     return "/.ssh/" in access.path + "/" or any(places.reaches(pattern, access, from_above=from_above) for pattern in patterns)
 
@@ -199,10 +204,8 @@ def _written_rows(access: Access, places: Places, protected: list[str]) -> Itera
         is_task_tree = is_within(access.real, top) and is_within(top, f"{folder}/tasks")
         if (is_within(access.real.lower(), folder.lower()) and not is_task_tree) or (access.use >= MOVES and is_within(folder, access.real)):
             yield "hivemesh-home"
-    for row, names in WRITTEN.items():
-        if any(places.reaches(start + name, access) for name in names for start in (("",) if name[0] == "/" else ("**/", "~/", "./"))):
-            yield row
+    yield from (row for row, pattern in _WRITTEN_PATTERNS if places.reaches(pattern, access))
     for variable, names in _CONFIG_VARIABLES.items():
         folder = resolved(os.environ.get(variable, ""))
-        if folder.startswith("/") and any(places.reaches(f"{folder}/{name}", access) for name in names):
+        if folder.startswith("/") and any(places.reaches(f"/{folder}/{name}", access) for name in names):
             yield "agent-settings"

@@ -12,7 +12,7 @@ from node.gate.compiled import FACTS
 from node.gate.danger import ROWS, find_dangers, statements
 from node.gate.patterns import MAYBE, NO, YES, allows_command, match_command, match_url
 from node.gate.places import Places
-from node.gate.work_tree import WorkTree, resolved
+from node.gate.work_tree import resolved
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     Rule = dict[str, Any]
 
-MATCH_CPU_S = 0.2
+MATCH_CPU_S = 0.15
 """Processor seconds for matching one call; after them it asks."""
 QUOTED_CHARS_MAX = 200
 """Characters of a rule's text in a reason; the rest is cut."""
@@ -48,13 +48,16 @@ class Decider:
         facts: Reads the session's figures.
     """
 
-    def __init__(self, call: Call, compiled: dict[str, Any], repositories: RulesInForce, agent: str, facts: Callable[[], dict[str, Any]]) -> None:
+    def __init__(
+        self, call: Call, compiled: dict[str, Any], repositories: RulesInForce, agent: str, facts: Callable[[], dict[str, Any]]
+    ) -> None:
         self._call = call
         self._compiled = compiled
         self._repositories = repositories
         self._agent = agent
         self._read_facts = facts
         self._facts: dict[str, Any] | None = None
+        self._met: dict[tuple[str, int], list[Rule]] = {}
         self._scopes: list[dict[str, str | None]] = []
         self._allowing = [rule for rule in compiled["rules"] if rule["action"] == "allow"]
         sql = [Invocation(words[:16], "/") for command in call.commands for words in statements(command)[:200]]
@@ -69,14 +72,15 @@ class Decider:
         try:
             return self._caution() or self._allowance() or outcome("none", None, [], "")
         except TimeoutError:
-            return _unclear("it is too large to check")
+            denials = self._met.get(("deny", YES))
+            return _by_rules("deny", denials, "it matches") if denials else _unclear("it is too large to check")
 
     def _check_time(self) -> None:
         if time.thread_time() > self._until:
             raise TimeoutError
 
     def _caution(self) -> dict[str, Any] | None:
-        met: dict[tuple[str, int], list[Rule]] = {}
+        met = self._met
         for rule in (*self._repositories.rules.values(), *self._compiled["rules"]):
             if rule["action"] != "allow" and (result := self._match(rule)):
                 met.setdefault((rule["action"], result), []).append(rule)
@@ -143,7 +147,7 @@ class Decider:
             return YES if self._is_exact_path(rule, access) else NO
         if self._places.reaches(rule["path"], access):
             return YES
-        return MAYBE if rule["action"] == "deny" and access.use >= WRITES and is_unknown(access.path) else NO
+        return MAYBE if rule["action"] == "deny" and access.use >= WRITES and access.is_unknown else NO
 
     def _is_exact_path(self, rule: Rule, access: Access) -> bool:
         return access.real in (rule["path"], f"{self._call.tree.top}/{rule['path']}")
@@ -164,12 +168,14 @@ class Decider:
         if not (scoped := names & {"project", "branch"}):
             return True
         fitting = [all(scope[name] is not None and fits(rule[name], scope[name] or "") for name in scoped) for scope in self._scope()]
-        return all(fitting) if rule["action"] == "allow" and rule.get("exact") != "yes" else fitting[0] or (rule["action"] != "allow" and any(fitting))
+        if rule["action"] != "allow":
+            return any(fitting)
+        return fitting[0] if rule.get("exact") == "yes" else all(fitting)
 
     def _scope(self) -> list[dict[str, str | None]]:
         if not self._scopes:
             call = self._call
-            trees: list[WorkTree] = [call.tree, *(call.finder.nearest(resolved(folder)) for folder in {command.folder for command in call.commands})]
+            trees = [call.tree, *(call.finder.nearest(resolved(folder)) for folder in {command.folder for command in call.commands})]
             trees += [tree for access in call.accesses for tree in call.finder.around(access.real)[:1] if tree.git_dir]
             for tree in {tree.top: tree for tree in trees}.values():
                 self._scopes.append({"project": self._compiled["project"] or tree.project(), "branch": tree.branch()})
@@ -206,10 +212,7 @@ class Decider:
     def _allows(self, rule: Rule, part: Invocation | Access | None) -> bool:
         call = self._call
         if "words" in rule:
-            pattern = rule["words"][0]
-            if not isinstance(part, Invocation) or not call.literal or part.reads or part.writes or (pattern[0].isalnum() and pattern[0] not in part.words):
-                return False
-            covered = allows_command(self._with_home(pattern), part)
+            covered = isinstance(part, Invocation) and call.literal and not part.reads and not part.writes and self._allows_words(rule, part)
         elif "command" in rule:
             covered = self._is_exact_line(rule) and call.folder == call.cwd
         elif "path" in rule:
@@ -219,6 +222,20 @@ class Decider:
         else:
             covered = call.tool != "exec"
         return covered and ("tool" not in rule or _names_tool(rule, {call.tool.lower()})) and self._applies(rule)
+
+    def _allows_words(self, rule: Rule, command: Invocation) -> bool:
+        """Match a command itself, or its wrapper if the pattern goes on to the command's program, as ``uv run pytest*`` does."""
+        pattern = rule["words"][0]
+        if pattern[0].isalnum() and pattern[0].lower() not in self._programs:
+            return False
+        pattern, outer = self._with_home(pattern), command
+        while not allows_command(pattern, outer):
+            if outer.wrapper is None:
+                return False
+            outer = outer.wrapper
+        at = len(outer.words) - len(command.words)
+        is_named = at > 0 and outer.words[at:] == command.words and pattern[len(outer.assignments) + at :][:1] not in ([], ["*"])
+        return outer is command or is_named
 
     def _allows_path(self, rule: Rule, access: Access) -> bool:
         if is_unknown(access.real) or self._call.tool == "exec":
@@ -240,7 +257,7 @@ def _quoted(text: str) -> str:
 def _by_rules(verdict: str, rules: list[Rule], relation: str) -> dict[str, Any]:
     rule = rules[0]
     source, label = ("repository", "Unchecked text from the repository") if "file" in rule else ("rule", "Text of the user's rule")
-    why = f"{relation} {rule['id']}. {label}: {_quoted(rule.get('say', rule['text']))}"
+    why = f"{relation} {rule['id']}. {label}: {_quoted(rule.get('say') or rule['text'])}"
     return outcome(verdict, source, [(one["id"], one["text"]) for one in rules], why)
 
 

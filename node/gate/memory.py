@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 ENTRIES_MAX = 4000
-"""Repositories, and sessions, that are remembered; with more, those unused for longest are forgotten, but no lines of a repository that exists."""
+"""Repositories, and sessions, that are remembered; with more, the least recently used go, but no lines of a repository that exists."""
 UNUSED_S_MAX = 90 * 86_400
 """Seconds without use after which an entry is forgotten in the same way."""
 LOCK_S = 0.25

@@ -31,16 +31,22 @@ def match_command(pattern: list[str], command: Invocation) -> int:
     if first.lstrip("*").startswith("-"):
         return YES if _match_arguments(pattern, command) == YES else NO
     name = first.rpartition("/")[2].lower()
-    if "/" in first and "*" in name and not fits("*/" + normalised(first).lstrip("~/"), normalised(joined(command.folder, "".join(command.words[:1])))):
+    words, program = command.words + command.reads + command.writes, joined(command.folder, "".join(command.words[:1]))
+    if len(pattern) == 1 and first[:1] == "*" and any(fits(first.lower(), word.lower()) for word in words):
+        return YES
+    if "/" in first and "*" in name and not fits("*/" + normalised(first).lstrip("~/"), normalised(program)):
         return NO
-    if any(fits(name, spelling) for spelling in command.names):
-        return _match_arguments(pattern[1:], command)
-    return YES if first.startswith("*") and any(fits(" ".join(pattern).lower(), word.lower()) for word in command.words) else NO
+    if first[:1] == "*" and name.strip("*") and len(pattern) > 1:
+        name = name.lstrip("*")  # `*rm -rf*` is not meant for terraform
+    is_program = any(fits(name.removesuffix(":*"), spelling) for spelling in command.names)
+    return _match_arguments(pattern[1:], command) if is_program else NO
 
 
 def _match_arguments(pattern: list[str], command: Invocation) -> int:
     given = command.arguments
     words = [word.lstrip("*") if word.lstrip("*").startswith("-") else word for word in pattern if word != "*"]
+    if words and words[-1].endswith(":*") and (words[-1][0] == "-" or words[-1][:-2] in given.operands):
+        words[-1] = words[-1][:-2]  # Claude Code's way to write "and any further words"
     if command.program == "git" and words and (words[0].startswith("-") or fits(words[0], "".join(given.operands[:1]))):
         words = [*given.operands[:1], *words[not words[0].startswith("-") :]]  # options mean what the subcommand makes of them
     wanted = Arguments(command.program, [word.rstrip("*") if word[:1] == "-" and word[1:2].isalnum() else word for word in words])
@@ -56,9 +62,9 @@ def _subcommands(command: Invocation) -> list[str]:
     given, count = command.arguments, 1
     while count - 1 in given.doubtful:
         count += 1
-    front = command.words[: command.words.index(given.operands[0])] if given.operands and given.operands[0] in command.words else command.words
-    found = [word.lower() for word in given.operands[:count]]
-    return [*found, WORDS] if any(WORDS in word for word in front[1:]) and not (given.operands and front is command.words) else found
+    found = given.operands[:count]
+    first = next((word for word in command.words[1:] if WORDS in word or word in found), "")  # `git -C $X log` can be any subcommand
+    return [*found, *map(str.lower, found), first]
 
 
 def _operands(command: Invocation, position: int) -> list[str]:
@@ -104,6 +110,8 @@ def allows_command(pattern: list[str], command: Invocation) -> bool:
     words, is_open = [*command.assignments, *command.words], pattern[-1].endswith("*")
     fixed = pattern[:-1] if pattern[-1] == "*" else pattern
     program = len(command.assignments)
+    if "=" in "".join(command.words[:1]):
+        return False
     if len(words) < len(fixed) or (len(words) > len(fixed) and not is_open) or (program and len(fixed) <= program):
         return False
     for position, (ours, theirs) in enumerate(zip(fixed, words, strict=False)):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 
 from hive.commands.file_arguments import MOVES, WRITES_TREE
-from hive.commands.placeholders import is_unknown
 from node.gate.call import Access
 from node.gate.patterns import match_path
 from node.gate.work_tree import is_within, resolved
@@ -29,37 +28,44 @@ class Places:
         self.home = home
         self.tops = list(dict.fromkeys(tops))
         self._anchors: dict[str, list[tuple[str, str, str]]] = {}
+        self._needles: dict[str, str] = {}
+        self._steps = 0
 
     def reaches(self, pattern: str, access: Access, *, from_above: bool = False) -> bool:
         """Match widely: by the path's name or its target, in any case, or by a change of a whole folder above."""
-        self.check_time()
-        paths = {access.path.lower(), access.real.lower()}
-        if pattern.startswith("**/") or ("/" not in pattern.rstrip("/") and pattern.rstrip("/") not in ("~", "")) or is_unknown(access.path):
-            return self._reaches_anywhere(pattern.lower().removeprefix("~"), paths)
-        for base, folder, rest in self._anchored(pattern):
-            folder = folder.lower()
-            for path in paths:
-                if is_within(path, folder) and match_path(rest.lower(), path[len(folder) :]):
+        self._steps += 1
+        if not self._steps % 32:
+            self.check_time()
+        if pattern not in self._anchors:
+            self._anchors[pattern] = self._anchored(pattern)
+            self._needles[pattern] = max(pattern.lower().lstrip("~").replace("/", "*").split("*"), key=len)
+        anchors = () if access.is_unknown else self._anchors[pattern]
+        for path in access.folded:
+            if not anchors and self._needles[pattern] in path and self._reaches_anywhere(pattern, path):
+                return True
+            for base, folder, rest in anchors:
+                if path.startswith(folder) and match_path(rest, path[len(folder) :]):
                     return True
-                takes_all = from_above or access.use >= MOVES or (access.use == WRITES_TREE and len(path) > len(base))
-                if takes_all and is_within(folder, path):
+                if folder.startswith(path) and (from_above or access.use >= MOVES or (access.use == WRITES_TREE and len(path) > len(base) + 1)):
                     return True
         return False
 
-    def _reaches_anywhere(self, pattern: str, paths: set[str]) -> bool:
-        """Match at any depth; the names of the folders above the session's tree do not count."""
-        needle = max(pattern.replace("/", "*").split("*"), key=len)
+    def _reaches_anywhere(self, pattern: str, path: str) -> bool:
+        """Match at any depth; for a single name, the folders above the session's tree do not count."""
+        self.check_time()
         top = self.tops[0].lower() + "/" if "/" not in pattern.strip("*/") else ""
-        return any(needle in path and match_path("**/" + pattern, (path + "/").removeprefix(top)) for path in paths)
+        return match_path("**/" + pattern.lower().removeprefix("~"), path.removeprefix(top))
 
     def _anchored(self, pattern: str) -> list[tuple[str, str, str]]:
-        """Split a pattern into base, literal folder and rest, for each base that it can have."""
-        if pattern not in self._anchors:
-            start, rest = _split(pattern)
-            bases = [self.home] if pattern[0] == "~" else ["", *self.tops] if pattern[0] == "/" else self.tops
-            folders = [(base, f"{base.rstrip('/')}/{start}".rstrip("/") or "/") for base in bases]
-            self._anchors[pattern] = [(base, path, rest) for base, folder in folders for path in {folder, _target(base, start, folder)}]
-        return self._anchors[pattern]
+        """Split a pattern into base, literal folder and rest, for each base; one that matches at any depth has none.
+
+        ``/a`` may also mean the top of a tree, ``//a`` cannot.
+        """
+        if pattern.startswith("**/") or ("/" not in pattern.rstrip("/") and pattern.rstrip("/") not in ("~", ".", "")):
+            return []
+        start, rest = _split(pattern)
+        bases = [self.home] if pattern[0] == "~" else [""] if pattern[:2] == "//" else ["", *self.tops] if pattern[0] == "/" else self.tops
+        return [(base, folder.lower().rstrip("/") + "/", rest.lower()) for base in bases for folder in _spellings(base.rstrip("/"), start)]
 
     def holds(self, pattern: str, path: str) -> bool:
         """Match a resolved path strictly; a relative pattern covers only the session's own tree, and not its ``.git``."""
@@ -78,12 +84,13 @@ def _split(pattern: str) -> tuple[str, str]:
     return "/".join(parts[:literal]), "/".join(parts[literal:])
 
 
-def _target(base: str, start: str, folder: str) -> str:
-    """Resolve a pattern's folder; most have no link, which is quicker to see."""
+def _spellings(base: str, start: str) -> list[str]:
+    """List a pattern's folder, and its target if there is a link in it."""
+    folder = f"{base}/{start}"
     for name in start.split("/"):
         base += "/" + name
         if not os.path.lexists(base):
             break
         if name == ".." or os.path.islink(base):
-            return resolved(folder)
-    return folder
+            return [folder, resolved(folder)]
+    return [folder]

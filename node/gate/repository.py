@@ -50,10 +50,10 @@ class RulesInForce:
     def __init__(self, gate_dir: str, *, remember: bool, built_in: dict[str, Any] | None = None) -> None:
         self._gate_dir = gate_dir
         self._remember = remember
-        self._built_in = built_in or {"rules": [], "broken": [], "versions": {}}
+        self._built_in = built_in or {"rules": [], "versions": {}}
         self._until = time.monotonic() + GIT_S
         self.rules: dict[str, dict[str, Any]] = {rule["text"]: rule for rule in self._built_in["rules"]}
-        self.broken: list[dict[str, Any]] = list(self._built_in["broken"])
+        self.broken: list[dict[str, Any]] = []
         self.tops: list[str] = []
 
     def add_session(self, agent: str, session: str, trees: list[WorkTree]) -> None:

@@ -48,9 +48,9 @@ class Gate:
     def verdict(self, subject, tool: str = "Bash", **options) -> str:
         return self.check(subject, tool, **options)["verdict"]
 
-    def other_than(self, verdict: str, lines) -> dict[str, str]:
+    def other_than(self, verdict: str, lines) -> list[str]:
         """The lines that get another verdict, each with its reason."""
-        return {line: found["reason"] or "none" for line in lines if (found := self.check(line))["verdict"] != verdict}
+        return [f"{line}: {found['reason']}" for line in lines if (found := self.check(line))["verdict"] != verdict]
 
 
 def corpus(name: str) -> list[str]:

@@ -22,7 +22,7 @@ LINES_MAX = 2000
 """Rules of the setting, or of one repository; more are an invalid setting, or make the repository's file count as broken."""
 ACTIONS = ("deny", "ask", "allow", "when")
 STATUSES = ("needs_you", "your_turn", "working", "limited", "stuck", "ended", "unknown")
-HEALTH = ("context", "loop", "errors", "spike", "no_edits", "rereads", "cache", "stuck", "conflict", "retrying", "died", "unguarded")
+HEALTH = ("context", "loop", "errors", "spike", "no_edits", "rereads", "cache", "stuck", "conflict", "retrying", "died", "unguarded", "api_error")
 
 _FACTS = ("status", "health", "cost_usd", "context_pct", "errors", "conflict")
 _SCOPE = ("project", "branch", "agent")
@@ -51,7 +51,8 @@ _FORMS = {
 """Pairs whose case means nothing: the valid values as a regular expression, and in words."""
 _QUOTED = r""""(?:[^"\\]|\\.)*+"|'[^']*+'"""
 _WORD = re.compile(rf"""\s*+((?:[^\s"']|{_QUOTED})++)""")
-_SECRET = re.compile(rf"""(?i)(["']?)((?:webhook|ntfy)[:=])\s*+(?:{_QUOTED}|\S)*+|\bhttps?://[^\s"']*+""")
+_URL = r"""(?:\bhttps?:/|(?<![\w./~-])[\w-]++(?:\.[\w-]++)++(?::\d++)?)/[^\s"']*+"""
+_SECRET = re.compile(rf"""(?i)(["']?)((?:webhook|ntfy)[:=])\s*+(?:{_QUOTED}|\S)*+|{_URL}""")
 
 
 class Rule:
@@ -235,6 +236,8 @@ def _check_together(action: str, pairs: dict[str, str]) -> None:
         return
     if not pairs.keys() & _CONDITIONS:
         raise ValueError("it needs a condition such as command=, path= or tool=")
+    if pairs.get("exact") != "yes" and re.search(r"^(!|\$\{?HOME)|[?\\]|\{[^{},]*+,", pairs.get("path", "")):
+        raise ValueError("path knows only /, *, ** and ~; write a line for each alternative")
     if "exact" in pairs and not pairs.keys() & {"command", "path", "url"}:
         raise ValueError("exact needs command=, path= or url=")
     if action == "allow" and len(pairs.keys() & {"command", "path", "url"}) > 1:

@@ -98,7 +98,8 @@ class _File:
     def _read_denials(self, text: str, key: str, values: list[object]) -> None:
         for value in values[: LINES_MAX + 1 - self.lines]:
             if isinstance(value, str):
-                line = format_rule("deny", {key.lower()[:-1]: pattern_from_substring(value)})
+                names_file = key.lower() == "commands" and " " not in value and ("." in value or "/" in value)
+                line = format_rule("deny", {key.lower()[:-1]: f"*{value.lstrip('~')}*" if names_file else pattern_from_substring(value)})
                 self.read_line(_line_of(text, f'"{value}"', f"'{value}'", key), line, invalid="ignored")
             else:
                 self._note("broken", _line_of(text, key), key, f"{key} must be a list of texts")

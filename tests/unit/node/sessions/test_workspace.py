@@ -3,8 +3,9 @@ import subprocess
 
 import pytest
 
+from node.gate.work_tree import FILE_BYTES_MAX
 from node.sessions.summary import Workspace
-from node.sessions.workspace import FILE_BYTES_MAX, read_place
+from node.sessions.workspace import read_place
 
 
 def git(folder, *arguments):
