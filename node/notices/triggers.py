@@ -172,8 +172,10 @@ def _follow(watch: _Watch, trigger: Trigger, row: Row, sent: Sent | None, now: N
     if not trigger.holds(row):
         watch.period = None
         return
-    since_ms = parse_rfc3339_ms(row["since"] or "") or 0 if "status" in trigger.pairs else 0
-    if watch.period is not None and since_ms <= watch.period.since_ms + SAME_MS:
+    since_ms = (parse_rfc3339_ms(row["since"] or "") or 0) if "status" in trigger.pairs else 0
+    # The turn that a text starts may begin and end between two looks.
+    same_ms = 0 if trigger.kind == "say" and row.get("status_source") == "hook" else SAME_MS
+    if watch.period is not None and since_ms <= watch.period.since_ms + same_ms:
         return
     watch.period = period = _Period(since_ms, now.steady_s + trigger.wait_s, sent is not None and since_ms == sent.since_ms != 0)
     watched_s = now.steady_s - watch.first_s

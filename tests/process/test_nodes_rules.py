@@ -1,4 +1,4 @@
-"""Rules, notices and the old programs' command lines on real nodes."""
+"""Rules, notices and the old programs' command lines on real nodes (``node.api.rules``, ``node.cli.agents.notify``)."""
 
 from __future__ import annotations
 
@@ -248,7 +248,8 @@ def test_the_old_lines_that_need_real_nodes(network: Network):
             for line, printed in WITH_NODES.items():
                 words = [values.get(word, word) for word in shlex.split(line)]
                 stays, out = bool({"--foreground", "serve", "--headless"} & set(words)), node.user / "out"
-                with out.open("w") as file, subprocess.Popen(node.words(*words), env=node.environ, cwd=shop, stdin=subprocess.DEVNULL, stdout=file, stderr=file) as command:
+                place = {"env": node.environ, "cwd": shop, "stdin": subprocess.DEVNULL}
+                with out.open("w") as file, subprocess.Popen(node.words(*words), **place, stdout=file, stderr=file) as command:
                     try:
                         until(line, lambda: command.poll() is not None or (stays and printed in out.read_text().partition("\n")[2]))
                         assert command.poll() in ((None,) if stays else (0, 1) if "doctor" in line else (0,)), out.read_text()

@@ -119,7 +119,7 @@ def test_init_follows_no_link_of_a_clone(user):
     assert not (user.folder / "rules").exists()
 
 
-@pytest.mark.parametrize("then", [f"webhook:{URL}", f'ntfy:"{URL}"', f'"run:curl {URL}"'])
+@pytest.mark.parametrize("then", [f"webhook:{URL}", f'ntfy:"{URL}"', f'"run:curl {URL}"', 'run:"curl -d x ntfy.invalid/SECRET"'])
 def test_next_29_no_answer_or_error_shows_a_url(user, then):
     line = f"when status=ended then={then}"
     user.run("rules add -", stdin=f"\ufeff{line}\r\n")

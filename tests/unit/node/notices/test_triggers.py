@@ -123,6 +123,11 @@ def test_nothing_is_said_to_a_session_before_its_first_turn():
     assert not Lines("status=your_turn then=say:more").at(0, row("your_turn", last_words=None))
 
 
+def test_say_follows_turns_that_are_too_short_to_be_seen():
+    lines = Lines("status=your_turn then=say:more times=3")
+    assert [len(lines.at(at, row("your_turn", at, status_source="hook"))) for at in (0, 0.25, 0.25, 0.5, 0.75)] == [1, 1, 0, 1, 0]
+
+
 def test_the_memory_is_bounded(monkeypatch):
     monkeypatch.setattr(triggers, "REMEMBERED_MAX", 3)
     lines = Lines(NEEDS)
