@@ -13,6 +13,7 @@ import hashlib
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from operator import itemgetter
 from typing import Any
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
@@ -156,6 +157,10 @@ class Subagent:
     last_ms: int
     ended_ms: int | None
     state: TranscriptState
+
+
+_Reply = tuple[bytes, int, ReadPosition, TokenUsage]
+"""Key of a reply, id and position of its file, and its usage."""
 
 
 def source_id(agent: str, call_id: str) -> bytes:
@@ -321,12 +326,14 @@ def commit_readings(connection: Connection, readings: Iterable[FileReading], now
     """
     found = 0
     losers: set[Key] = set()
+    replies: list[_Reply] = []
     for reading in readings:
-        file_id = _put_file(connection, reading)
-        for usage in _put_new_usages(connection, file_id, reading):
-            losers |= _put_usage(connection, file_id, reading.position, usage)
+        file_id, position = _put_file(connection, reading), reading.position
+        replies += [(message_key(position.agent, position.session, usage.message_id), file_id, position, usage) for usage in reading.usages]
         for decision in reading.decisions:
             found += _put_decision(connection, decision)
+    for reply in _put_new_usages(connection, replies):
+        losers |= _put_usage(connection, *reply)
     if found:
         _bound_decisions(connection, now_ms)
     return found, losers
@@ -359,26 +366,25 @@ def _count_session(connection: Connection, agent: str, session: str, last_ms: in
     )
 
 
-def _put_new_usages(connection: Connection, file_id: int, reading: FileReading) -> list[TokenUsage]:
-    """Count the replies that no file has had before, which are nearly all, in bulk; returns the others."""
-    agent, own = reading.position.agent, reading.position.session
+def _put_new_usages(connection: Connection, replies: list[_Reply]) -> list[_Reply]:
+    """Count the replies that no file has had before, by key, so that each page is written once; returns the others."""
     new: dict[tuple[str, str, str], list[tuple[int, ...]]] = {}
     known, cursor = [], connection.cursor()
-    for usage in reading.usages:
-        total = (agent, usage.session or own, usage.model)
+    for reply in sorted(replies, key=itemgetter(0)):
+        key, file_id, position, usage = reply
+        total = (position.agent, usage.session or position.session, usage.model)
         counts = (usage.input, usage.output, usage.cache_read, usage.write_5m, usage.write_1h)
-        key = message_key(agent, own, usage.message_id)
         cursor.execute("INSERT OR IGNORE INTO messages VALUES(?,?,?,?,?,?,?,?,?,?)", (key, file_id, *total, *counts))
         if connection.changes():
             new.setdefault(total, []).append(counts)
         else:
-            known.append(usage)
+            known.append(reply)
     for total, rows in new.items():
         _add_total(connection, total, list(map(sum, zip(*rows, strict=True))))
     return known
 
 
-def _put_usage(connection: Connection, file_id: int, position: ReadPosition, usage: TokenUsage) -> set[Key]:
+def _put_usage(connection: Connection, key: bytes, file_id: int, position: ReadPosition, usage: TokenUsage) -> set[Key]:
     """Count a known reply for the session that got it first, whichever file is read first.
 
     Resumed and forked sessions start with a copy of their parent's replies. Newer agents name the parent there; else
@@ -387,7 +393,6 @@ def _put_usage(connection: Connection, file_id: int, position: ReadPosition, usa
     Returns:
         The session that the reply was counted for until now, if it was another one.
     """
-    key = message_key(position.agent, position.session, usage.message_id)
     session = usage.session or position.session
     new = (usage.input, usage.output, usage.cache_read, usage.write_5m, usage.write_1h)
     rows: list[Any] = connection.execute(
