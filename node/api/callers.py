@@ -20,14 +20,14 @@ from node.sessions.workspace import read_place
 from node.tasks.state.task import Task
 
 
-def project_of_sessions(sessions: Sequence[SessionBody], stated: str) -> str | None:
+def project_of_sessions(sessions: Sequence[SessionBody], stated: str, *, shared: bool) -> str | None:
     """Return the project of a call from a process with these sessions; None if it may be one of several.
 
-    Codex runs the commands of many sessions from one process. The session that a caller states is believed only
-    while no session of another project is in a turn.
+    Codex runs the commands of many sessions from one ``shared`` process, which may have sessions that are not known
+    yet. The session that a caller states is believed only while it is in a turn, and none of another project is.
     """
     projects = {body.project for body in sessions}
-    if len(projects) > 1:
+    if shared or len(projects) > 1:
         busy = [body for body in sessions if body.status not in ("your_turn", "limited")]
         projects = {body.project for body in busy} if any(body.session == stated for body in busy) else set()
     return projects.pop() if len(projects) == 1 and NO_PROJECT not in projects else None
@@ -69,13 +69,14 @@ class Callers:
         return [process.key for pid in self.watcher.pids() for process in read_chain(pid, depth_max=1)]
 
     def _project(self, agent: CallingAgent) -> str | None:
+        pids = agent.process.pid, agent.server
         sessions = [
             replace(state.body, project=self._first_project(state.body))
             for state in self.watcher.listed()
-            if state.alive and (found := self.watcher.process_of(state.body.agent, state.body.session)) and found.pid == agent.process.pid
+            if state.alive and (found := self.watcher.process_of(state.body.agent, state.body.session)) and found.pid in pids
         ]
-        if sessions:
-            return project_of_sessions(sessions, agent.session)
+        if sessions or agent.server:
+            return project_of_sessions(sessions, agent.session, shared=bool(agent.server))
         if agent.folder:
             return read_place(agent.folder).project
         return self._task_project(agent.task) if agent.task else None

@@ -33,11 +33,6 @@ def row_for(call: Call, row: FleetRow) -> FleetRow:
     return row if call.may_read(row["project"]) else names_and_status(row)
 
 
-def row_json(row: FleetRow) -> FleetRow:
-    """Return a row without the mark that only the filter needs."""
-    return {key: value for key, value in row.items() if key != "overdue"}
-
-
 @dataclass(slots=True)
 class FleetHandlers:
     """Handlers of ``fleet``.
@@ -85,7 +80,7 @@ class FleetHandlers:
         """Filter only what the caller may read, so that a filter reveals nothing else."""
         now_ms = self.read_clock().wall_ms
         readable = (row_for(call, row) for row in self.rows())
-        return [row_json(row) for row in readable if wanted.selects(row, now_ms)]
+        return [row for row in readable if wanted.selects(row, now_ms)]
 
     def _filter(self, call: Call) -> FleetFilter:
         named, focus = call.optional_text("node", bytes_max=256), call.optional_text("focus")

@@ -10,13 +10,13 @@ from typing import TypeVar
 import trio
 
 from mesh.base.clock import parse_rfc3339_ms, rfc3339
-from mesh.base.codec import encode
+from mesh.base.codec import Struct, encode
 from mesh.base.errors import Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Channels, Member
 from mesh.records.kinds import PRESENCE, SESSION
 from node.agents.transcript import encodable
-from node.api.fleet import WATCH_S_MAX, WATCH_S_MIN, FleetHandlers, row_for, row_json
+from node.api.fleet import WATCH_S_MAX, WATCH_S_MIN, FleetHandlers, row_for
 from node.api.fleet_filter import FleetRow
 from node.control.call import Call
 from node.control.server import VerbHandler
@@ -90,7 +90,7 @@ class SessionHandlers:
         """Describe a session: this machine's in full, another machine's as it was published."""
         target = self._readable(call)
         found = await self.conversations.describe(target.agent, target.session) if self._is_here(target) else {}
-        return {**found, "session": target.session, "agent": target.agent, "state": target.row and row_json(target.row)}
+        return {**found, "session": target.session, "agent": target.agent, "state": target.row}
 
     async def recent(self, call: Call) -> object:
         """Return the latest events of a session, one line each."""
@@ -124,7 +124,7 @@ class SessionHandlers:
                 if trio.current_time() - missing_s >= MISSING_S:
                     row = last | _ENDED
                 if row and not obstacle and row["status"] not in _BUSY:
-                    return row_json(row_for(call, row))
+                    return row_for(call, row)
                 last = row or last
                 if obstacle and obstacle != told:
                     await call.event({"kind": "note", "text": f"{obstacle}; still waiting"})
@@ -183,7 +183,7 @@ class SessionHandlers:
             raise Usage(f"{target.machine.name}, which has this session, is no longer in the mesh")
         return await ask_machine(self.channels, member, request, expected)
 
-    async def _answer(self, request: SessionRequest) -> Sequence[object]:
+    async def _answer(self, request: SessionRequest) -> Sequence[Struct]:
         key = request.agent, request.session
         if isinstance(request, AskTurns):
             return await self.conversations.last_parts(*key, request.subagent, request.count)

@@ -115,7 +115,7 @@ class Call:
             Refused: The caller is an agent that does not work in this project.
         """
         if self.agent is not None and not self.may_read(project):
-            own = f"{what} is not of {self.agent.project}" if self.agent.project else "the project of the calling one is not known"
+            own = f"{what} is not of {self.agent.project}" if self.agent.project else "the project of the calling one is not certain at the moment"
             raise Refused(f"an agent reads only its own project, and {own}", reason="agent_caller", hint=RUN_IT_YOURSELF)
 
     def text(self, name: str, *, bytes_max: int = 1024) -> str:

@@ -133,7 +133,9 @@ class CallingAgent:
         process: Its process; the topmost one if an agent started another.
         task: Id of the delegated task to which the caller belongs; empty for an agent's session on this machine.
         folder: Working folder of the agent's own process, which a ``cd`` in its shell does not change. Empty for a
-            task, and if the agent's process has ended.
+            task, below a server, and if the agent's process has ended.
+        server: Process id of Codex's server among the caller's parents, or 0. It runs the commands of many sessions,
+            and its folder and parents are those of the terminal that happened to start it.
         session: Id of the session as the caller's environment states it, which is no proof.
         project: The only project whose texts it may read; None if that is not known, and it may read none.
     """
@@ -141,6 +143,7 @@ class CallingAgent:
     process: ProcessKey
     task: str = ""
     folder: str = ""
+    server: int = 0
     session: str = ""
     project: str | None = None
 
@@ -208,7 +211,15 @@ class CallerGuard:
         option = next((option for name, option in USER_OPTIONS.get(verb, {}).items() if args.get(name)), "")
         if option:
             judge(f"{verb} {option}", chain, sessions, self.own_agents)
-        return replace(agent, folder=self._folder(agent, chain, sessions))
+        server = next((process.key.pid for process in reversed(chain) if process.agent and self._is_server(process.key.pid)), 0)
+        return replace(agent, server=server, folder="" if server else self._folder(agent, chain, sessions))
+
+    def _is_server(self, pid: int) -> bool:
+        try:
+            with open(f"{self.proc}/{pid}/cmdline", "rb") as file:
+                return b"app-server" in file.read(ENVIRON_BYTES_MAX).split(b"\0")
+        except OSError:
+            return False
 
     def _folder(self, agent: CallingAgent, chain: Sequence[Process], known: Collection[ProcessKey]) -> str:
         """Return the working folder of an agent's process; empty if that is a task's executor, or a command whose agent has ended."""

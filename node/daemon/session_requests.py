@@ -11,6 +11,7 @@ from typing import TypeVar
 
 import trio
 
+from mesh.base.codec import Struct
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, NOT_SERVED, Channel, Channels, Incoming, Member
 from node.messages.sessions import (
@@ -27,7 +28,7 @@ READERS_MAX = 4
 """Requests of other machines that are answered at the same time; further ones wait."""
 
 T = TypeVar("T")
-Answer = Callable[[SessionRequest], Awaitable[Sequence[object]]]
+Answer = Callable[[SessionRequest], Awaitable[Sequence[Struct]]]
 """Returns the messages that answer a request about a session of this machine."""
 
 _log = logging.getLogger(__name__)

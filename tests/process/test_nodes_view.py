@@ -20,10 +20,11 @@ from mesh.base.db import Database
 from mesh.replica import store
 from node.cli.client import call
 from node.home.paths import find_home
-from node.hooks.command import hook_argv
+from node.hooks.command import hook_argv, hooks_config
+from tests.fakes.agents import needs, open_agents
 from tests.fakes.screens import Screen, Terminal
 from tests.fakes.transcripts import Claude, process_note, start_of
-from tests.process.nodes import Node, git, open_network, repository, until
+from tests.process.nodes import ROOT, Node, git, open_network, repository, until
 from tests.released.installation import RELEASED, Installation
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
@@ -304,3 +305,40 @@ def test_wait_outlasts_restarts_of_both_nodes_and_reports_a_death(world: World) 
     agent.process.wait()
     ran = laptop.finish(waiting, code=1)
     assert (ran.out, "died" in ran.err) == ("ended\n", True)
+
+
+@pytest.mark.soak
+@needs("claude", "codex", "tmux")
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_next_24_a_real_agent_keeps_its_project_wherever_it_goes(tmp_path: Path, agent: str) -> None:
+    with open_network(tmp_path) as network, open_agents(laptop := network.node("laptop")) as agents:
+        shop, vault = repository(laptop), repository(laptop, "vault")
+        write_session(laptop, "of-shop", shop, "the tax")
+        write_session(laptop, "of-vault", vault, CANARY)
+        show = f"PYTHONPATH={ROOT} {shlex.join(laptop.words())} session show"
+        (shop / "read.sh").write_text(f"cd ../vault; for one in shop vault; do {show} of-$one; done >../said 2>&1")
+        laptop.up()
+        agents.install_hooks(agent, hooks_config(find_home(str(laptop.home), {}), agent))
+        if agent == "codex":  # The terminal in the other project starts the server that runs the commands of both.
+            other = agents.terminal(agent, vault)
+            other.prompt("SAY idle")
+            other.wait_said("idle")
+            until("the other session is idle", lambda: "your_turn" in statuses(laptop, project="vault").values())
+        terminal = agents.terminal(agent, shop)
+        terminal.prompt(f"{'DO' if agent == 'claude' else 'ESCALATE'} sh read.sh", "SAY read")
+        until("it asks", lambda: "needs_you" in statuses(laptop, project="shop").values())
+        terminal.answer()
+        terminal.wait_said("read")
+        said = (laptop.user / "said").read_text()
+        assert ("please, the tax" in said, "only its own project" in said, CANARY in said) == (True, True, False), said
+        (session,) = (name for name in statuses(laptop, project="shop") if name != "of-shop")
+        laptop.run("say", session, "SAY once more")
+        assert laptop.ask("wait", session)["last_words"] == "once more"
+
+
+@pytest.mark.soak
+def test_a_task_goes_on_when_wait_runs_out_of_time(world: World) -> None:
+    task = world.laptop.ask("run", "mini", "--no-tree", "--detach", "--", "sleep", "600")["task"]
+    assert "goes on" in world.laptop.run("wait", task, "--timeout", "1s", code=124).err
+    world.laptop.ask("cancel", task)
+    world.laptop.run("wait", task, "--timeout", "99999w", code=130)

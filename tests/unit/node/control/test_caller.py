@@ -171,6 +171,18 @@ def test_agents_submit_work_without_the_options_of_users(tmp_path):
     assert CallerGuard(frozenset({ProcessKey(5, 50)}), proc).admit("run", {"yes": True}, 5, tuple) is None, "it created this home"
 
 
+def test_next_24_the_folder_is_the_agents_own_and_none_below_a_shared_server(tmp_path):
+    proc = make_proc(tmp_path, (1, 0, b""), (5, 1, b""), (7, 5, b""), (9, 7, b"CODEX_THREAD_ID=t\0"))
+    for pid, folder in ((5, "/shop"), (7, "/shop"), (9, "/vault")):
+        (tmp_path / f"{pid}/cwd").symlink_to(folder)
+    stat = tmp_path / "7/stat"
+    stat.write_text(stat.read_text().replace("a) b) ( ", "codex"))
+    guard = CallerGuard(frozenset(), proc)
+    assert guard.admit("fleet", {}, 9, tuple) == CallingAgent(ProcessKey(7, 70), folder="/shop", session="t")
+    (tmp_path / "7/cmdline").write_bytes(b"codex\0app-server\0")
+    assert guard.admit("fleet", {}, 9, tuple) == CallingAgent(ProcessKey(7, 70), server=7, session="t")
+
+
 async def test_every_operation_is_listed_as_privileged_or_harmless(tmp_path, monkeypatch):
     """SECURITY 3: a new verb is refused to agents, or somebody has written here that it gives nothing away."""
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -180,7 +192,7 @@ async def test_every_operation_is_listed_as_privileged_or_harmless(tmp_path, mon
     async with open_node(home, load_settings(home, {"HOME": str(tmp_path)}, {}), {}, trio.Event()) as inside:
         verbs = set(inside.verbs)
     reading = "expel.plan mesh.rotate.plan mesh.approve.plan mesh.promote.plan status peers mesh.show mesh.identity invite.state invite.list"
-    reading += " discover hive.status hive.lessons hive.show access.list doctor"
+    reading += " discover inbox.hooks hive.status hive.lessons hive.show access.list doctor"
     own_project = "fleet session.show session.recent session.turns session.wait tasks task logs wait diff inbox events"
     working = "run run_with_input input delegate say retry cancel apply rules.add"
     assert verbs - PRIVILEGED == {*reading.split(), *own_project.split(), *working.split()}
