@@ -110,6 +110,8 @@ def _running(evidence: Evidence, now_ms: int) -> Status:
         status = replace(status, word="working")
     if status.source == "hook" and _agent_disagrees(status, life, hooks):
         status = _with_subagents(by_files(seen, life, evidence.last_active_ms, now_ms), [sub.status for sub in subagents])
+    if status.word == "your_turn" and life.word and _hands_over(hooks, now_ms):
+        status = replace(status, word="working", source="hook")
     if status.word == "your_turn" or status.source == "transcript":
         if limit_reached(seen, now_ms):
             status = Status("limited", seen.event_ms or evidence.last_active_ms)
@@ -145,7 +147,8 @@ def _has_ended(call: HookCall, seen: TranscriptState) -> bool:
     if any(finished.call_id == call.call_id for finished in seen.finished):
         return True
     candidates = (other for other in seen.pending if other.call_id == call.call_id or other.at_ms <= call.at_ms)
-    return (seen.event_ms or 0) > call.at_ms and all(other.detached and other.subject != call.subject for other in candidates)
+    waits = any(not other.detached or (call.asked_ms and other.subject == call.subject) for other in candidates)
+    return (seen.event_ms or 0) > call.at_ms and not waits
 
 
 def _agent_disagrees(status: Status, life: Life, hooks: HookState) -> bool:
@@ -153,6 +156,14 @@ def _agent_disagrees(status: Status, life: Life, hooks: HookState) -> bool:
     if life.word == "waiting":  # Sub-agents go on behind a dialog, so their events do not make it old.
         return status.word != "needs_you" and (life.word_ms or 0) > hooks.answered_ms
     return _AGENT_WORDS.get(life.word or "", status.word) != status.word and (life.word_ms or 0) > hooks.last_ms
+
+
+def _hands_over(hooks: HookState, now_ms: int) -> bool:
+    """Return whether a sub-agent has just ended after the turn; Claude Code is idle for a moment before it takes the result."""
+    main = hooks.actors.get(MAIN)
+    if main is None or main.working:
+        return False
+    return any(sub.role and not sub.working and sub.last_ms > max(main.last_ms, now_ms - SETTLE_MS) for sub in hooks.actors.values())
 
 
 def _with_subagents(own: Status, subagents: Sequence[Status]) -> Status:

@@ -205,7 +205,7 @@ def _moved(state: HookState, signal: Signal, *, working: bool, calls: tuple[Hook
     """Set what the signal's actor does."""
     old = state.actors.get(signal.actor) or Actor(working, signal.at_ms, signal.at_ms)
     answered = _asking(calls) < _asking(old.calls)
-    since_ms = signal.at_ms if answered or old.working != working else old.since_ms
+    since_ms = signal.at_ms if answered or old.working != working or signal.name == "UserPromptSubmit" else old.since_ms
     last_ms = old.last_ms if signal.name == ANSWERED else signal.at_ms
     role = signal.role or old.role or ("" if signal.name == "SubagentStart" else old.role)
     actors = {**state.actors, signal.actor: Actor(working, since_ms, last_ms, calls[-PENDING_MAX:], role)}

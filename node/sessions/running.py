@@ -71,7 +71,7 @@ class RunningSessions:
                 process = loaded.pop(key, None) or AgentProcess(*key, pid, terminals[pid].life)
                 found[key] = replace(process, life=replace(process.life, terminal_pid=pid, typing=terminals[pid].life.typing))
         for key, process in loaded.items():
-            if self._listing.knows(key):
+            if self._listing.knows(key) and self._listing.folders(key):
                 evidence = replace(self._listing.evidence(key), life=process.life)
                 if fold(evidence, now_ms).word in ("your_turn", "limited", "ended"):
                     found[key] = replace(process, life=_CLOSED)

@@ -101,7 +101,7 @@ class _Session:
     @property
     def used(self) -> bool:
         """True if somebody spoke in it or a model answered; agents also write transcripts without either."""
-        return bool(self.stored.seen.turns or self.stored.totals or self.hooks.used)
+        return bool(self.stored.seen.turns or self.stored.seen.turn_ms or self.stored.totals or self.hooks.used)
 
 
 class Listing:
@@ -246,18 +246,19 @@ class Listing:
         """Return the sessions of the last :meth:`update`."""
         return self._listed
 
-    def update(self, places: Mapping[str, Workspace], now_ms: int, only: Key | None = None) -> bool:
+    def update(self, places: Mapping[str, Workspace], now_ms: int, only: Key | None = None, besides: Collection[Key] = ()) -> bool:
         """Compute the state of every session, or of one.
 
         Args:
             places: Project and branch by folder; a session whose folder is missing gets no project.
             now_ms: This machine's clock.
             only: The one session whose evidence has changed.
+            besides: Sessions whose files have yet to be read.
 
         Returns:
             True if the list has changed.
         """
-        for key in [only] if only else self._sessions:
+        for key in [only] if only else self._sessions.keys() - besides:
             self._build(key, self._sessions[key], places, now_ms)
         if only is None:
             oldest_ms = self.oldest_ms(now_ms)
@@ -296,7 +297,7 @@ class Listing:
             status = replace(recalled, subagents=status.subagents)
         session.status = status
         session.settled = status.word == "ended" and now_ms - session.active_ms > UNKNOWN_MS + 2 * CONFLICT_MS
-        if not (session.used or (status.word != "ended" and (session.alive or session.hooks.actors))):
+        if not (session.used or (status.word != "ended" and ((session.alive and session.note) or session.hooks.actors))):
             session.built = None
             return
         found = {"unguarded": self.guard.is_unguarded(key, evidence, now_ms), "conflict": key in self._conflicts}

@@ -69,7 +69,8 @@ def assign(before: Mapping[Key, Assignment], sessions: Iterable[Candidate], term
             continue
         possible = [one for one in terminals if _fits(one, session) and one.life.started_ms <= session.prompt_ms + START_SLACK_MS]
         near = [one for one in possible if one.cwd == session.cwd or one.pid == session.pid]
-        free = [one for one in near or possible if one.pid not in shown and (near or one.agent == "codex")]
+        elsewhere = possible if session.key[0] == "codex" and session.cwd and not old else []  # As after `codex -C FOLDER`.
+        free = [one for one in near or elsewhere if one.pid not in shown]
         older = [one for one in near if one.pid in shown and shown[one.pid].prompt_ms <= session.prompt_ms]
         if free:
             shown[max(free, key=lambda one: one.life.started_ms).pid] = session

@@ -29,7 +29,7 @@ from node.sessions.scan import roots
 from node.sessions.session_list import KEPT_MAX, Listing
 from node.sessions.status import Life, Status
 from node.sessions.store import Key, PromptDecision
-from node.sessions.summary import SessionState, Workspace
+from node.sessions.summary import SessionBody, SessionState, Workspace
 from node.sessions.transcript_state import Redact
 from node.sessions.transcripts import Transcripts
 from node.sessions.workspace import read_place, work_tree_file
@@ -38,7 +38,7 @@ PERIOD_S = 1.0
 """Seconds between two checks of recently changed transcripts."""
 PROCESS_PERIOD_S = 2.0
 """Seconds between two checks of the agents' processes, and between updates of states that depend on time."""
-BUSY_PERIOD_S = 0.5
+BUSY_PERIOD_S = 0.25
 """Least time between two such checks while a session is in a turn, in which a No or a killed agent fires no hook."""
 PAUSE_S_MIN = 0.05
 """Least time between two passes, unless there is more to read."""
@@ -100,7 +100,6 @@ class Watcher:
         self._listing = Listing(PRICES, redact, listed_h)
         self._processes = AgentProcesses(claude_dirs, [root for agent, root in roots((), codex_dirs)])
         self._readers: list[trio.MemorySendChannel[None]] = []
-        self.changed = self.changes()
         self._pass = trio.Lock()
         self._transcripts = Transcripts(database, claude_dirs, codex_dirs, redact, gemini_dirs, opencode_dirs)
         self._places: dict[str, Workspace] = {}
@@ -110,6 +109,7 @@ class Watcher:
         self._running = RunningSessions(self._listing)
         self._hooks_since: Callable[[str], int | None] = lambda _: None
         self._due = trio.Event()
+        self._unread: set[Key] = set()
         self.disk_trouble = ""
         self._load_since(self._listing.oldest_ms(clock().wall_ms))
 
@@ -171,7 +171,9 @@ class Watcher:
         unread = event.name == "SessionEnd" or not self._listing.folders(key) <= self._places.keys()
         if unread or event.name == "SessionStart":
             self._due.set()
-        if not unread:
+        if unread:
+            self._unread.add(key)
+        else:
             self._update(key)
 
     def prompt_answered(self, agent: str, session: str) -> None:
@@ -235,7 +237,8 @@ class Watcher:
         """
         async with self._pass:
             now = self._clock()
-            look = await self._look(now)
+            self._unread.clear()
+            look = await self._look(now) if self._take_due(now) else None
             read = await self._transcripts.read(now)
             oldest_ms = self._listing.oldest_ms(now.wall_ms)
             touched = {key for key, last_ms in read.touched.items() if last_ms >= oldest_ms or self._listing.knows(key)}
@@ -245,7 +248,6 @@ class Watcher:
             for key in touched:
                 self._load_session(key)
             if new and look is None:  # Else a new session would begin as unknown.
-                self._due.set()
                 look = await self._look(now)
             if look is not None:
                 self._note_running(look, now)
@@ -267,16 +269,21 @@ class Watcher:
                 await self._due.wait()
                 nursery.cancel_scope.cancel()
 
-    async def _look(self, now: Now) -> ProcessLook | None:
-        """Check the processes and the installed hooks, if that is due."""
-        busy = [state.body for state in self.listed() if state.alive and state.body.status in ("working", "needs_you", "stuck")]
+    def _in_turn(self) -> list[SessionBody]:
+        return [state.body for state in self.listed() if state.alive and state.body.status in ("working", "needs_you", "stuck")]
+
+    def _take_due(self, now: Now) -> bool:
+        """Return whether the processes are to be checked, and reset a request for that."""
         if self._due.is_set():
             self._due = trio.Event()
-        elif now.steady_s - self._looked_s < (BUSY_PERIOD_S if busy else PROCESS_PERIOD_S - PAUSE_S_MIN):
-            return None
+            return True
+        return now.steady_s - self._looked_s >= (BUSY_PERIOD_S if self._in_turn() else PROCESS_PERIOD_S - PAUSE_S_MIN)
+
+    async def _look(self, now: Now) -> ProcessLook:
+        """Check the processes and the installed hooks."""
         self._looked_s = now.steady_s
         hooked, by_folder = self._listing.begin_check(), any(self._listing.candidates(BY_FOLDER))
-        thinking = [body.session for body in busy if body.agent == "codex" and not (body.doing or body.waiting_for)]
+        thinking = [body.session for body in self._in_turn() if body.agent == "codex" and not (body.doing or body.waiting_for)]
 
         def look() -> tuple[ProcessLook, dict[str, int]]:
             expected = {agent: at_ms for agent in EVENTS if (at_ms := self._hooks_since(agent)) is not None}
@@ -287,7 +294,7 @@ class Watcher:
         return found
 
     def _update(self, only: Key | None = None) -> bool:
-        changed = self._listing.update(self._places, self._clock().wall_ms, only)
+        changed = self._listing.update(self._places, self._clock().wall_ms, only, self._unread)
         if changed:
             self._wake()
         return changed

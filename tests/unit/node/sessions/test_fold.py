@@ -123,6 +123,12 @@ def test_answers_that_fire_no_hook():
     assert asking("codex").process(6, commands={"another session": ms(5), MAIN: ms(2)}) == ASKED
 
 
+def test_a_turn_after_a_no_has_its_own_time():
+    machine = asking()
+    machine.process(5, "idle")
+    assert machine.hook("UserPromptSubmit", 60) == ("working", 60, None)
+
+
 def test_a_dialog_stands_while_other_calls_and_subagents_go_on():
     machine = asking()
     for more in ({"tool": "Read"}, {"subagent": "x", "subagent_type": "Explore", **MAKE}):
@@ -179,12 +185,15 @@ def test_no_ghosts():
 
 
 def test_a_session_works_until_its_last_subagent_has_stopped_or_was_killed():
-    for end in (lambda: machine.hook("SubagentStop", 20, subagent="x"), lambda: machine.process(20, "idle")):
+    for killed in (False, True):
         machine = Machine()
         machine.hook("UserPromptSubmit", 1)
         machine.hook("SubagentStart", 2, subagent="x", subagent_type="Explore")
         assert machine.hook("Stop", 3, background_tasks=1) == machine.process(3.1, "idle") == ("working", 1, None)
-        assert end() == ("your_turn", 20, None)
+        if not killed:
+            assert machine.hook("SubagentStop", 20, subagent="x") == ("working", 1, None), "its result may begin a turn"
+        machine.process(20, "idle")
+        assert machine.at(23) == ("your_turn", 20, None)
         assert [(sub.kind, sub.status) for sub in machine.body.subagents] == [("Explore", "ended")]
 
 

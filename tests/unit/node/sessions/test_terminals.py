@@ -37,5 +37,6 @@ def test_a_new_session_replaces_the_one_in_its_terminal_until_that_is_used_again
 
 def test_only_codex_works_in_another_folder_than_its_terminal():
     assert shown(assign({}, [session("x", 2, "/b")], [terminal(1)])) == {"x": 1}
+    assert shown(assign({}, [session("x", 2, None)], [terminal(1)])) == {}, "its first line is not written yet"
     assert shown(assign({}, [session("x", 2, "/b", "gemini")], [terminal(1, agent="gemini")])) == {}
     assert shown(assign({}, [session("x", 2)], [terminal(1, standalone=True)])) == {}

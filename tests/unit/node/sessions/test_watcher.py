@@ -33,6 +33,7 @@ class World:
         self.database = Database(self.path, store.SCHEMA)
         redact = lambda text: text.replace(CANARY, "[secret]")  # noqa: E731
         self.watcher = Watcher(self.database, [self.claude], [self.codex], 24, redact, lambda: self.now)
+        self.changed = self.watcher.changes()
 
     def reopen(self):
         self.database.close()
@@ -289,12 +290,12 @@ async def test_the_wake_comes_once_for_a_change(world):
     await world.scan()
     session("t").write(world.claude)
     await world.scan()
-    world.watcher.changed.receive_nowait()
+    world.changed.receive_nowait()
     with pytest.raises(trio.WouldBlock):
-        world.watcher.changed.receive_nowait()
+        world.changed.receive_nowait()
     await world.scan(0.1)
     with pytest.raises(trio.WouldBlock):
-        world.watcher.changed.receive_nowait()
+        world.changed.receive_nowait()
 
 
 async def test_the_loop_sees_a_change(world):
@@ -303,13 +304,13 @@ async def test_the_loop_sees_a_change(world):
     with trio.fail_after(20):
         async with trio.open_nursery() as nursery:
             await nursery.start(run_watch, world.watcher)
-            await world.watcher.changed.receive()
+            await world.changed.receive()
             made = session()
             made.interrupted()
             made.title("Seen")
             append(path, made, 2)
             while world.rows()["s"]["title"] != "Seen":
-                await world.watcher.changed.receive()
+                await world.changed.receive()
             nursery.cancel_scope.cancel()
 
 
