@@ -87,7 +87,8 @@ def test_say_reaches_a_busy_session_after_its_turn_and_an_idle_one_at_once(scene
     assert models.heard("Message from your user on laptop (hivemesh say):\n/exit \u00e4 $(x)")
     assert not models.heard("canary")
     rows = [row["event"] for row in scene.mini.lines("events") if row.get("message") == kept["message"]]
-    assert rows == ["say.queued", "say.delivered"]
+    # A Stop hook does not wait for a node that is slow; then the session is woken.
+    assert rows in (["say.queued", "say.delivered"], ["say.queued", "say.handed", "say.delivered"])
     terminal.close()
 
 

@@ -15,6 +15,9 @@ from typing import Any
 
 import pytest
 
+from mesh.base.errors import MeshError
+from node.cli.client import call
+from node.home.paths import find_home
 from node.sessions.sample import write_sample
 from tests.process.nodes import PROGRAM, ROOT, Network, Node, git, open_network, repository, until
 from tests.process.test_nodes_fleet import ask_over_http
@@ -217,6 +220,9 @@ def test_released_and_new_machines_are_one_fleet(fleet: Fleet) -> None:
     assert not (mini.home / "identity" / "owner.key").exists()
     for other in (laptop, mini):
         until("its sessions are seen", lambda: sessions(laptop, other) == sessions(mini, other) != {})
+    with pytest.raises(MeshError, match="mini runs a version without messages"):
+        call(find_home(str(laptop.home), {}), "session.say", {"node": "mini", "agent": "claude", "session": "s", "text": "go on"})
+    assert laptop.ask("say", "list") == []
     for node in (laptop, mini, fleet.tower, attic):
         until("the lessons of all are known", lambda: decisions(node) == 4 * own)
 
