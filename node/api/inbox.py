@@ -168,7 +168,7 @@ class InboxHandlers:
             async with trio.open_nursery() as nursery:
                 for member in others:
                     nursery.start_soon(ask, member)
-        return [{"name": member.name, "here": member is me, "hooks": found.get(member.node)} for member in (me, *others)]
+        return [{"name": member.name, "hooks": found.get(member.node)} for member in (me, *others)]
 
     async def answer(self, call: Call) -> object:
         """Answer an inbox item; ``secret`` confirms words that look like a secret."""

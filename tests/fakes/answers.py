@@ -58,7 +58,7 @@ MANY: dict[str, Any] = {
     "mesh.show": {"id": "mesh", "created_at": "2026-01-01T00:00:00.000Z", "members": [{**PEER, "expires_at": None}]}, "mesh.identity": {"node": "k7q2", "name": HOSTILE}, "invite": INVITE,
     "peers.forget": [PEER], "invite.list": [OPEN_INVITE], "invite.revoke": OPEN_INVITE,
     "tasks": [TASK, {**TASK, "state": "failed", "exit_code": 7, "argv": [], "prompt": HOSTILE}], "task": TASK, "logs": TASK, "wait": TASK,
-    "cancel": {**TASK, "state": "cancelled"}, "retry": {**TASK, "state": "offered", "attempt": 2}, "run": TASK, "delegate": TASK, "say": TASK, "apply": {"task": "aaaabbbbcccc", "top": "/p", "files": [{"change": "M", "path": HOSTILE}], "not_deleted": [], "undone": False}, "inbox": [WAITING], "answer": {"id": "wait-1", "answer": "allow", "line": f"allow owner={HOSTILE}"},
+    "cancel": {**TASK, "state": "cancelled"}, "retry": {**TASK, "state": "offered", "attempt": 2}, "run": TASK, "delegate": TASK, "say": TASK, "apply": {"task": "aaaabbbbcccc", "top": "/p", "files": [{"change": "M", "path": HOSTILE}], "not_deleted": [], "undone": False}, "inbox": [WAITING], "inbox.hooks": [{"name": "laptop", "hooks": True}], "answer": {"id": "wait-1", "answer": "allow", "line": f"allow owner={HOSTILE}"},
     "hive.status": {"lessons": 1, "owners": ["ana"]}, "hive.lessons": [LESSON, {**LESSON, "score": None}], "hive.show": LESSON,
     "hive.learn": {"observations": 3}, "hive.forget": {"lesson": "les-1"}, "access.grant": GRANT, "access.list": [GRANT],
     "expel.plan": {"name": HOSTILE, "owner": "ana", "keys": ["k7q2"], "tasks": [HOSTILE], "issued": [{"name": HOSTILE, "kept": True, "first_seen": "t"}]},

@@ -10,6 +10,7 @@ import pytest
 
 from node.cli.client import NodeError
 from node.inbox.answers import DENIED
+from tests.fakes.screens import Terminal
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import NOWHERE, Session, answer, name_answerers, relayed, reply, verb
 from tests.released.installation import RELEASED, Installation
@@ -230,3 +231,16 @@ def test_next_1_a_released_machine_answers_by_the_same_rules(tmp_path: Path) -> 
         session.prompt(command="echo " + "long " * 500)
         assert "not shown in full" in old.run("allow", session.item(old, complete=False)["id"], code=5).err
         until("it counts as a machine without hooks", lambda: verb(laptop, "inbox.hooks")[1]["hooks"] is False)
+
+
+@pytest.mark.soak
+def test_next_1_join_asks_on_a_terminal_and_yes_names_nobody(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        tower, laptop, mini = (network.node(name).up("--runs", "mine") for name in ("tower", "laptop", "mini"))
+        with Terminal(laptop.words("join", tower.ask("invite")["link"]), laptop.environ) as terminal:
+            terminal.until("allow their prompts and speak to them? [y/N]")
+            terminal.say("y\nn\n")
+            assert terminal.end() == 0
+        assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
+        assert "config add sessions.answer_from" in mini.run("join", "--yes", tower.ask("invite")["link"]).err
+        assert mini.ask("config", "get", "sessions.answer_from")["value"] == []

@@ -18,7 +18,7 @@ from tests.fakes.screens import Terminal
 
 ISSUED = [{"name": name, "kept": name == "old", "first_seen": None} for name in ("tower", "old", "attic")]
 CASES = [
-    ("inbox", {"inbox": []}, "hivemesh fleet --status needs_you"),
+    ("inbox", {"inbox.hooks": [{"name": "a", "hooks": True}, {"name": "b", "hooks": False}]}, "1 of 2 machines have hooks; none on b"),
     ("expel boss", {"expel.plan": {**MANY["expel.plan"], "name": "boss", "issued": ISSUED}}, "hivemesh expel boss --keep tower --keep old --keep attic\n"),
     ("answer wait neither", {"inbox": [{**WAITING, "kind": "question"}]}, 'answered "neither": run a command'),
     ("say k7 add a line", {}, 'hivemesh say k7 "add ..."'),
