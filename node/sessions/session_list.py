@@ -18,7 +18,7 @@ from node.hooks.event import HookEvent
 from node.sessions.fold import Evidence, StoredSubagent, answered_at, fold
 from node.sessions.health import CONFLICT_MS, FileEdit, GuardCheck, conflicts
 from node.sessions.hook_state import HookLog, HookState
-from node.sessions.status import UNKNOWN_MS, Life, Status
+from node.sessions.status import SETTLE_MS, UNKNOWN_MS, Life, Status
 from node.sessions.store import Key
 from node.sessions.summary import SessionFacts, SessionState, Workspace, newest_first, state_of
 from node.sessions.terminals import Candidate
@@ -291,6 +291,8 @@ class Listing:
         overdue = not session.alive and session.active_ms < now_ms - self._listed_ms
         if session.settled and (session.built is None or session.built[0].overdue == overdue):
             return
+        if session.hooks.last_ms > now_ms + SETTLE_MS:
+            session.log = None  # The clock was set back, so old events would overrule new ones.
         evidence = self.evidence(key)
         status, recalled = fold(evidence, now_ms, session.status), session.recalled
         if recalled and (status.word, status.since_ms) == ("ended", recalled.since_ms) and recalled.word == "ended":

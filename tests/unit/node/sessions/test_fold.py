@@ -129,6 +129,12 @@ def test_a_turn_after_a_no_has_its_own_time():
     assert machine.hook("UserPromptSubmit", 60) == ("working", 60, None)
 
 
+def test_events_count_after_the_clock_was_set_back():
+    machine = asking()
+    machine.at(-3_600)
+    assert machine.hook("Stop", -3_599) == ("your_turn", -3_599, None)
+
+
 def test_a_dialog_stands_while_other_calls_and_subagents_go_on():
     machine = asking()
     for more in ({"tool": "Read"}, {"subagent": "x", "subagent_type": "Explore", **MAKE}):
