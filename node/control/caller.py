@@ -18,10 +18,11 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from mesh.base.errors import Refused
+from mesh.base.errors import OurFault, Refused
 from node.home.lock import make_home, write_note
 from node.home.paths import Home, read_note
 
@@ -390,4 +391,5 @@ def refuse_agents_here(verb: str, home: Home, proc: str = "/proc", *, creates: b
         judge(verb, read_chain(os.getpid(), proc), (), read_makers(home, proc), readable=_readable(proc))
     elif creates:
         make_home(home)
-        _record_makers(home, agents_behind_me(proc), proc)
+        with suppress(OurFault):  # The operation cannot write there either, and names the file that the user means.
+            _record_makers(home, agents_behind_me(proc), proc)

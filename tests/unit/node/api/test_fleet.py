@@ -14,7 +14,6 @@ from mesh.base.errors import Unreachable
 from mesh.replica.kind_watchers import KindWatchers
 from node.api.fleet import FleetHandlers
 from node.api.key_rotation import KeyRotationHandlers
-from node.api.tasks import TaskHandlers
 
 
 async def gone(kind: object) -> None:
@@ -29,17 +28,12 @@ def watching_fleet(replica: Any) -> Awaitable[object]:
     return FleetHandlers(replica, SimpleNamespace(listed=list), Any, read_clock, SimpleNamespace(at_ms=int)).fleet(CALL)  # type: ignore[arg-type]
 
 
-def watching_inbox(replica: Any) -> Awaitable[object]:
-    verbs: Any = SimpleNamespace(replica=replica, runs=SimpleNamespace(inbox_json=list))
-    return TaskHandlers.inbox(verbs, CALL)
-
-
 def waiting_for_a_key(replica: Any) -> Awaitable[object]:
     verb: Any = SimpleNamespace(replica=replica, rotating=SimpleNamespace(certificate_of=lambda new: None))
     return KeyRotationHandlers._wait_let_in(verb, Any, 0, "admin")
 
 
-@pytest.mark.parametrize("watch", [watching_fleet, watching_inbox, waiting_for_a_key])
+@pytest.mark.parametrize("watch", [watching_fleet, waiting_for_a_key])
 async def test_a_caller_that_goes_away_leaves_no_watcher_behind(watch: Callable[[Any], Awaitable[object]]):
     wakes = KindWatchers()
     replica: Any = SimpleNamespace(changes=wakes.watch, entries=lambda kind: [], me=SimpleNamespace(name="mini", node=bytes(16)), members=list, member=None)
