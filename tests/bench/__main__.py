@@ -5,6 +5,7 @@ from __future__ import annotations
 from tests.bench import (
     bench_commands,
     bench_fleet,
+    bench_inbox,
     bench_line,
     bench_link,
     bench_rsync,
@@ -20,6 +21,7 @@ if __name__ == "__main__":
     bench_fleet.main([])
     bench_spread.main()
     bench_commands.main()
+    bench_inbox.main()
     bench_runs.main()
     bench_scan.main([])
     bench_trees.main()

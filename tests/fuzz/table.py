@@ -9,6 +9,7 @@ from __future__ import annotations
 from tests.fuzz.doors import EVERYBODY, Door, corpus_of
 from tests.fuzz.doors_hive import HIVE
 from tests.fuzz.doors_hooks import HOOKS
+from tests.fuzz.doors_inbox import INBOX
 from tests.fuzz.doors_join import JOIN
 from tests.fuzz.doors_links import LINKS
 from tests.fuzz.doors_mesh import MESH_DOORS
@@ -20,7 +21,7 @@ from tests.fuzz.doors_rotation import ROTATION
 from tests.fuzz.doors_sessions import SESSIONS
 from tests.fuzz.doors_tasks import TASKS
 
-DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **HIVE, **HOOKS, **NOTICES, **QUERY, **SESSIONS, **TASKS}
+DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **HIVE, **HOOKS, **NOTICES, **QUERY, **SESSIONS, **TASKS, **INBOX}
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])

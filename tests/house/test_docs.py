@@ -26,6 +26,7 @@ from node.cli.client import NodeError
 from node.cli.entry import COMMANDS, command_parser
 from node.config.live import LIVE_KEYS
 from node.config.settings import SETTINGS
+from node.messages.inbox import INBOX_MESSAGES
 from node.messages.say import SAY_MESSAGES
 from node.messages.sessions import SESSION_MESSAGES
 from node.messages.tasks import TASK_TAGS
@@ -153,7 +154,7 @@ FIELDS = [
     ("hivemesh session show", "node.sessions.detail", "_file"),
     ("hivemesh task", "node.tasks.state.task", "task_json"),
     ("hivemesh inbox", "node.tasks.inbox.inbox", "json"),
-    ("hivemesh answer", "node.api.tasks", "answer"),
+    ("hivemesh answer", "node.api.inbox", "answer"),
     ("hivemesh run", "node.cli.tasks.follow", "output_lines"),
     ("hivemesh hive status", "hive.knowledge.curator", "status"),
     ("hivemesh hive lessons", "hive.knowledge.lessons", "shown"),
@@ -261,7 +262,7 @@ def test_every_record_kind_has_its_row_with_its_quota_size_and_life():
 
 def test_every_message_tag_has_its_row():
     told = {cells[0]: cells[1] for cells in rows(sections(read("PROTOCOL.md"))["5. Messages on a link"])}
-    tags = {**MESSAGES.tags, **CIRCUIT_MESSAGES.tags, **ROTATION_MESSAGES.tags, **PROMOTION_MESSAGES.tags, **SESSION_MESSAGES.tags, **SAY_MESSAGES.tags, **TASK_TAGS}
+    tags = {**MESSAGES.tags, **CIRCUIT_MESSAGES.tags, **ROTATION_MESSAGES.tags, **PROMOTION_MESSAGES.tags, **SESSION_MESSAGES.tags, **SAY_MESSAGES.tags, **INBOX_MESSAGES.tags, **TASK_TAGS}
     assert {number for number in told if number.isdigit()} == {str(number) for number in tags}
     for number, kind in tags.items():
         assert told[str(number)].replace(" ", "").lower() == kind.__name__.lower()
