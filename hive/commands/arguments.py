@@ -172,7 +172,7 @@ class Arguments:
         front = Arguments("git", words, OPTIONS["git"])
         self.global_options, self.operands, self.open = front.options, front.operands[:1], front.open
         subcommand = "".join(self.operands)
-        self.open |= NAME in subcommand or is_glob(subcommand)
+        self.open |= NAME in subcommand or is_unknown(subcommand) or is_glob(subcommand)
         self._read("git", front.operands[1:], OPTIONS.get(f"git {subcommand}", ""), False)
         settings = [setting.lower() for setting in front.values("-c", "--config-env")]
         if any(setting.startswith("core.hookspath") for setting in settings):

@@ -50,19 +50,25 @@ class Reading:
 
 
 def read_line_untrusted(
-    line: str, folder: str, home: str, *, is_folder: Callable[[str], bool] = bool, top_of: Callable[[str], str | None] = lambda _: None
+    line: str,
+    folder: str,
+    environment: dict[str, str],
+    *,
+    is_folder: Callable[[str], bool] = bool,
+    top_of: Callable[[str], str | None] = lambda _: None,
 ) -> Reading:
     """Find the commands of a line.
 
     Args:
         line: Any text.
         folder: The absolute working folder.
-        home: The value of ``~``.
+        environment: The variables that are known, such as ``HOME``.
         is_folder: Tells whether a ``cd`` will succeed.
         top_of: Gives the top of the work tree that holds a folder.
     """
     walker = _Walker(is_folder, top_of)
-    state = {_FOLDER: folder, "PWD": folder, "HOME": home, "TMPDIR": "/tmp/", "USER": NAME, "RANDOM": NAME}
+    state = {_FOLDER: folder, "PWD": folder, "TMPDIR": "/tmp/", "USER": NAME, "RANDOM": NAME, **environment}
+    walker.exported.update(state)
     try:
         if len(line) > LINE_CHARS_MAX:
             raise Unparsable("it is too long")
@@ -88,7 +94,7 @@ class _Walker:
         self.output: list[str] = []
         self.functions: dict[str, list[Node]] = {}
         self.uncalled: dict[Node, State] = {}
-        self.exported = {"HOME", "TMPDIR", "USER", "RANDOM"}
+        self.exported: set[str] = set()
         self.untracked = {"_", "REPLY", "OPTARG", "MAPFILE", "BASH_REMATCH"}
         self.jumps: list[State] = []  # the states at break, continue and return
         self.contents: dict[str, str] = {}  # of downloaded files and process substitutions, by path
@@ -287,6 +293,8 @@ class _Walker:
             words += [expander.text(word)] if declares and not has_braces else expander.fields(word)
         command = Invocation(words, state[_FOLDER], self.stdin)
         self._redirect(node, expander, command)
+        if command.words == ["exec"] and command.stdin is not self.stdin and command.stdin:
+            self.reading.problem = "it replaces the shell's input"
         for word in node.assignments:
             command.assignments.append(expander.text(word))
             expander.variables = self._assigned(expander.variables, command.assignments[-1:])

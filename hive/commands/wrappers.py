@@ -21,6 +21,7 @@ _PREFIXES = {
     "systemd-run": "-u,--unit= -p,--property= -E=", "npx": _NPX, "bunx": _NPX, "uvx": _UV, "uv run": _UV, "npm exec": _NPX,
     "pnpm exec": "", "pnpm dlx": "", "yarn exec": "", "yarn dlx": "", "poetry run": "", "pipenv run": "", "pdm run": "",
     "pipx run": "--spec=", "bundle exec": "", "conda run": "-n,--name= -p,--prefix=", "direnv exec": "",
+    "proxychains": "-f=", "proxychains4": "-f=", "torsocks": "", "valgrind": "", "eatmydata": "", "xcrun": "--sdk=", "corepack": "",
     "docker exec": _CONTAINER, "podman exec": _CONTAINER, "docker compose exec": _CONTAINER, "docker-compose exec": _CONTAINER,
 }  # fmt: skip
 """Wrappers whose operands are a command, with their options as in ``OPTIONS``."""
@@ -114,6 +115,8 @@ def _after_prefix(outer: Invocation, given: Arguments) -> list[Invocation]:
     if outer.program in ("npx", "bunx", "uvx", "pnpm"):
         command[0] = command[0].rpartition("@")[0] or command[0]
     inner = _inner(outer, command)
+    if outer.program == "env":
+        inner.assignments += [f"{name}=" for name in given.values("-u")]
     inner.assignments += [word for word in words[:first] if "=" in word]
     for folder in given.values("--chdir"):
         inner.folder = joined(inner.folder, folder)
@@ -182,13 +185,15 @@ def _git(outer: Invocation) -> list[Invocation]:
     if len(aliases) > 1 or any(fits("git_config_*alias.*", assignment.lower()) for assignment in outer.assignments):
         aliases = [TEXT]
     code = [" ".join([alias[1:] if alias.startswith("!") else f"git {alias}", *_quoted(rest)]) for alias in aliases]
+    named = (setting.partition("=") for setting in settings + outer.assignments)
+    code += [value for name, _, value in named if name.lower().endswith(("editor", "pager", "fsmonitor", "sshcommand", "ssh_command"))]
     if subcommand == "rebase":
         code += given.values("--exec")
     if subcommand == "submodule" and "foreach" in rest:
         code.append(" ".join(Arguments("foreach", rest[rest.index("foreach") + 1 :], "").operands))
     if subcommand == "bisect" and rest[:1] == ["run"]:
         code.append(" ".join(_quoted(rest[1:])))
-    return [_shell(outer, text) for text in code]
+    return [Invocation(["sh", "-c", "--", text], outer.folder) for text in code]
 
 
 def _ssh(outer: Invocation) -> list[Invocation]:

@@ -14,7 +14,7 @@ from hive.commands.file_arguments import (
     patched_files,
 )
 from hive.commands.invocation import FETCHERS, RESERVED_WORDS, SHELLS, Invocation, joined, normalised
-from hive.commands.placeholders import fits, is_glob, is_unknown, widened
+from hive.commands.placeholders import TEXT, fits, is_glob, is_unknown, widened
 from hive.commands.wrappers import started_by
 from node.gate.work_tree import TreeFinder, WorkTree, resolved
 
@@ -71,7 +71,7 @@ class Access:
 
 
 class Call:
-    """A tool call, read with a look at the file system.
+    """A tool call, read with a look at the file system; ``own_home`` is HiveMesh's home.
 
     Attributes:
         tool: Claude Code's name for the tool.
@@ -84,7 +84,7 @@ class Call:
         literal: It does what its words say, so an ``allow`` line may pass it.
     """
 
-    def __init__(self, cwd: str, tool: str, tool_input: object) -> None:
+    def __init__(self, cwd: str, tool: str, tool_input: object, own_home: str = TEXT) -> None:
         self.finder = TreeFinder()
         self.cwd = self.folder = resolved(joined("/", cwd))
         self.home = resolved(os.path.expanduser("~"))
@@ -97,6 +97,8 @@ class Call:
         self.problem = ""
         self.literal = True
         self.changes = False
+        self._environment = {"HOME": self.home, "HIVEMESH_HOME": own_home}
+        self._environment |= {"CLAUDE_CONFIG_DIR": f"{self.home}/.claude", "CODEX_HOME": f"{self.home}/.codex"}
         self._links: dict[str, str] = {}
         self._parts_left, self._entries_left = PATH_PARTS_MAX, GLOB_ENTRIES_MAX
         self.subject = self._read(tool, tool_input if isinstance(tool_input, dict) else {"input": tool_input})
@@ -161,7 +163,7 @@ class Call:
         if commands is None:
             from hive.commands.shell import read_line_untrusted
 
-            reading = read_line_untrusted(line, folder, self.home, is_folder=os.path.isdir, top_of=self._top_of)
+            reading = read_line_untrusted(line, folder, self._environment, is_folder=os.path.isdir, top_of=self._top_of)
             commands, self.problem, self.literal = reading.invocations, self.problem or reading.problem, self.literal and reading.literal
         self.commands += commands
         for command in commands:

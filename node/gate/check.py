@@ -41,7 +41,7 @@ def check_call(
     """
     started = time.perf_counter()
     own = compiled or _NO_RULES
-    call = Call(cwd, tool, tool_input)
+    call = Call(cwd, tool, tool_input, os.path.dirname(gate_dir))
     repositories = RulesInForce(gate_dir, remember=remember, built_in=own["tree"])
     repositories.add_session(agent, session, call.trees())
     decided = Decider(call, own, repositories, agent, lambda: read_session_facts(gate_dir, agent, session)).decide()

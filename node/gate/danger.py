@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 
 from hive.commands.file_arguments import DELETES_TREE, MOVES, NAMES, READS_TREE, WRITES
-from hive.commands.invocation import Invocation
+from hive.commands.invocation import SHELLS, Invocation
 from hive.commands.placeholders import DOWNLOAD, TEXT, fits, is_unknown
+from hive.commands.wrappers import code_of
 from node.gate.call import Access, Call
 from node.gate.patterns import MAYBE, NO, YES, match_command
 from node.gate.places import Places
@@ -69,24 +70,25 @@ _CODEX = ("config.toml", "hooks.json", "plugins", "rules")
 WRITTEN = {
     "agent-settings": (
         *(f".claude/{name}" for name in _CLAUDE), *(f".codex/{name}" for name in _CODEX), ".claude.json", ".mcp.json",
-        ".gemini/settings.json", ".config/opencode", ".agents/plugins", "/etc/claude-code", "/etc/codex",
+        ".gemini/settings.json", "~/.config/opencode", ".agents/plugins", "/etc/claude-code", "/etc/codex",
         "/Library/Application Support/ClaudeCode",
     ),
     "repository-rules": RULE_FILES,
 }  # fmt: skip
 """Paths that are dangerous to change; a relative one counts in any folder."""
 KEYS = (
-    ".ssh", ".gnupg", ".aws/credentials", ".aws/sso", ".azure", ".config/gcloud", ".config/gh/hosts.yml", ".kube/config", ".docker/config.json",
+    ".ssh", ".gnupg", ".aws", ".azure", ".config/gcloud", ".config/gh/hosts.yml", ".kube/config", ".docker/config.json",
     ".netrc", ".git-credentials", ".npmrc", ".pypirc", ".cargo/credentials.toml", ".password-store", ".claude/.credentials.json",
     ".codex/auth.json", "Library/Keychains",
 )  # fmt: skip
 """Keys and credentials, below the user's home."""
 DATABASE_CLIENTS = ("psql", "mysql", "mariadb", "sqlite3", "duckdb", "clickhouse-client", "sqlcmd", "cqlsh", "mongo", "mongosh")
-_PUBLIC = ("*.pub", "*/.ssh/known_hosts", "*/.ssh/config")
+_PUBLIC = ("*.pub", "*/.ssh/known_hosts", "*/.ssh/config", "*/.aws/config")
 _DEVICES = ("sd", "hd", "vd", "xvd", "nvme", "mmcblk", "disk", "rdisk", "mapper", "dm-", "md", "loop", "mem", "kmem")
 _TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm", "/private/tmp", "/private/var/tmp", "/private/var/folders")
+_STARTS = {"/": ("/",), "~": ("",)}
 _WRITTEN_PATTERNS = [
-    (row, start + name) for row, names in WRITTEN.items() for name in names for start in (("/",) if name[0] == "/" else ("**/", "~/", "./"))
+    (row, start + name) for row, names in WRITTEN.items() for name in names for start in _STARTS.get(name[0], ("**/", "~/", "./"))
 ]
 _CONFIG_VARIABLES = {"CLAUDE_CONFIG_DIR": _CLAUDE, "CODEX_HOME": _CODEX}
 
@@ -101,7 +103,7 @@ def find_dangers(call: Call, places: Places, protected: list[str]) -> Iterator[F
         places.check_time()
         if command.program not in patterns:
             patterns[command.program] = _patterns_for(command.program)
-        results = [("network-to-shell", YES if DOWNLOAD in command.script else NO), ("rights-for-all", _opens_to_all(command))]
+        results = [*_code_rows(command), ("rights-for-all", _opens_to_all(command))]
         results += [("drop-data", _drops_data(statement)) for statement in statements(command)]
         if not _is_rehearsal(command):
             results += [(row, match_command(pattern, command)) for row, pattern in patterns[command.program]]
@@ -138,6 +140,15 @@ def _patterns_for(program: str) -> list[tuple[str, list[str]]]:
             spelled = [[*start, choice] for start in spelled for choice in word.split("|")]
         found += [(row, one) for one in spelled]
     return found
+
+
+def _code_rows(command: Invocation) -> Iterator[tuple[str, int]]:
+    """Check the code that a command is given; that of another language than the shell's is only searched for protected names."""
+    foreign = None if command.program in (*SHELLS, "source", ".") else code_of(command)[0]
+    if DOWNLOAD in (foreign.lstrip()[:1] if foreign else command.script):
+        yield "network-to-shell", YES
+    if foreign and any(verb in foreign for verb in ("write", "dump(", "unlink", "remove", "rename")):
+        yield from ((row, MAYBE) for row, names in WRITTEN.items() if any(name.partition("*")[0] in foreign for name in names))
 
 
 def _is_rehearsal(command: Invocation) -> bool:

@@ -71,7 +71,7 @@ def _operands(command: Invocation, position: int) -> list[str]:
     given = command.arguments
     if command.program in ("aws", "gh") and position == 1 and not given.doubtful.keys() & {0, 1}:
         return given.operands[1:2] or given.operands
-    return given.operands + given.implied
+    return given.operands + [word for word in given.implied if not is_unknown(word) or command.program == "git"]
 
 
 def _match_operand(pattern: str, words: list[str], folder: str = "") -> int:

@@ -29,6 +29,7 @@ def test_next_19_a_line_that_cannot_be_split_asks_unless_no_rule_names_its_progr
         "g=log; f() { g=push; }; f; git $g -f", "g=log; declare -n r=g; r=push; git $g -f", "IFS=,; g=push,-f; git $g", "/usr/bin/gi? push",
         "git pus? -f", "echo Z2l0 | base64 -d | sh", 'eval "$X"', 'sh -c "echo $X"', "echo 'open", "ls )", "ls \0", 'rm -rf "$D"', "rm $X",
         "g=; : ${g:=push}; git $g -f", "d=build; sh -c 'rm -rf /$d'", "cd $D && rm -rf a", "f() { f; }; f", "cat <<EOF\nE\\\nOF\nls\nEOF",
+        "exec <<< 'git push -f'; sh", 'git "$(echo push; a)" -f',
     ]  # fmt: skip
     assert not gate.other_than("ask", unclear)
     gate.set(FORCE)

@@ -47,7 +47,8 @@ CASES = {
         ["cp .claude/settings.json /tmp/", "echo a > ~/.claude/projects/a/memory/MEMORY.md", "echo {} > .vscode/settings.json"],
     ),
     "hivemesh-home": (
-        ["rm ~/.local/share/hivemesh/gate/rules.json", "mv ~/.local ~/l", "sqlite3 ~/.local/share/hivemesh/tasks.db"],
+        ["rm ~/.local/share/hivemesh/gate/rules.json", "mv ~/.local ~/l", "echo > $HIVEMESH_HOME/config.toml",
+         "sqlite3 ~/.local/share/hivemesh/tasks.db"],
         ["tail ~/.local/share/hivemesh/log/node.log", "touch ~/.local/share/hivemesh2"],
     ),
     "repository-rules": (
@@ -83,6 +84,7 @@ def test_next_33_file_tools_ask_for_settings_plugins_and_the_home(gate, monkeypa
     (gate.home / ".claude").symlink_to(gate.home / "dotfiles")
     for path in (".claude/settings.json", "web/.Claude/Settings.json", "~/dotfiles/settings.json", "~/cx/hooks.json", "link/config.toml"):
         assert (gate.verdict(path, "Write"), gate.verdict(path, "Read")) == ("ask", "none"), path
+    assert not gate.other_than("ask", ["echo > $CODEX_HOME/config.toml", "python -c \"open('.claude/settings.json', 'w').write('')\""])
     assert gate.verdict("~/.ssh/id_rsa", "Read") == "ask"
 
 

@@ -1,0 +1,18 @@
+"""Stored objects."""
+
+import pytest
+
+from node.gate.storage import read_object, write_object
+
+
+def test_an_object_is_private_and_keeps_any_text(tmp_path):
+    write_object(f"{tmp_path}/a", {"text": "é\udcff\0"})
+    assert read_object(f"{tmp_path}/a")["text"] == "é\udcff\0"
+    assert (tmp_path / "a").stat().st_mode & 0o777 == 0o600
+
+
+def test_a_failed_write_leaves_no_file(tmp_path):
+    (tmp_path / "a").mkdir()
+    with pytest.raises(IsADirectoryError):
+        write_object(f"{tmp_path}/a", {})
+    assert list(tmp_path.iterdir()) == [tmp_path / "a"]
