@@ -817,7 +817,7 @@ async def test_only_the_right_machines_may_answer(tmp_path: Path):
         item = runs["phone"].inbox()[0]
         for who, reason in (("laptop", "requester"), ("viewer", "role"), ("bens", "other_person")):
             with pytest.raises(Refused) as refused:
-                await runs[who]._inbox.answer(item, PersonAnswer(True, item.body.digest))
+                await runs[who]._inbox.answer(item, PersonAnswer(True, item.body.digest), carry_out=None)
             assert refused.value.reason == reason
         with pytest.raises(Refused) as refused:
             await runs["phone"].answer(item.text_id, allow=True, digest="00" * 32)
@@ -828,7 +828,7 @@ async def test_only_the_right_machines_may_answer(tmp_path: Path):
         over = await runs["laptop"].wait_final(task.key)
         assert (over.state, over.reason) == ("refused", "denied")
         with pytest.raises(Refused) as refused:
-            await runs["phone"]._inbox.answer(item, PersonAnswer(True, item.body.digest))
+            await runs["phone"]._inbox.answer(item, PersonAnswer(True, item.body.digest), carry_out=None)
         assert refused.value.reason == "answered"
 
 

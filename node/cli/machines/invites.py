@@ -186,7 +186,7 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.base.names import fingerprint_text
     from mesh.records.invite import PREFIX, read_link_untrusted
     from mesh.records.kinds import Role, role_names
-    from node.cli.agents.answer_from import settle_answer_from
+    from node.cli.machines.answer_from import settle_answer_from
     from node.cli.node.service import offer_service
 
     text = _code(" ".join(arguments.code), console)

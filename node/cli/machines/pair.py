@@ -11,9 +11,9 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from mesh.base.errors import Refused
-from node.cli.agents.answer_from import settle_answer_from
 from node.cli.client import Conversation, stream
 from node.cli.console import Console, shown
+from node.cli.machines.answer_from import settle_answer_from
 from node.cli.machines.invites import settle_runs, start_node
 
 LINE_BYTES_MAX = 256

@@ -13,9 +13,9 @@ import time
 from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
-from node.cli.agents.hook_checks import check_hooks
 from node.cli.client import call
 from node.cli.console import Console, counted, size
+from node.cli.node.hook_checks import check_hooks
 from node.cli.node.service import check_service
 from node.cli.table import print_table
 from node.config.settings import Settings, load_settings
