@@ -26,12 +26,12 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "join": ("machines.invites", "join the mesh of an invite"),
     "invite": ("machines.invites", "create a link with which one more machine can join"),
     "pair": ("machines.pair", "connect two machines on one LAN: run it on both, type six digits"),
-    "fleet": ("node.fleet", "list the agent sessions on your machines"),
+    "fleet": ("sessions.fleet", "list the agent sessions on your machines"),
     "run": ("tasks.run", "run a command on another machine, with your work tree"),
     "delegate": ("tasks.delegate", "run a coding agent on another machine, with your work tree"),
     "inbox": ("tasks.inbox", "list prompts and tasks that wait for you on all machines"),
-    "doctor": ("node.doctor", "check everything the node needs and show how to fix it"),
-    "init": ("agents.init", "set this machine up: agents' hooks, start at login, rights"),
+    "doctor": ("setup.doctor", "check everything the node needs and show how to fix it"),
+    "init": ("setup.init", "set this machine up: agents' hooks, start at login, rights"),
     "down": ("node.up", "stop this machine's node"),
     "status": ("node.status", "show the running node"),
     "service": ("node.service", "start this machine's node at login"),
@@ -42,7 +42,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "leave": ("machines.members", "leave the mesh for good"),
     "expel": ("machines.members", "remove a machine from the mesh for good"),
     "mesh": ("machines.machines", "show and manage the members of the mesh and their keys"),
-    "session": ("node.session", "show one agent session"),
+    "session": ("sessions.session", "show one agent session"),
     "events": ("agents.events", "print what happened on this machine, one event a line"),
     "tasks": ("tasks.tasks", "list tasks, newest first"),
     "task": ("tasks.tasks", "show one task"),
@@ -76,7 +76,7 @@ TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "hive", "access")
 SHORT = frozenset("vqdfh")
 """Letters of all short options, which can be combined, as in ``-vq``."""
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
-PAGES = ("cli", "limits", "threats", "glossary")
+PAGES = ("cli", "sessions", "hooks", "rules", "notices", "migrating", "limits", "threats", "glossary")
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""
 HELP_COLUMNS = 80
 """Width of help without a terminal."""
@@ -327,7 +327,7 @@ def _without_command(given: GlobalOptions, console: Console) -> int:
     """Show the fleet, or how to start if no node runs."""
     if given.tail:
         raise Usage("a command is missing before --", hint="hivemesh --help")
-    from node.cli.node.fleet import show_fleet
+    from node.cli.sessions.fleet import show_fleet
 
     try:
         return show_fleet(console, {})
@@ -385,7 +385,7 @@ def _help_text() -> str:
         lines += wrapped(f"  {name:<10}{COMMANDS[name][1]}", columns, 12)
     more = " ".join(name for name in COMMANDS if name not in SHOWN)
     lines += ["", *wrapped(f"more: {more}", columns, 6), "", *wrapped(GLOBAL_HELP, columns)]
-    lines += ["options of a command: hivemesh COMMAND --help", f"manual: hivemesh help {'|'.join(PAGES)}"]
+    lines += ["options of a command: hivemesh COMMAND --help", *wrapped(f"manual: hivemesh help {' | '.join(PAGES)}", columns, 8)]
     return "\n".join(lines)
 
 

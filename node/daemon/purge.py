@@ -17,7 +17,7 @@ from node.tasks.launcher.executor_handle import has_executor
 
 _OF_INIT = r"gate|run|plugins\.json"
 _OF_NODE = (
-    r"identity|tasks|repos|moving|moved|grants\.pepper"
+    r"identity|tasks|repos|moving|moved|grants\.pepper|notices\.json"
     r"|(mesh|hive|tasks|sessions|journal|grants|say)\.db(-wal|-shm|\.damaged|\.anew|\.version-\d+)?"
 )
 
@@ -62,12 +62,12 @@ def purge_home(home: Home) -> list[Path]:
             trio.run(remove_parts, path.parent.resolve(), [path.name])
             if os.path.lexists(path):
                 raise OurFault(f"{path} cannot be deleted", hint="check its permissions, then repeat this command")
-    folders = (home.index_dir, home.log_dir, home.config_dir, home.data_dir)
+    folders = (home.index_dir, Path(home.log_dir), Path(home.config_dir), Path(home.data_dir))
     state = home.mark_file.parent
     for folder in (*folders, *([state] if state.name == "hivemesh" else [])):
         with suppress(OSError):
             os.rmdir(folder)
-    return sorted({path for folder in folders for path in _matching(folder, ".*")} - set(map(Path, folders)))
+    return sorted({path for folder in folders for path in _matching(folder, ".*")} - set(folders))
 
 
 def _matching(folder: str | Path, pattern: str) -> list[Path]:

@@ -1,1 +1,1 @@
-"""Commands around coding agents: their set-up, their rules and the journal."""
+"""Commands around coding agents: the hook, rules, notices, the journal, and command lines of other programs."""

@@ -6,9 +6,9 @@ import argparse
 import sys
 
 from mesh.base.errors import Usage
-from node.cli.agents.say import drop_message, find_session, list_messages, say_to_session
 from node.cli.client import NodeError
 from node.cli.console import Console, shown
+from node.cli.sessions.say import drop_message, find_session, list_messages, say_to_session
 from node.cli.tasks.run import add_options, begin, start, variables_of
 from node.control.protocol import PROMPT_BYTES_MAX
 

@@ -10,7 +10,7 @@ import pytest
 from mesh.base.clock import rfc3339
 from node.api.callers import project_of_sessions
 from node.api.fleet_filter import FOCUSES, FleetFilter, names_and_status
-from node.cli.node import fleet
+from node.cli.sessions import fleet
 from tests.fakes.answers import SESSION
 
 NOW_MS, HOUR_MS = 1_800_000_000_000, 3_600_000

@@ -64,7 +64,8 @@ def is_remote(words: str) -> bool:
 
 
 def test_every_command_is_called_here():
-    assert {words.split()[0] for words in ASKING + ALONE} | {"up", "down", "join", "pair", "doctor", "query", "demo", "diff"} >= set(COMMANDS)
+    with_their_own_tests = "up down join pair doctor query demo diff init hook events rules gate notify claudectl anthrex"
+    assert {words.split()[0] for words in ASKING + ALONE} | set(with_their_own_tests.split()) >= set(COMMANDS)
 
 
 @pytest.mark.parametrize("words", ASKING)

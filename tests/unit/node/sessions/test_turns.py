@@ -17,7 +17,7 @@ from mesh.base.db import Database
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
 from node.agents.calls import tool_call
 from node.agents.transcript import Kind, Row, ToolResult
-from node.cli.node.turns import turn_lines
+from node.cli.sessions.turns import turn_lines
 from node.hooks.event import HookEvent
 from node.messages.sessions import ARGUMENT_BYTES_MAX, PARTS_MAX, SESSION_MESSAGES, TURNS_BYTES_MAX
 from node.sessions import hook_rows, store

@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 from mesh.base.errors import MeshError
 from node.cli.client import call
 from node.cli.console import Console, counted, size
-from node.cli.node.hook_checks import check_hooks
 from node.cli.node.service import check_service
+from node.cli.setup.hook_checks import check_hooks
 from node.cli.table import print_table
 from node.config.settings import Settings, load_settings
 from node.home.last_run import read_failure

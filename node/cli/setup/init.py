@@ -13,8 +13,8 @@ from node.cli.console import Console, shown
 from node.cli.machines.answer_from import settle_answer_from
 from node.cli.machines.invites import settle_runs
 from node.cli.node.daemonize import stop_node
-from node.cli.node.hook_checks import list_missing, plugins_of
 from node.cli.node.service import find_service, install_service, offer_service, start_in_background
+from node.cli.setup.hook_checks import list_missing, plugins_of
 from node.config.settings import Settings, load_settings, set_setting
 from node.control.caller import judge, read_chain, read_makers, refuse_agents_here
 from node.home.lock import lock_holder, make_home

@@ -10,9 +10,9 @@ from typing import Any
 from mesh.base.errors import MeshError
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
-from node.cli.node.fleet import answer_hints
-from node.cli.node.fleet_table import subagent_line, tokens_used
-from node.cli.node.turns import turn_lines
+from node.cli.sessions.fleet import answer_hints
+from node.cli.sessions.fleet_table import subagent_line, tokens_used
+from node.cli.sessions.turns import turn_lines
 from node.cli.table import local_time, machine
 
 BRIEF_PARTS = 20

@@ -14,8 +14,8 @@ from typing import Any
 from mesh.base.errors import MeshError, Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
-from node.cli.node.fleet_format import formatted
-from node.cli.node.fleet_table import STATUSES, FleetRow, in_order, pipe_lines, screen_lines, totals_line
+from node.cli.sessions.fleet_format import formatted
+from node.cli.sessions.fleet_table import STATUSES, FleetRow, in_order, pipe_lines, screen_lines, totals_line
 from node.cli.table import machine
 from node.cli.watch import HEAD_LINES, updates, watch
 

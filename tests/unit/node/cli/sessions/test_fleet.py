@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from mesh.base.errors import Usage
-from node.cli.node.fleet import ENDED_PUBLISHED_MAX, _answer_hint, _cut
-from node.cli.node.fleet_format import FIELDS, formatted
-from node.cli.node.fleet_table import screen_lines, short_id
+from node.cli.sessions.fleet import ENDED_PUBLISHED_MAX, _answer_hint, _cut
+from node.cli.sessions.fleet_format import FIELDS, formatted
+from node.cli.sessions.fleet_table import screen_lines, short_id
 from node.cli.text_width import width_of
 from node.sessions import summary
 from tests.unit.node.api.test_fleet_filter import NOW_MS, row

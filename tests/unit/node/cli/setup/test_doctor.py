@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 from mesh.base.errors import OurFault
-from node.cli.node import doctor
+from node.cli.setup import doctor
 from node.config.settings import load_settings
 from node.home.lock import make_home
 from node.home.paths import find_home

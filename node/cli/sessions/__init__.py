@@ -1,0 +1,1 @@
+"""Commands that show agents' sessions and speak to them."""
