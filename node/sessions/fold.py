@@ -244,9 +244,8 @@ def _continued(before: Status, status: Status, evidence: Evidence, now_ms: int) 
     """Keep the time of a status that lasts, since each source has its own time for one change."""
     if before.since_ms is None or status.since_ms is None or before.source == "age" or before.since_ms > now_ms:
         return status
-    quiet = (evidence.seen.event_ms or 0) <= before.since_ms
-    if (before.word, status.word) == ("needs_you", "unknown") and quiet:
-        return replace(before, subagents=status.subagents)  # The node has restarted while a dialog stands.
+    if before.word == "needs_you" and status.word in ("unknown", "working") and _is_unanswered(before.since_ms, status, evidence):
+        return replace(before, subagents=status.subagents)
     if before.word != status.word:
         return status if status.since_ms >= before.since_ms else replace(status, since_ms=_change_ms(before, status, now_ms))
     if status.word == "needs_you":
@@ -256,6 +255,12 @@ def _continued(before: Status, status: Status, evidence: Evidence, now_ms: int) 
     else:
         anew = (evidence.seen.turn_ms or 0) > before.since_ms
     return status if anew and status.since_ms > before.since_ms else replace(status, since_ms=before.since_ms)
+
+
+def _is_unanswered(asked_ms: int, status: Status, evidence: Evidence) -> bool:
+    """Return whether nothing has happened since a dialog whose hook event was lost in a restart of the node."""
+    signs_ms = [evidence.last_active_ms, evidence.life.newest_child_ms or 0, *evidence.life.commands.values()]
+    return status.source == "transcript" and not evidence.hooks.actors and max(signs_ms) <= asked_ms + HOOK_START_MS
 
 
 def _change_ms(before: Status, status: Status, now_ms: int) -> int | None:

@@ -167,10 +167,11 @@ class AgentProcesses:
             return Life("none", "it runs in another process namespace")
         if note.start is None:
             return Life("none", "the agent does not report when its process started")
+        word = "idle" if note.word == "shell" else note.word  # The turn is over, and a command runs in the background.
         facts = self._table.facts(note.pid)
         if facts is None or facts.start != note.start:
-            return Life("gone", f"process {note.pid} has ended", word=note.word, word_ms=note.word_ms)
-        return replace(self._alive("claude", note.pid, facts, now), word=note.word, waiting_for=note.waiting_for, word_ms=note.word_ms)
+            return Life("gone", f"process {note.pid} has ended", word=word, word_ms=note.word_ms)
+        return replace(self._alive("claude", note.pid, facts, now), word=word, waiting_for=note.waiting_for, word_ms=note.word_ms)
 
     def _alive(self, agent: str, pid: int, facts: ProcessFacts, now: Now) -> Life:
         table = self._table

@@ -221,8 +221,8 @@ def test_a_restart_keeps_times_and_reasons_and_repeats_no_row():
     machine = asking("codex")
     machine.file("reply", 3, pending=pending("script", 1.9))
     told = machine.rows.told()
-    machine.start(50)
-    assert machine.process(51) == ASKED
+    machine.start(4)
+    assert machine.process(4) == machine.process(51) == ASKED
     for at_s in (60, 70):
         machine.start(at_s)
         assert (machine.process(at_s, state="none"), machine.body.health) == (("ended", 3, None), ("died",))

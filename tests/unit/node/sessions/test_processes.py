@@ -58,6 +58,11 @@ def test_a_status_file_that_is_being_rewritten_does_not_end_its_session(tmp_path
     assert [running.life.state for running in processes.look(read_clock()).found] == ["alive"]
 
 
+def test_a_command_in_the_background_leaves_the_agent_idle(tmp_path, sleeper):
+    note(tmp_path, sleeper.pid, status="shell")
+    assert look(tmp_path)[0].life.word == "idle"
+
+
 def test_a_running_process_with_a_status_of_its_own(tmp_path, sleeper):
     note(tmp_path, sleeper.pid, status="waiting", waitingFor="permission prompt", statusUpdatedAt=1_796_000_000_000)
     (running,) = look(tmp_path)

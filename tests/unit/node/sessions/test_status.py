@@ -70,7 +70,7 @@ def test_the_agents_own_status_takes_precedence():
     assert status(session, replace(ALIVE, word="idle", word_ms=7)).word == "your_turn"
     assert status(session, replace(ALIVE, word="idle", word_ms=7)).since_ms == 7
     assert status(session, replace(ALIVE, word="busy")).word == "working"
-    assert status(session, replace(ALIVE, word="shell")).word == "working"
+    assert status(session, replace(ALIVE, word="later-word")).word == "working"
 
 
 def test_a_waiting_session_shows_the_request():
