@@ -6,6 +6,7 @@ from tests.bench import (
     bench_commands,
     bench_fleet,
     bench_inbox,
+    bench_hook,
     bench_line,
     bench_link,
     bench_rsync,
@@ -22,6 +23,7 @@ if __name__ == "__main__":
     bench_spread.main()
     bench_commands.main()
     bench_inbox.main()
+    bench_hook.main()
     bench_runs.main()
     bench_scan.main([])
     bench_trees.main()

@@ -114,8 +114,8 @@ def watch(node: Node, empty: Node, seconds: float) -> None:
 
 
 def append(node: Node, other: Node, paths: list[Path], what: str) -> None:
-    """Append a reply of 1 kB to each file in turn, and wait until the other node shows it."""
-    delays, before_s = [], cpu_s(pid_of(node))
+    """Append a reply of 1 kB to each file in turn, and wait until the other node shows it; then measure as long a time of rest."""
+    delays, before_s, first_s = [], cpu_s(pid_of(node)), time.monotonic()
     for number, path in enumerate(paths):
         made, words = Claude(path.stem, at_ms=int(time.time() * 1000) - 1_000), f"{what} {number}."
         made.reply(f"{words} {PROSE[:350]}", message_id=uuid.uuid4().hex)
@@ -125,8 +125,11 @@ def append(node: Node, other: Node, paths: list[Path], what: str) -> None:
         until("it is shown", lambda: words in json.dumps(asked(other, "fleet", {"all": True})))
         delays.append(time.monotonic() - begun_s)
         time.sleep(random.uniform(0.2, 0.6))
-    each_ms = 1000 * (cpu_s(pid_of(node)) - before_s) / len(paths)
-    print(f"  1 kB appended to {what}: {each_ms:.0f} ms of CPU; on another node in {statistics.median(delays):.2f} s, at most {max(delays):.2f} s")
+    after_s = cpu_s(pid_of(node))
+    time.sleep(time.monotonic() - first_s)
+    each_ms, idle_ms = (1000 * used_s / len(paths) for used_s in (after_s - before_s, cpu_s(pid_of(node)) - after_s))
+    print(f"  1 kB appended to {what}: {each_ms:.0f} ms of CPU, of which the idle node uses {idle_ms:.0f}", end="; ")
+    print(f"on another node in {statistics.median(delays):.2f} s, at most {max(delays):.2f} s")
 
 
 def write_many(claude: Path, files: int) -> None:
