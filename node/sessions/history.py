@@ -28,17 +28,15 @@ class SessionHistory:
     def __init__(self, journal: Journal, start_ms: int) -> None:
         self._journal = journal
         self._start_ms = start_ms
-        rows = [row for event in (_STARTED, _STATUS, _ENDED) for row in journal.latest(event, since_ms=start_ms - RECALLED_MS, limit=RECALLED_ROWS)]
+        since_ms = start_ms - RECALLED_MS
+        rows = [row for event in (_STARTED, _STATUS, _ENDED) for row in journal.latest(event, since_ms=since_ms, limit=RECALLED_ROWS)]
         ordered = (row.fields for row in sorted(rows, key=lambda row: row.number) if row.fields.get("status") in STATUSES)
         self._written: dict[Key, Mapping[str, Any]] = {(fields["agent"], fields["session"]): fields for fields in ordered}
         self._states: dict[Key, SessionState] = {}
 
     def recalled(self) -> dict[Key, tuple[Status, int | None]]:
         """Return the last written status of each session, with its process id."""
-        return {
-            key: (Status(row["status"], parse_rfc3339_ms(row["since"] or ""), row["waiting_for"], tuple(row["health"]), row["source"]), row["pid"])
-            for key, row in self._written.items()
-        }
+        return {key: (_status(fields), fields["pid"]) for key, fields in self._written.items()}
 
     def record(self, listed: Iterable[SessionState], now_ms: int) -> None:
         """Write a row for each session that has changed since the last call."""
@@ -84,6 +82,11 @@ def _fields(state: SessionState) -> dict[str, Any]:
         "health": [code for code in body.health if code in _HEALTH],
         "pid": state.pid,
     }
+
+
+def _status(fields: Mapping[str, Any]) -> Status:
+    since_ms = parse_rfc3339_ms(fields["since"] or "")
+    return Status(fields["status"], since_ms, fields["waiting_for"], tuple(fields["health"]), fields["source"])
 
 
 def _gist(fields: Mapping[str, Any]) -> tuple[object, ...]:

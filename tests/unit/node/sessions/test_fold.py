@@ -12,6 +12,7 @@ from node.hooks.event import HookEvent
 from node.hooks.protocol import EVENTS
 from node.journal.store import Entry
 from node.sessions.fold import StoredSubagent
+from node.sessions.health import HEARD_MAX
 from node.sessions.history import SessionHistory
 from node.sessions.hook_state import ACTORS_MAX, MAIN, HookLog
 from node.sessions.session_list import KEPT_MAX, Listing, StoredSession
@@ -284,10 +285,13 @@ def test_next_33_a_call_that_still_runs_is_marked_too():
     assert machine.health(5) == ("unguarded",)
 
 
-@pytest.mark.parametrize("cause", ["heard", "late", "invalid", "node down", "no hooks", "no hook for the tool"])
+@pytest.mark.parametrize("cause", ["heard", "forgotten", "late", "invalid", "node down", "no hooks", "no hook for the tool"])
 def test_next_33_no_session_is_marked_falsely(cause):
     machine = asking("codex")
     call = FinishedCall("a" if cause == "heard" else "b", "update_plan" if "tool" in cause else "exec_command", ms(4), ms(5), cause != "invalid")
+    if cause == "forgotten":
+        for call_id in ("b", *map(str, range(HEARD_MAX))):
+            machine.listing.guard.hear(machine.key, call_id, ms(4.1))
     if cause == "node down":
         machine.start(4.5)
     if cause == "no hooks":
