@@ -1,13 +1,20 @@
-"""Shared by all tests: the flag for long runs, and commands that behave as in a user's shell."""
+"""Shared by all tests: their flags, and commands that behave as in a user's shell."""
 
 from __future__ import annotations
 
 import os
 import signal
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+
+AGENTS = {
+    "older": ("@anthropic-ai/claude-code@2.1.332", "@openai/codex@0.171.0"),
+    "newest": ("@anthropic-ai/claude-code@latest", "@openai/codex@latest"),
+}
+"""Versions for ``--agents``; ``.ci/run`` installs those of a normal run."""
 
 # readline exports the first two to pytest's workers, where they would override the size of a test's terminal. With the last one,
 # every command that a test starts would compile its modules again.
@@ -36,6 +43,14 @@ def _own_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--soak", action="store_true", help="also run the long simulations and soaks")
+    parser.addoption("--agents", choices=tuple(AGENTS), help="install other versions of Claude Code and Codex with npm, and test with them")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if (which := config.getoption("--agents")) and not hasattr(config, "workerinput"):
+        folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", f"hivemesh-agents-{which}")
+        subprocess.run(["npm", "install", "--prefix", folder, "--no-audit", "--no-fund", "--loglevel", "error", *AGENTS[which]], check=True)
+        os.environ["HIVEMESH_AGENTS"] = str(folder)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
