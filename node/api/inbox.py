@@ -25,7 +25,8 @@ from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
 from node.hooks.server import Hooks
 from node.inbox.answers import answer_there, how_to_answer
 from node.inbox.exchange import ask_hooks, fetch_whole, run_serving
-from node.inbox.session_inbox import SessionInbox, item_without_hook
+from node.inbox.session_inbox import SessionInbox
+from node.inbox.upkeep import item_without_hook
 from node.journal.journal import Journal
 from node.messages.inbox import THERE, SessionRequest
 from node.messages.tasks import REASON_BYTES_MAX, WaitingBody

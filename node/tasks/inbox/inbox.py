@@ -156,7 +156,7 @@ CarryOut = Callable[[Decision], Awaitable[str]]
 
 
 class Inbox:
-    """Lists the open requests of all machines, publishes those of tasks here, and takes answers one at a time.
+    """Lists the open requests of all machines, publishes those of tasks here, and takes the answers.
 
     Args:
         context: Shared dependencies of the task code.
@@ -302,9 +302,9 @@ class Inbox:
             Usage, Damaged, OurFault: The answer or its rule could not be written.
         """
         context = self._context
+        if self.sessions is not None and body.worker == context.me and (taken := await self.sessions.answer(body, answerer)):
+            return taken
         async with self._answering:
-            if self.sessions is not None and body.worker == context.me and (taken := await self.sessions.answer(body, answerer)):
-                return taken
             checked = self._check_answer(body, answerer, remote=answerer.node != context.me)
             if isinstance(checked, Decision):
                 return Answered(True, "", await self._apply(checked, body, answerer, carry_out))

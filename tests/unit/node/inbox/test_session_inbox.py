@@ -9,25 +9,29 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
 import trio.testing
 
 from mesh.base.clock import Now, read_clock
-from mesh.base.db import Database
-from mesh.base.errors import Refused
+from mesh.base.db import Database, StorageFull
+from mesh.base.errors import OurFault, Refused
 from node.control.caller import ProcessKey
 from node.hooks.event import HookEvent, HookReply
+from node.inbox.answering import PASS_MS
 from node.inbox.binding import HASHED_BYTES_MAX, files_digest
 from node.inbox.dialog import closes, locate
 from node.inbox.exchange import fetch_whole, run_serving
-from node.inbox.session_inbox import PASS_MS, SESSION_OPEN_MAX, SessionInbox
+from node.inbox.open_items import SESSION_OPEN_MAX
+from node.inbox.session_inbox import SessionInbox
 from node.journal import store
 from node.journal.journal import Journal
 from node.messages.tasks import AnswerBody, Answered
 from node.tasks.inbox.answer_rules import ALLOW, DENY
 from node.tasks.inbox.history import late_answer
+from node.tasks.inbox.inbox import Inbox
 from tests.fakes.machines import Fleet
 
 
@@ -38,10 +42,14 @@ class Desk:
         self.folder, self.now_ms, self.fleet = folder, 1_800_000_000_000, Fleet(folder)
         self.directory = self.fleet.machine("laptop").directory
         self.journal = Journal(database, self.clock)
-        rest: Any = SimpleNamespace(session_answerers=tuple, prompt_answered=lambda *key: None)
+        self.rules: list[str] = []
+        rest: Any = SimpleNamespace(session_answerers=tuple, prompt_answered=lambda *key: None, add_rule=self.rules.append)
+        self.settings = rest
         self.inbox = SessionInbox(self.directory, rest, self.journal, rest, lambda: 2, [folder], self.clock)
         self.call = HookEvent("claude", "PreToolUse", "s", self.now_ms, str(folder), tool="Bash", tool_input={"command": "./build.sh"})
         (folder / "build.sh").write_text("make\n")
+        (folder / ".git").mkdir()
+        (folder / ".git/HEAD").write_text("ref: refs/heads/main\n")
 
     def clock(self) -> Now:
         return replace(read_clock(), wall_ms=self.now_ms)
@@ -49,9 +57,22 @@ class Desk:
     async def verdict(self, **changes: Any) -> str:
         return (await self.inbox.ask_without_dialog(replace(self.call, **changes))).verdict
 
-    async def answer(self, decision: int = ALLOW, reason: str = "", **answerer: Any) -> Answered | None:
+    async def answer(self, decision: int = ALLOW, reason: str = "", *, always: bool = False, **answerer: Any) -> Answered | None:
         body, me = self.inbox.waiting()[0], self.directory.me
-        return await self.inbox.answer(AnswerBody(me.node, body.request, body.digest, decision, self.now_ms, reason=reason), replace(me, **answerer))
+        return await self.inbox.answer(AnswerBody(me.node, body.request, body.digest, decision, self.now_ms, always, reason), replace(me, **answerer))
+
+    async def prompt(self, nursery: trio.Nursery) -> trio.MemoryReceiveChannel[Any]:
+        """Open a dialog; its hook's reply comes through the channel, and the test says whether it was taken."""
+        send, replies = trio.open_memory_channel[HookReply](1)
+        before = len(self.inbox.waiting())
+
+        async def hook() -> None:
+            await send.send(await self.inbox.permission_request(replace(self.call, process=ProcessKey(7, 7))))
+
+        nursery.start_soon(hook)
+        while len(self.inbox.waiting()) == before:
+            await trio.testing.wait_all_tasks_blocked()
+        return replies
 
 
 @pytest.fixture
@@ -109,22 +130,68 @@ async def test_one_session_cannot_fill_the_inbox(desk: Desk) -> None:
 @pytest.mark.parametrize("first", ["dialog", "hook"])
 async def test_an_answer_that_the_agent_did_not_get_is_no_success(desk: Desk, first: str) -> None:
     async def hook() -> None:
-        reply = await desk.inbox.permission_request(replace(desk.call, process=ProcessKey(7, 7)))
+        reply = await replies.receive()
         assert (reply == HookReply()) == (first == "dialog")
         if reply.on_taken:
             reply.on_taken(False)
 
     async with trio.open_nursery() as nursery:
+        replies = await desk.prompt(nursery)
         nursery.start_soon(hook)
-        await desk.inbox._changed.wait()
         (body,) = desk.inbox.waiting()
         (desk.folder / "sessions").mkdir()
         status = {"pid": 7, "sessionId": "s", "status": "busy", "statusUpdatedAt": desk.now_ms + (1 if first == "dialog" else -1)}
         (desk.folder / "sessions/7.json").write_text(json.dumps(status))
-        assert await desk.answer() is None
+        assert await desk.answer(always=True) is None
     late = await late_answer(desk.journal, body.request, lambda: desk.now_ms)
     assert late is not None
     assert late.reason == "too_late"
+    assert desk.rules == desk.journal.latest("inbox.answered") == []
+
+
+async def test_a_slow_hook_holds_up_only_the_second_answer_to_its_item(desk: Desk) -> None:
+    me, outcomes = desk.directory.me, []
+    store = Mock(by_request=lambda request: None, recent=lambda since_ms: [])
+    inbox = Inbox(Mock(me=me.node, now_ms=lambda: desk.now_ms, store=store), desk.journal)
+    inbox.sessions = desk.inbox
+
+    async def take(name: str, body: Any) -> None:
+        try:
+            await inbox.take(AnswerBody(me.node, body.request, body.digest, DENY, desk.now_ms), me, Mock())
+            outcomes.append(name)
+        except Refused as refused:
+            outcomes.append(refused.message)
+
+    async with trio.open_nursery() as nursery:
+        replies = await desk.prompt(nursery)
+        await desk.verdict(session="other")
+        slow, other = desk.inbox.waiting()
+        nursery.start_soon(take, "first", slow)
+        reply = await replies.receive()
+        nursery.start_soon(take, "second", slow)
+        await take("other", other)
+        reply.on_taken(True)
+    assert outcomes == ["other", "first", "too late: already denied on laptop, 1s ago"]
+
+
+@pytest.mark.parametrize("always", [False, True])
+async def test_with_a_full_disk_the_answer_arrives_and_the_person_learns_what_was_not_written(desk: Desk, always: bool) -> None:
+    async def hook() -> None:
+        (await replies.receive()).on_taken(True)
+
+    with pytest.MonkeyPatch.context() as full:
+        desk.settings.add_rule = Mock(side_effect=StorageFull("the disk is full"))
+        full.setattr(store, "append", desk.settings.add_rule)
+        async with trio.open_nursery() as nursery:
+            replies = await desk.prompt(nursery)
+            nursery.start_soon(hook)
+            if always:
+                with pytest.raises(OurFault, match="the answer was taken, but its rule was not written: the disk is full"):
+                    await desk.answer(always=True)
+            else:
+                assert "not in the journal yet: the disk is full" in str(await desk.answer())
+    await desk.journal.flush()
+    assert desk.journal.latest("inbox.answered")
 
 
 def test_events_of_other_calls_leave_a_dialog_open(desk: Desk) -> None:

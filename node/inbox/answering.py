@@ -1,0 +1,192 @@
+"""Applies a person's answers to the items of sessions: replies to hooks, one-time passes, rules and proposals.
+
+A hook can end at any moment. So an answer gets its rule and its row in the journal only after the hook has taken it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Protocol
+
+import trio
+
+from mesh.base.errors import Damaged, OurFault, Refused, Usage
+from mesh.base.names import NodeId
+from mesh.base.ports import Directory, Member
+from node.gate.always import exact_rule
+from node.hooks.event import HookReply
+from node.inbox.answers import check_session_answer, hook_reply
+from node.inbox.call_text import PLAN_TOOL, CallText
+from node.inbox.open_items import LIFE_MS, OpenItem, OpenItems
+from node.journal.journal import Journal
+from node.messages.inbox import DIALOG, PASS, PROPOSAL, THERE, SessionRequest
+from node.messages.tasks import AnswerBody, Answered
+from node.sessions.watcher import Watcher
+from node.tasks.inbox.answer_rules import ALLOW
+from node.tasks.inbox.history import answer_fields, item_fields
+
+PASS_MS = 10 * 60_000
+"""Time after an answer in which the agent can repeat the call and get that answer, once."""
+TAKEN_S = 6.0
+"""Time in which a hook must have taken an answer; else the person is told that it came too late."""
+
+
+class Rights(Protocol):
+    """The live settings that the items of sessions need."""
+
+    def session_answerers(self) -> tuple[NodeId, ...]:
+        """Return the machines of ``sessions.answer_from``."""
+        ...
+
+    def add_rule(self, line: str) -> None:
+        """Add a line to the setting ``rules`` and apply it."""
+        ...
+
+
+class Answering:
+    """Takes the answers: one at a time for each item, and those for different items at the same time."""
+
+    def __init__(self, items: OpenItems, directory: Directory, watcher: Watcher, journal: Journal, rights: Rights) -> None:
+        self._items = items
+        self._directory = directory
+        self._watcher = watcher
+        self._journal = journal
+        self._rights = rights
+        self._under_way: dict[bytes, trio.Event] = {}
+        self._passes: dict[bytes, tuple[OpenItem, int]] = {}
+
+    async def use_pass(self, asked: OpenItem) -> HookReply | None:
+        """Use up the earlier answer to a call; returns None if there is none, or its time is over, or its files have changed."""
+        if asked.bound in self._passes:
+            await trio.lowlevel.checkpoint_if_cancelled()  # A hook that has given up must not use up the pass.
+        answered, until_ms = self._passes.pop(asked.bound, (asked, 0))
+        return answered.reply if self._items.now_ms() < until_ms and answered.files == asked.files else None
+
+    async def answer(self, answer: AnswerBody, answerer: Member) -> Answered | None:
+        """Check and apply an answer; returns None if it is too late, and then the journal says why.
+
+        Raises:
+            Refused: The answer is not valid.
+            Usage, Damaged, OurFault: Its rule could not be written.
+        """
+        while answer.request in self._under_way:
+            await self._under_way[answer.request].wait()
+        one = self._items.find(answer.request)
+        if one is None:
+            return None
+        self._under_way[answer.request] = trio.Event()
+        try:
+            return await self._apply(one, answer, answerer)
+        finally:
+            self._under_way.pop(answer.request).set()
+
+    def _check(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> bool:
+        return check_session_answer(one.item, answer, self._directory.me, answerer, self._rights.session_answerers(), self._items.now_ms())
+
+    async def _apply(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> Answered | None:
+        me, allowed = self._directory.me, answer.decision == ALLOW
+        self._check(one, answer, answerer)
+        line = _always(one, allowed) if answer.always else one.line if allowed else ""
+        written = line if answerer.node == me.node else ""
+        if allowed:
+            await self._check_files(one)
+        self._items.close_ended()
+        if one.closed.is_set():
+            return None
+        speaks = self._check(one, answer, answerer)  # Again, because its mode or the rights may have changed meanwhile.
+        if written and one.mode != DIALOG:
+            self._rights.add_rule(written)  # No hook can end here, so a failure leaves the item open.
+        if not await self._deliver(one, allowed, answer.reason if speaks else ""):
+            return None
+        notes = await self._record(one, answer, answerer) + _notes(one, allowed)
+        if written and one.mode == DIALOG:
+            try:
+                self._rights.add_rule(written)
+            except (Usage, Damaged, OurFault) as error:
+                raise OurFault(f"the answer was taken, but its rule was not written: {error.message}", hint=error.hint) from None
+        if answer.reason and not speaks:
+            notes.append(f"the reason was not passed on, because {answerer.name} is not in sessions.answer_from of {me.name}")
+        if line and not written:
+            notes.append(self._propose(one, line, answerer))
+        return Answered(True, "", written, "; ".join(notes))
+
+    async def _record(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> list[str]:
+        """Write an answer's row; if the disk refuses it, the row is queued and a note for the person is returned."""
+        fields = item_fields(one.item.published()) | answer_fields(answer, answerer)
+        try:
+            with trio.CancelScope(shield=True):
+                await self._journal.commit("inbox.answered", **fields)
+        except (Damaged, OurFault) as error:
+            self._journal.record("inbox.answered", **fields)
+            return [f"the answer is not in the journal yet: {error.message}"]
+        return []
+
+    async def _check_files(self, one: OpenItem) -> None:
+        """Refuse a yes if the files of its call changed since they were shown, and show the call again under a new id."""
+        if one.call is None:
+            return
+        fresh = await self._items.read(one.call, one.mode, one.item.request.until_ms)
+        if fresh.files == one.files or one.closed.is_set() or one.mode != fresh.mode:
+            return
+        self._journal.record("inbox.expired", **item_fields(one.item.published()), reason="changed")
+        one.item, one.files = fresh.item, fresh.files
+        if one.call.tool == PLAN_TOOL:  # The event has the old plan.
+            self._items.close(one)
+            raise Refused("the plan has changed since it was shown; answer in the session itself", reason="changed")
+        self._items.announce(one)
+        raise Refused(f"a file has changed since this was shown; look again: hivemesh inbox {one.short_id}", reason="changed")
+
+    async def _deliver(self, one: OpenItem, allowed: bool, words: str) -> bool:
+        """Close an answered item and pass the answer on; returns False if its hook left without it."""
+        self._items.close(one)
+        if one.call is None:
+            return True
+        one.reply = hook_reply(one.item, one.call, allowed, words)
+        if one.mode == PASS:
+            now_ms = self._items.now_ms()
+            self._passes = {bound: kept for bound, kept in self._passes.items() if now_ms < kept[1]} | {one.bound: (one, now_ms + PASS_MS)}
+            return True
+        report, taken = trio.open_memory_channel[bool](1)
+        one.reply = replace(one.reply, on_taken=report.send_nowait)
+        with trio.move_on_after(TAKEN_S, shield=True):
+            if await taken.receive():
+                if not self._items.of(one.session, DIALOG, THERE):
+                    self._watcher.prompt_answered(*one.session)
+                return True
+        self._journal.record("inbox.expired", **item_fields(one.item.published()), reason="hook_ended")
+        return False
+
+    def _propose(self, answered: OpenItem, line: str, answerer: Member) -> str:
+        """Open a proposal for a rule; returns a note for the person."""
+        one = next((one for one in self._items if one.line == line), None)
+        if one is None:
+            asked = answered.item.request
+            request = SessionRequest(PROPOSAL, asked.agent, asked.project, until_ms=self._items.now_ms() + LIFE_MS[PROPOSAL])
+            text = CallText(f"would get this rule, proposed on {answerer.name},", "text", line)
+            one = OpenItem(self._items.make(PROPOSAL, answered.session[1], text, request), answered.session, line=line)
+            if not self._items.add(one):
+                return "no rule was proposed, because the inbox there is full"
+        return f"the rule was only proposed; to accept it on {self._directory.me.name}, type there: hivemesh allow {one.short_id}"
+
+
+def _notes(one: OpenItem, allowed: bool) -> list[str]:
+    """Tell the person where an answer does not simply take effect at once."""
+    if one.mode == PASS and allowed:
+        return [f"the same call now passes once within {PASS_MS // 60_000} minutes; tell the agent to try it again"]
+    return ["the session had several dialogs; if this one was already answered there, that answer stands"] if one.shared else []
+
+
+def _always(one: OpenItem, allowed: bool) -> str:
+    """Build the rule for an answer with ``--always``.
+
+    Raises:
+        Refused: No rule covers exactly this call, or it would have no effect.
+    """
+    call, request = one.call, one.item.request
+    assert call is not None, "--always was refused for items without a call"
+    if allowed and (request.why or one.mode == PASS):
+        raise Refused("the gate asks about this call, and no allow line overrides that; answer without --always", reason="always")
+    if request.withheld:
+        raise Refused("a call that is very long or seems to contain a secret cannot become a rule; answer without --always", reason="always")
+    verdict = "allow" if allowed else "deny"
+    return exact_rule(verdict, agent=call.agent, project=request.project, cwd=call.cwd, tool=call.tool, tool_input=dict(call.tool_input))
