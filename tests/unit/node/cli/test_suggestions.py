@@ -28,7 +28,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 @pytest.mark.parametrize(
     ("line", "wanted"),
     [
-        ("ru", ["run"]), ("run m", ["mini", "maxi"]), ("expel ", ["mini", "maxi"]), ("fleet --node mi", ["mini"]), ("run an", ["any"]), ("run mini ", ["--"]),
+        ("ru", ["rules", "run"]), ("run m", ["mini", "maxi"]), ("expel ", ["mini", "maxi"]), ("fleet --node mi", ["mini"]), ("run an", ["any"]), ("run mini ", ["--"]),
         ("run mini --com", ["--committed-only"]), ("logs ", ["aaaabbbbcccc"]), ("logs -f a", ["aaaabbbbcccc"]), ("allow ", ["wait-1"]), ("answer wait-1 ", ["allow", "deny"]),
         ("session show ", ["11111111-2222"]), ("invite revoke ", ["open-1"]), ("hive forget ", ["les-1"]), ("query ask ", ["proj"]), ("access revoke ", ["grantid"]),
         ("config set runs ", ["mine", "ask", "off"]), ("config get log.l", ["log.level"]), ("up --runs o", ["off"]), ("-q --json tasks --a", ["--all"]),
