@@ -106,6 +106,7 @@ _PREFIXED = re.compile(
     r"|SG\.[\w-]{16,}+(?:\.[\w-]++)?|AGE-SECRET-KEY-1[A-Z0-9]{16,}+|fq_[\w-]{20,}+|shp(?:at|ca|pa|ss)_[A-Fa-f0-9]{16,}+"
     r"|(?<![A-Za-z0-9])(?:dapi[a-f0-9]{24,}+|key-[a-f0-9]{24,}+|SK[a-f0-9]{32}(?![A-Za-z0-9])|EAA[A-Z][A-Za-z0-9]{24,}+)"
     r"|dckr_[po]at_[\w-]{16,}+|hv[sbr]\.[\w-]{16,}+|ATATT3[\w=-]{16,}+|sq0[a-z]{3}-[\w-]{16,}+|glsa_\w{20,}+"
+    r"|https?://(?:(?<=webhook:http://)|(?<=webhook:https://)|(?<=ntfy:http://)|(?<=ntfy:https://))[\w./~%=?+:@,-]++|ntfy\.sh/[\w-]++"
     r"|lin_api_\w{20,}+|(?<!\d)\d{8,10}:AA[\w-]{30,36}+|(?<![A-Za-z0-9])hm[a-hj-z]_[\w-]{16,}+)"
     r"|(?P<invite>(?<![A-Za-z0-9])hmi_[\w-]{12,}+)"
     r"|(?P<jwt>eyJ[\w-]{12,}+(?:\.[\w-]++){0,4})"

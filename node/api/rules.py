@@ -52,6 +52,12 @@ def add_line(home: Home, line: str) -> dict[str, object]:
     return {"number": [*rules, rule].index(rule) + 1, "rule": masked(str(rule)), "added": added}
 
 
+def unapplied_edits(command: str) -> Refused:
+    """Build the refusal of an agent's line that would put other edits into force; ``command`` applies them."""
+    hint = f"the user applies them first: hivemesh {command}"
+    return Refused("rules add was refused: config.toml has edits that are not applied yet", reason="not_applied", hint=hint)
+
+
 def changes(before: Sequence[str], after: Sequence[str]) -> Iterator[tuple[str, str]]:
     """Yield the journal's event and the masked line for each difference between two values of the setting."""
     old, new = set(before), set(after)
@@ -82,8 +88,7 @@ class RuleHandlers:
             hint = "run it yourself, in a terminal that no agent started"
             raise Refused(f"rules add {action} was refused: an agent may add only deny and ask", reason="agent_caller", hint=hint)
         if call.agent is not None and read_keys(self._home.config_file) != self._applied:
-            hint = "the user applies them first: hivemesh config reload"
-            raise Refused("rules add was refused: config.toml has edits that are not applied yet", reason="not_applied", hint=hint)
+            raise unapplied_edits("config reload")
         found = add_line(self._home, line)
         return found | await self._apply(call)
 

@@ -8,11 +8,12 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from mesh.base.errors import MeshError, Usage
-from node.api.rules import changes, own_lines
+from node.api.rules import changes, own_lines, unapplied_edits
 from node.cli.console import Console, shown
 from node.config.settings import load_settings
+from node.gate.compiled import read_compiled
 from node.home.lock import make_home
-from node.hooks.rules_file import write_rules_file
+from node.hooks.rules_file import compile_settings, write_rules_file
 from node.system.files import opened_folder
 
 
@@ -24,13 +25,16 @@ def open_change(console: Console, by: str = "person") -> Iterator[dict[str, obje
         An object whose ``applied`` says afterwards whether the hook has the new settings.
 
     Raises:
-        Refused, OurFault: The home or the hook's file cannot be written.
+        Refused, OurFault: The home or the hook's file cannot be written, or an agent would apply earlier edits too.
     """
     home = console.home
     make_home(home)
     with opened_folder(Path(home.config_dir).resolve()) as folder:
         with suppress(OSError):  # NFS locks no folder.
             fcntl.flock(folder, fcntl.LOCK_EX)
+        is_checked = by == "agent" and Path(home.gate_dir).exists()
+        if is_checked and read_compiled(home.gate_dir) != compile_settings(home, load_settings(home, console.environ)):
+            raise unapplied_edits("up -d")
         before = _lines(console)
         outcome: dict[str, object] = {"applied": False}
         yield outcome

@@ -52,7 +52,7 @@ _FORMS = {
 _QUOTED = r""""(?:[^"\\]|\\.)*+"|'[^']*+'"""
 _WORD = re.compile(rf"""\s*+((?:[^\s"']|{_QUOTED})++)""")
 _URL = r"""(?:\bhttps?:/|(?<![\w./~-])[\w-]++(?:\.[\w-]++)++(?::\d++)?)/[^\s"']*+"""
-_SECRET = re.compile(rf"""(?i)(["']?)((?:webhook|ntfy)[:=])\s*+(?:{_QUOTED}|\S)*+|{_URL}""")
+_SECRET = re.compile(rf"""(?i)(["']?)((?:webhook|ntfy)[:=]|(?<=then=)(?:webhook|ntfy) )\s*+(?:{_QUOTED}|\S)*+|{_URL}""")
 
 
 class Rule:

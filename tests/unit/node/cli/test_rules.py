@@ -184,3 +184,22 @@ def test_an_imported_denial_still_denies(user, rule, call):
     (user.shop / "old.toml").write_text(f'[[rules]]\naction = "deny"\n{rule}')
     user.run("rules import old.toml")
     assert [user.ask(f"gate ask {one}")["verdict"] for one in (call, "Bash ls", "Write a.py")] == ["deny", "none", "none"]
+
+
+def test_an_agent_s_line_does_not_apply_other_edits(user):
+    def add(line):
+        words = [*PROGRAM, "--home", str(user.home), "rules", "add", line]
+        return subprocess.run(words, env=environ_of(user.home) | {"CLAUDECODE": "1"}, capture_output=True, check=False).returncode
+
+    user.run("rules add 'ask command=y'")
+    assert add("deny command=make") == 0
+    (user.home / "config.toml").write_text('rules = ["allow tool=Bash"]')
+    assert (add("deny command=x"), user.hook("make")) == (5, "deny")
+
+
+def test_next_29_a_target_is_hidden_in_a_mistyped_line_and_in_an_agent_s_command(user):
+    said = user.run("rules add 'when status=ended then=ntfy tulips'", 2)
+    for text in ("then=webhook:https://a.org/tulips", "then=ntfy:http://a.org:81/tulips", "ntfy.sh/tulips"):
+        said += (subject := user.ask(f"gate ask Bash 'echo {text};make'")["subject"])
+        assert subject.endswith(";make")
+    assert "tulips" not in said
