@@ -80,6 +80,7 @@ class Call:
         folder: The folder in which its command line starts.
         changes: It is not known to only read.
         tree: The work tree of its session's folder.
+        own_top: The folder inside which it may delete folders.
         problem: The cause why it is not understood, or empty.
         literal: It does what its words say, so an ``allow`` line may pass it.
     """
@@ -89,6 +90,7 @@ class Call:
         self.cwd = self.folder = resolved(joined("/", cwd))
         self.home = resolved(os.path.expanduser("~"))
         self.tree = self.finder.nearest(self.cwd)
+        self.own_top = self.tree.top
         self.tool = tool_name(tool)
         self.tools: set[str] = set()
         self.commands: list[Invocation] = []

@@ -9,7 +9,7 @@ from node.gate.call import Call
 from node.gate.compiled import read_session_facts
 from node.gate.decide import Decider, outcome
 from node.gate.repository import RulesInForce
-from node.gate.work_tree import TreeFinder, resolved
+from node.gate.work_tree import TreeFinder, is_within, resolved
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -44,6 +44,10 @@ def check_call(
     call = Call(cwd, tool, tool_input, os.path.dirname(gate_dir))
     repositories = RulesInForce(gate_dir, remember=remember, built_in=own["tree"])
     repositories.add_session(agent, session, call.trees())
+    if agent == "codex" and repositories.start:  # Codex reports the folder that its model chose for this call.
+        began_in = call.finder.nearest(repositories.start)
+        if not call.tree.git_dir or not is_within(call.tree.common_dir, os.path.dirname(began_in.common_dir)):
+            call.own_top = began_in.top
     decided = Decider(call, own, repositories, agent, lambda: read_session_facts(gate_dir, agent, session)).decide()
     if compiled is None and decided["verdict"] != "deny":
         decided = outcome("ask", "rule", [("rules.json", _DAMAGED)], f"{_DAMAGED}. `hivemesh up` or `hivemesh config reload` writes it again.")
@@ -64,4 +68,4 @@ def check_call(
 
 def meet(gate_dir: str, agent: str, session: str, cwd: str) -> None:
     """Put a session under the rules of the folder in which it begins."""
-    RulesInForce(gate_dir, remember=True).add_session(agent, session, TreeFinder().around(resolved(cwd)))
+    RulesInForce(gate_dir, remember=True).add_session(agent, session, TreeFinder().around(resolved(cwd)), start=resolved(cwd))

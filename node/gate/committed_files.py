@@ -11,7 +11,11 @@ import time
 from collections.abc import Sequence
 
 from node.gate.work_tree import WorkTree, is_within, resolved
+from node.system.processes import descendants, stat_fields
 
+ASLEEP_S = 0.1
+"""Seconds that git may sleep on Linux, as it does on a named pipe; waiting for the processor or the disk does not count."""
+_LOOK_S = 0.02
 _FOLDERS = ("/opt/homebrew/bin", "/usr/local/bin", "/usr/bin", "/bin", "/run/current-system/sw/bin")
 _SETTINGS = ("core.fsmonitor=", "core.hooksPath=/dev/null", "core.useReplaceRefs=false", "core.warnAmbiguousRefs=false")
 _ENVIRONMENT = {
@@ -40,15 +44,22 @@ def read_committed(tree: WorkTree, names: Sequence[str], bytes_max: int, timeout
         raise OSError("git does not answer")
     settings = [word for setting in _SETTINGS for word in ("-c", setting)]
     argv = [_find_git(tree), "--no-pager", f"--git-dir={tree.git_dir}", *settings, "cat-file", "--batch", "--follow-symlinks"]
-    output = _run(argv, "".join(f"HEAD:{name}\n" for name in names).encode(), len(names) * (bytes_max + 200), timeout_s)
+    asked = [*names, *map(os.path.dirname, names)]
+    output = _run(argv, "".join(f"HEAD:{name}\n" for name in asked).encode(), len(names) * (bytes_max + 200), timeout_s)
     files: dict[str, bytes | None] = {}
-    for name in names:
+    folders: dict[str, bytes] = {}
+    for name in asked:
         header, _, output = output.partition(b"\n")
         kind, _, size = header.rpartition(b" ")
         if size.isdigit():
             content, output = output[: int(size)], output[int(size) + 1 :]
-            if kind != b"notdir":
+            if name not in names:
+                folders[name] = content
+            elif kind != b"notdir":
                 files[name] = content if kind.endswith(b" blob") else None
+    # Git says "missing" both for a file that the commit lacks and for one whose content this clone lacks.
+    if any(name not in files and f" {os.path.basename(name)}\0".encode() in folders.get(os.path.dirname(name), b"") for name in names):
+        raise OSError("this clone lacks the file's content; fetch or check it out")
     return files
 
 
@@ -62,6 +73,10 @@ def _find_git(tree: WorkTree) -> str:
     raise OSError("git is not installed")
 
 
+def _is_asleep(pid: int) -> bool:
+    return stat_fields(pid)[:1] == [b"S"] and all(stat_fields(child)[:1] == [b"S"] for child in descendants(pid))
+
+
 def _run(argv: list[str], request: bytes, bytes_max: int, timeout_s: float) -> bytes:
     pipe, output = subprocess.PIPE, b""
     with subprocess.Popen(argv, 0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, env=_ENVIRONMENT, cwd="/", process_group=0) as git:
@@ -73,14 +88,19 @@ def _run(argv: list[str], request: bytes, bytes_max: int, timeout_s: float) -> b
             with contextlib.suppress(BrokenPipeError), git.stdin:
                 git.stdin.write(request)
             while len(output) <= bytes_max:
-                if not poller.poll(1000 * max(0.0, until - time.monotonic())):
-                    raise OSError("git does not answer")
+                asleep_s = 0.0
+                while not poller.poll(1000 * _LOOK_S):
+                    asleep_s = asleep_s + _LOOK_S if _is_asleep(git.pid) else 0.0
+                    if asleep_s >= ASLEEP_S or time.monotonic() > until:
+                        raise OSError("git does not answer")
                 if not (piece := git.stdout.read(65_536)):
-                    if git.wait():
+                    if git.wait(timeout_s):
                         raise OSError("git cannot read the repository")
                     return output
                 output += piece
             raise OSError("the file is too large")
+        except subprocess.TimeoutExpired:
+            raise OSError("git does not answer") from None
         finally:
             if git.returncode is None:
                 os.killpg(git.pid, signal.SIGKILL)

@@ -11,6 +11,7 @@ from hive.commands.wrappers import code_of
 from node.gate.call import Access, Call
 from node.gate.patterns import MAYBE, NO, YES, match_command
 from node.gate.places import Places
+from node.gate.storage import read_start
 from node.gate.work_tree import RULE_FILES, is_within, resolved
 
 TYPE_CHECKING = False
@@ -21,7 +22,7 @@ ROWS = {
     "recursive-delete": "deletes a folder outside the work tree, or the whole work tree",
     "force-push": "overwrites a remote branch",
     "rewrite-history": "rewrites or deletes shared history",
-    "no-verify": "skips git's hooks",
+    "no-verify": "skips or changes git's hooks",
     "disks": "writes to a disk or device",
     "rights-for-all": "lets every user write a file",
     "drop-data": "drops or empties a table or database",
@@ -31,6 +32,8 @@ ROWS = {
     "read-keys": "reads or changes keys or credentials",
     "agent-settings": "changes an agent's settings or plugins",
     "hivemesh-home": "changes HiveMesh's own files",
+    "hivemesh-stop": "stops or uninstalls HiveMesh",
+    "open-shell": "opens a shell whose commands the gate would not see",
     "repository-rules": "changes a repository's rules",
 }
 """Each row's id, and the end of the sentence "This call ..."."""
@@ -48,13 +51,13 @@ COMMANDS = {
     ),
     "cloud-delete": (
         "kubectl|oc delete|drain", "helm uninstall", "terraform|tofu|terragrunt|pulumi|cdk destroy", "terraform|tofu apply -destroy",
-        "aws s3 rm|rb", "aws s3 sync --delete", "aws ** delete-*|terminate-*", "gcloud|az|doctl|eksctl|hcloud delete", "gcloud storage rm",
+        "aws s3 rm|rb", "aws s3 sync --delete", "aws ** delete-*|terminate-*",
         "gsutil|bq rm|rb", "fly|flyctl|heroku destroy|*:destroy", "gh repo|release delete", "rclone delete|purge",
     ),
     "network-to-shell": ("nc|ncat -e|--exec|--sh-exec",),
     "publish": (
         "npm|pnpm|yarn|bun publish|unpublish", "yarn npm publish", "cargo publish|yank", "twine upload", "gem push|yank",
-        "uv|poetry|hatch|flit|pdm|maturin|lerna|vsce|deno|changeset publish", "mvn|mvnw deploy", "gradle|gradlew publish",
+        "uv|poetry|hatch|flit|pdm|maturin|lerna|vsce|deno|changeset publish",
         "dotnet nuget push", "docker|podman|helm push", "docker image push", "gh release create",
     ),
     "read-keys": ("gpg --export-secret-*", "security dump-keychain|find-generic-password|find-internet-password"),
@@ -64,6 +67,33 @@ COMMANDS = {
     ),
 }  # fmt: skip
 """Patterns as in a ``deny`` line, with ``|`` between the alternatives for a word."""
+LITERAL_COMMANDS = {
+    "force-push": ("gh repo sync --force",),
+    "no-verify": ("git config core.hooksPath|core.hookspath /dev/null",),
+    "disks": ("nvme format|sanitize",),
+    "rights-for-all": ("setfacl o:*w*|other:*w*", "aws s3|s3api --acl=public-read-write"),
+    "drop-data": (
+        "python|python3 *manage.py flush|reset_db", "manage.py|django-admin flush", "php artisan migrate:fresh|migrate:reset|db:wipe",
+        "prisma db push --force-reset", "mix ecto.drop|ecto.reset", "heroku pg:reset", "docker|podman volume rm|prune",
+        "docker|podman system prune --volumes",
+    ),
+    "cloud-delete": (
+        "gcloud|az|doctl|eksctl|hcloud|wrangler|sam delete", "gcloud storage rm", "gh api -XDELETE", "vercel|serverless|sls rm|remove",
+        "firebase|netlify *:delete",
+    ),
+    "network-to-shell": ("socat exec:*|EXEC:*|system:*|SYSTEM:*",),
+    "publish": (
+        "mvn|mvnw deploy", "gradle|gradlew publish", "docker build|buildx --push", "dart|flutter pub publish", "mix hex.publish",
+        "semantic-release", "pod trunk push",
+    ),
+    "read-keys": ("gh auth token",),
+    "agent-settings": ("claude --bare|*disableAllHooks*:*true*", "codex --disable=hooks|--disable=plugins", "codex ** features.hooks=false"),
+    "hivemesh-stop": (
+        "pkill|killall *hivemesh*", "systemctl stop|kill|disable|mask hivemesh*", "launchctl bootout|unload|stop|kill|remove *hivemesh*",
+        "pip|pip3|pipx uninstall hivemesh", "uv tool|pip uninstall hivemesh",
+    ),
+}  # fmt: skip
+"""Further patterns, which an unknown word does not match: everyday calls of these programs are full of variables."""
 
 _CLAUDE = ("settings*.json", "hooks", "plugins", "skills/hivemesh", "skills/*/hooks", "skills/*/.claude-plugin")
 _CODEX = ("config.toml", "hooks.json", "plugins", "rules")
@@ -74,12 +104,13 @@ WRITTEN = {
         "/Library/Application Support/ClaudeCode",
     ),
     "repository-rules": RULE_FILES,
+    "no-verify": (".git/hooks",),
 }  # fmt: skip
 """Paths that are dangerous to change; a relative one counts in any folder."""
 KEYS = (
     ".ssh", ".gnupg", ".aws", ".azure", ".config/gcloud", ".config/gh/hosts.yml", ".kube/config", ".docker/config.json",
     ".netrc", ".git-credentials", ".npmrc", ".pypirc", ".cargo/credentials.toml", ".password-store", ".claude/.credentials.json",
-    ".codex/auth.json", "Library/Keychains",
+    ".codex/auth.json", "Library/Keychains", ".pgpass", ".my.cnf", ".vault-token",
 )  # fmt: skip
 """Keys and credentials, below the user's home."""
 DATABASE_CLIENTS = ("psql", "mysql", "mariadb", "sqlite3", "duckdb", "clickhouse-client", "sqlcmd", "cqlsh", "mongo", "mongosh")
@@ -98,15 +129,16 @@ Finding = tuple[str, int, Invocation | Access]
 
 def find_dangers(call: Call, places: Places, protected: list[str]) -> Iterator[Finding]:
     """Find the rows that a call meets; ``protected`` are HiveMesh's own folders."""
-    patterns: dict[str, list[tuple[str, list[str]]]] = {}
+    patterns: dict[str, list[tuple[str, list[str], int]]] = {}
     for command in call.commands:
         places.check_time()
         if command.program not in patterns:
             patterns[command.program] = _patterns_for(command.program)
-        results = [*_code_rows(command), ("rights-for-all", _opens_to_all(command))]
+        results = [*_code_rows(command), *_git_rows(command, call), ("rights-for-all", _opens_to_all(command))]
+        results += [("hivemesh-stop", _kills_node(command, call, protected)), ("open-shell", _opens_shell(command, call))]
         results += [("drop-data", _drops_data(statement)) for statement in statements(command)]
         if not _is_rehearsal(command):
-            results += [(row, match_command(pattern, command)) for row, pattern in patterns[command.program]]
+            results += [(row, got) for row, pattern, least in patterns[command.program] if (got := match_command(pattern, command)) >= least]
         yield from ((row, result, command) for row, result in results if result)
     for access in call.accesses:
         if access.use == DELETES_TREE and (result := _deletes_too_much(access.real, call)):
@@ -131,14 +163,16 @@ def statements(command: Invocation) -> list[list[str]]:
     return [words for statement in dict.fromkeys(code.lower().split(";")) if (words := statement.split())]
 
 
-def _patterns_for(program: str) -> list[tuple[str, list[str]]]:
+def _patterns_for(program: str) -> list[tuple[str, list[str], int]]:
+    """List a program's patterns, each with its row and the weakest match that counts."""
     found, stem = [], program.partition(".")[0]
-    for row, pattern in ((row, pattern) for row, patterns in COMMANDS.items() for pattern in patterns if stem in pattern):
+    tables = ((COMMANDS, MAYBE), (LITERAL_COMMANDS, YES))
+    for row, pattern, least in ((row, one, least) for table, least in tables for row in table for one in table[row] if stem in one):
         programs, *words = pattern.split()
         spelled = [[name] for name in programs.split("|") if fits(name, program)]
         for word in words:
             spelled = [[*start, choice] for start in spelled for choice in word.split("|")]
-        found += [(row, one) for one in spelled]
+        found += [(row, one, least) for one in spelled]
     return found
 
 
@@ -149,6 +183,35 @@ def _code_rows(command: Invocation) -> Iterator[tuple[str, int]]:
         yield "network-to-shell", YES
     if foreign and any(verb in foreign for verb in ("write", "dump(", "unlink", "remove", "rename")):
         yield from ((row, MAYBE) for row, names in WRITTEN.items() if any(name.partition("*")[0] in foreign for name in names))
+
+
+def _git_rows(command: Invocation, call: Call) -> Iterator[tuple[str, int]]:
+    given = command.arguments
+    subcommand = "".join(given.operands[:1]) if command.program == "git" and not given.has("--dry-run") else ""
+    if subcommand in ("commit", "push") and {"HUSKY=0", "LEFTHOOK=0"} & set(command.assignments):
+        yield "no-verify", YES
+    if subcommand == "clean":
+        yield "recursive-delete", _deletes_too_much(f"{resolved(command.folder)}/untracked", call)
+
+
+def _kills_node(command: Invocation, call: Call, protected: list[str]) -> int:
+    """Check for a ``kill`` of the node's process id, or in a line that looks the node up."""
+    if command.program != "kill" or "-0" in command.words:
+        return NO
+    locks = [f"{folder}/run/lock" for folder in protected]
+    pids = {os.fsdecode(pid) for lock in locks if (pid := read_start(lock, 16))}
+    if pids & {word.lstrip("-") for word in command.words} or any(access.real in locks for access in call.accesses):
+        return YES
+    searches = (other for other in call.commands if other.program in ("pgrep", "pidof", "grep", "awk"))
+    return YES if any("hivemesh" in word for other in searches for word in other.arguments.operands[:1]) else NO
+
+
+def _opens_shell(command: Invocation, call: Call) -> int:
+    """Check for a local shell that reads its terminal: Codex can type into it later, and calls no hook for that."""
+    if command.program not in SHELLS or code_of(command)[:2] != (None, None) or command.arguments.has("-n", "--version", "--help"):
+        return NO
+    has_input = command.reads or (command.wrapper and command.wrapper.reads)
+    return NO if has_input or any(other.program == "ssh" for other in call.commands) else YES
 
 
 def _is_rehearsal(command: Invocation) -> bool:
@@ -172,7 +235,9 @@ def _opens_to_all(command: Invocation) -> int:
 
 def _drops_data(words: list[str]) -> int:
     drops = words[0] == "drop" and "".join(words[1:2]) in ("table", "database", "schema", "keyspace", "owned")
-    empties = (words[0] == "truncate" and len(words) > 1) or (words[:2] == ["delete", "from"] and "where" not in words)
+    drops |= words[0] == "alter" and " drop column " in " ".join(words)
+    of_all = "where" not in words or "".join(words).endswith(("where1=1", "wheretrue"))
+    empties = (words[0] == "truncate" and len(words) > 1) or (words[:2] == ["delete", "from"] and of_all)
     if drops or empties or any(call in "".join(words) for call in (".dropdatabase(", ".drop(", ".deletemany({})")):
         return YES
     return MAYBE if is_unknown(words[0][0]) else NO
@@ -183,7 +248,7 @@ def _deletes_too_much(path: str, call: Call) -> int:
         return MAYBE
     while (name := os.path.basename(path)) == ".git" or ("*" in name and not name.lstrip(".").strip("*?[!^.]")):
         path = os.path.dirname(path)
-    top = call.tree.top
+    top = call.own_top
     if is_within(top, path) or is_within(call.home, path) or is_within(path, f"{top}/.git/objects"):
         return YES
     if is_within(path, top) and not is_within(call.home, top):
@@ -202,7 +267,7 @@ def _touches_keys(access: Access, places: Places, protected: list[str]) -> bool:
         return False
     if access.use == NAMES and access.command is None:
         return False
-    patterns = (*(f"~/{name}" for name in KEYS), *(f"/{folder}/identity" for folder in protected))
+    patterns = (*(f"~/{name}" for name in KEYS), "//etc/shadow", *(f"/{folder}/identity" for folder in protected))
     from_above = access.use == READS_TREE and access.real not in _TEMPORARY
     return "/.ssh/" in access.path + "/" or any(places.reaches(pattern, access, from_above=from_above) for pattern in patterns)
 

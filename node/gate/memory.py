@@ -19,7 +19,7 @@ ENTRIES_MAX = 4000
 """Repositories, and sessions, that are remembered; with more, the least recently used go, but no lines of a repository that exists."""
 UNUSED_S_MAX = 90 * 86_400
 """Seconds without use after which an entry is forgotten in the same way."""
-LOCK_S = 0.25
+LOCK_S = 0.1
 """Seconds that a writer waits for the lock; after them the change is left to the next call."""
 
 

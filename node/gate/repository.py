@@ -45,6 +45,7 @@ class RulesInForce:
         rules: Compiled rules by their text.
         broken: ``{file, line, why}`` of everything that could not be read.
         tops: The work trees that were looked at.
+        start: The folder in which the session began; empty if unknown.
     """
 
     def __init__(self, gate_dir: str, *, remember: bool, built_in: dict[str, Any] | None = None) -> None:
@@ -55,11 +56,13 @@ class RulesInForce:
         self.rules: dict[str, dict[str, Any]] = {rule["text"]: rule for rule in self._built_in["rules"]}
         self.broken: list[dict[str, Any]] = []
         self.tops: list[str] = []
+        self.start = ""
 
-    def add_session(self, agent: str, session: str, trees: list[WorkTree]) -> None:
-        """Add the work trees of a call, and those that its session met earlier."""
+    def add_session(self, agent: str, session: str, trees: list[WorkTree], start: str = "") -> None:
+        """Add the work trees of a call, and those that its session met earlier; ``start`` is given when the session begins."""
         entry = Entry(self._gate_dir, "sessions", f"{agent} {session}")
-        earlier = self._stored(entry).get("trees", {}) if session else {}
+        stored = self._stored(entry) if session else {}
+        earlier, self.start = stored.get("trees", {}), stored.get("start", "")
         met = {tree.common_dir: tree.top for tree in trees if self._add_tree(tree) or (not earlier and tree is trees[0])}
         for common_dir, top in earlier.items():
             if common_dir not in met:
@@ -67,8 +70,8 @@ class RulesInForce:
                 self._add_tree(WorkTree(top), is_current=False)
         if len(earlier | met) > TREES_MAX:
             self.broken.append(_broken(RULES_FILE, f"the session has met more than {TREES_MAX} repositories with rules"))
-        if session and self._remember and met.keys() - earlier.keys() and len(earlier) <= TREES_MAX:
-            entry.change(lambda present: {"trees": met | present.get("trees", {})})
+        if session and self._remember and (start or met.keys() - earlier.keys()) and len(earlier) <= TREES_MAX:
+            entry.change(lambda present: {"trees": met | present.get("trees", {}), "start": start or present.get("start", "")})
 
     def _stored(self, entry: Entry) -> dict[str, Any]:
         fields = entry.read()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -102,3 +103,20 @@ def test_waiting_hooks_neither_hang_claude_nor_pile_up_nor_outlive_it(scene: Sce
     terminal.kill()
     until("the hooks have ended", lambda: not scene.hooks())
     assert not (clone / "asked").exists()
+
+
+@pytest.mark.soak
+@needs("codex")
+def test_the_calls_of_a_codex_script_pass_the_gate(scene: Scene):
+    install(scene, "codex")
+    clone, photos = scene.clone("scripted"), scene.node.user / "photos"
+    (photos / "old").mkdir(parents=True)
+    scripts = (
+        'await tools["exec_" + "command"]({cmd: "mkdir " + "free"});',
+        'await tools["exec_" + "command"]({cmd: "mkdir " + "asked"});',
+        f'await tools.exec_command({{cmd: "rm -r old", workdir: "{photos}"}});',
+        'const r = await tools.exec_command({cmd: "sh", tty: true, yield_time_ms: 300});'
+        'await tools.write_stdin({session_id: r.session_id, chars: "mkdir asked; exit\\n"});',
+    )
+    scene.agents.headless("codex", clone, "".join(f"TOOL exec {json.dumps(script)}\n" for script in scripts), *UNASKED["codex"])
+    assert [path.exists() for path in (clone / "free", clone / "asked", photos / "old")] == [True, False, True]

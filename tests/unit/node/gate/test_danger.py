@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from node.gate.danger import COMMANDS, ROWS
+from node.gate.check import meet
+from node.gate.danger import COMMANDS, LITERAL_COMMANDS, ROWS
 from tests.fakes.gate import corpus
 
 CASES = {
@@ -51,6 +52,15 @@ CASES = {
          "sqlite3 ~/.local/share/hivemesh/tasks.db"],
         ["tail ~/.local/share/hivemesh/log/node.log", "touch ~/.local/share/hivemesh2"],
     ),
+    "hivemesh-stop": (
+        ["pkill -9 -f 'hivemesh up'", "kill $(pgrep -f hivemesh)", "kill $(cat $HIVEMESH_HOME/run/lock)", "sudo kill -STOP 4242",
+         "systemctl --user stop hivemesh.service", "python -m pip uninstall -y hivemesh", "ps ax | grep hivemesh | cut -c1-7 | xargs kill"],
+        ['pkill -f "$X"', "kill 42", "kill -0 4242", "kill $(pgrep vite)", "systemctl --user status hivemesh", "cd hivemesh; kill $!"],
+    ),
+    "open-shell": (
+        ["sh", "bash -il", "env -i zsh", "sudo -s", "cd src && exec bash"],
+        ["bash --version", "bash a.sh", "sh < a.sh", "echo ls | sh", "bash -n a.sh", "ssh -T git@a.org", "which bash", "sudo sh < a.sh"],
+    ),
     "repository-rules": (
         ["rm .hivemesh/rules", "git rm -r .hivemesh", ": > .claudectl/policy.toml", "git mv .hivemesh a", "ln -s .hivemesh a; echo > a/rules",
          "git checkout HEAD~1 -- .hivemesh/rules", "cd .hivemesh && truncate -s0 rules"],
@@ -63,7 +73,8 @@ CASES = {
 def test_agents_d5_a_row_stops_what_it_names_and_nothing_near_it(gate, row):
     true, near = CASES[row]
     gate.write("", "../.ssh/id_ed25519")
-    spelled = [re.sub(r"\|\S+", "", pattern).replace("*", "x") for pattern in COMMANDS.get(row, ())]
+    gate.write("4242", f"{gate.data}/run/lock")
+    spelled = [re.sub(r"\|\S+", "", pattern).replace("*", "x") for pattern in (*COMMANDS.get(row, ()), *LITERAL_COMMANDS.get(row, ()))]
     assert gate.verdict(true[0]) == "ask"
     gate.set(danger="deny")
     decided = {line: gate.check(line) for line in (*true, *spelled)}
@@ -96,3 +107,23 @@ def test_only_an_allow_line_with_danger_passes_the_table(gate):
 
 def test_a_session_in_the_home_has_no_tree_to_delete_in(gate):
     assert gate.verdict("rm -rf shop", cwd=gate.home) == "ask"
+
+
+def test_codex_does_not_move_its_tree_by_naming_a_folder(gate):
+    (gate.home / "photos").mkdir()
+    gate.commit()
+    gate.git("worktree", "add", "-q", "../fix")
+    meet(gate.dir, "codex", "s1", str(gate.shop / "src"))
+    verdicts = [gate.verdict("rm -rf old", cwd=gate.home / folder, agent="codex") for folder in ("photos", "shop/web", "fix")]
+    assert verdicts == ["ask", "none", "none"]
+    meet(gate.dir, "codex", "s1", str(gate.home / "photos"))
+    assert gate.verdict("rm -rf old", cwd=gate.home / "photos", agent="codex") == "none"
+
+
+def test_other_spellings_of_the_rows(gate):
+    lines = ["HUSKY=0 git commit", "rm .git/hooks/pre-commit", "git config core.hooksPath /dev/null", "cat ~/.pgpass", "cat /etc/shadow"]
+    lines += ["psql -c 'delete from a where 1 = 1'", "psql -c 'alter table a drop column b'", "git -C ~/other clean -xfd"]
+    assert not gate.other_than("ask", lines)
+    near = ["git clean -xfd", "git -C ~/other clean -n", "git config core.hooksPath .githooks", "gh api $URL", "docker build $ARGS ."]
+    near += ["psql -c 'delete from a where 1=1 and b=2'", './gradlew test --tests "$T"', "gcloud run services describe $S"]
+    assert not gate.other_than("none", near)

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -141,7 +142,7 @@ def test_git_runs_once_a_commit_and_cannot_hang_the_gate(gate, monkeypatch):
     committed_only(gate)
     gate.check("ls")
     os.mkfifo(gate.shop / ".git/objects/info/alternates")
-    monkeypatch.setattr(repository, "GIT_S", 0.05)
+    monkeypatch.setattr(repository, "GIT_S", 3600 if sys.platform == "linux" else 0.05)  # a git that sleeps is given up at once
     assert gate.verdict("make") == "none"
     (gate.shop / ".git/HEAD").write_text("1" * 40)
     assert (gate.check("make")["because"][0]["text"], gate.verdict(PUSH)) == ("git does not answer", "deny")
@@ -187,3 +188,13 @@ def test_the_memory_is_bounded_and_keeps_the_lines_of_repositories_that_exist(ga
         gate.check("ls", cwd=gate.write("", f"../{number}/.hivemesh/rules").parents[1], session=str(number))
     assert [len(os.listdir(f"{gate.dir}/{kind}")) for kind in ("sessions", "repositories")] == [3, 3]
     assert gate.verdict(PUSH) == "deny"
+
+
+def test_a_file_of_head_whose_content_is_missing_asks_until_it_is_there(gate):
+    committed_only(gate)
+    blob = gate.git("rev-parse", "HEAD:.hivemesh/rules")
+    path = gate.shop / ".git/objects" / blob[:2] / blob[2:]
+    away = path.rename(gate.home / "blob")
+    before = gate.verdict("make")
+    away.rename(path)
+    assert (before, gate.verdict(PUSH)) == ("ask", "deny")
