@@ -6,7 +6,6 @@ on the node. Agents run a call whose hook fails or times out, so a call that can
 
 from __future__ import annotations
 
-import _signal  # type: ignore[import-not-found]  # ``signal`` imports ``enum``
 import os
 import select
 import sys
@@ -29,6 +28,7 @@ from node.hooks.protocol import (
 )
 from node.hooks.replies import WAKE_EXIT_CODE, build_reply
 from node.hooks.report import is_interactive, parse_object_untrusted, recognise_agent, report_fields, text_of
+from node.hooks.watchdog import Watchdog
 from node.system.fast_json import dumps
 
 TYPE_CHECKING = False
@@ -42,10 +42,8 @@ INPUT_S = 0.2
 """Seconds of silence on the standard input after which an incomplete input counts as unreadable."""
 REPLY_S = 0.2
 """Seconds that the node has for a reply that needs no person."""
-STUCK_S = 5
-"""Seconds after which a hook that hangs, such as on a network drive, asks. It is long so that load changes no verdict."""
 RECONNECT_S = 2.0
-"""Seconds between the attempts of an idle session's hook to reach a node that restarts."""
+"""Seconds between the attempts of an idle session's hook to reach a node that is down."""
 _FOREVER = float("inf")
 _IN_INBOX = "A person must allow this call first: it waits in `hivemesh inbox`. Tell your user, and repeat exactly this call after their yes."
 _NO_NODE = "A person must allow this call first, and HiveMesh's node does not answer. Tell your user to run `hivemesh up -d`."
@@ -90,6 +88,20 @@ def _never_had_rules(home: Home) -> bool:
     return b"rules" not in settings and b"danger" not in settings
 
 
+def _lock_session(home: Home, session: str) -> bool:
+    """Lock a session's byte of a shared, empty file until this process ends; returns False if that is not possible."""
+    import fcntl
+
+    from node.gate.storage import digest
+
+    try:
+        handle = os.open(f"{home.gate_dir}/idle.lock", os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+        fcntl.lockf(handle, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, int(digest(session)[:7], 16))
+    except OSError:
+        return False
+    return True
+
+
 def _write(descriptor: int, text: str) -> None:
     data = text.encode(errors="replace")
     while data:
@@ -114,14 +126,14 @@ class Hook:
         self._home = find_home(options.get("--home"), os.environ)
         self._compiled: dict[str, Any] | None = None
         self._node = NodeClient(hooks_address(control_address(self._home)))
+        self._watchdog = Watchdog(self.give_up)
         self._fields: dict[str, Any] = {}
         self._report: dict[str, Any] = {"at_ms": time.time_ns() // 1_000_000}
 
     def run(self) -> NoReturn:
         """Handle the event and end the process."""
         sys.excepthook = lambda kind, *_: self.give_up(f"the hook failed with {kind.__name__}")
-        _signal.signal(_signal.SIGALRM, lambda *_: self.give_up(f"it took more than {STUCK_S} seconds"))
-        _signal.alarm(STUCK_S)
+        self._watchdog.start()
         self._handle()
         os._exit(0)
 
@@ -151,7 +163,7 @@ class Hook:
         self._reply("ask", f"HiveMesh could not check this call: {why}.")
 
     def _reply(self, act: str, text: str = "", tool_input: object = None) -> NoReturn:
-        _signal.alarm(0)
+        self._watchdog.stop()
         try:
             if reply := build_reply(self._agent, self._event, act, text, tool_input):
                 _write(1, dumps(reply) + "\n")
@@ -160,13 +172,20 @@ class Hook:
 
     def _tell(self) -> None:
         self._node.tell(self._report)
+        self._spool()
         if self._event == "SessionStart" and not self._dry:
             from node.gate.check import meet
 
             meet(self._home.gate_dir, self._agent, self._report["session"], self._report["cwd"])
 
+    def _spool(self) -> None:
+        if self._event == PRE_TOOL_USE and not self._node.reached and not self._dry and self._report["decision"]["verdict"] != "none":
+            from node.hooks.spool import spool_decision
+
+            spool_decision(self._home.gate_dir, self._report)
+
     def _ask(self, taken_s: float, wait_s: float) -> dict[str, Any]:
-        _signal.alarm(0)
+        self._watchdog.stop()
         return self._node.ask(self._report, taken_s=taken_s, wait_s=wait_s) or {}
 
     def _decide(self) -> tuple[str, str]:
@@ -201,6 +220,7 @@ class Hook:
             self._tell()
             self._reply("deny", f"{reason} {_TOO_LARGE}")
         reply = self._ask(REPLY_S, REPLY_S)
+        self._spool()
         if reply.get("verdict") == "allow":
             self._reply("allow", "HiveMesh: a person allowed this call once.")
         self._reply("deny", f"{reason} {text_of(reply, 'text') or (_IN_INBOX if self._node.reached else _NO_NODE)}")
@@ -226,9 +246,11 @@ class Hook:
     def _while_idle(self) -> None:
         if not self._report["interactive"]:
             return  # ``claude -p`` waits for its background hooks.
+        has_lock = False
         while not (reply := self._ask(_FOREVER, _FOREVER)):
-            # The node keeps one of these hooks per session. Those that never reached it must end, or they would pile up.
-            if not self._node.reached or not self._node.parents.wait(RECONNECT_S):
+            # Every turn starts one of these hooks. The node keeps one per session; while it is down, the lock does.
+            has_lock = has_lock or (not self._dry and _lock_session(self._home, self._report["session"]))
+            if not has_lock or not self._node.parents.wait(RECONNECT_S):
                 return
         if text := text_of(reply, "text"):
             _write(2, text)

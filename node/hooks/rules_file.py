@@ -11,6 +11,10 @@ from mesh.base.errors import OurFault
 from node.gate.compiled import compile_rules, write_compiled
 from node.home.paths import Home
 
+_PACKAGES = os.path.abspath(__file__).rsplit("/", 3)[0]
+_INSTALLED = (os.path.dirname(_PACKAGES),) if _PACKAGES.endswith("/hivemesh/packages") else ()
+"""Folder with the hook's own code, unless that is a checkout in which somebody works."""
+
 
 class GateSettings(Protocol):
     """Settings on which the hook depends."""
@@ -34,7 +38,7 @@ class GateSettings(Protocol):
 
 def _options(home: Home, settings: GateSettings) -> dict[str, Any]:
     codex_wait_s = settings.sessions_codex_wait_s if settings.sessions_answer_from else 0
-    protected = list(dict.fromkeys((home.config_dir, home.data_dir, home.log_dir)))
+    protected = list(dict.fromkeys((home.config_dir, home.data_dir, home.log_dir, *_INSTALLED)))
     return {"danger": settings.danger, "protected": protected, "hook": {"codex_wait_s": codex_wait_s}}
 
 

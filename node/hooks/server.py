@@ -22,7 +22,7 @@ from node.control.server import open_control_socket
 from node.home.lock import choose_control_address
 from node.home.paths import Home
 from node.hooks.agent_process import find_agent_process
-from node.hooks.decisions import record_decision
+from node.hooks.decisions import record_decision, record_spooled
 from node.hooks.event import HookEvent, HookReply, parse_report_untrusted
 from node.hooks.protocol import IDLE, LINE_BYTES_MAX, PERMISSION_REQUEST, hooks_address
 from node.journal.journal import Journal
@@ -154,6 +154,8 @@ async def open_hooks(home: Home, journal: Journal, clock: Callable[[], Now]) -> 
     hooks = Hooks(journal, clock)
     async with open_control_socket(hooks_address(choose_control_address(home, os.environ))) as listener, trio.open_nursery() as nursery:
         listener.socket.listen(min(BACKLOG, socket.SOMAXCONN))
+        with _logged_errors():
+            record_spooled(journal, home.gate_dir, clock().wall_ms)
         nursery.start_soon(trio.serve_listeners, hooks.serve, [listener])
         yield hooks
         nursery.cancel_scope.cancel()

@@ -5,7 +5,6 @@ A call that must be asked about waits here for a person's answer, as the task's 
 
 from __future__ import annotations
 
-import _signal  # type: ignore[import-not-found]  # ``signal`` imports ``enum``
 import os
 
 from node.hooks.program import Hook
@@ -39,7 +38,7 @@ class TaskHook(Hook):
             self._reply(verdict, reason)
         import subprocess
 
-        _signal.alarm(0)
+        self._watchdog.stop()
         question = dumps({"tool_name": self._report["tool"], "tool_input": self._fields.get("tool_input"), "reason": reason})
         asked = subprocess.run(command, input=question.encode(), capture_output=True, check=True)
         answer = loads(asked.stdout)["hookSpecificOutput"]["decision"]

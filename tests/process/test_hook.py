@@ -20,6 +20,7 @@ from node.hooks.command import SCRIPT, hook_argv, hooks_config
 from node.hooks.heard import last_heard
 from node.hooks.protocol import PROBE_SESSION, hooks_address
 from node.hooks.rules_file import write_rules_file
+from node.system.processes import LINUX
 from tests.process.nodes import ROOT, open_network, until
 
 RULES = ['deny command="make deploy"', 'ask command="make release"', 'allow command="make test"']
@@ -86,6 +87,9 @@ def test_next_18_o_s12_verdicts_do_not_depend_on_the_node(tmp_path):
         check()  # The socket is stale.
         os.unlink(address)
         check()  # Down, or an older node, which has no such socket.
+        node.up()
+        assert decided()[-15:] == ["deny", "ask", "allow", "ask", "ask"] * 3, "decisions that the node missed"
+        node.kill()
         for damage in ('{"rules', "[]", "{}"):
             Path(home.gate_dir, "rules.json").write_text(damage)
             assert verdict(installed(home), call("make test")) == "ask"
@@ -163,3 +167,22 @@ def test_the_command_recognises_the_agent_and_notes_what_it_heard(home):
     assert verdict([*program, "hook", "PreToolUse"], call("make release", turn_id="t"), HIVEMESH_HOME=home.data_dir) == "deny"
     assert verdict([*program, "-q", "hook", "--agent", "codex", "PermissionRequest", *own], call("make test")) == "allow"
     assert {agent: heard["event"] for agent, heard in last_heard(home).items()} == {"claude": "PreToolUse", "codex": "PermissionRequest"}
+
+
+@pytest.mark.skipif(not LINUX, reason="needs /proc")
+def test_o_s12_a_gate_that_hangs_asks_and_one_that_computes_decides(home):
+    def after(delay: str, stuck_s: float) -> str | None:
+        code = f"""if True:
+            import signal, sys, time
+            from node.gate import check
+            from node.hooks import program, watchdog
+            def slow(*words, real=check.check_call, **options):
+                signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())  # as in a call of a network file system
+                {delay}
+                return real(*words, **options)
+            check.check_call, watchdog.STUCK_S = slow, {stuck_s}
+            program.Hook(sys.argv[1:]).run()"""
+        return verdict([sys.executable, "-S", "-c", code, "PreToolUse", "--home", home.data_dir], call("make test"), ROOT)
+
+    assert after("time.sleep(3600)", 3600) == after("while True: pass", 0.1) == "ask"
+    assert after("while time.thread_time() < 0.4: pass", 3600) == "allow"

@@ -183,3 +183,22 @@ def test_only_an_agent_counts_as_the_process_behind_a_hook(tmp_path):
         process, headless = find_agent_process(process_table(), "claude", [2**30, agent.pid])
         assert (process.pid, headless) == (agent.pid, True)
         assert find_agent_process(process_table(), "claude", [os.getpid(), agent.pid]) == (None, False)
+
+
+@pytest.mark.soak
+async def test_one_idle_hook_of_a_session_waits_for_a_node_that_is_down(home):
+    post, codes = trio.open_memory_channel(3)
+
+    async def idle():
+        post.send_nowait((await hook(home, "Idle")).returncode)
+
+    async def wake(_):
+        return HookReply(text="wake up")
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(3):
+            nursery.start_soon(idle)
+        assert [await codes.receive(), await codes.receive()] == [0, 0]
+        async with serving(home) as (hooks, _):
+            hooks.respond("Idle", wake)
+            assert await codes.receive() == 2
