@@ -45,6 +45,7 @@ async def running(node: FakeNode, folder: Path) -> AsyncIterator[Curator]:
             database, node.records, node.directory, node.sealer, lambda: Now(node.mesh.wall_ms, 0.0)
         ) as curator:
             yield curator
+            await curator._publishing.acquire()  # A publication that is cut off would be repeated, and counted, at the next start.
     finally:
         database.close()
 
