@@ -5,8 +5,8 @@ from __future__ import annotations
 from tests.bench import (
     bench_commands,
     bench_fleet,
-    bench_inbox,
     bench_hook,
+    bench_inbox,
     bench_line,
     bench_link,
     bench_rsync,
