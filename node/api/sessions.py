@@ -10,7 +10,7 @@ from typing import TypeVar
 import trio
 
 from mesh.base.clock import parse_rfc3339_ms, rfc3339
-from mesh.base.codec import Struct, encode
+from mesh.base.codec import Struct
 from mesh.base.errors import Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Channels, Member
@@ -36,7 +36,7 @@ from node.messages.sessions import (
 )
 from node.say.delivery import Delivery
 from node.sessions.conversations import Conversations
-from node.sessions.summary import SessionBody, body_untrusted, fleet_row
+from node.sessions.summary import SessionBody, body_untrusted, encode_body, fleet_row
 from node.sessions.turns import turns_json
 
 MISSING_S = 5.0
@@ -141,7 +141,7 @@ class SessionHandlers:
         key = base32(target.machine.node), target.agent, target.session
         row = next((row for row in self.fleet.rows() if (row["node"], row["agent"], row["session"]) == key), None)
         if row and (row["status"] == "ended" if row["stale"] else row["status"] in _BUSY):
-            return row, ""
+            return row, "its status is unknown" if row["status"] == "unknown" else ""
         try:
             states = await self._ask(target, AskState(target.agent, target.session), PresentState)
         except Unreachable as fault:
@@ -191,7 +191,7 @@ class SessionHandlers:
             events = await self.conversations.recent_events(*key)
             return [Recent(tuple(RecentEvent(parse_rfc3339_ms(event["at"] or ""), event["kind"], event["text"]) for event in events))]
         bodies = [state.body for state in self.fleet.listed_here() if (state.body.agent, state.body.session) == key]
-        return [PresentState(encode(body), self._has_message(body)) for body in bodies]
+        return [PresentState(encode_body(body), self._has_message(body)) for body in bodies]
 
     def _has_message(self, body: SessionBody) -> bool:
         """Return whether a message of ``say`` waits for a session, or was just delivered and its status is older."""

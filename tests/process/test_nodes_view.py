@@ -23,7 +23,7 @@ from node.home.paths import find_home
 from node.hooks.command import hook_argv, hooks_config
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.screens import Screen, Terminal
-from tests.fakes.transcripts import Claude, process_note, start_of
+from tests.fakes.transcripts import Claude, process_note, stamp, start_of
 from tests.process.nodes import ROOT, Node, git, open_network, repository, until
 from tests.released.installation import RELEASED, Installation
 
@@ -342,3 +342,19 @@ def test_a_task_goes_on_when_wait_runs_out_of_time(world: World) -> None:
     assert "goes on" in world.laptop.run("wait", task, "--timeout", "1s", code=124).err
     world.laptop.ask("cancel", task)
     world.laptop.run("wait", task, "--timeout", "99999w", code=130)
+
+
+def test_wait_takes_a_session_with_more_subagents_than_its_record_holds(world: World) -> None:
+    path = write_session(world.mini, "crowd", world.mini.user / "shop", "many", HOUR_MS).path(world.mini.user / ".claude")
+    folder = path.with_suffix("") / "subagents"
+    folder.mkdir(parents=True)
+    for number in range(70):
+        line = {"type": "user", "agentId": f"a{number}", "timestamp": stamp(now_ms() - HOUR_MS), "message": {"content": "look around " * 9}}
+        (folder / f"agent-a{number}.jsonl").write_text(json.dumps(line))
+
+    def counted() -> bool:
+        rows: Any = call(find_home(str(world.laptop.home), {}), "fleet", {"all": True})
+        return any(len(row["subagents"]) + row["subagents_omitted"] == 70 for row in rows)
+
+    until("all sub-agents are counted", counted)
+    assert world.laptop.run("wait", "crowd").out == "ended\n"

@@ -54,7 +54,7 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
             console.text(f"last said  {shown(state['last_words'])}", indent=11)
         console.note(f"its prompts and replies are not shown: {shown(fault.message)}" + (f"; {shown(fault.hint)}" if fault.hint else ""))
         if "recent" not in found and not state["task"]:
-            console.note(f"to see them, on {shown(state['name'])}, there: hivemesh session show {shown(found['session'])}")
+            console.note(f"to see them on {shown(state['name'])}, type there: hivemesh session show {shown(found['session'])}")
     return 0
 
 
