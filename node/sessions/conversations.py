@@ -79,8 +79,8 @@ class Conversations:
         """
         subagents = store.subagents_of(self.database.reader, agent, session, SUBAGENTS_MAX)
         status = next((s.body.status for s in self.watcher.listed() if (s.body.agent, s.body.session) == (agent, session)), "ended")
-        path = _subagent_path(subagents, subagent) if subagent else self._path(agent, session)
-        rows = await trio.to_thread.run_sync(partial(_read_rows, agent, path, count, helper=bool(subagent))) if path else []
+        paths = _subagent_paths(subagents, subagent) if subagent else self._paths(agent, session)
+        rows = await trio.to_thread.run_sync(partial(_read_rows, agent, paths, count, helper=bool(subagent)))
         if not _parts_in(rows):
             rows = self.hook_rows.rows(agent, session, subagent)
         started = {one.state.started_in: one.id for one in subagents if one.state.started_in}
@@ -91,18 +91,26 @@ class Conversations:
         position = store.main_position(self.database.reader, agent, session)
         return None if position is None or position.helper else position.path
 
+    def _paths(self, agent: str, session: str) -> list[str]:
+        """Return the files of a conversation; Gemini CLI can begin another one when it resumes, and those of other agents are copies."""
+        files = store.files_of(self.database.reader, agent, session, detail.FILES_MAX) if agent == "gemini" else []
+        paths = [*(path for path, helper, *_ in files if not helper), self._path(agent, session)]
+        return [path for path in dict.fromkeys(paths) if path]
 
-def _subagent_path(subagents: list[store.Subagent], prefix: str) -> str | None:
+
+def _subagent_paths(subagents: list[store.Subagent], prefix: str) -> list[str]:
     found = [one for one in subagents if one.id == prefix] or [one for one in subagents if one.id.startswith(prefix)]
-    return found[0].path if len(found) == 1 else None
+    return [found[0].path] if len(found) == 1 else []
 
 
-def _read_rows(agent: str, path: str, count: int, *, helper: bool) -> list[Row]:
+def _read_rows(agent: str, paths: list[str], count: int, *, helper: bool) -> list[Row]:
     """Read enough of a transcript's end for a number of parts; older agents wrote their sub-agents' lines into the same file."""
     for bytes_max in (_FIRST_TAIL_BYTES, TAIL_BYTES_MAX):
-        rows = [row for row in last_rows(agent, path, bytes_max) if helper or not row.helper]
+        rows = [row for path in paths for row in last_rows(agent, path, bytes_max // len(paths)) if helper or not row.helper]
         if _parts_in(rows) >= count:
             break
+    if len(paths) > 1:
+        return sorted({row.message_id or at: row for at, row in enumerate(rows)}.values(), key=lambda row: row.at_ms or 0)
     return rows
 
 

@@ -18,7 +18,7 @@ from node.messages.sessions import EVENT_BYTES_MAX, EVENTS_MAX
 from node.sessions import store
 from node.sessions.reader import last_rows
 from node.sessions.status import Life
-from node.sessions.summary import SessionState, fleet_row
+from node.sessions.summary import SessionBody, SessionState, fleet_row
 from node.sessions.transcript_state import Redact
 from node.sessions.turns import NOTICES
 
@@ -66,6 +66,11 @@ def pick(connection: Connection, prefix: str, listed: Iterable[str] = ()) -> sto
     raise Usage(f"several sessions have an id that starts with {shown!r}: {some}", hint="give more characters of the id")
 
 
+def unstored_row(body: SessionBody) -> store.SessionRow:
+    """Return the row for a session that has no transcript."""
+    return store.SessionRow(agent=body.agent, session=body.session, last_ms=body.last_active_ms, helpers=0, bad=0)
+
+
 def load(connection: Connection, row: store.SessionRow) -> SessionDetail:
     """Load a session's data from the database."""
     position = store.main_position(connection, row.agent, row.session)
@@ -99,7 +104,7 @@ def describe(loaded: SessionDetail, state: SessionState | None, life: Life, pric
         "last_active": rfc3339(row.last_ms),
         "turns": seen.turns if seen else None,
         "helpers": row.helpers,
-        "transcript": "deleted" if loaded.deleted else "present",
+        "transcript": None if state and not loaded.files else "deleted" if loaded.deleted else "present",
         "unreadable_lines": row.bad,
         "models": [_model(total, prices, costs) for total in loaded.totals],
         "cost_known_usd": cost.known_micro / 1_000_000,

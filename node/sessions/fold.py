@@ -154,7 +154,9 @@ def _has_ended(call: HookCall, seen: TranscriptState) -> bool:
 def _agent_disagrees(status: Status, life: Life, hooks: HookState) -> bool:
     """Return whether the agent's status file is newer than the hook events and says otherwise."""
     if life.word == "waiting":  # Sub-agents go on behind a dialog, so their events do not make it old.
-        return status.word != "needs_you" and (life.word_ms or 0) > hooks.answered_ms
+        # A notification names no call and comes seconds late, so the files know more.
+        notified = any(call.asked_ms and not call.tool for actor in hooks.actors.values() for call in actor.calls)
+        return (notified or status.word != "needs_you") and (life.word_ms or 0) > hooks.answered_ms
     return _AGENT_WORDS.get(life.word or "", status.word) != status.word and (life.word_ms or 0) > hooks.last_ms
 
 

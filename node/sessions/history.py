@@ -10,6 +10,7 @@ from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms, rfc3339
 from node.journal.journal import Journal
+from node.sessions.session_list import Recalled
 from node.sessions.status import STATUSES, Status
 from node.sessions.store import Key
 from node.sessions.summary import NO_PROJECT, SessionState
@@ -34,9 +35,9 @@ class SessionHistory:
         self._written: dict[Key, Mapping[str, Any]] = {(fields["agent"], fields["session"]): fields for fields in ordered}
         self._states: dict[Key, SessionState] = {}
 
-    def recalled(self) -> dict[Key, tuple[Status, int | None]]:
-        """Return the last written status of each session, with its process id."""
-        return {key: (_status(fields), fields["pid"]) for key, fields in self._written.items()}
+    def recalled(self) -> dict[Key, Recalled]:
+        """Return the last written state of each session."""
+        return {key: Recalled(_status(row), row["pid"], row["project"], row["hooks_only"]) for key, row in self._written.items()}
 
     def record(self, listed: Iterable[SessionState], now_ms: int) -> None:
         """Write a row for each session that has changed since the last call."""
@@ -81,6 +82,7 @@ def _fields(state: SessionState) -> dict[str, Any]:
         "waiting_for": body.waiting_for,
         "health": [code for code in body.health if code in _HEALTH],
         "pid": state.pid,
+        "hooks_only": state.hooks_only,
     }
 
 

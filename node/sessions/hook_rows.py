@@ -5,9 +5,10 @@ They are kept in memory only, and redacted when they are shown, like the rows of
 
 from __future__ import annotations
 
+import dataclasses
 import itertools
 from collections import OrderedDict, deque
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from msgspec.structs import replace
@@ -46,19 +47,40 @@ class HookRows:
     def rows(self, agent: str, session: str, subagent: str = "") -> list[Row]:
         """Return the rows of a session itself, or of the sub-agent with this id, oldest first."""
         found = (row for row in self._rows.get((agent, session), ()) if (row.subagent or "") == subagent)
-        return sorted(found, key=lambda row: row.at_ms or 0)
+        return list(_joined(sorted(found, key=lambda row: row.at_ms or 0)))
+
+
+def _joined(rows: Iterable[Row]) -> Iterator[Row]:
+    """Keep each call only in the first of its events; one without an id belongs to the open call with its tool and subject."""
+    open_calls: list[ToolCall] = []
+    for number, row in enumerate(rows):
+        if not row.calls:
+            if row.kind is Kind.PROMPT:
+                open_calls.clear()
+            yield row
+            continue
+        new = row.calls[0]
+        known = next((call for call in reversed(open_calls) if _is_same(call, new)), None)
+        call = known or dataclasses.replace(new, call_id=new.call_id or f"event {number}")
+        open_calls = [other for other in open_calls if other is not call] + ([] if row.results else [call])
+        results = tuple(dataclasses.replace(result, call_id=call.call_id) for result in row.results)
+        yield replace(row, calls=() if known else (call,), results=results)
+
+
+def _is_same(call: ToolCall, new: ToolCall) -> bool:
+    return call.call_id == new.call_id if new.call_id else call.tool == new.tool and new.subject in ("", call.subject)
 
 
 def _row_of(event: HookEvent) -> Row | None:
     row, text = Row(Kind.REPLY, event.at_ms, subagent=event.subagent), _start(event.text, CHARS_MAX)
     if event.name in _KINDS:
         return replace(row, kind=_KINDS[event.name], text=text, final=True, failed=event.name == "StopFailure")
-    if event.name == "PreToolUse":
-        call = tool_call(event.call_id or str(event.at_ms), event.tool, _arguments(event.tool_input))
+    call = tool_call(event.call_id, event.tool, _arguments(event.tool_input))
+    if event.name in ("PreToolUse", "PermissionRequest"):
         denied = (event.decision or {}).get("verdict") == "deny"
         return replace(row, calls=(call,), results=(ToolResult(call.call_id, failed=True, text="denied by the gate"),) if denied else ())
     if event.name in ("PostToolUse", "PostToolUseFailure"):
-        return replace(row, kind=Kind.RESULTS, results=(ToolResult(event.call_id, failed=event.name != "PostToolUse", text=text),))
+        return replace(row, calls=(call,), results=(ToolResult(event.call_id, failed=event.name != "PostToolUse", text=text),))
     if event.name == "SubagentStart":
         # The event does not say which call started the sub-agent, so it is a part of its own.
         call = ToolCall(event.subagent, event.name, event.subagent_type)

@@ -256,7 +256,7 @@ def _call_ends(state: HookState, signal: Signal) -> HookState:
     def ends(call: HookCall) -> bool:
         if call.call_id and signal.call_id:
             return call.call_id == signal.call_id
-        return not call.tool or (call.tool == signal.tool and (call.question or call.subject == signal.text))
+        return not call.tool or (call.tool == signal.tool and (call.question or signal.text in ("", call.subject)))
 
     edits = (*(edit for edit in state.edits if edit.path not in signal.edits), *(Edit(path, signal.at_ms) for path in signal.edits))
     state = replace(state, used=True, errors=state.errors + (signal.name == "PostToolUseFailure"), edits=edits[-EDITS_MAX:])

@@ -54,12 +54,23 @@ class StoredSession:
     subagents: tuple[StoredSubagent, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class Recalled:
+    """A session's last row in the journal; the fields are those of :class:`node.sessions.summary.SessionState`."""
+
+    status: Status
+    pid: int | None
+    project: str | None
+    hooks_only: bool
+
+
 @dataclass(slots=True)
 class _Session:
     """All evidence about one session, and the results of the last update.
 
     Attributes:
         recalled: Its status before the node's start.
+        used_before: Only the journal shows that it was used before the node's start.
         settled: It ended long ago, so that only new evidence can change its state.
     """
 
@@ -71,6 +82,7 @@ class _Session:
     status: Status | None = None
     built: tuple[SessionFacts, SessionState] | None = None
     settled: bool = False
+    used_before: bool = False
 
     @property
     def alive(self) -> bool:
@@ -100,8 +112,12 @@ class _Session:
 
     @property
     def used(self) -> bool:
-        """True if somebody spoke in it or a model answered; agents also write transcripts without either."""
-        return bool(self.stored.seen.turns or self.stored.seen.turn_ms or self.stored.totals or self.hooks.used)
+        return self.written or self.hooks.used or self.used_before
+
+    @property
+    def written(self) -> bool:
+        """True if its transcript has a prompt or a reply; agents also write transcripts without either."""
+        return bool(self.stored.seen.turns or self.stored.seen.turn_ms or self.stored.totals)
 
 
 class Listing:
@@ -132,8 +148,12 @@ class Listing:
         session = self._sessions.setdefault((stored.agent, stored.session), _Session(stored))
         session.stored, session.settled = stored, False
 
-    def recall(self, key: Key, status: Status, pid: int | None) -> None:
+    def recall(self, key: Key, recalled: Recalled) -> None:
         """Restore what was known of a session before the node's start; if its process is not found again, it has ended."""
+        status, pid = recalled.status, recalled.pid
+        if recalled.hooks_only and key not in self._sessions:
+            self._add(key, TranscriptState(project=recalled.project), status.since_ms or 0).used_before = True
+            pid = None  # Without files its process may not be found although it runs.
         if (session := self._sessions.get(key)) is None:
             return
         session.recalled = session.status = replace(status, health=tuple(code for code in status.health if code in ("died", "api_error")))
@@ -333,6 +353,7 @@ def _facts(session: _Session, status: Status, places: Mapping[str, Workspace], *
         overdue=overdue,
         started_ms=seen.first_ms or stored.last_active_ms,
         pid=session.life.pid,
+        hooks_only=session.used and not session.written,
     )
 
 

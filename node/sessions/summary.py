@@ -124,6 +124,7 @@ class SessionState:
         unpriced: Models without a known price.
         started_ms: Time of its first line or event.
         pid: Its process, or the one that it last had.
+        hooks_only: It was used, and no transcript shows that.
     """
 
     body: SessionBody
@@ -134,6 +135,7 @@ class SessionState:
     unpriced: tuple[str, ...]
     started_ms: int = 0
     pid: int | None = None
+    hooks_only: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,6 +176,7 @@ class SessionFacts:
     overdue: bool = False
     started_ms: int = 0
     pid: int | None = None
+    hooks_only: bool = False
 
 
 def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> SessionState:
@@ -217,13 +220,16 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         source=facts.status.source,
         doing=text(facts.status.doing, "doing"),
         last_words=text(facts.last_words, "words"),
+        subagents_omitted=max(0, facts.helpers - len(facts.status.subagents)),
         errors=facts.errors,
         typing=facts.typing,
         overdue=facts.overdue,
     )
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
         body = _with_subagents(body, subagents, SUBAGENTS_MAX)
-    return SessionState(body, facts.alive, facts.status.source, facts.helpers, facts.bad_lines, cost.unpriced, facts.started_ms, facts.pid)
+    return SessionState(
+        body, facts.alive, facts.status.source, facts.helpers, facts.bad_lines, cost.unpriced, facts.started_ms, facts.pid, facts.hooks_only
+    )
 
 
 def _subagent_body(sub: Subagent, text: Callable[[str | None, str], str | None]) -> SubagentBody:

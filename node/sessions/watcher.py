@@ -26,8 +26,8 @@ from node.sessions.codex_retries import latest_retries
 from node.sessions.processes import BY_FOLDER, AgentProcess, AgentProcesses, ProcessLook
 from node.sessions.running import RunningSessions
 from node.sessions.scan import roots
-from node.sessions.session_list import KEPT_MAX, Listing
-from node.sessions.status import Life, Status
+from node.sessions.session_list import KEPT_MAX, Listing, Recalled
+from node.sessions.status import Life
 from node.sessions.store import Key, PromptDecision
 from node.sessions.summary import SessionBody, SessionState, Workspace
 from node.sessions.transcript_state import Redact
@@ -148,11 +148,11 @@ class Watcher:
             self._load_since(at_ms)
             self._due.set()
 
-    def recall(self, statuses: Mapping[Key, tuple[Status, int | None]]) -> None:
+    def recall(self, sessions: Mapping[Key, Recalled]) -> None:
         """Restore each session's status and process id from before the node's start."""
-        for key, (status, pid) in statuses.items():
+        for key, recalled in sessions.items():
             self._load_missing(key)
-            self._listing.recall(key, status, pid)
+            self._listing.recall(key, recalled)
 
     def expect_hooks(self, installed_since_ms: Callable[[str], int | None]) -> None:
         """From now on mark sessions with a tool call that :meth:`observe` did not get.
@@ -216,6 +216,7 @@ class Watcher:
             Usage: No session, or several, have an id with this prefix.
         """
         row = detail.pick(self._database.reader, prefix, listed)
+        row = row or next((detail.unstored_row(s.body) for s in self.listed() if s.body.session == prefix), None)
         if row is None:
             return None
         state = next((s for s in self.listed() if (s.body.agent, s.body.session) == (row.agent, row.session)), None)

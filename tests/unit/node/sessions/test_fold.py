@@ -64,7 +64,7 @@ class Machine:
         if self.stored:
             self.listing.keep(self.stored)
         for key, recalled in self.history.recalled().items():
-            self.listing.recall(key, *recalled)
+            self.listing.recall(key, recalled)
 
     def hook(self, name, at_s, **more):
         self.listing.observe(event(name, at_s, agent=self.key[0], **more))
@@ -330,3 +330,26 @@ def test_sessions_and_subagents_from_hooks_are_bounded():
         machine.listing.observe(event("SubagentStart", 2, subagent=f"x{number}"))
     assert len(machine.listing.begin_check()) == KEPT_MAX
     assert len(machine.listing.log(machine.key).state.actors) == ACTORS_MAX
+
+
+def test_a_notification_after_a_restart_keeps_the_command_and_the_time_of_its_dialog():
+    machine = asking()
+    machine.file("reply", 2, pending=pending("a", 2))
+    machine.start(5)
+    before = machine.process(5, "waiting", word_ms=ms(3), waiting_for="permission")
+    assert machine.hook("Notification", 9, reason="permission_prompt", text="Claude needs your permission") == before == ASKED
+
+
+def test_the_end_of_a_call_without_id_and_input_is_found_by_its_tool():
+    assert asking().hook("PostToolUse", 4, tool="Bash") == ("working", 4, None)
+
+
+def test_a_session_without_a_transcript_outlasts_a_restart_unless_it_was_never_used():
+    used, unused = asking(), Machine()
+    used.hook("SessionEnd", 4)
+    unused.hook("SessionStart", 1)
+    for at_s in (10, 20):
+        used.start(at_s)
+        unused.start(at_s)
+        assert (used.at(at_s), used.body.health, unused.at(at_s)) == (("ended", 4, None), ("died",), None)
+    assert used.rows.told().count("ended ended") == 1

@@ -87,6 +87,10 @@ async def test_terminals_a13_what_the_four_real_agents_wrote(conversations: Conv
         assert ("\n+one" in write["diff"], write["ok"], "Wall time" in write["result"]) == (True, True, False)
         (started,) = (part["agent"] for part in turn["parts"] if part["kind"] == "agent")
         assert await turns_of(conversations, agent, session, started)
+    in_two_files = await turns_of(conversations, "gemini", conversations.find("bb50", ())[0])
+    prompts = [turn["parts"][0]["text"] for turn in in_two_files if turn["role"] == "user"]
+    assert "STUB bash: touch z" in prompts
+    assert len(prompts) == len(set(prompts))
     troubled = await turns_of(conversations, "claude", conversations.find("0e5f", ())[0])
     assert [turn["state"] for turn in troubled] == ["done", "failed", "done", "interrupted"]
 
@@ -140,3 +144,22 @@ VALUES = st.recursive(st.none() | st.floats() | TEXTS, lambda inner: st.lists(in
 def test_any_arguments_can_be_sent_and_printed(tool: str, arguments: dict[str, Any], result: str):
     lines = list(turn_lines(call_turns(tool, arguments, result), brief=False, unfolded=False, columns=80, colour=False))
     assert all(line.isprintable() and len(line) <= 80 for line in lines)
+
+
+async def test_hook_events_of_one_call_are_joined_whichever_of_them_arrive(conversations: Conversations):
+    events = [("PreToolUse", "a"), ("PermissionRequest", "a"), ("PostToolUseFailure", "a"), ("PostToolUse", "a"), ("PermissionRequest", "b")]
+    for at_ms, (name, command) in enumerate(events):
+        conversations.hook_rows.observe(HookEvent("claude", name, "s", at_ms, tool="Bash", tool_input={"command": command}))
+    (turn,) = await turns_of(conversations, "claude", "s")
+    assert outline(turn) == [("call", "a", False), ("call", "a", True), ("call", "b", None)]
+
+
+async def test_a_session_without_a_transcript_is_described_with_the_same_fields(conversations: Conversations, tmp_path: Path):
+    written = Claude("written")
+    written.prompt()
+    written.write(tmp_path / "claude")
+    conversations.watcher.observe(HookEvent("claude", "UserPromptSubmit", "heard", read_clock().wall_ms, text="go"))
+    await conversations.watcher.scan_once()
+    found = await conversations.describe("claude", "heard")
+    assert found.keys() == (await conversations.describe("claude", "written")).keys()
+    assert (found["status_source"], found["transcript"]) == ("hook", None)
