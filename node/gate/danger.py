@@ -167,7 +167,7 @@ def _patterns_for(program: str) -> list[tuple[str, list[str], int]]:
     """List a program's patterns, each with its row and the weakest match that counts."""
     found, stem = [], program.partition(".")[0]
     tables = ((COMMANDS, MAYBE), (LITERAL_COMMANDS, YES))
-    for row, pattern, least in ((row, one, least) for table, least in tables for row in table for one in table[row] if stem in one):
+    for row, pattern, least in ((name, one, level) for table, level in tables for name in table for one in table[name] if stem in one):
         programs, *words = pattern.split()
         spelled = [[name] for name in programs.split("|") if fits(name, program)]
         for word in words:
