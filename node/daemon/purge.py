@@ -14,24 +14,43 @@ from node.home.lock import lock_home
 from node.home.paths import Home
 from node.system.remove import remove_parts
 from node.tasks.launcher.executor_handle import has_executor
+from node.tasks.state.task import FOLDER_PATTERN
 
-_OF_INIT = r"gate|run|plugins\.json"
-_OF_NODE = (
-    r"identity|tasks|repos|moving|moved|grants\.pepper|notices\.json"
-    r"|(mesh|hive|tasks|sessions|journal|grants|say)\.db(-wal|-shm|\.damaged|\.anew|\.version-\d+)?"
-)
+_ANY = r"(?s).*"
+_DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.version-\d+)?"
+_OF_INIT = rf"plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
+_OF_NODE = rf"moving|moved|\.?grants\.pepper(\.\d+\.new)?|notices\.json(\.\d+)?|\.?(mesh|hive|tasks|sessions|grants|say){_DATABASE}"
+_FOLDERS_OF_INIT = {
+    "gate": r"(rules|facts)\.json(\.\w+\.tmp)?|heard-\w+|repositories|sessions",
+    "run": r"(lock|makers|service\.asked|control\.(sock|at)|hooks\.sock|api\.(json|token))(\.\d+)?",
+}
+_FOLDERS_OF_NODE = {
+    "identity": r"(node|owner|root|next)\.(key|part)",
+    "tasks": FOLDER_PATTERN,
+    "repos": r"[a-z2-7]{26}",
+    "index": rf".+{_DATABASE}",
+}
 
 
 def own_paths(home: Home) -> list[Path]:
     """List the files and folders that HiveMesh made; none in a folder in which neither ``init`` nor a node has run."""
-    has_run = os.path.exists(home.mesh_db) or os.path.exists(home.identity_dir / "node.key")
-    if home.one_folder and not has_run and not os.path.exists(f"{home.gate_dir}/rules.json"):
+    of_node = not home.one_folder or os.path.exists(home.mesh_db) or os.path.exists(home.identity_dir / "node.key")
+    if not of_node and not os.path.exists(f"{home.gate_dir}/rules.json"):
         return []
-    paths = [path for path in (home.config_file, home.mark_file) if os.path.lexists(path)]
-    paths += _matching(home.log_dir, r"node\.log(\.\d+)?") + _matching(home.data_dir, _OF_INIT)
-    if has_run or not home.one_folder:
-        paths += _matching(home.index_dir, r".*\.db(-wal|-shm)?") + _matching(home.data_dir, _OF_NODE)
+    paths = _matching(home.config_dir, r"config\.toml(\.\d+\.part)?") + _matching(home.mark_file.parent, r"hivemesh\.mark(\.\d+)?")
+    paths += _matching(home.log_dir, r"node\.log(\.\d+)?|stderr\.log")
+    paths += _matching(home.data_dir, f"{_OF_INIT}|{_OF_NODE}" if of_node else _OF_INIT)
+    for name, pattern in (_FOLDERS_OF_INIT | _FOLDERS_OF_NODE if of_node else _FOLDERS_OF_INIT).items():
+        paths += _own_part(Path(home.data_dir, name), pattern if home.one_folder else _ANY)
     return sorted(paths)
+
+
+def _own_part(folder: Path, pattern: str) -> list[Path]:
+    """Return a folder if all in it is the node's, else those entries: the user may have had one of that name. No link is followed."""
+    own = _matching(folder, pattern)
+    if os.path.isdir(folder) and len(own) == len(_matching(folder, _ANY)):
+        return [folder]
+    return [] if os.path.islink(folder) else own
 
 
 def refuse_running_tasks(home: Home) -> None:
@@ -40,7 +59,7 @@ def refuse_running_tasks(home: Home) -> None:
     Raises:
         Refused: A task runs.
     """
-    if any(map(has_executor, _matching(home.tasks_dir, ".*"))):
+    if any(map(has_executor, _matching(home.tasks_dir, _ANY))):
         raise Refused("a task still runs on this machine", reason="busy", hint="find it with `hivemesh tasks`, end it with `hivemesh cancel ID`")
 
 
@@ -58,16 +77,16 @@ def purge_home(home: Home) -> list[Path]:
     with lock_home(home):
         refuse_running_tasks(home)
         # Those that mark the folder as a home go last, so that a purge that failed can be repeated.
-        for path in sorted(own_paths(home), key=lambda path: path.name in ("gate", "mesh.db")):
+        for path in sorted(own_paths(home), key=lambda path: path.name in ("gate", "rules.json", "mesh.db")):
             trio.run(remove_parts, path.parent.resolve(), [path.name])
             if os.path.lexists(path):
                 raise OurFault(f"{path} cannot be deleted", hint="check its permissions, then repeat this command")
-    folders = (home.index_dir, Path(home.log_dir), Path(home.config_dir), Path(home.data_dir))
+    folders = (Path(home.log_dir), Path(home.config_dir), Path(home.data_dir))
     state = home.mark_file.parent
     for folder in (*folders, *([state] if state.name == "hivemesh" else [])):
         with suppress(OSError):
             os.rmdir(folder)
-    return sorted({path for folder in folders for path in _matching(folder, ".*")} - set(folders))
+    return sorted({path for folder in folders for path in _matching(folder, _ANY)} - set(folders))
 
 
 def _matching(folder: str | Path, pattern: str) -> list[Path]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import os
+import re
 from contextlib import suppress
 from pathlib import Path
 
@@ -21,7 +22,7 @@ from node.tasks.apply.apply import Results
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import UNFETCHED_D_MAX
-from node.tasks.state.task import FOLDER_CHARS, REQUESTED, WORKED, Task, folder_name
+from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, REQUESTED, WORKED, Task, folder_name
 from node.tasks.worker.setup_cache import HALF
 from node.tasks.worker.uncollected import WORK, is_kept, sweep_uncollected
 
@@ -112,4 +113,4 @@ async def remove_orphans(context: TaskContext) -> None:
 
 def _folder_names(folder: Path) -> list[str]:
     with os.scandir(folder) as entries:
-        return [entry.name for entry in entries if entry.is_dir(follow_symlinks=False)]
+        return [entry.name for entry in entries if entry.is_dir(follow_symlinks=False) and re.fullmatch(FOLDER_PATTERN, entry.name)]

@@ -14,7 +14,9 @@ from node.control.caller import agents_behind_me, open_guard
 from node.home.lock import make_home
 from node.home.paths import find_home
 from tests.fakes.agents import needs, open_agents
-from tests.process.nodes import NEAR_S, Node, open_network, repository
+from tests.fakes.service_managers import ServiceManagers
+from tests.process.nodes import NEAR_S, Node, git, open_network, repository, until
+from tests.process.prompts import Session, answer, reply
 
 
 def tree(folder: Path) -> dict[Path, bytes | None]:
@@ -125,3 +127,38 @@ def test_agents_a_check_10_the_gate_holds_without_a_node_and_remove_undoes_codex
         node.run("init", "--remove")
         assert config.read_text() == before
         assert list(node.user.rglob("*hivemesh*")) == []
+
+
+@pytest.mark.soak
+def test_agents_e_check_10_purge_leaves_nothing_of_a_node_that_was_used(node: Node, tmp_path: Path):
+    managers, other, shop = ServiceManagers(tmp_path / "managers"), node.network.node("laptop").up(), repository(node)
+    node.environ["PATH"] = managers.path
+    (shop / "README.md").write_text("# Shop\n\nIt sells things.\n")
+    (shop / ".hivemesh").mkdir()
+    (shop / ".hivemesh/rules").write_text('deny command="make deploy"\n')
+    git(node, shop, "add", "-A")
+    git(node, shop, "commit", "-qm", "two")
+    for key, value in (("name", "mini"), ("listen", "127.0.0.1:0"), ("discovery", "false"), ("tasks.sandbox", "off")):
+        node.run("config", "set", key, value)
+    try:
+        node.run("up", "-d")
+        node.network.pair(other, node)
+        node.run("init", "--yes", "--service", "--runs", "mine", "--answer-from", "laptop")
+        assert managers.pid()
+        node.run("rules", "add", "when status=needs_you then=run:true")
+        until("the service is linked", lambda: other.sees(node))
+        other.run("run", "mini", "--", "touch", "made", cwd=repository(other))
+        other.run("mesh", "promote", "mini", "--yes")
+        node.run("query", "index", str(shop))
+        node.run("access", "grant", "shop", "--label", "partner")
+        hook = (session := Session(node, shop)).prompt(command="make")
+        until("a notice was sent", (node.home / "notices.json").exists)
+        node.run("say", session.id, "hello")
+        answer(other, session.item(other), "allow")
+        assert reply(hook)
+        assert node.ask("init", "--purge", "--yes")["kept"] == []
+    finally:
+        node.run("down", code=None)
+        managers.close()
+    assert not node.home.exists()
+    assert list(node.user.rglob("hivemesh*")) == []

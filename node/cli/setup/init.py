@@ -227,7 +227,7 @@ def _purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
     kept = purge_home(home)
     for path in kept:
         _print(console, f"kept {path}")
-    _print(console, "deleted; restart the agents' running sessions, which ask before every call until then")
+    _print(console, "deleted; running sessions keep the hooks until they end")
     return _changes(plan) | {"deleted": list(map(str, paths)), "kept": list(map(str, kept))}
 
 

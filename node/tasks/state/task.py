@@ -29,6 +29,8 @@ DETAIL_BYTES_MAX = 400
 """Length to which a task's ``detail`` (a sentence for people) is cut."""
 FOLDER_CHARS = 16
 """Number of characters of a task's id in the name of its directory."""
+FOLDER_PATTERN = rf"[a-z2-7]{{{FOLDER_CHARS}}}(-\d+)?"
+"""Names of the tasks' directories; others beside them are the user's, since ``--home`` can name any folder."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ import pytest
 from mesh.base.errors import Refused
 from node.daemon.purge import purge_home
 from node.home.lock import lock_home, make_home
-from node.home.paths import find_home
+from node.home.paths import Home, find_home
 
 
 def make(top: Path, *names: str) -> None:
@@ -22,8 +22,10 @@ def make(top: Path, *names: str) -> None:
     ("ours", "theirs"),
     [
         ([], ["config.toml", "tasks/a", "run/b"]),
-        (["gate/rules.json", "config.toml"], ["tasks/a", "repos/b"]),
-        (["mesh.db", "mesh.db-wal", "tasks/a/b", "log/node.log.1", "index/x.db"], ["my.db", "log/mine", "carry/shop/.env", "index/a.html"]),
+        (["gate/rules.json", "config.toml", "journal.db", "run/makers"], ["tasks/a", "repos/b", "run/train.sh", "gate/main.c"]),
+        (["mesh.db", "log/stderr.log", "config.toml.12.part", ".hive.db.12.copy", "hivemesh.mark.12"], ["mesh.db.backup", "config.toml.1"]),
+        (["mesh.db", "mesh.db-wal", "log/node.log.1", "index/x.db"], ["my.db", "log/mine", "carry/shop/.env", "index/a.html"]),
+        (["identity/node.key", f"tasks/{'a' * 16}-2/b", f"repos/{'a' * 26}/b"], ["identity/logo.svg", "tasks/todo/a", "repos/shop/a", "run2"]),
     ],
 )
 def test_other_files_in_the_home_stay(tmp_path: Path, ours: list[str], theirs: list[str]):
@@ -41,3 +43,11 @@ def test_the_platforms_folders_go_but_not_what_a_link_leads_to_nor_a_home_in_use
     assert purge_home(home) == []
     assert not list(tmp_path.rglob("hivemesh*"))
     assert (tmp_path / "elsewhere/file").exists()
+
+
+def test_every_path_of_a_home_is_deleted(tmp_path: Path):
+    make_home(home := find_home(None, {"HOME": str(tmp_path)}))
+    for name in (name for name, value in vars(Home).items() if isinstance(value, property)):
+        (Path.mkdir if name.endswith("_dir") else Path.touch)(Path(getattr(home, name)), exist_ok=True)
+    assert purge_home(home) == []
+    assert not list(tmp_path.rglob("hivemesh*"))

@@ -78,14 +78,15 @@ async def test_orphaned_directories_are_deleted_at_the_start(tmp_path: Path):
     async with mini.up() as works:
         await works._context.store.put(over, dataclasses.replace(live, until_ms=1 << 46, request=b"r" * 16))
     folder = mini.folder / "tasks"
-    for name in (folder_name(over.key), folder_name(live.key), "nobodys"):
+    for name in (folder_name(over.key), folder_name(live.key), "n" * 16, "of-the-user"):
         for part in ("tree", "repo", "home", "log"):
             (folder / name / part).mkdir(parents=True)
     (folder / "a-file").touch()
     async with mini.up():
         assert {path.name for path in (folder / folder_name(over.key)).iterdir()} == {"log"}
         assert {"tree", "repo", "home", "log"} <= {path.name for path in (folder / folder_name(live.key)).iterdir()}
-        assert not (folder / "nobodys").exists()
+        assert not (folder / ("n" * 16)).exists()
+        assert (folder / "of-the-user/tree").exists()
         assert (folder / "a-file").exists()
 
 
