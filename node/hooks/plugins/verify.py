@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import json
+import re
 import subprocess
 from collections.abc import Mapping
 from typing import Any, NamedTuple
@@ -20,6 +21,8 @@ PROBE_COMMAND = "git push --force hivemesh-doctor main"
 """A call of the danger table. It is only described to the hook, never run."""
 PROBE_S = 30.0
 """Seconds that the hook has for it; then it counts as broken."""
+CLAUDE_OLDEST = (2, 1, 157)
+"""First version of Claude Code that loads a plugin below ``skills/``."""
 UPGRADE = "hivemesh init --upgrade"
 TRUST = "in Codex, run /hooks once and trust them"
 
@@ -48,9 +51,9 @@ def check_files(plugin: Plugin) -> Problem | None:
 
 
 def check_consent(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
-    """Check that the agent runs the plugin's hooks: both skip them without a word if they are switched off or not trusted."""
+    """Check that the agent runs the plugin's hooks: both skip them without a word if they are switched off, not trusted or unknown."""
     try:
-        return _check_trust(plugin, environ) if plugin.agent == CODEX else _check_switches(plugin)
+        return _check_trust(plugin, environ) if plugin.agent == CODEX else _check_switches(plugin) or _check_version(environ)
     except MeshError as error:
         return Problem(f"it is unknown whether {TITLES[plugin.agent]} runs the hooks: {error.message}", error.hint or "look at /hooks there")
 
@@ -62,6 +65,20 @@ def _check_switches(plugin: Plugin) -> Problem | None:
         return Problem(f"{path} switches all hooks off", "delete disableAllHooks there")
     if _at(settings, "enabledPlugins", "hivemesh@skills-dir") is False:
         return Problem(f"{path} switches the plugin off", "claude plugin enable hivemesh@skills-dir")
+    return None
+
+
+def _check_version(environ: Mapping[str, str]) -> Problem | None:
+    """Check the Claude Code on PATH, if there is one, by ``--version``, which writes nothing into its folder."""
+    try:
+        done = subprocess.run(
+            ["claude", "--version"], stdin=subprocess.DEVNULL, env=environ, cwd="/", capture_output=True, timeout=PROBE_S, check=False
+        )
+    except (OSError, subprocess.SubprocessError):
+        return None
+    found = re.match(rb"(\d{1,9})\.(\d{1,9})\.(\d{1,9})", done.stdout)
+    if found and tuple(map(int, found.groups())) < CLAUDE_OLDEST:
+        return Problem(f"Claude Code {found[0].decode()} is too old to load the plugin, so no rule holds", "claude update")
     return None
 
 

@@ -127,3 +127,11 @@ def test_next_7_o_s12_hooks_name_no_bare_command_and_block_nothing_once_hivemesh
             assert f"{sys.executable} -I -S /" in hook["command"]
             done = subprocess.run(["/bin/sh", "-c", hook["command"]], input=b"{}", capture_output=True, check=False)
             assert (done.returncode, done.stdout) == (0, b"")
+
+
+@pytest.mark.parametrize(("version", "old"), [("2.1.156", True), ("2.1.99", True), ("2.1.157", False), ("2.10.0", False), ("dev", False)])
+def test_a_claude_that_ignores_the_plugin_is_reported(tmp_path: Path, version: str, old: bool):
+    (folder := tmp_path / "bin").mkdir()
+    (folder / "claude").write_text(f"#!/bin/sh\necho '{version} (Claude Code)'\n")
+    (folder / "claude").chmod(0o700)
+    assert ("too old" in str(check_consent(plugin(tmp_path, "claude"), {"PATH": str(folder)}))) == old
