@@ -78,6 +78,7 @@ class Upkeep:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._run_publishing, records)
+                nursery.start_soon(records.run_retrying)
                 with self._watcher.changes() as changes:
                     async for _ in changes:
                         self._items.wake()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import resource
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -244,3 +245,21 @@ def test_next_1_join_asks_on_a_terminal_and_yes_names_nobody(tmp_path: Path) -> 
         assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
         assert "config add sessions.answer_from" in mini.run("join", "--yes", tower.ask("invite")["link"]).err
         assert mini.ask("config", "get", "sessions.answer_from")["value"] == []
+
+
+@pytest.mark.soak
+def test_answers_work_on_a_full_disk_and_the_other_machine_catches_up_afterwards(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, tower = network.mesh("laptop", "tower")
+        session = Session(laptop, repository(laptop))
+        hook, item = session.prompt(command="make"), session.item(tower)
+        assert laptop.process is not None
+        limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+        resource.prlimit(laptop.process.pid, resource.RLIMIT_FSIZE, (0, limits[1]))
+        session.prompt(command="make more")
+        session.item(laptop, command="make more")
+        assert "not in the journal yet" in tower.run("deny", item["id"]).err
+        assert reply(hook)["behavior"] == "deny"
+        resource.prlimit(laptop.process.pid, resource.RLIMIT_FSIZE, limits)
+        until("only the open item is listed", lambda: [one["command"] for one in session.items(tower)] == ["make more"])
+        assert rows(laptop, item)[-1]["event"] == "inbox.answered"

@@ -22,6 +22,8 @@ REQUEST_BYTES = 16
 """Length of a request's id, with which the key of its record begins."""
 QUOTA = 64
 """Records of this kind that the mesh keeps of one machine, the newest ones; withdrawn records count too."""
+RETRY_S = 10.0
+"""Pause after a write that the disk refused."""
 
 _log = logging.getLogger(__name__)
 
@@ -36,6 +38,8 @@ class WaitingRecords:
     def __init__(self, context: TaskContext) -> None:
         self._context = context
         self._open: dict[bytes, WaitingBody] = {}
+        self._unwritten: set[bytes] = set()
+        self._failed = trio.Event()
         self._lock = trio.Lock()
 
     def is_open(self, request: bytes) -> bool:
@@ -65,17 +69,37 @@ class WaitingRecords:
                 await context.records.publish(WAITING_KIND, body.request + (reader or b""), context.sealer.seal(encode(body), reader))
             except (Refused, OurFault) as error:
                 _log.warning("the inbox item %s could not be published to all machines: %s", base32(body.request), error)
+                self._retry_later(body.request, error)
 
     async def withdraw(self, request: bytes) -> None:
         """Withdraw a request on all machines."""
         async with self._lock:
             self._open.pop(request, None)
-            for entry in self.own():
-                if entry.key[:REQUEST_BYTES] == request:
-                    try:
-                        await self._context.records.withdraw(WAITING_KIND, entry.key)
-                    except (Refused, OurFault) as error:
-                        _log.warning("an inbox item could not be withdrawn on the other machines: %s", error)
+            await self._delete(request)
+
+    async def _delete(self, request: bytes) -> None:
+        for entry in self.own():
+            if entry.key[:REQUEST_BYTES] == request:
+                try:
+                    await self._context.records.withdraw(WAITING_KIND, entry.key)
+                except (Refused, OurFault) as error:
+                    _log.warning("an inbox item could not be withdrawn on the other machines: %s", error)
+                    self._retry_later(request, error)
+
+    def _retry_later(self, request: bytes, error: Refused | OurFault) -> None:
+        if isinstance(error, OurFault):
+            self._unwritten.add(request)
+            self._failed.set()
+
+    async def run_retrying(self) -> None:
+        """Repeat the writes that the disk refused, until cancelled; else other machines would miss open requests and list ended ones."""
+        while True:
+            await self._failed.wait()
+            await trio.sleep(RETRY_S)
+            async with self._lock:
+                requests, self._unwritten, self._failed = self._unwritten, set(), trio.Event()
+                for request in requests:
+                    await (self._write(self._open[request]) if request in self._open else self._delete(request))
 
     def read(self, entry: Entry) -> WaitingBody | None:
         """Decrypt a record; returns None if it is not for this machine or malformed."""
