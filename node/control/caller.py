@@ -76,6 +76,9 @@ UNCHECKED = frozenset({"status", "peers"})
 TYPED = {
     "invite.answer": "invite --approve",
     "join.open": "join",
+    "session.say": "say to a session",
+    "session.say.list": "say list",
+    "session.say.drop": "say drop",
     "mesh.rotate": "mesh rotate-key",
     "doctor.accept_restore": "doctor --accept-restore",
 }
