@@ -70,21 +70,21 @@ COMMANDS = {
 LITERAL_COMMANDS = {
     "force-push": ("gh repo sync --force",),
     "no-verify": ("git config core.hooksPath|core.hookspath /dev/null",),
-    "disks": ("nvme format|sanitize",),
+    "disks": ("nvme format|sanitize", "mdadm --zero-superblock"),
     "rights-for-all": ("setfacl o:*w*|other:*w*", "aws s3|s3api --acl=public-read-write"),
     "drop-data": (
         "python|python3 *manage.py flush|reset_db", "manage.py|django-admin flush", "php artisan migrate:fresh|migrate:reset|db:wipe",
         "prisma db push --force-reset", "mix ecto.drop|ecto.reset", "heroku pg:reset", "docker|podman volume rm|prune",
-        "docker|podman system prune --volumes",
+        "docker|podman system prune --volumes", "sequelize|sequelize-cli db:drop", "flyway clean",
     ),
     "cloud-delete": (
-        "gcloud|az|doctl|eksctl|hcloud|wrangler|sam delete", "gcloud storage rm", "gh api -XDELETE", "vercel|serverless|sls rm|remove",
+        "gcloud|az|doctl|eksctl|hcloud|wrangler|sam|argocd delete", "gcloud storage rm", "gh api -XDELETE", "vercel|serverless|sls rm|remove",
         "firebase|netlify *:delete",
     ),
     "network-to-shell": ("socat exec:*|EXEC:*|system:*|SYSTEM:*",),
     "publish": (
         "mvn|mvnw deploy", "gradle|gradlew publish", "docker build|buildx --push", "dart|flutter pub publish", "mix hex.publish",
-        "semantic-release", "pod trunk push",
+        "semantic-release", "pod trunk push", "goreleaser release",
     ),
     "read-keys": ("gh auth token",),
     "agent-settings": ("claude --bare|*disableAllHooks*:*true*", "codex --disable=hooks|--disable=plugins", "codex ** features.hooks=false"),
