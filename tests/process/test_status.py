@@ -253,3 +253,20 @@ def test_next_33_a_session_with_its_hooks_switched_off_is_unguarded(fleet: Fleet
 
     until("the session is marked", lambda: shown().get("off") == ("ended", ["unguarded", "conflict"]))
     assert shown() == {"on": ("ended", ["conflict"]), "off": ("ended", ["unguarded", "conflict"])}
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("fault", ["removed", "timing-out"])
+def test_next_33_a_session_whose_hooks_fail_is_unguarded(fleet: Fleet, fault: str):
+    folder = repository(fleet.here, fault)
+    files = {path: path.read_bytes() for root in (fleet.here.home, fleet.here.user / ".claude") for path in root.rglob("hooks.json")}
+    assert files
+    slow = {"PreToolUse": [{"hooks": [{"type": "command", "command": "sleep 60", "timeout": 1}]}]}
+    try:
+        for path, text in files.items():
+            path.write_text(json.dumps({"hooks": {} if fault == "removed" else json.loads(text)["hooks"] | slow}))
+        fleet.agents.headless("claude", folder, "DO true", "--allowedTools", "Bash")
+        until("it is marked", lambda: [row["health"] for row in ask(fleet.there, "fleet", all=True, project=fault)] == [["unguarded"]])
+    finally:
+        for path, text in files.items():
+            path.write_bytes(text)
