@@ -296,12 +296,17 @@ def load_object_untrusted(line: bytes) -> dict[str, Any]:
         value = msgspec.json.decode(line)
     except (msgspec.DecodeError, ValueError, RecursionError):
         try:  # The slower parser also takes half surrogates and numbers out of range.
-            value = json.loads(line.decode("utf-8-sig", errors="replace"))
+            value = json.loads(line.decode("utf-8-sig", errors="replace"), parse_int=_integer)
         except (ValueError, RecursionError):
             raise BadLine("the line is not JSON") from None
     if type(value) is not dict:
         raise BadLine("the line is not a record")
     return value
+
+
+def _integer(digits: str) -> int | None:
+    """Convert a JSON integer; Python refuses one with thousands of digits, which would cost its whole line."""
+    return int(digits) if len(digits) < 100 else None
 
 
 _START = re.compile(rb'\{"(?:parentUuid"|timestamp"|type":"(?:user|assistant|system)"|type": |id":"[\w-]{1,64}","timestamp")')

@@ -29,6 +29,7 @@ from node.sessions.store import ReadPosition
 from node.sessions.summary import Workspace
 from node.sessions.transcript_state import (
     EMPTY,
+    TIME,
     VERSION,
     PromptOutcome,
     Redact,
@@ -53,6 +54,8 @@ SIDECAR_BYTES_MAX = 128 << 10
 """Bytes read from the end of a file that describes transcripts, such as Codex's list of titles; the rest is ignored."""
 PACKED_BYTES_MAX = 1 << 30
 """Unpacked bytes that are read of a transcript that Codex has compressed; the rest is ignored."""
+AHEAD_MS_MAX = 86_400_000
+"""Time by which a line may be newer than its file; a later time counts as unknown, since it would keep its session listed."""
 
 PlaceOf = Callable[[str | None], Workspace]
 _Freeze = Callable[[TranscriptReducer], TranscriptState]
@@ -99,9 +102,14 @@ class ReadOutcome:
 
 @dataclass(slots=True)
 class _Progress:
-    """Intermediate results while one transcript is read."""
+    """Intermediate results while one transcript is read.
+
+    Attributes:
+        latest_ms: Latest time that a line can have; a later one counts as unknown.
+    """
 
     reducer: TranscriptReducer
+    latest_ms: int
     skimmer: Skimmer | None = None
     usages: dict[str, TokenUsage] = field(default_factory=dict)
     answers: list[PromptOutcome] = field(default_factory=list)
@@ -130,6 +138,8 @@ class _Progress:
 
     def apply(self, row: Row) -> None:
         """Process one event; Codex names the model only once a turn, so it is added to the usage here."""
+        if row.at_ms and row.at_ms > self.latest_ms:
+            row.at_ms = None
         answer = self.reducer.apply(row)
         if answer is not None:
             self.answers.append(answer)
@@ -143,7 +153,8 @@ class _Progress:
         self.oversized += 1
         self.lines += 1
         for stamp in _STAMP.findall(ends):
-            self.last_ms = max(self.last_ms, parse_rfc3339_ms(stamp.decode(errors="replace")) or 0)
+            if self.last_ms < (at_ms := parse_rfc3339_ms(stamp.decode(errors="replace")) or 0) <= self.latest_ms:
+                self.last_ms = at_ms
 
 
 def _salvaged(parse: Callable[[bytes], Sequence[Row]], line: bytes) -> Sequence[Row]:
@@ -249,7 +260,7 @@ def _read_messages(found: TranscriptFile, position: ReadPosition | None, budget_
     """Read on in a session of opencode's database; offset and tail are the time and id of its last settled message."""
     fresh = position is None or position.state.version != VERSION
     start = _START if fresh or position is None else position
-    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper))
+    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper), TIME.high)
     read = opencode_db.read_after(found.path, (start.offset, start.tail), budget_bytes, progress.apply)
     if read is None:
         return None
@@ -270,7 +281,8 @@ def _read(
     if not fresh and position is not None:
         checked += min(position.offset, TAIL_BYTES)
     start = _START if fresh or position is None else position
-    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper), skimmer)
+    latest_ms = max(status.st_mtime_ns, status.st_ctime_ns) // 1_000_000 + AHEAD_MS_MAX
+    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper), latest_ms, skimmer)
     sidecar = _sidecar(found)
     if sidecar:  # Before the lines for its working folder, and after them because it is newer.
         progress.apply(sidecar)

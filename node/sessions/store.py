@@ -20,7 +20,7 @@ from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.db import Connection
 from node.agents.pricing import ModelTotal
 from node.agents.transcript import Kind, TokenUsage
-from node.sessions.transcript_state import STATE_BYTES_MAX, TranscriptState
+from node.sessions.transcript_state import STATE_BYTES_MAX, VERSION, TranscriptState
 
 KEEP_D = 90
 """Days that sessions without transcripts, and answers that the hive has stored, are kept in the database."""
@@ -146,6 +146,7 @@ class Subagent:
     """A sub-agent of a session, at any depth.
 
     Attributes:
+        id: Empty if an older version stored its state, until its transcript is read again.
         parent: Id of the sub-agent that started it; None if the session itself did.
         path: Its transcript.
         ended_ms: Time when it finished or was stopped; None if its transcript ends in the middle of its work.
@@ -263,9 +264,9 @@ def subagents_of(connection: Connection, agent: str, session: str, limit: int) -
         (agent, session, limit),
     )
     return [
-        Subagent(state.subagent, state.started_by, found.path, found.last_ms, found.last_ms if _has_ended(state) else None, state)
+        Subagent(state.subagent or "", state.started_by, found.path, found.last_ms, found.last_ms if _has_ended(state) else None, state)
         for found in map(_position, rows)
-        if (state := found.state).subagent is not None
+        if (state := found.state).subagent is not None or state.version != VERSION
     ]
 
 

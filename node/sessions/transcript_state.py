@@ -216,6 +216,7 @@ class PromptOutcome:
 _EVENT_KINDS = frozenset({Kind.PROMPT, Kind.REPLY, Kind.RESULTS, Kind.ENDED, Kind.INTERRUPTED, Kind.RETRY, Kind.LIMIT})
 _TAGGED = re.compile(r"(?:\s*<([a-z]+[_-][\w-]+)>.*?(?:</\1>|\Z))*+\s*", re.DOTALL)
 """Notes that an agent or an editor puts before a prompt, such as ``<ide_opened_file>``."""
+_PASTED = re.compile(r'</?pasted_content id="\w*">')
 _SECRET_CHARS = 120
 
 
@@ -447,7 +448,7 @@ class TranscriptReducer:
             self.turns += 1
         if row.kind is Kind.PROMPT:
             self.turn_ms = row.at_ms
-            self.title = self.title or _TAGGED.sub("", row.text, count=1) or None
+            self.title = self.title or _PASTED.sub("", _TAGGED.sub("", row.text, count=1)) or None
         elif row.text:
             self.last_words = row.text
 

@@ -130,7 +130,9 @@ class Transcripts:
         self._outdated.update(one.path for one in found if one.state.version != VERSION)
         if position.state.version != VERSION and not deleted:
             self._outdated.add(position.path)
-        subagents = tuple(StoredSubagent(one.id, one.parent, one.state.role, one.state.title, one.state, one.ended_ms is not None) for one in found)
+        subagents = tuple(
+            StoredSubagent(one.id, one.parent, one.state.role, one.state.title, one.state, one.ended_ms is not None) for one in found if one.id
+        )
         return StoredSession(*key, position.state, store.totals_of(reader, *key), row.last_ms, row.helpers, row.bad, deleted, subagents)
 
     async def read(self, now: Now) -> ReadPass:

@@ -18,7 +18,7 @@ from node.agents.formats import FORMATS
 from node.agents.transcript import Kind
 from node.sessions import opencode_db, store, transcripts
 from node.sessions.transcript_state import TranscriptReducer
-from tests.fakes.transcripts import START_MS, Claude, Codex, compact, stamp
+from tests.fakes.transcripts import START_MS, Claude, Codex, compact, stamp, write
 from tests.fuzz.doors_sessions import places, take_message
 from tests.homes import CCUSAGE, RECORDED, SAMPLES, Home, ccusage_tokens, recorded
 from tests.process.nodes import open_network, until
@@ -312,7 +312,7 @@ async def test_the_database_of_the_first_release_opens_whole(tmp_path):
         await home.read()
         gone, kept = home.session(CLAUDE_TERMINAL), home.session(CLAUDE)
         assert (gone.deleted, gone.seen.title, home.tokens()) == (True, "my title", (14_000, 1_400, 0, 0))
-        assert (kept.seen.last_words, kept.helpers) == ("all done", 2)
+        assert (kept.seen.last_words, kept.helpers, len(kept.subagents)) == ("all done", 2, 2)
 
 
 @pytest.mark.soak
@@ -342,3 +342,42 @@ def test_gemini_and_opencode_appear_in_the_fleet(tmp_path):
         shown = [(row["agent"], row["status"], row["tokens"]["output"], row["title"][:8]) for row in (rows[f"{GEMINI}-5c3"], rows[OPENCODE[:12]])]
         assert shown == [("gemini", "ended", 140, "Tidy the"), ("opencode", "ended", 140, "all done")]
         assert "Tidy the shop" in node.run("session", "show", OPENCODE).out
+
+
+def minimal(home, agent, sent="3", at=START_MS):
+    """Write the session ``s`` with one reply of 4 output tokens, in as few fields as possible."""
+    usage = {"input_tokens": "SENT", "output_tokens": 4}
+    path, *lines = {
+        "claude": ("projects/p/s.jsonl", {"type": "assistant", "message": {"id": "m", "usage": usage}}),
+        "codex": (
+            "sessions/rollout-renamed.jsonl",
+            {"type": "session_meta", "payload": {"id": "s"}},
+            {"type": "token_usage_record", "payload": {"response_id": "m", "usage": usage}},
+        ),
+        "gemini": ("tmp/p/chats/a.jsonl", {"sessionId": "s"}, {"type": "gemini", "id": "m", "tokens": {"input": "SENT", "output": 4}}),
+    }[agent]
+    text = "".join(json.dumps(line | {"timestamp": stamp(at)}) + "\n" for line in lines)
+    write(home.folder / agent / path, text.replace('"SENT"', sent), START_MS)
+
+
+@pytest.mark.parametrize("agent", FORMATS)
+@pytest.mark.parametrize("sent", ['"many"', "9" * 5_000], ids=["text", "huge"])
+async def test_a_bad_token_count_costs_only_that_count(home, agent, sent):
+    minimal(home, agent, sent)
+    await home.read()
+    assert (home.tokens(agent), home.session("s").bad_lines, home.session("s").seen.person) == ((0, 4, 0, 0), 0, None)
+
+
+@pytest.mark.parametrize("agent", FORMATS)
+async def test_a_time_in_the_future_does_not_keep_a_session_active(home, agent):
+    minimal(home, agent, at=START_MS + 40_000 * store.DAY_MS)
+    await home.read()
+    assert (home.session("s").last_active_ms, home.tokens(agent)) == (START_MS, (3, 4, 0, 0))
+
+
+async def test_the_title_of_a_pasted_prompt_is_its_text(home):
+    made = Claude("s")
+    made.prompt('<pasted_content id="3401">\nFix the tax\n</pasted_content id="3401">\n')
+    made.write(home.claude)
+    await home.read()
+    assert home.session("s").seen.title == "Fix the tax"

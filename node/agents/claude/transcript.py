@@ -175,7 +175,7 @@ def _text(record: Record) -> str:
 
 def _usage(record: Record) -> TokenUsage | None:
     message, usage = record.message, record.message.usage
-    if usage is None or message.id is None or usage.input_tokens is None or usage.output_tokens is None:
+    if usage is None or message.id is None or (usage.input_tokens is None and usage.output_tokens is None):
         return None
     written = usage.cache_creation_input_tokens or 0
     hour = (usage.cache_creation.ephemeral_1h_input_tokens if usage.cache_creation else 0) or 0
@@ -184,7 +184,7 @@ def _usage(record: Record) -> TokenUsage | None:
     priced = model if usage.speed in (None, "standard") else f"{model}:{usage.speed}"
     first = record.request_session_id or (record.forked_from.session_id if record.forked_from else None)
     read = usage.cache_read_input_tokens or 0
-    return TokenUsage(message.id, priced, usage.input_tokens, usage.output_tokens, read, written - hour, hour, first)
+    return TokenUsage(message.id, priced, usage.input_tokens or 0, usage.output_tokens or 0, read, written - hour, hour, first)
 
 
 def _reply(record: Record) -> Row:

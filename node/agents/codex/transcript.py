@@ -37,7 +37,7 @@ from node.agents.transcript import (
     word,
 )
 
-_ROLLOUT = re.compile(r"rollout-.*-([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})\.jsonl(?:\.zst)?\Z")
+_ROLLOUT = re.compile(r"rollout-.*?([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})?\.jsonl(?:\.zst)?\Z")
 _RECORD = b'{"timestamp"'
 _HEAD_BYTES = 400
 _TYPES = re.compile(rb'"type" ?: ?"([a-z_]+)"')
@@ -88,7 +88,7 @@ SCRIPT_CALLS_MAX = 16
 def owner_of(parts: Sequence[str]) -> Owner | None:
     """Return the session of a file, given the parts of its path below ``sessions``; None if it is no rollout."""
     rollout = _ROLLOUT.match(parts[-1])
-    return Owner(rollout[1]) if rollout else None
+    return Owner(rollout[1] or "") if rollout else None
 
 
 def sidecar_of(path: str) -> str | None:
@@ -99,9 +99,10 @@ def sidecar_of(path: str) -> str | None:
 
 def parse_sidecar_untrusted(data: bytes, session: str) -> Row | None:
     """Find the latest title of a session in the end of ``session_index.jsonl``."""
-    start = data.rfind(f'{{"id":"{session}"'.encode())
+    start = data.rfind(f'"{session}"'.encode()) if session else -1
+    line = data[data.rfind(b"\n", 0, start) + 1 :].partition(b"\n")[0]
     try:
-        title = start >= 0 and word(load_object_untrusted(data[start:].partition(b"\n")[0]).get("thread_name"), TEXT_CHARS_MAX)
+        title = start >= 0 and word(load_object_untrusted(line).get("thread_name"), TEXT_CHARS_MAX)
     except BadLine:
         return None
     return Row(Kind.TITLE, text=title) if title else None
@@ -149,6 +150,7 @@ def _meta(payload: dict[str, Any], at_ms: int | None) -> Row:
     starter = word(payload.get("parent_thread_id"), 64) or word(spawn.get("parent_thread_id"), 64)
     root = word(payload.get("session_id"), 64) or starter
     helper = payload.get("thread_source") == "subagent" or type(source) is dict
+    in_terminal = source == "cli" or (source == "vscode" and payload.get("originator") == _TERMINAL)
     return Row(
         Kind.START,
         at_ms,
@@ -156,8 +158,7 @@ def _meta(payload: dict[str, Any], at_ms: int | None) -> Row:
         parent=root if helper and root != session else None,
         cwd=word(payload.get("cwd"), 4096),
         branch=word(mapping(payload.get("git")).get("branch")),
-        person=(source == "cli" or (source == "vscode" and payload.get("originator") == _TERMINAL))
-        and payload.get("thread_source", "user") == "user",
+        person=None if source is None else in_terminal and payload.get("thread_source", "user") == "user",
         helper=helper,
         subagent=session if helper else None,
         started_by=starter if starter != root else None,
@@ -259,8 +260,9 @@ def _script_text(literal: str) -> str:
 def _usage(message_id: str, stated: dict[str, Any]) -> TokenUsage | None:
     """Convert Codex's token counts, whose input includes cached tokens, to separate counts."""
     sent, output = count(stated.get("input_tokens")), count(stated.get("output_tokens"))
-    if sent is None or output is None:
+    if sent is None and output is None:
         return None
+    sent, output = sent or count(stated.get("cached_input_tokens")) or 0, output or 0
     read = min(count(stated.get("cached_input_tokens")) or 0, sent)
     written = min(count(stated.get("cache_write_input_tokens")) or 0, sent - read)
     return TokenUsage(message_id, "", sent - read - written, output, read, written, 0)

@@ -97,8 +97,9 @@ def _usage(message: dict[str, Any]) -> TokenUsage | None:
     """Convert Gemini's counts: the input includes cached tokens, and the output does not include thoughts."""
     tokens, message_id = mapping(message.get("tokens")), word(message.get("id"))
     sent, output = count(tokens.get("input")), count(tokens.get("output"))
-    if message_id is None or sent is None or output is None:
+    if message_id is None or (sent is None and output is None):
         return None
+    sent, output = sent or count(tokens.get("cached")) or 0, output or 0
     read = min(count(tokens.get("cached")) or 0, sent)
     sent, output = sent - read + (count(tokens.get("tool")) or 0), output + (count(tokens.get("thoughts")) or 0)
     return TokenUsage(message_id, word(message.get("model")) or "", sent, output, read, 0, 0)

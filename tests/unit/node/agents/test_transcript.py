@@ -20,7 +20,7 @@ from node.agents.transcript import (
 
 @pytest.mark.parametrize(
     "line",
-    [b"", b"[]", b"3", b'{"a"', b"\0" * 4096, b'{"a":\xff}', b"[" * 100_000, b'{"a":' + b"9" * 5000 + b"}"],
+    [b"", b"[]", b"3", b'{"a"', b"\0" * 4096, b'{"a":\xff}', b"[" * 100_000],
 )
 def test_an_invalid_record_is_a_bad_line(line):
     with pytest.raises(BadLine):
