@@ -169,7 +169,7 @@ def test_locks_broken_indexes_and_unfinished_merges_do_no_harm(left: Left):
     git(left.tree, "checkout", "-q", "-b", "y", left.sent)
     write(left.tree, {"a.txt": "theirs\n"})
     git(left.tree, "commit", "-qam", "theirs")
-    subprocess.run(["git", "merge", "-q", "x"], cwd=left.tree, capture_output=True, check=False)
+    git(left.tree, "merge", "-q", "x", code=1)
     (left.folder / "repo" / "index.lock").touch()
     assert "<<<<<<<" in git(left.folder / "shop", "show", f"{collect(left).tip}:a.txt")
     (left.folder / "repo" / "index").write_bytes(b"not an index")
