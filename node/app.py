@@ -88,10 +88,10 @@ from node.journal import store as journal_store
 from node.journal.journal import Journal, open_journal
 from node.messages.purposes import refusal
 from node.notices.notices import Notices
-from node.sessions import store as sessions_store
 from node.sessions.conversations import Conversations
-from node.sessions.publisher import SessionPublisher
 from node.sessions.service import run_sessions
+from node.sessions.sharing.publisher import SessionPublisher
+from node.sessions.transcripts import store as sessions_store
 from node.sessions.watcher import Watcher
 from node.system.port_owner import port_taken
 from node.tasks.api import Tasks, open_tasks

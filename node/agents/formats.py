@@ -1,6 +1,6 @@
 """Table of the agents whose transcripts are read: where each keeps them, and its parser.
 
-opencode keeps a database instead of files of lines, and is read by :mod:`node.sessions.opencode_db`.
+opencode keeps a database instead of files of lines, and is read by :mod:`node.sessions.transcripts.opencode_db`.
 """
 
 from __future__ import annotations

@@ -13,10 +13,10 @@ from mesh.base.errors import Usage
 from mesh.base.ports import Directory
 from node.control.call import Call
 from node.control.caller import CallerGuard, CallingAgent, ProcessKey, read_chain
-from node.sessions.store import Key
-from node.sessions.summary import NO_PROJECT, SessionBody
+from node.sessions.status.summary import NO_PROJECT, SessionBody
+from node.sessions.transcripts.store import Key
+from node.sessions.transcripts.workspace import read_place
 from node.sessions.watcher import Watcher
-from node.sessions.workspace import read_place
 from node.tasks.state.task import Task
 
 

@@ -18,8 +18,8 @@ from node.control.call import Call
 from node.daemon.last_look import LastLook
 from node.daemon.machine_names import find_machine
 from node.gate.rules.grammar import parse_rule_untrusted
-from node.sessions.session_records import fleet_rows, remote_bodies_untrusted
-from node.sessions.summary import SessionState
+from node.sessions.sharing.session_records import fleet_rows, remote_bodies_untrusted
+from node.sessions.status.summary import SessionState
 from node.sessions.watcher import Watcher
 
 WATCH_S_MIN = 0.1

@@ -15,7 +15,7 @@ from hive.unit import APPROVE, DENY, Observation
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Damaged, OurFault
 from node.control.call import Call
-from node.sessions.store import PromptDecision
+from node.sessions.transcripts.store import PromptDecision
 from node.sessions.watcher import Watcher
 
 DECISIONS_AT_ONCE = 200

@@ -30,7 +30,7 @@ from node.inbox.upkeep import item_without_hook
 from node.journal.journal import Journal
 from node.messages.inbox import THERE, SessionRequest
 from node.messages.tasks import REASON_BYTES_MAX, WaitingBody
-from node.sessions.session_records import remote_bodies_untrusted
+from node.sessions.sharing.session_records import remote_bodies_untrusted
 from node.sessions.watcher import Watcher
 from node.tasks.api import Tasks
 from node.tasks.inbox.inbox import InboxItem

@@ -36,8 +36,8 @@ from node.messages.sessions import (
 )
 from node.say.delivery import Delivery
 from node.sessions.conversations import Conversations
-from node.sessions.summary import SessionBody, body_untrusted, encode_body, fleet_row
-from node.sessions.turns import turns_json
+from node.sessions.show.turns import turns_json
+from node.sessions.status.summary import SessionBody, body_untrusted, encode_body, fleet_row
 
 MISSING_S = 5.0
 """Seconds after which a session that its machine no longer lists counts as ended; a starting node lists none."""

@@ -20,8 +20,8 @@ from node.control.call import Call
 from node.daemon.machine_names import find_other, title
 from node.messages.agents import AgentSpec
 from node.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX
-from node.sessions.summary import SessionState
-from node.sessions.workspace import read_place
+from node.sessions.status.summary import SessionState
+from node.sessions.transcripts.workspace import read_place
 from node.tasks.api import Tasks
 from node.tasks.inbox.notify import Notifier
 from node.tasks.inbox.prompt_format import QUESTION

@@ -17,7 +17,7 @@ from node.agents.claude.transcript import NOTE_BYTES_MAX, parse_note_untrusted
 from node.agents.transcript import ProcessNote
 from node.hooks.event import HookEvent
 from node.messages.inbox import FIELD_BYTES_MAX
-from node.sessions.processes import AgentProcess
+from node.sessions.processes.process_scan import AgentProcess
 from node.system.files import read_plain
 from node.system.processes import LINUX
 

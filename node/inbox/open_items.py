@@ -19,8 +19,8 @@ from node.inbox.dialog import dialog_stands, locate, read_status
 from node.inbox.item import Item, make_item
 from node.journal.journal import Journal
 from node.messages.inbox import PASS, PROPOSAL, THERE, SessionRequest
+from node.sessions.transcripts.workspace import read_place
 from node.sessions.watcher import Watcher
-from node.sessions.workspace import read_place
 from node.tasks.inbox.history import item_fields
 from node.tasks.inbox.prompt_format import PERMISSION, QUESTION
 

@@ -13,7 +13,7 @@ from node.inbox.call_text import CallText
 from node.inbox.item import Item, make_item
 from node.inbox.open_items import OpenItem, OpenItems, SessionKey
 from node.messages.inbox import ANSWERERS_MAX, DIALOG, PROBLEM, THERE, SessionRequest
-from node.sessions.summary import NO_PROJECT, SessionBody
+from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.watcher import Watcher
 from node.tasks.inbox.prompt_format import PERMISSION, QUESTION
 from node.tasks.inbox.waiting_records import WaitingRecords

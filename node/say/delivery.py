@@ -25,7 +25,7 @@ from node.hooks.server import Hooks
 from node.messages.say import TEXT_BYTES_MAX
 from node.say.queue import Entry, Key, MessageQueue
 from node.say.store import Message
-from node.sessions.summary import SessionState
+from node.sessions.status.summary import SessionState
 
 KEPT_MS = 24 * 3_600_000
 """Age of a waiting message; then it is dropped."""

@@ -14,7 +14,7 @@ from pathlib import Path
 from mesh.base.errors import Refused
 from node.hooks.plugins.codex_server import ask_background_server, ask_new_server
 from node.hooks.protocol import CODEX
-from node.sessions.processes import AgentProcess
+from node.sessions.processes.process_scan import AgentProcess
 
 
 async def wake_codex(folders: Sequence[Path], process_of: Callable[[str, str], AgentProcess | None], session: str, text: str) -> bool:

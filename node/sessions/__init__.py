@@ -1,12 +1,14 @@
-"""Sessions of coding agents on this machine: reads their transcripts and processes, and determines each session's state.
+"""Sessions of coding agents on this machine: what each one does, by its hook events, transcripts and processes.
 
-This package knows the files that Claude Code and Codex write, and their processes. It does not know the mesh. Its
-results are :class:`~node.sessions.summary.SessionBody` values, which the node encrypts and publishes, and the user's
-answers to permission prompts, which ``hive`` learns from.
+The results are the rows of ``fleet``, the turns of ``session show``, and the user's answers to permission prompts, which ``hive``
+learns from. The agents' file formats are in :mod:`node.agents`.
 
-Modules: ``watcher`` (main loop), ``scan`` (finds transcripts), ``reader`` (reads their new lines), ``transcript_state``
-(state after the lines read so far), ``store`` (``sessions.db``), ``processes`` (running agents), ``status`` (derives
-the status), ``workspace`` (project and branch), ``listing`` (current sessions), ``summary`` (published fields),
-``sharing`` (exchange with the owner's other machines), ``detail`` (``session show``), ``sample`` (sessions for the
-demo).
+From the lowest layer up:
+
+- ``transcripts`` finds and reads the agents' files into ``sessions.db``.
+- ``status`` combines all evidence into each session's state.
+- ``processes`` finds the running agents; ``show`` builds the details and turns of one session.
+- ``watcher`` is the main loop; ``history`` writes the changes to the journal.
+- ``service`` connects the watcher to hooks, journal and gate; ``sharing`` publishes to the owner's other machines;
+  ``conversations`` answers ``session show``; ``sample`` has the sessions of the demo.
 """

@@ -12,11 +12,12 @@ import trio
 from mesh.base.db import Database
 from node.agents.transcript import Kind, Row
 from node.messages.sessions import TurnPart
-from node.sessions import detail, store
-from node.sessions.hook_rows import HookRows
-from node.sessions.reader import last_rows
-from node.sessions.transcript_state import Redact
-from node.sessions.turns import last_parts
+from node.sessions.show import detail
+from node.sessions.show.hook_rows import HookRows
+from node.sessions.show.turns import last_parts
+from node.sessions.transcripts import store
+from node.sessions.transcripts.reader import last_rows
+from node.sessions.transcripts.transcript_state import Redact
 from node.sessions.watcher import Watcher
 
 TAIL_BYTES_MAX = 16 << 20

@@ -10,10 +10,10 @@ from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms, rfc3339
 from node.journal.journal import Journal
-from node.sessions.session_list import Recalled
-from node.sessions.status import STATUSES, Status
-from node.sessions.store import Key
-from node.sessions.summary import NO_PROJECT, SessionState
+from node.sessions.status.file_status import STATUSES, Status
+from node.sessions.status.session_list import Recalled
+from node.sessions.status.summary import NO_PROJECT, SessionState
+from node.sessions.transcripts.store import Key
 
 RECALLED_ROWS = 2_000
 """Rows of each event that are read at the node's start; an older status is determined anew from the transcript."""

@@ -16,7 +16,7 @@ from node.hooks.plugins.receipts import installed_since_ms
 from node.hooks.server import Hooks
 from node.journal.journal import Journal
 from node.sessions.history import SessionHistory
-from node.sessions.summary import SessionBody, published
+from node.sessions.status.summary import SessionBody, published
 from node.sessions.watcher import Watcher, run_watch
 
 FACTS_PAUSE_S = 0.1

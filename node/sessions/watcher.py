@@ -21,18 +21,19 @@ from mesh.link.ticks import next_tick
 from node.agents.pricing import PRICES
 from node.hooks.event import HookEvent
 from node.hooks.protocol import EVENTS
-from node.sessions import detail, store
-from node.sessions.codex_retries import latest_retries
-from node.sessions.processes import BY_FOLDER, AgentProcess, AgentProcesses, ProcessLook
-from node.sessions.running import RunningSessions
-from node.sessions.scan import roots
-from node.sessions.session_list import KEPT_MAX, Listing, Recalled
-from node.sessions.status import Life
-from node.sessions.store import Key, PromptDecision
-from node.sessions.summary import SessionBody, SessionState, Workspace
-from node.sessions.transcript_state import Redact
-from node.sessions.transcripts import Transcripts
-from node.sessions.workspace import read_place, work_tree_file
+from node.sessions.processes.codex_retries import latest_retries
+from node.sessions.processes.process_scan import BY_FOLDER, AgentProcess, AgentProcesses, ProcessLook
+from node.sessions.processes.running import RunningSessions
+from node.sessions.show import detail
+from node.sessions.status.file_status import Life
+from node.sessions.status.session_list import KEPT_MAX, Listing, Recalled
+from node.sessions.status.summary import SessionBody, SessionState
+from node.sessions.transcripts import store
+from node.sessions.transcripts.ingest import Transcripts
+from node.sessions.transcripts.scan import roots
+from node.sessions.transcripts.store import Key, PromptDecision
+from node.sessions.transcripts.transcript_state import Redact
+from node.sessions.transcripts.workspace import Workspace, read_place, work_tree_file
 
 PERIOD_S = 1.0
 """Seconds between two checks of recently changed transcripts."""
@@ -72,7 +73,7 @@ class Watcher:
     """Watches the agents' sessions on this machine.
 
     Args:
-        database: ``sessions.db``, opened with :data:`node.sessions.store.SCHEMA`.
+        database: ``sessions.db``, opened with :data:`node.sessions.transcripts.store.SCHEMA`.
         claude_dirs: Claude Code's folders, such as ``~/.claude``; they need not exist.
         codex_dirs: Codex's folders, such as ``~/.codex``; they need not exist.
         listed_h: Hours after its last activity during which a session without a process is listed.

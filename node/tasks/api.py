@@ -24,7 +24,7 @@ from mesh.base.ports import AddressedSealer, Channels, Directory, Records
 from node.control.caller import CallingAgent
 from node.journal.journal import Journal
 from node.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, Answered, AnswerRecord
-from node.sessions.summary import SessionState
+from node.sessions.status.summary import SessionState
 from node.system.free_space import FreeBytes, free_bytes
 from node.system.inhibit_sleep import SleepInhibitor, holder_of
 from node.tasks.agent.monitor import AgentMonitor

@@ -17,9 +17,9 @@ from node.agents.formats import FORMATS
 from node.agents.opencode import transcript as opencode
 from node.agents.transcript import BadLine, load_object_untrusted, salvage
 from node.control.call import parse_request_untrusted, post_signal_untrusted
-from node.sessions.session_records import remote_bodies_untrusted
-from node.sessions.summary import SessionBody, body_untrusted, fleet_row
-from node.sessions.transcript_state import TranscriptReducer
+from node.sessions.sharing.session_records import remote_bodies_untrusted
+from node.sessions.status.summary import SessionBody, body_untrusted, fleet_row
+from node.sessions.transcripts.transcript_state import TranscriptReducer
 from tests.fakes.transcripts import Claude, Codex, process_note
 from tests.fuzz.doors import Door
 from tests.homes import RECORDED
@@ -176,8 +176,8 @@ SESSIONS = {
     "node.agents.codex.transcript.parse_line_untrusted": transcript("codex"),
     "node.agents.claude.transcript.parse_note_untrusted": Door(claude.parse_note_untrusted, (json.dumps(NOTE).encode(),), near=NOTES),
     "node.agents.transcript.load_object_untrusted": Door(load_object_untrusted, (b'{"type":"user"}',)),
-    "node.sessions.summary.body_untrusted": Door(take_body, (encode(BODY),)),
-    "node.sessions.session_records.remote_bodies_untrusted": Door(take_bodies, (encode(BODY),)),
+    "node.sessions.status.summary.body_untrusted": Door(take_body, (encode(BODY),)),
+    "node.sessions.sharing.session_records.remote_bodies_untrusted": Door(take_bodies, (encode(BODY),)),
     "node.control.call.parse_request_untrusted": Door(parse_request_untrusted, (b'{"v":1,"verb":"echo","args":{"a":[1]}}',)),
     "node.control.call.post_signal_untrusted": Door(take_signal, (b'{"signal":"cancel"}',)),
 }

@@ -20,10 +20,10 @@ from hive.redaction.redact import redact
 from mesh.base.clock import Now
 from mesh.base.db import Database
 from node.agents.transcript import Row
-from node.sessions import store
-from node.sessions.reader import last_rows
-from node.sessions.session_list import StoredSession
-from node.sessions.transcripts import ReadPass, Transcripts
+from node.sessions.transcripts import store
+from node.sessions.transcripts.ingest import ReadPass, Transcripts
+from node.sessions.transcripts.reader import last_rows
+from node.sessions.transcripts.store import StoredSession
 from tests.fakes.agents import PLACES
 from tests.fakes.transcripts import START_MS, Claude, claude_usage
 

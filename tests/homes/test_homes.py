@@ -16,8 +16,8 @@ from mesh.base.codec import encode
 from node.agents.calls import diff_of
 from node.agents.formats import FORMATS
 from node.agents.transcript import Kind
-from node.sessions import opencode_db, store, transcripts
-from node.sessions.transcript_state import TranscriptReducer
+from node.sessions.transcripts import ingest, opencode_db, store
+from node.sessions.transcripts.transcript_state import TranscriptReducer
 from tests.fakes.transcripts import START_MS, Claude, Codex, compact, stamp, write
 from tests.fuzz.doors_sessions import places, take_message
 from tests.homes import CCUSAGE, RECORDED, SAMPLES, Home, ccusage_tokens, recorded
@@ -255,7 +255,7 @@ async def test_a_damaged_opencode_database_is_named_and_costs_nothing_else(real,
 
 
 async def test_an_old_session_of_a_long_scan_gets_its_texts_when_it_is_listed(home, monkeypatch):
-    monkeypatch.setattr(transcripts, "BRIEF_AFTER", 2)
+    monkeypatch.setattr(ingest, "BRIEF_AFTER", 2)
     for number in range(4):
         made = Claude(f"s{number}", at_ms=START_MS - (9 + number) * store.DAY_MS)
         made.prompt("the task")
@@ -278,7 +278,7 @@ async def test_a_brief_reading_has_the_same_totals_times_turns_and_answers(tmp_p
     made.write(tmp_path / "claude")
     found = []
     for after in (0, 99):
-        monkeypatch.setattr(transcripts, "BRIEF_AFTER", after)
+        monkeypatch.setattr(ingest, "BRIEF_AFTER", after)
         with closing(Home(tmp_path)) as home:
             home.now = Now(START_MS + 99 * store.DAY_MS, 0)
             await home.read()
@@ -324,7 +324,7 @@ async def test_o_s8_100_000_subagents_are_one_session(home):
         made.write(home.claude)
     await home.read()
     found = home.session("s")
-    assert (found.helpers, len(found.subagents), home.tokens()) == (100_000, transcripts.SUBAGENTS_MAX, (1_000_000, 500_000, 0, 0))
+    assert (found.helpers, len(found.subagents), home.tokens()) == (100_000, ingest.SUBAGENTS_MAX, (1_000_000, 500_000, 0, 0))
 
 
 def test_gemini_and_opencode_appear_in_the_fleet(tmp_path):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from node.agents.transcript import one_line
 from node.messages.tasks import WaitingBody
-from node.sessions.summary import SessionBody, SessionState
+from node.sessions.status.summary import SessionBody, SessionState
 from node.tasks.state.task import Task
 
 

@@ -1,7 +1,7 @@
 from mesh.base.clock import Now
 from mesh.base.db import Database
-from node.sessions import store
 from node.sessions.sample import write_sample
+from node.sessions.transcripts import store
 from node.sessions.watcher import Watcher
 
 NOW_MS = 1_800_000_000_000

@@ -11,10 +11,10 @@ from mesh.base.clock import Now, read_clock
 from mesh.base.db import Database, StorageFull
 from mesh.base.errors import OurFault
 from node.agents.transcript import LINE_BYTES_MAX
-from node.sessions import reader, store
-from node.sessions import transcripts as watch
-from node.sessions.status import UNKNOWN_MS
-from node.sessions.summary import ENDED_PUBLISHED_MAX, fleet_row, published
+from node.sessions.status.file_status import UNKNOWN_MS
+from node.sessions.status.summary import ENDED_PUBLISHED_MAX, fleet_row, published
+from node.sessions.transcripts import ingest as watch
+from node.sessions.transcripts import reader, store
 from node.sessions.watcher import Watcher, run_watch
 from tests.fakes.transcripts import START_MS, Claude, Codex, claude_usage, compact, process_note, start_of
 

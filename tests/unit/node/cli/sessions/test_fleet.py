@@ -13,7 +13,7 @@ from node.cli.sessions.fleet import ENDED_PUBLISHED_MAX, _answer_hint, _cut
 from node.cli.sessions.fleet_format import FIELDS, formatted
 from node.cli.sessions.fleet_table import screen_lines, short_id
 from node.cli.text_width import width_of
-from node.sessions import summary
+from node.sessions.status import summary
 from tests.unit.node.api.test_fleet_filter import NOW_MS, row
 
 

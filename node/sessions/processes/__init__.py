@@ -1,0 +1,1 @@
+"""The agents' running processes and terminals, and their assignment to sessions."""

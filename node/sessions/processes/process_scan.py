@@ -1,0 +1,250 @@
+"""Finds running agents: Claude Code by its status files, Codex by its open transcripts, others by their programs, and those named by hooks.
+
+A process is identified by its id and start time, so that a later process with the same id is not mistaken for it. No
+signals are sent.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from mesh.base.clock import Now
+from node.agents.claude.transcript import NOTE_BYTES_MAX, parse_note_untrusted
+from node.agents.transcript import ProcessNote
+from node.control.caller import ProcessKey
+from node.sessions.processes.terminals import AgentTerminal
+from node.sessions.status.file_status import Life
+from node.sessions.transcripts.store import Key
+from node.system.files import read_plain
+from node.system.process_table import ProcessFacts, ProcessTable, process_table
+from node.system.processes import start_time
+from node.system.terminal_input import is_typing
+
+NOTES_MAX = 500
+"""Status files of Claude Code read at one time; those with the highest process ids come first."""
+RECHECK_S_MAX = 60.0
+"""Longest time until a process that was not an agent is checked again, because it can start another program. The pause is as long
+as it has been something else."""
+SAMPLE_S = 30.0
+QUIET_SHARE = 0.005
+"""Share of a processor core below which a process counts as idle between two samples."""
+BY_FOLDER = ("gemini", "opencode")
+"""Agents whose processes show their sessions only by the working folder."""
+_CODEX = "codex"
+_CODEX_HELPERS = ("codex-code-mode", "codex-linux-san")
+_THREAD = "CODEX_THREAD_ID"
+"""Variable in which Codex tells a command the id of its session or sub-agent."""
+_RESUME = frozenset({"resume", "--resume", "-r", "--continue", "--session"})
+_SERVER = "app-server"
+_MANAGED = "--managed-daemon"
+"""Argument of the background server that Codex's terminals share; an editor's own server has none and ends with the editor."""
+_NOTE = re.compile(r"[0-9]{1,10}\.json\Z")
+
+
+@dataclass(frozen=True, slots=True)
+class AgentProcess:
+    """The process of one session.
+
+    Attributes:
+        path: Transcript that the process has open (Codex), or None.
+        note: The agent's status file for the process (Claude Code), or None.
+        served: The process is Codex's background server. It keeps a session open for some time after its terminal was
+            closed, so the process alone does not show that the session is in use.
+        server: The process is any server of Codex, also that of an editor.
+    """
+
+    agent: str
+    session: str
+    pid: int | None
+    life: Life
+    path: str | None = None
+    note: ProcessNote | None = None
+    served: bool = False
+    server: bool = False
+
+    @property
+    def terminal_pid(self) -> int | None:
+        """The process that has the session's terminal; None if there is none."""
+        return self.life.terminal_pid
+
+
+@dataclass(frozen=True, slots=True)
+class ProcessLook:
+    """Result of one check of the processes.
+
+    Attributes:
+        found: Each session with a status file or an open transcript, running or ended.
+        hooked: The processes named by hooks that still run.
+        terminals: The agents' processes whose session is not certain.
+        retries: Time of the latest retry of some sessions of Codex.
+    """
+
+    found: list[AgentProcess] = field(default_factory=list)
+    hooked: list[AgentProcess] = field(default_factory=list)
+    terminals: list[AgentTerminal] = field(default_factory=list)
+    retries: Mapping[str, int] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class _Sample:
+    cpu_s: float
+    at_s: float
+    quiet_since_ms: int | None
+
+
+class AgentProcesses:
+    """Finds the processes of all sessions on this machine, repeatedly.
+
+    Args:
+        claude_dirs: Claude Code's folders, which contain ``sessions``.
+        rollouts: Codex's folders of transcripts, with symbolic links resolved.
+        table: Reads processes.
+    """
+
+    def __init__(self, claude_dirs: Iterable[Path], rollouts: Iterable[str], table: ProcessTable | None = None) -> None:
+        self._last_notes: dict[Path, ProcessNote] = {}
+        self._notes = [folder / "sessions" for folder in claude_dirs]
+        self._rollouts = tuple(folder + os.sep for folder in rollouts)
+        self._table = table or process_table()
+        self._others: dict[int, tuple[float, float]] = {}
+        self._samples: dict[tuple[int, str], _Sample] = {}
+        self._domain = _domain()
+
+    def look(self, now: Now, hooked: Mapping[Key, ProcessKey] | None = None, *, by_folder: bool = False) -> ProcessLook:
+        """Find the agents' processes; blocks for some milliseconds.
+
+        Args:
+            now: This machine's clocks.
+            hooked: The processes that hook events have named.
+            by_folder: There are sessions of the agents in BY_FOLDER.
+        """
+        look = ProcessLook([running for folder in self._notes for running in self._claude(folder, now)])
+        if by_folder or any(map(os.path.isdir, self._rollouts)):
+            self._search(look, now)
+        lives = {running.pid: running.life for running in look.found if running.life.state == "alive"}
+        for key, (pid, start_ticks) in (hooked or {}).items():
+            if (facts := self._table.facts(pid)) is not None and start_time(pid) == start_ticks:
+                arguments = self._table.command(pid)[0]
+                life = replace(lives.get(pid) or self._alive(key[0], pid, facts, now), word=None)
+                look.hooked.append(AgentProcess(*key, pid, life, served=_MANAGED in arguments, server=_SERVER in arguments))
+        pids = {running.pid for running in (*look.found, *look.hooked)} | {terminal.pid for terminal in look.terminals}
+        self._samples = {key: sample for key, sample in self._samples.items() if key[0] in pids}
+        self._last_notes = {path: note for path, note in self._last_notes.items() if note.pid in pids}
+        return look
+
+    def _claude(self, folder: Path, now: Now) -> list[AgentProcess]:
+        try:
+            names = [name for name in os.listdir(folder) if _NOTE.match(name)]
+        except OSError:
+            return []
+        names = sorted(names, key=lambda name: -int(name[:-5]))[:NOTES_MAX]
+        found: dict[str, AgentProcess] = {}
+        for name in names:
+            note = self._read_note(folder / name)
+            if note is None:
+                continue
+            running = AgentProcess("claude", note.session, note.pid, self._life(note, now), note=note)
+            known = found.get(note.session)
+            if known is None or (known.life.state != "alive" and running.life.state == "alive"):
+                found[note.session] = running
+        return list(found.values())
+
+    def _read_note(self, path: Path) -> ProcessNote | None:
+        data = read_plain(path, NOTE_BYTES_MAX + 1)
+        note = None if data is None else parse_note_untrusted(data) or self._last_notes.get(path)  # It is rewritten in place.
+        if note is None or f"{note.pid}.json" != path.name:
+            return None
+        self._last_notes[path] = note
+        return note
+
+    def _life(self, note: ProcessNote, now: Now) -> Life:
+        """Verify a status file: process id, start time and process namespace must all match."""
+        if note.domain is not None and self._domain and not note.domain.endswith(self._domain):
+            return Life("none", "it runs in another process namespace")
+        if note.start is None:
+            return Life("none", "the agent does not report when its process started")
+        word = "idle" if note.word == "shell" else note.word  # The turn is over, and a command runs in the background.
+        facts = self._table.facts(note.pid)
+        if facts is None or facts.start != note.start:
+            return Life("gone", f"process {note.pid} has ended", word=word, word_ms=note.word_ms)
+        return replace(self._alive("claude", note.pid, facts, now), word=word, waiting_for=note.waiting_for, word_ms=note.word_ms)
+
+    def _alive(self, agent: str, pid: int, facts: ProcessFacts, now: Now) -> Life:
+        table = self._table
+        children = sorted((found.started_ms, child) for child in table.children(pid) if (found := table.facts(child)))
+        tools = [at_ms for at_ms, child in children if agent != _CODEX or not table.name(child).startswith(_CODEX)]  # Not its helpers.
+        return Life(
+            "alive",
+            f"process {pid}",
+            newest_child_ms=max(tools, default=None),
+            children_known=True,
+            quiet_since_ms=self._quiet(pid, facts, now),
+            pid=pid,
+            terminal_pid=pid if facts.in_terminal else None,
+            started_ms=facts.started_ms,
+            commands={thread: at_ms for at_ms, child in children if agent == _CODEX and (thread := table.variable(child, _THREAD))},
+            typing=facts.in_terminal and is_typing(pid),
+        )
+
+    def _quiet(self, pid: int, facts: ProcessFacts, now: Now) -> int | None:
+        """Return since when a process has been idle, from samples that are SAMPLE_S apart; None if it is not."""
+        key = (pid, facts.start)
+        sample = self._samples.get(key)
+        if sample is None:
+            self._samples[key] = _Sample(facts.cpu_s, now.steady_s, None)
+            return None
+        passed_s = now.steady_s - sample.at_s
+        if passed_s >= SAMPLE_S:
+            quiet = facts.cpu_s - sample.cpu_s < QUIET_SHARE * passed_s
+            since_ms = sample.quiet_since_ms or now.wall_ms - int(passed_s * 1000)
+            self._samples[key] = _Sample(facts.cpu_s, now.steady_s, since_ms if quiet else None)
+        return self._samples[key].quiet_since_ms
+
+    def _search(self, look: ProcessLook, now: Now) -> None:
+        """Add the agents that have no status files, found among all processes."""
+        pids = self._table.pids()
+        self._others = {pid: self._others[pid] for pid in pids if pid in self._others}
+        for pid in pids:
+            first_s, last_s = self._others.get(pid, (now.steady_s, float("-inf")))
+            if now.steady_s - last_s < min(RECHECK_S_MAX, last_s - first_s):
+                continue
+            agent = self._agent_of(pid)
+            if agent is None:
+                self._others[pid] = first_s, now.steady_s
+            elif (facts := self._table.facts(pid)) is not None:
+                self._examine(look, agent, pid, facts, now)
+
+    def _agent_of(self, pid: int) -> str | None:
+        name = self._table.name(pid).lstrip(".")
+        if name.startswith(("node", "MainThread")):
+            script = next((word for word in self._table.command(pid)[0][1:] if not word.startswith("-")), "")
+            return "gemini" if os.path.basename(script) in ("gemini", "gemini.js") else None
+        return next((agent for agent in (_CODEX, *BY_FOLDER) if name.startswith(agent)), None)
+
+    def _examine(self, look: ProcessLook, agent: str, pid: int, facts: ProcessFacts, now: Now) -> None:
+        arguments, folder = self._table.command(pid)
+        files = self._table.open_files(pid) if agent == _CODEX else []
+        paths = sorted({path for path in files if path.startswith(self._rollouts) and path.endswith(".jsonl")})
+        if agent == _CODEX:
+            helper = _SERVER in arguments or self._table.name(pid).startswith(_CODEX_HELPERS)
+            terminal = facts.in_terminal and not helper
+        else:  # Gemini CLI starts itself again as its own child.
+            terminal = all(self._agent_of(child) != agent for child in self._table.children(pid))
+        if not (paths or terminal):
+            return
+        life = replace(self._alive(agent, pid, facts, now), children_shared=len(paths) > 1)
+        look.found.extend(AgentProcess(agent, "", pid, life, path, served=_MANAGED in arguments) for path in paths)
+        if terminal and folder:
+            look.terminals.append(AgentTerminal(agent, pid, folder, life, not _RESUME.isdisjoint(arguments), standalone=bool(paths)))
+
+
+def _domain() -> str:
+    """Return the process namespace of this program; empty where there are none."""
+    try:
+        return os.readlink("/proc/self/ns/pid")
+    except OSError:
+        return ""

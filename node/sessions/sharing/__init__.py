@@ -1,0 +1,1 @@
+"""Exchange of session records between the owner's machines."""

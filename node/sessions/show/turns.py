@@ -1,0 +1,219 @@
+"""Builds the last turns of a conversation from its events: prompts, prose, and tool calls with their results.
+
+Texts are redacted before they are cut, so that no half of a secret stays, and only those that are returned.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from mesh.base.clock import rfc3339
+from mesh.base.codec import encode
+from node.agents.calls import diff_of
+from node.agents.transcript import Kind, Row, ToolCall, ToolResult, encodable, fit, one_line
+from node.messages.sessions import (
+    ARGUMENT_BYTES_MAX,
+    ARGUMENTS_MAX,
+    DIFF_BYTES_MAX,
+    NAME_BYTES_MAX,
+    PROSE_BYTES_MAX,
+    RESULT_BYTES_MAX,
+    TIME_MS_MAX,
+    TURNS_BYTES_MAX,
+    Argument,
+    TurnPart,
+)
+from node.sessions.transcripts.transcript_state import Redact
+
+SECRET_CHARS_MAX = 200
+"""Characters behind the cut of a text that are redacted with it, so that a secret across the cut is recognised."""
+NOTICES = {
+    Kind.INTERRUPTED: "stopped by the user",
+    Kind.RETRY: "the model's API failed",
+    Kind.LIMIT: "the quota is used up",
+}
+_CODEX_HEAD = re.compile(
+    r"\A(?:(?:(?:Chunk ID: .*|Wall time:? .*|Original token count: .*|Process exited with code 0|Exit code: 0|Script \w+)\n)+Output:\n*)+"
+)
+"""Bookkeeping that Codex puts before the output of a call, and that would fill its folded lines."""
+_BACKGROUND_NEWS = "<task-notification>"
+"""Start of the prompt with which Claude Code tells its model that a background task has ended."""
+_AGENT_TOOLS = frozenset({"Agent", "Task", "task", "spawn_agent", "invoke_agent"})
+
+
+@dataclass(slots=True)
+class _Part:
+    kind: str
+    at_ms: int | None
+    text: str
+    call: ToolCall | None = None
+    result: ToolResult | None = None
+
+    def add_result(self, new: ToolResult) -> None:
+        """Merge a result into what is known; Codex writes the sub-agent, the exit code and the output in separate lines."""
+        old = self.result or new
+        failed = old.failed or new.failed or new.verdict == "deny"
+        self.result = replace(new, failed=failed, text=old.text or new.text, subagent=old.subagent or new.subagent)
+
+
+@dataclass(slots=True)
+class _Turn:
+    role: str
+    state: str
+    parts: list[_Part] = field(default_factory=list)
+
+
+class _Conversation:
+    """Turns, built event by event."""
+
+    def __init__(self) -> None:
+        self.turns: list[_Turn] = []
+        self._calls: dict[str, _Part] = {}
+        self._scripted: dict[str, _Part] = {}
+
+    def add(self, row: Row) -> None:
+        if row.kind is Kind.PROMPT and row.text.startswith(_BACKGROUND_NEWS):
+            self._append(_Part("notice", row.at_ms, "a background task has ended"), "running")
+        elif row.kind is Kind.PROMPT and row.text:
+            self._end()
+            if not (self.turns and self.turns[-1].role == "user" and self.turns[-1].parts[0].text == row.text):
+                self.turns.append(_Turn("user", "done", [_Part("text", row.at_ms, row.text)]))
+        elif row.kind is Kind.REPLY:
+            self._reply(row)
+        elif row.kind is Kind.ENDED and row.failed:
+            self._append(_Part("notice", row.at_ms, row.text or NOTICES[Kind.RETRY]), "failed")
+        elif row.kind is Kind.ENDED:
+            self._end()
+        elif row.kind in NOTICES:
+            notice = _Part("notice", row.at_ms, row.text or NOTICES[row.kind])
+            self._append(notice, {Kind.INTERRUPTED: "interrupted", Kind.RETRY: "running"}.get(row.kind, "failed"))
+        for result in row.results:
+            # A command that a script ran has an id of its own, so it is found by its text.
+            part = self._calls.get(result.call_id) or (self._scripted.pop(row.text, None) if row.kind is Kind.RAN else None)
+            if part is not None:
+                part.add_result(result)
+
+    def _reply(self, row: Row) -> None:
+        if row.text:
+            self._append(_Part("text", row.at_ms, row.text), "running")
+        for call in row.calls:
+            if call.call_id not in self._calls:
+                part = _Part("call", row.at_ms, call.subject, call)
+                # The calls of a script, SCRIPT#0 and so on, have one result, which is shown with the last.
+                self._calls[call.call_id] = self._calls[call.call_id.partition("#")[0]] = part
+                if "#" in call.call_id:
+                    self._scripted[call.subject] = part
+                self._append(part, "running")
+        if row.final:
+            self._end()
+
+    def _append(self, part: _Part, state: str) -> None:
+        """Add a part to the agent's turn; agents write some texts twice."""
+        if not self.turns or self.turns[-1].role == "user":
+            self.turns.append(_Turn("assistant", state))
+        turn = self.turns[-1]
+        turn.state = state
+        if part.call or not turn.parts or (turn.parts[-1].kind, turn.parts[-1].text) != (part.kind, part.text):
+            turn.parts.append(part)
+
+    def _end(self) -> None:
+        if self.turns and self.turns[-1].state == "running":
+            self.turns[-1].state = "done"
+
+
+def last_parts(rows: Iterable[Row], subagents: Mapping[str, str], redact: Redact, *, count: int, open_state: str) -> list[TurnPart]:
+    """Return the last parts of a conversation, oldest first, with at most TURNS_BYTES_MAX in all.
+
+    Args:
+        rows: Its events, oldest first.
+        subagents: Ids of its sub-agents, by the id of the call that started them.
+        redact: Removes secrets and personal data from a text.
+        count: Number of parts.
+        open_state: State of a last turn whose end is not among the events.
+    """
+    conversation = _Conversation()
+    for row in rows:
+        conversation.add(row)
+    found: list[TurnPart] = []
+    left_bytes = TURNS_BYTES_MAX
+    newest_first = ((turn, part) for turn in reversed(conversation.turns) for part in reversed(turn.parts))
+    for turn, part in itertools.islice(newest_first, count):
+        at_ms = part.at_ms if part.at_ms is not None and 0 <= part.at_ms <= TIME_MS_MAX else None
+        state = open_state if turn.state == "running" else turn.state
+        text = _clean(part.text, ARGUMENT_BYTES_MAX if part.call else PROSE_BYTES_MAX, redact)
+        made = TurnPart(part is turn.parts[0], turn.role, state, at_ms, part.kind, text)
+        if part.call:
+            made = _with_call(made, part.call, part.result, subagents, redact)
+        left_bytes -= len(encode(made))
+        if left_bytes < 0:
+            break
+        found.append(made)
+    return found[::-1]
+
+
+def _with_call(part: TurnPart, call: ToolCall, result: ToolResult | None, subagents: Mapping[str, str], redact: Redact) -> TurnPart:
+    subagent = subagents.get(call.call_id) or (result.subagent if result else None)
+    diff = diff_of(call.tool, _without_secrets(call.input, redact)) if call.edits else None
+    return replace(
+        part,
+        kind="agent" if subagent or call.tool in _AGENT_TOOLS else "call",
+        tool=one_line(redact(call.tool), NAME_BYTES_MAX),
+        input=tuple(_argument(name, value, redact) for name, value in itertools.islice(call.input.items(), ARGUMENTS_MAX)),
+        diff=_clean(diff, DIFF_BYTES_MAX, redact) if diff else None,
+        result=_CODEX_HEAD.sub("", _clean(result.text, RESULT_BYTES_MAX, redact)) if result else None,
+        ok=not result.failed if result else None,
+        agent=one_line(subagent, NAME_BYTES_MAX) if subagent else None,
+    )
+
+
+def _without_secrets(edit: dict[str, Any], redact: Redact, *, nested: bool = False) -> dict[str, Any]:
+    """Redact the texts of an edit before they are compared, because a diff may leave out the line that marks a private key."""
+    found: dict[str, Any] = {}
+    for name, value in itertools.islice(edit.items(), ARGUMENTS_MAX):
+        if type(value) is str:
+            found[name] = _clean(value, DIFF_BYTES_MAX, redact)
+        elif type(value) is list and name == "edits" and not nested:
+            found[name] = [_without_secrets(one, redact, nested=True) for one in value[:ARGUMENTS_MAX] if type(one) is dict]
+    return found
+
+
+def argument_text(value: object) -> str:
+    """Return the value of a tool's argument as text; one of another type as JSON."""
+    try:
+        return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    except RecursionError:
+        return "…"
+
+
+def _argument(name: str, value: object, redact: Redact) -> Argument:
+    """Redact a value behind its name, since a name such as ``password`` is what marks some secrets."""
+    name = _clean(name, NAME_BYTES_MAX, redact)
+    named = redact(f"{name}: {_clean(argument_text(value), ARGUMENT_BYTES_MAX, redact)}")
+    return Argument(name, fit(named.removeprefix(f"{name}: "), ARGUMENT_BYTES_MAX))
+
+
+def _clean(text: str, bytes_max: int, redact: Redact) -> str:
+    """Redact and cut a text; a cut one ends with an ellipsis."""
+    read = bytes_max + SECRET_CHARS_MAX
+    redacted = redact(encodable(text[:read]))
+    return fit(redacted if len(text) < read else redacted[:-SECRET_CHARS_MAX] + "…", bytes_max)
+
+
+def turns_json(parts: Sequence[TurnPart]) -> list[dict[str, Any]]:
+    """Group parts into the turns of ``session show --turns --json``."""
+    turns: list[dict[str, Any]] = []
+    for part in parts:
+        at = rfc3339(part.at_ms)
+        if part.first or not turns:
+            turns.append({"turn": len(turns) + 1, "role": part.role, "at": at, "state": part.state, "parts": []})
+        arguments = None if part.tool is None else {argument.name: argument.value for argument in part.input}
+        turns[-1]["parts"].append({
+            "kind": part.kind, "at": at, "text": part.text, "tool": part.tool, "input": arguments, "diff": part.diff,
+            "result": part.result, "ok": part.ok, "agent": part.agent,
+        })  # fmt: skip
+    return turns

@@ -1,0 +1,357 @@
+"""List of the current sessions with their states, computed from hook events, transcripts and running processes.
+
+Some states change merely with time (unknown becomes ended, working becomes stuck), so all of them are computed
+regularly. The published fields are built and redacted again only if their input has changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import chain
+
+from node.agents.pricing import PriceTable
+from node.agents.transcript import ProcessNote
+from node.control.caller import ProcessKey
+from node.hooks.event import HookEvent
+from node.sessions.status.file_status import SETTLE_MS, UNKNOWN_MS, Life, Status
+from node.sessions.status.fold import Evidence, answered_at, fold
+from node.sessions.status.health import CONFLICT_MS, FileEdit, GuardCheck, conflicts
+from node.sessions.status.hook_state import HookLog, HookState
+from node.sessions.status.summary import SessionFacts, SessionState, newest_first, state_of
+from node.sessions.transcripts.store import Key, StoredSession
+from node.sessions.transcripts.transcript_state import Redact, TranscriptState
+from node.sessions.transcripts.workspace import Workspace
+
+KEPT_MAX = 1_000
+"""Sessions kept in memory; beyond it the least recently active are dropped, and stay only in the database."""
+HOUR_MS = 3_600_000
+_NO_LIFE = Life()
+_NO_HOOKS = HookState()
+_NO_PLACE = Workspace(None, None)
+_GONE = "its process has ended"
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A session that may be shown in a terminal.
+
+    Attributes:
+        prompt_ms: Time of its latest prompt.
+        ended: It was seen to end after that prompt.
+        pid: The only terminal that can show it, if that is known.
+    """
+
+    key: Key
+    cwd: str | None
+    prompt_ms: int
+    ended: bool = False
+    pid: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Recalled:
+    """A session's last row in the journal; the fields are those of :class:`node.sessions.status.summary.SessionState`."""
+
+    status: Status
+    pid: int | None
+    project: str | None
+    hooks_only: bool
+
+
+@dataclass(slots=True)
+class _Session:
+    """All evidence about one session, and the results of the last update.
+
+    Attributes:
+        recalled: Its status before the node's start.
+        used_before: Only the journal shows that it was used before the node's start.
+        settled: It ended long ago, so that only new evidence can change its state.
+    """
+
+    stored: StoredSession
+    life: Life = _NO_LIFE
+    note: ProcessNote | None = None
+    log: HookLog | None = None
+    recalled: Status | None = None
+    status: Status | None = None
+    built: tuple[SessionFacts, SessionState] | None = None
+    settled: bool = False
+    used_before: bool = False
+
+    @property
+    def alive(self) -> bool:
+        return self.life.state == "alive"
+
+    @property
+    def hooks(self) -> HookState:
+        return self.log.state if self.log else _NO_HOOKS
+
+    @property
+    def active_ms(self) -> int:
+        return max(self.stored.last_active_ms, self.log.state.last_ms) if self.log else self.stored.last_active_ms
+
+    @property
+    def ended_ms(self) -> int:
+        """Time at which it was seen to end; 0 if it was not."""
+        status = self.status
+        return (status.since_ms or 0) if status and status.word == "ended" and status.source in ("hook", "process") else 0
+
+    @property
+    def cwd(self) -> str | None:
+        return self.stored.seen.cwd or (self.log and self.log.cwd) or (self.note and self.note.cwd) or None
+
+    @property
+    def folder(self) -> str | None:
+        return self.stored.seen.folder or self.cwd
+
+    @property
+    def used(self) -> bool:
+        return self.written or self.hooks.used or self.used_before
+
+    @property
+    def written(self) -> bool:
+        """True if its transcript has a prompt or a reply; agents also write transcripts without either."""
+        return bool(self.stored.seen.turns or self.stored.seen.turn_ms or self.stored.totals)
+
+
+class Listing:
+    """The current sessions of this machine.
+
+    Args:
+        prices: The price table.
+        redact: Removes secrets and personal data from a text.
+        listed_h: Hours after its last activity during which a session without a process is listed.
+
+    Attributes:
+        kept_since_ms: Sessions that were active or ended after this time are listed beyond ``listed_h``, as ``overdue``.
+    """
+
+    def __init__(self, prices: PriceTable, redact: Redact, listed_h: int) -> None:
+        self.guard = GuardCheck()
+        self.kept_since_ms: int | None = None
+        self._prices = prices
+        self._redact = redact
+        self._listed_ms = listed_h * HOUR_MS
+        self._sessions: dict[Key, _Session] = {}
+        self._unchecked: set[Key] = set()
+        self._conflicts: set[Key] = set()
+        self._listed: list[SessionState] = []
+
+    def keep(self, stored: StoredSession) -> None:
+        """Add or update a session."""
+        session = self._sessions.setdefault((stored.agent, stored.session), _Session(stored))
+        session.stored, session.settled = stored, False
+
+    def recall(self, key: Key, recalled: Recalled) -> None:
+        """Restore what was known of a session before the node's start; if its process is not found again, it has ended."""
+        status, pid = recalled.status, recalled.pid
+        if recalled.hooks_only and key not in self._sessions:
+            self._add(key, TranscriptState(project=recalled.project), status.since_ms or 0).used_before = True
+            pid = None  # Without files its process may not be found although it runs.
+        if (session := self._sessions.get(key)) is None:
+            return
+        session.recalled = session.status = replace(status, health=tuple(code for code in status.health if code in ("died", "api_error")))
+        if pid is not None or session.ended_ms:
+            session.life = Life("gone", _GONE, gone_ms=session.ended_ms or None, pid=pid)
+        if "unguarded" in status.health:
+            self.guard.mark(key, session.active_ms)
+
+    def observe(self, event: HookEvent) -> None:
+        """Add a hook event; its process counts as running until the next check."""
+        key = event.agent, event.session
+        session = self._sessions.get(key) or self._add(key, TranscriptState(), event.at_ms)
+        session.log = session.log or HookLog()
+        session.log.observe(event, self._redact)
+        session.settled = False
+        if event.name == "PreToolUse":
+            self.guard.hear(key, event.call_id, event.at_ms)
+        if event.name in ("SessionEnd", "Interrupt") or event.at_ms <= (session.life.gone_ms or 0):
+            return
+        if event.process is not None and not session.alive:
+            self._unchecked.add(key)
+            session.life = Life("alive", f"process {event.process.pid}", pid=event.process.pid)
+        elif session.life.state == "gone" and event.name in ("SessionStart", "UserPromptSubmit"):
+            session.life = _NO_LIFE
+
+    def knows(self, key: Key) -> bool:
+        """Return whether a session is in memory."""
+        return key in self._sessions
+
+    def life(self, key: Key) -> Life:
+        """Return what is known about a session's process."""
+        return self._sessions[key].life if key in self._sessions else _NO_LIFE
+
+    def log(self, key: Key) -> HookLog | None:
+        """Return a session's hook events."""
+        return self._sessions[key].log if key in self._sessions else None
+
+    def evidence(self, key: Key) -> Evidence:
+        """Return all that is known about a session in memory."""
+        session = self._sessions[key]
+        return Evidence(session.stored.seen, session.life, session.active_ms, session.hooks, session.stored.subagents)
+
+    def candidates(self, agents: Collection[str]) -> Iterator[Candidate]:
+        """List the sessions of some agents for their assignment to terminals."""
+        for key, session in self._sessions.items():
+            if key[0] in agents:
+                prompt_ms = max(session.stored.seen.turn_ms or 0, session.hooks.started_ms) or session.active_ms
+                yield Candidate(key, session.cwd, prompt_ms, ended=session.ended_ms >= prompt_ms)
+
+    def begin_check(self) -> dict[Key, ProcessKey]:
+        """Begin a check of the processes; returns those that hooks have named."""
+        self._unchecked.clear()
+        logs = ((key, session.log) for key, session in self._sessions.items() if session.alive)
+        return {key: log.process for key, log in logs if log and log.process and log.state.ended_ms is None}
+
+    def note_running(self, running: Mapping[Key, tuple[Life, ProcessNote | None]], now_ms: int) -> None:
+        """Update the processes of all sessions, except those that came to life during the check.
+
+        A session whose running process has disappeared counts as ended, whatever its files contain.
+
+        Args:
+            running: Process and status file of each session that has one, running or not.
+            now_ms: This machine's clock.
+        """
+        for key, (life, note) in running.items():
+            if key not in self._sessions and note is not None and life.state == "alive":
+                seen = TranscriptState(session=note.session, cwd=note.cwd, person=note.person)
+                self._add(key, seen, min(note.started_ms or now_ms, now_ms))
+        for key, session in self._sessions.items():
+            life, session.note = running.get(key, (_NO_LIFE, None))
+            old = session.life
+            if life.state != "alive" and (key in self._unchecked or old.state == "gone"):
+                life = old
+            elif life.state != "alive" and old.state == "alive":
+                last = life if life.word else old
+                life = replace(old, state="gone", why=life.why or _GONE, word=last.word, word_ms=last.word_ms, gone_ms=now_ms, typing=False)
+            session.life, session.settled = life, session.settled and life is old
+            if session.log and session.alive:
+                session.log.answer(partial(answered_at, life))
+
+    def folders(self, key: Key | None = None) -> set[str]:
+        """Return the folders whose project and branch are needed, for all sessions or for one."""
+        return _folders([self._sessions[key]] if key else self._sessions.values())
+
+    def living_folders(self) -> set[str]:
+        """Return the folders of sessions with a running process, whose branch can change at any time."""
+        return _folders(session for session in self._sessions.values() if session.alive)
+
+    def recent_edits(self, now_ms: int) -> Iterator[tuple[FileEdit, str | None]]:
+        """List the edits that can be part of a conflict, each with its session's folder; links in their paths are not resolved."""
+        since_ms = now_ms - 2 * CONFLICT_MS
+        for key, session in self._sessions.items():
+            if session.active_ms < since_ms:
+                continue
+            stored, life, hooks = session.stored, session.life, session.hooks
+            writer = life.terminal_pid or (key[0] == "claude" and life.pid) or key
+            for edit in chain(stored.seen.edits, hooks.edits, *(sub.seen.edits for sub in stored.subagents)):
+                if edit.at_ms >= since_ms:
+                    yield FileEdit(edit.path, edit.at_ms, key, writer, edit.at_ms < max(hooks.started_ms, life.started_ms)), session.folder
+
+    def note_edits(self, edits: Iterable[FileEdit], now_ms: int) -> None:
+        """Find the conflicts among the recent edits."""
+        self._conflicts = conflicts(edits, now_ms)
+
+    def oldest_ms(self, now_ms: int) -> int:
+        """Return the time of the last activity that a session without a process needs to be listed."""
+        return min(now_ms - self._listed_ms, now_ms if self.kept_since_ms is None else self.kept_since_ms)
+
+    def listed(self) -> list[SessionState]:
+        """Return the sessions of the last :meth:`update`."""
+        return self._listed
+
+    def update(self, places: Mapping[str, Workspace], now_ms: int, only: Key | None = None, besides: Collection[Key] = ()) -> bool:
+        """Compute the state of every session, or of one.
+
+        Args:
+            places: Project and branch by folder; a session whose folder is missing gets no project.
+            now_ms: This machine's clock.
+            only: The one session whose evidence has changed.
+            besides: Sessions whose files have yet to be read.
+
+        Returns:
+            True if the list has changed.
+        """
+        for key in [only] if only else self._sessions.keys() - besides:
+            self._build(key, self._sessions[key], places, now_ms)
+        if only is None:
+            oldest_ms = self.oldest_ms(now_ms)
+            self._drop([key for key, one in self._sessions.items() if not one.alive and self._latest_ms(one) < oldest_ms])
+            self._trim(KEPT_MAX)
+        listed = newest_first(session.built[1] for session in self._sessions.values() if session.built)
+        changed = listed != self._listed
+        self._listed = listed
+        return changed
+
+    def _latest_ms(self, session: _Session) -> int:
+        return max(session.active_ms, 0 if self.kept_since_ms is None else session.ended_ms)
+
+    def _add(self, key: Key, seen: TranscriptState, at_ms: int) -> _Session:
+        """Add a session that has no transcript yet."""
+        self._trim(KEPT_MAX - 1)
+        session = self._sessions[key] = _Session(StoredSession(*key, seen, (), at_ms, 0, 0, False))
+        return session
+
+    def _trim(self, count: int) -> None:
+        if len(self._sessions) > count:
+            self._drop(sorted(self._sessions, key=lambda key: (self._sessions[key].alive, self._sessions[key].active_ms))[:-count])
+
+    def _drop(self, keys: Iterable[Key]) -> None:
+        for key in keys:
+            del self._sessions[key]
+            self.guard.forget(key)
+
+    def _build(self, key: Key, session: _Session, places: Mapping[str, Workspace], now_ms: int) -> None:
+        overdue = not session.alive and session.active_ms < now_ms - self._listed_ms
+        if session.settled and (session.built is None or session.built[0].overdue == overdue):
+            return
+        if session.hooks.last_ms > now_ms + SETTLE_MS:
+            session.log = None  # The clock was set back, so old events would overrule new ones.
+        evidence = self.evidence(key)
+        status, recalled = fold(evidence, now_ms, session.status), session.recalled
+        if recalled and (status.word, status.since_ms) == ("ended", recalled.since_ms) and recalled.word == "ended":
+            status = replace(recalled, subagents=status.subagents)
+        session.status = status
+        session.settled = status.word == "ended" and now_ms - session.active_ms > UNKNOWN_MS + 2 * CONFLICT_MS
+        if not (session.used or (status.word != "ended" and ((session.alive and session.note) or session.hooks.actors))):
+            session.built = None
+            return
+        found = {"unguarded": self.guard.is_unguarded(key, evidence, now_ms), "conflict": key in self._conflicts}
+        facts = _facts(session, replace(status, health=(*status.health, *(code for code in found if found[code]))), places, overdue=overdue)
+        if session.built is None or session.built[0] != facts:
+            session.built = facts, state_of(facts, self._prices, self._redact)
+
+
+def _facts(session: _Session, status: Status, places: Mapping[str, Workspace], *, overdue: bool) -> SessionFacts:
+    stored, seen, hooks, note = session.stored, session.stored.seen, session.hooks, session.note
+    first, current = places.get(session.folder or "", _NO_PLACE), places.get(session.cwd or "", _NO_PLACE).branch
+    written = None if seen.branch in (None, "", "HEAD") else seen.branch
+    words = (hooks.last_words, seen.failure or seen.last_words)
+    return SessionFacts(
+        session=stored.session,
+        agent=stored.agent,
+        project=first.project if first.present else seen.project or first.project,
+        branch=(current or written) if session.alive else (written or current),
+        seen=seen if seen.cwd == session.cwd else replace(seen, cwd=session.cwd),
+        status=status,
+        totals=stored.totals,
+        last_active_ms=session.active_ms,
+        title=(note.name if note is not None and note.named else None) or seen.title or hooks.title,
+        helpers=stored.helpers,
+        bad_lines=stored.bad_lines,
+        deleted=stored.deleted,
+        alive=session.alive and status.word != "ended",
+        last_words=words[0] if hooks.words_ms >= (seen.event_ms or 1) else words[1] or words[0],
+        errors=max(seen.errors, hooks.errors),
+        typing=session.life.typing,
+        overdue=overdue,
+        started_ms=seen.first_ms or stored.last_active_ms,
+        pid=session.life.pid,
+        hooks_only=session.used and not session.written,
+    )
+
+
+def _folders(sessions: Iterable[_Session]) -> set[str]:
+    return {folder for session in sessions for folder in (session.folder, session.cwd) if folder}

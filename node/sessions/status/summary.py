@@ -1,0 +1,380 @@
+"""Published fields of a session, and their form in ``fleet --json``.
+
+All texts pass one function, which removes secrets and limits the length, because titles, branches and folder names can
+contain secrets just as commands can.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Annotated, Any
+
+from mesh.base.clock import rfc3339
+from mesh.base.codec import LATER, Count, Range, Size, decode_untrusted, encode
+from node.agents.pricing import ModelTotal, PriceTable, cost_of
+from node.agents.transcript import one_line
+from node.sessions.status.file_status import STATUSES, Status, Subagent
+from node.sessions.transcripts.transcript_state import Quota, Redact, TranscriptState
+
+BODY_BYTES_MAX = 2_048
+"""Bytes of an encoded session; a larger one from another machine is ignored. Sub-agents get the room that is left."""
+HEALTH_MAX = 8
+"""Health codes of one session; further ones are left out."""
+ENDED_PUBLISHED_MAX = 50
+"""Ended sessions that a machine publishes to the others; older ones are listed on that machine only."""
+PUBLISHED_MAX = 200
+"""Sessions that a machine publishes to the others; further ones are listed on that machine only, the least recently
+active first."""
+SUBAGENTS_MAX = 32
+"""Sub-agents listed for one session, running ones first; further ones are only counted."""
+NO_PROJECT = "-"
+"""Published project of a session without a folder; no project has this name."""
+
+_TIME = Range(0, (1 << 47) - 1)
+_TOKENS = Range(0, 1 << 53)
+_BOUNDS = {
+    "session": 64, "agent": 16, "project": 64, "cwd": 256, "branch": 128, "model": 64, "title": 120, "waiting": 240,
+    "doing": 120, "words": 240, "kind": 32, "brief": 60,
+}  # fmt: skip
+
+
+@dataclass(frozen=True, slots=True)
+class SubagentBody:
+    """Sub-agent of a published session.
+
+    Attributes:
+        parent: Id of the sub-agent that started it, which precedes it in the list; None if the session did.
+        kind: The agent's name for its role, such as ``Explore``.
+        status: ``working``, ``needs_you`` or ``ended``.
+    """
+
+    id: Annotated[str, Size(1, 64)]
+    parent: Annotated[str, Size(1, 64)] | None
+    kind: Annotated[str, Size(0, 32)] | None
+    title: Annotated[str, Size(0, 60)] | None
+    status: Annotated[str, Size(1, 16)]
+    since_ms: Annotated[int, _TIME] | None
+    doing: Annotated[str, Size(0, 60)] | None
+
+
+@dataclass(frozen=True, slots=True)
+class SessionBody:
+    """Session as published to the owner's other machines, encrypted. None means unknown.
+
+    Attributes:
+        session: The agent's id of the session.
+        status: One of :data:`node.sessions.status.file_status.STATUSES`; an unknown value from a newer version is shown as
+            ``unknown``.
+        waiting_for: The question or permission request for the user, in one line.
+        input: Tokens neither read from nor written to a cache.
+        cost_micro: Cost in millionths of a dollar.
+        context_pct: Percentage of the model's context that is used.
+        task: The delegated run that this session belongs to.
+        source: Evidence that the status is based on; see :class:`node.sessions.status.file_status.Status`.
+        doing: The tool call that is running, in one line.
+        last_words: Start of the agent's last message.
+        subagents: Its sub-agents, each after its parent.
+        subagents_omitted: Number of sub-agents for which there was no room.
+        errors: Number of tool calls that failed.
+        typing: Somebody has just typed in its terminal.
+        overdue: It is older than ``sessions.listed_h``, and listed only because its user has not looked since.
+    """
+
+    session: Annotated[str, Size(1, 64)]
+    agent: Annotated[str, Size(1, 16)]
+    project: Annotated[str, Size(1, 64)]
+    cwd: Annotated[str, Size(0, 256)] | None
+    branch: Annotated[str, Size(0, 128)] | None
+    model: Annotated[str, Size(0, 64)] | None
+    title: Annotated[str, Size(0, 120)] | None
+    status: Annotated[str, Size(1, 16)]
+    since_ms: Annotated[int, _TIME] | None
+    waiting_for: Annotated[str, Size(0, 240)] | None
+    input: Annotated[int, _TOKENS] | None
+    output: Annotated[int, _TOKENS] | None
+    cache_read: Annotated[int, _TOKENS] | None
+    cache_write: Annotated[int, _TOKENS] | None
+    cost_micro: Annotated[int, _TOKENS] | None
+    context_pct: Annotated[int, Range(0, 100)] | None
+    limit: Quota | None
+    health: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(HEALTH_MAX)]
+    task: Annotated[str, Size(1, 64)] | None
+    last_active_ms: Annotated[int, _TIME]
+    source: Annotated[str, Size(1, 16)] | None = field(default=None, metadata=LATER)
+    doing: Annotated[str, Size(0, 120)] | None = field(default=None, metadata=LATER)
+    last_words: Annotated[str, Size(0, 240)] | None = field(default=None, metadata=LATER)
+    subagents: Annotated[tuple[SubagentBody, ...], Count(SUBAGENTS_MAX)] = field(default=(), metadata=LATER)
+    subagents_omitted: Annotated[int, _TOKENS] = field(default=0, metadata=LATER)
+    errors: Annotated[int, _TOKENS] | None = field(default=None, metadata=LATER)
+    typing: bool = field(default=False, metadata=LATER)
+    overdue: bool = field(default=False, metadata=LATER)
+
+
+@dataclass(frozen=True, slots=True)
+class SessionState:
+    """Current state of a session on this machine.
+
+    Attributes:
+        body: The published fields.
+        alive: The session's process is running.
+        source: Evidence that the status is based on.
+        helpers: Number of transcripts of the session's helpers (subagents).
+        bad_lines: Number of unreadable lines in its transcripts.
+        unpriced: Models without a known price.
+        started_ms: Time of its first line or event.
+        pid: Its process, or the one that it last had.
+        hooks_only: It was used, and no transcript shows that.
+    """
+
+    body: SessionBody
+    alive: bool
+    source: str
+    helpers: int
+    bad_lines: int
+    unpriced: tuple[str, ...]
+    started_ms: int = 0
+    pid: int | None = None
+    hooks_only: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class SessionFacts:
+    """All inputs for the published fields of a session."""
+
+    session: str
+    agent: str
+    project: str | None
+    branch: str | None
+    seen: TranscriptState
+    status: Status
+    totals: tuple[ModelTotal, ...]
+    last_active_ms: int
+    title: str | None
+    helpers: int
+    bad_lines: int
+    deleted: bool
+    alive: bool
+    last_words: str | None = None
+    errors: int | None = None
+    typing: bool = False
+    overdue: bool = False
+    started_ms: int = 0
+    pid: int | None = None
+    hooks_only: bool = False
+
+
+def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> SessionState:
+    """Build the state of a session; all its texts are redacted and cut here.
+
+    Args:
+        facts: The inputs.
+        prices: The price table.
+        redact: Removes secrets and personal data from a text.
+
+    Returns:
+        The state, with every field within its limit.
+    """
+
+    def text(value: str | None, bound: str) -> str | None:
+        return None if value is None else one_line(redact(value), _BOUNDS[bound])
+
+    totals = facts.totals
+    cost = cost_of(totals, prices, facts.seen.costs)
+    body = SessionBody(
+        session=text(facts.session, "session") or "unknown",
+        agent=facts.agent,
+        project=text(facts.project, "project") or NO_PROJECT,
+        cwd=text(facts.seen.cwd, "cwd"),
+        branch=text(facts.branch, "branch"),
+        model=text(facts.seen.model, "model"),
+        title=text(facts.title, "title"),
+        status=facts.status.word,
+        since_ms=_time(facts.status.since_ms),
+        waiting_for=text(facts.status.waiting_for, "waiting"),
+        input=_sum(total.input for total in totals) if totals else None,
+        output=_sum(total.output for total in totals) if totals else None,
+        cache_read=_sum(total.cache_read for total in totals) if totals else None,
+        cache_write=_sum(total.write_5m + total.write_1h for total in totals) if totals else None,
+        cost_micro=None if not totals or cost.micro is None else min(cost.micro, _TOKENS.high),
+        context_pct=_context_pct(facts.seen, prices),
+        limit=facts.seen.quota,
+        health=_health(facts),
+        task=None,
+        last_active_ms=_time(facts.last_active_ms) or 0,
+        source=facts.status.source,
+        doing=text(facts.status.doing, "doing"),
+        last_words=text(facts.last_words, "words"),
+        subagents_omitted=max(0, facts.helpers - len(facts.status.subagents)),
+        errors=facts.errors,
+        typing=facts.typing,
+        overdue=facts.overdue,
+    )
+    if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
+        body = _with_subagents(body, subagents, SUBAGENTS_MAX)
+    return SessionState(
+        body, facts.alive, facts.status.source, facts.helpers, facts.bad_lines, cost.unpriced, facts.started_ms, facts.pid, facts.hooks_only
+    )
+
+
+def _subagent_body(sub: Subagent, text: Callable[[str | None, str], str | None]) -> SubagentBody:
+    status = sub.status
+    ids = _shown(sub.id, "session") or "?", _shown(sub.parent, "session") or None
+    doing = text(status.waiting_for or status.doing, "brief")
+    return SubagentBody(*ids, text(sub.kind, "kind"), text(sub.title, "brief"), status.word, _time(status.since_ms), doing)
+
+
+def _with_subagents(body: SessionBody, subagents: Sequence[SubagentBody], count: int) -> SessionBody:
+    """Give a session some of its sub-agents, each after its parent: those that wait or run come first, with their parents."""
+    left = {sub.id: sub for sub in subagents}
+    picked: list[SubagentBody] = []
+    for wanted in sorted(subagents, key=lambda sub: (STATUSES.index(sub.status), -(sub.since_ms or 0), sub.id)):
+        at, name = len(picked), wanted.id
+        while sub := left.pop(name, None):
+            picked.insert(at, sub)
+            name = sub.parent or ""
+    paths: dict[str | None, tuple[str, ...]] = {}
+    for one in picked[:count]:
+        paths[one.id] = (*paths.get(one.parent, ()), one.id)
+    ordered = tuple(sorted(picked[:count], key=lambda sub: paths[sub.id]))
+    return replace(body, subagents=ordered, subagents_omitted=body.subagents_omitted + len(subagents) - len(ordered))
+
+
+def encode_body(body: SessionBody) -> bytes:
+    """Encode a session within BODY_BYTES_MAX, with as many of its sub-agents as fit."""
+    while len(data := encode(body)) > BODY_BYTES_MAX and body.subagents:
+        body = _with_subagents(body, body.subagents, len(body.subagents) - 1)
+    return data
+
+
+def _sum(values: Iterable[int]) -> int:
+    return min(sum(values), _TOKENS.high)
+
+
+def _time(value_ms: int | None) -> int | None:
+    return None if value_ms is None else max(0, min(value_ms, _TIME.high))
+
+
+def _context_pct(seen: TranscriptState, prices: PriceTable) -> int | None:
+    window = seen.window_tokens or prices.window(seen.model)
+    if not window or seen.context_tokens is None or seen.context_tokens > window:
+        return None
+    return round(100 * seen.context_tokens / window)
+
+
+def _health(facts: SessionFacts) -> tuple[str, ...]:
+    words = list(facts.status.health)
+    if facts.deleted:
+        words.append("transcript_deleted")
+    if facts.bad_lines:
+        words.append(f"unreadable_lines:{min(facts.bad_lines, 10**9)}")
+    return tuple(words[:HEALTH_MAX])
+
+
+def body_untrusted(data: bytes) -> SessionBody:
+    """Decode a session that another machine published.
+
+    Args:
+        data: The decrypted body; may be any bytes.
+
+    Returns:
+        The session, with every field in its range.
+
+    Raises:
+        Malformed: The bytes are no valid session.
+    """
+    return decode_untrusted(SessionBody, data, bytes_max=BODY_BYTES_MAX)
+
+
+def newest_first(states: Iterable[SessionState]) -> list[SessionState]:
+    """Order the sessions of the list: running ones first, then those that were active or ended last."""
+    return sorted(states, key=lambda s: (not s.alive, -max(s.body.last_active_ms, s.body.since_ms or 0), s.body.agent, s.body.session))
+
+
+def published(listed: Iterable[SessionState]) -> list[SessionState]:
+    """Select the sessions to publish: the first PUBLISHED_MAX, of which at most ENDED_PUBLISHED_MAX have ended."""
+    found: list[SessionState] = []
+    ended = 0
+    for state in listed:
+        ended += state.body.status == "ended"
+        if state.body.status != "ended" or ended <= ENDED_PUBLISHED_MAX:
+            found.append(state)
+    return found[:PUBLISHED_MAX]
+
+
+def fleet_row(body: SessionBody, *, node: str, node_name: str, heard_ms: int | None, stale: bool, now_ms: int) -> dict[str, Any]:
+    """Return one session as a row of ``fleet --json``.
+
+    Control characters are removed from the texts again, because they may come from another machine.
+
+    Args:
+        body: The session.
+        node: Id of its machine, as users can type it.
+        node_name: Name of the machine, without a suffix.
+        heard_ms: When this machine last received news of the session or its machine, by its own clock; None for never.
+        stale: The session's machine is not live.
+        now_ms: This machine's clock.
+
+    Returns:
+        One row of ``fleet --json``.
+    """
+    limit = body.limit
+    return {
+        "node": node,
+        "name": node_name,
+        "session": _shown(body.session, "session"),
+        "agent": _shown(body.agent, "agent"),
+        "project": None if body.project == NO_PROJECT else _shown(body.project, "project"),
+        "title": _shown(body.title, "title"),
+        "cwd": _shown(body.cwd, "cwd"),
+        "branch": _shown(body.branch, "branch"),
+        "model": _shown(body.model, "model"),
+        "status": body.status if body.status in STATUSES else "unknown",
+        "status_source": _shown(body.source, "agent"),
+        "since": rfc3339(body.since_ms),
+        "waiting_for": _shown(body.waiting_for, "waiting"),
+        "doing": _shown(body.doing, "doing"),
+        "last_words": _shown(body.last_words, "words"),
+        "last_active": rfc3339(body.last_active_ms),
+        "subagents": _subagent_rows(body.subagents),
+        "subagents_omitted": body.subagents_omitted,
+        "errors": body.errors,
+        "typing": body.typing,
+        "tokens": {
+            "input": body.input,
+            "output": body.output,
+            "cache_read": body.cache_read,
+            "cache_write": body.cache_write,
+        },
+        "cost_usd": None if body.cost_micro is None else body.cost_micro / 1_000_000,
+        "context_pct": body.context_pct,
+        "limit": limit and {"window": limit.window, "used_pct": limit.used_pct, "resets_at": rfc3339(limit.resets_at_ms)},
+        "health": [one_line(word, 32) for word in body.health],
+        "task": _shown(body.task, "session"),
+        "age_s": None if heard_ms is None else max(0, (now_ms - heard_ms) // 1000),
+        "stale": stale,
+        **({"overdue": True} if body.overdue else {}),
+    }
+
+
+def _shown(value: str | None, bound: str) -> str | None:
+    return None if value is None else one_line(value, _BOUNDS[bound])
+
+
+def _subagent_rows(subagents: Iterable[SubagentBody]) -> list[dict[str, Any]]:
+    depths: dict[str | None, int] = {}
+    rows = []
+    for sub in subagents:
+        parent = sub.parent if sub.parent in depths else None
+        depths[sub.id] = depths.get(parent, 0) + 1
+        rows.append({
+            "id": _shown(sub.id, "session"),
+            "parent": _shown(parent, "session"),
+            "depth": depths[sub.id],
+            "kind": _shown(sub.kind, "kind"),
+            "title": _shown(sub.title, "brief"),
+            "status": sub.status if sub.status in STATUSES else "unknown",
+            "since": rfc3339(sub.since_ms),
+            "doing": _shown(sub.doing, "brief"),
+        })  # fmt: skip
+    return rows

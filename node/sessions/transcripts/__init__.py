@@ -1,0 +1,1 @@
+"""Incremental reading of the agents' transcripts into ``sessions.db``."""

@@ -1,0 +1,284 @@
+"""Incremental reading of the agents' transcripts into ``sessions.db``.
+
+Each pass finds changed files, reads a limited number of new bytes in a worker thread, and stores the results with the new
+offsets in one transaction.
+"""
+
+from __future__ import annotations
+
+import functools
+import logging
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import trio
+
+from mesh.base.clock import Now
+from mesh.base.db import Connection, Database
+from mesh.base.errors import PeerFault
+from mesh.base.printable import escaped
+from node.agents.transcript import fit
+from node.sessions.transcripts import store
+from node.sessions.transcripts.reader import ReadOutcome, TranscriptFile, read_new
+from node.sessions.transcripts.scan import TranscriptScan, roots
+from node.sessions.transcripts.store import (
+    FileReading,
+    Key,
+    PromptDecision,
+    ReadPosition,
+    StoredSession,
+    StoredSubagent,
+)
+from node.sessions.transcripts.transcript_state import VERSION, Redact
+from node.sessions.transcripts.workspace import read_place
+
+PASS_BYTES_MAX = 32 << 20
+"""Bytes of transcripts read in one pass; the rest is read in the next."""
+PASS_FILES_MAX = 500
+"""Transcripts read in one pass, most recently changed first; the others are read in the next."""
+BRIEF_BYTES_MAX = 256 << 10
+"""Bytes of an old transcript for which a long scan stores no title or last words; it is read again if they are needed."""
+BRIEF_AFTER = 50
+"""Transcripts older than a day after which a scan counts as long."""
+SUBAGENTS_MAX = 64
+"""Most recently active sub-agents of a session that are loaded; the others are only counted."""
+GATHER_S = 0.1
+"""Seconds between the notification of a change and the pass that reads it, so that a burst of lines is read at once."""
+PRUNE_PERIOD_S = 86_400.0
+"""Seconds between two deletions of old rows in the database."""
+CONTENT_FAULTS = (PeerFault, ArithmeticError, AssertionError, AttributeError, EOFError, LookupError, RuntimeError, TypeError, ValueError)
+"""Errors that the content of a transcript can cause; they cost that transcript, and never the node."""
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class ReadPass:
+    """Result of one pass.
+
+    Attributes:
+        files: Number of transcripts read.
+        bytes_read: Bytes read from transcripts, including those for recognising replaced files.
+        decisions: Number of new answers by the user to permission prompts.
+        touched: Sessions whose stored data has changed, with the time of the newest line that was read; 0 if none was.
+        deleted: A transcript has disappeared.
+        more: There is more to read at once.
+    """
+
+    files: int
+    bytes_read: int
+    lines: int
+    decisions: int
+    touched: Mapping[Key, int]
+    deleted: bool
+    more: bool
+
+
+class Transcripts:
+    """The transcripts of all agents on this machine.
+
+    Args:
+        database: ``sessions.db``, opened with :data:`node.sessions.transcripts.store.SCHEMA`.
+        claude_dirs: Claude Code's folders, such as ``~/.claude``; they need not exist.
+        codex_dirs: Codex's folders, such as ``~/.codex``; they need not exist.
+        redact: Removes secrets and personal data from a text; called in a worker thread.
+        gemini_dirs: Gemini CLI's folders.
+        opencode_dirs: Folders with opencode's database.
+    """
+
+    def __init__(
+        self,
+        database: Database,
+        claude_dirs: Sequence[Path],
+        codex_dirs: Sequence[Path],
+        redact: Redact,
+        gemini_dirs: Sequence[Path] = (),
+        opencode_dirs: Sequence[Path] = (),
+    ) -> None:
+        self._database = database
+        self._redact = redact
+        self._scan = TranscriptScan(roots(claude_dirs, codex_dirs, gemini_dirs, opencode_dirs), store.known_files(database.reader))
+        self._next_prune_s = float("-inf")
+        self._left_out: dict[str, str] = {}
+        self._reported: dict[str, str] = {}
+        self._stale: set[Key] = set()
+        self._outdated: set[str] = set()
+        self._old_files = 0
+        self._place_of = functools.lru_cache(PASS_FILES_MAX)(read_place)
+
+    @property
+    def trouble(self) -> str:
+        """Reason why a transcript is left out, or empty."""
+        return next(iter(self._left_out.values()), "") or self._scan.trouble
+
+    async def cancel_on_change(self, pause: trio.CancelScope) -> None:
+        """End a pause when the system reports a change; not every change is reported, so passes must also run periodically."""
+        if self._scan.watches.handle >= 0:
+            await trio.lowlevel.wait_readable(self._scan.watches.handle)
+            await trio.sleep(GATHER_S)
+            pause.cancel()
+
+    def follow(self, paths: Iterable[str]) -> None:
+        """Name the transcripts of running sessions, which are checked in every pass."""
+        self._scan.live = list(paths)
+
+    def load(self, key: Key) -> StoredSession | None:
+        """Load a session from the database; None if it has no transcript."""
+        reader = self._database.reader
+        row = store.session_row(reader, *key)
+        position = store.main_position(reader, *key)
+        if row is None or position is None:
+            return None
+        deleted = position.helper or store.is_gone(reader, position.path)
+        found = store.subagents_of(reader, *key, SUBAGENTS_MAX) if row.helpers else []
+        self._outdated.update(one.path for one in found if one.state.version != VERSION)
+        if position.state.version != VERSION and not deleted:
+            self._outdated.add(position.path)
+        subagents = tuple(
+            StoredSubagent(one.id, one.parent, one.state.role, one.state.title, one.state, one.ended_ms is not None) for one in found if one.id
+        )
+        return StoredSession(*key, position.state, store.totals_of(reader, *key), row.last_ms, row.helpers, row.bad, deleted, subagents)
+
+    async def read(self, now: Now) -> ReadPass:
+        """Run one pass: find changes, read new lines, store the results. Passes must not overlap.
+
+        Raises:
+            StorageFull, OurFault, Damaged: Nothing of this pass was stored; the next one reads the same bytes again.
+
+        If cancelled: the results are stored completely or not at all.
+        """
+        while self._outdated:
+            self._scan.read_again(self._outdated.pop())
+        gone, files = await trio.to_thread.run_sync(lambda: (self._scan.look(now), self._scan.next_files(PASS_FILES_MAX, PASS_BYTES_MAX)))
+        work = [(found, self._position_for(found)) for found in files]
+        tried = {*gone, *(found.path for found, _ in work)}
+        self._reported, self._left_out = self._left_out, {path: text for path, text in self._left_out.items() if path not in tried}
+        readings, reads, unreadable = await trio.to_thread.run_sync(self._read_batch, work, now) if work else ([], [], [])
+        moved = [(position.path, found.path) for found, position in work if position is not None and position.path != found.path]
+        decisions = 0
+        if readings or gone or moved or now.steady_s >= self._next_prune_s:
+            decisions = await self._store(readings, gone, moved, now)
+        self._scan.forget(gone)
+        for found in unreadable:
+            self._scan.note_read(found.path, found.size, found.mtime_ns, found.inode, more=False)
+        touched = dict.fromkeys(self._stale, 0)
+        self._stale = set()
+        for read in reads:
+            position = read.position
+            self._scan.note_read(position.path, position.size, position.mtime_ns, position.inode, more=read.more)
+            key = position.agent, position.session
+            touched[key] = max(touched.get(key, 0), position.last_ms)
+        if not self._scan.waiting:
+            self._old_files = 0
+            self._place_of.cache_clear()
+        size, lines = sum(read.bytes_read for read in reads), sum(read.lines for read in reads)
+        return ReadPass(len(reads), size, lines, decisions, touched, bool(gone), self._scan.waiting)
+
+    def _position_for(self, found: TranscriptFile) -> ReadPosition | None:
+        """Return the position of the last reading of a file, even if the file was renamed or compressed since."""
+        position = store.position_of(self._database.reader, found.path)
+        if position is None and found.inode:
+            before = store.position_by_inode(self._database.reader, found.device, found.inode)
+            if before is not None and Path(before.path).name != Path(found.path).name and before.mtime_ns != found.mtime_ns:
+                before = None  # The inode of a deleted transcript was used again.
+            if before is None and found.path.endswith(".zst"):
+                before = store.position_of(self._database.reader, found.path.removesuffix(".zst"))
+            if before is not None and not self._scan.stands(before.path, before.inode):
+                position = before
+        return position
+
+    def _read_batch(
+        self, work: list[tuple[TranscriptFile, ReadPosition | None]], now: Now
+    ) -> tuple[list[FileReading], list[ReadOutcome], list[TranscriptFile]]:
+        """Read the new lines of several files within the budget of one pass. Runs in a worker thread.
+
+        Returns:
+            Results to store, reports, and files that could not be read.
+        """
+        budget_bytes = PASS_BYTES_MAX
+        readings, reads, unreadable = [], [], []
+        for found, position in work:
+            if budget_bytes <= 0:
+                break
+            try:
+                read = self._read_one(found, position, budget_bytes, now.wall_ms - store.DAY_MS)
+                reading = None if read is None else self._reading_of(read)
+            except CONTENT_FAULTS as error:
+                self._leave_out(found.path, error)
+                read = reading = None
+            if read is None or reading is None:
+                unreadable.append(found)
+                continue
+            budget_bytes -= read.bytes_read
+            reads.append(read)
+            readings.append(reading)
+        return readings, reads, unreadable
+
+    def _read_one(self, found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, old_ms: int) -> ReadOutcome | None:
+        """Read one transcript. A long scan reads small old ones briefly: redacting their texts would double its time."""
+        small = found.inode != 0 and found.size <= BRIEF_BYTES_MAX and not found.path.endswith(".zst")
+        brief = small and position is None and self._old_files >= BRIEF_AFTER
+        read = read_new(found, position, budget_bytes, self._redact, self._place_of, brief)
+        if read is not None and read.position.last_ms < old_ms:
+            self._old_files += 1
+        elif brief:
+            return read_new(found, position, budget_bytes, self._redact, self._place_of)
+        return read
+
+    def _leave_out(self, path: str, error: Exception) -> None:
+        """Report a transcript whose content causes an error; the node goes on without it until the file changes."""
+        text = f"the transcript {escaped(path)} cannot be read and is left out ({type(error).__name__})"
+        self._left_out[path] = text
+        if self._reported.get(path) != text:  # A running session's file changes every few seconds.
+            log.error("%s: %r", text, error)
+
+    def _reading_of(self, read: ReadOutcome) -> FileReading:
+        project = read.position.state.project
+        decisions = () if project is None else tuple(self._decisions_of(read, project))
+        return FileReading(read.position, read.fresh, read.usages, decisions)
+
+    def _decisions_of(self, read: ReadOutcome, project: str) -> Iterable[PromptDecision]:
+        for answer in read.answers:
+            yield PromptDecision(
+                source_id=store.source_id(read.position.agent, answer.call_id),
+                agent=read.position.agent,
+                session=read.position.session,
+                project=project,
+                cwd=fit(answer.cwd or "", 4_096),
+                tool=fit(answer.tool, 800),
+                subject=fit(self._redact(answer.subject), 2_048),
+                verdict=answer.verdict,
+                at_ms=answer.at_ms,
+            )
+
+    async def _store(self, readings: list[FileReading], gone: list[str], moved: list[tuple[str, str]], now: Now) -> int:
+        """Store the results of a pass; if one of them cannot be stored, the others are."""
+        try:
+            return await self._commit(readings, gone, moved, now)
+        except CONTENT_FAULTS:
+            found = await self._commit([], gone, moved, now)
+        for reading in readings:
+            try:
+                found += await self._commit([reading], [], [], now)
+            except CONTENT_FAULTS as error:
+                self._leave_out(reading.position.path, error)
+        return found
+
+    async def _commit(self, readings: list[FileReading], gone: list[str], moved: list[tuple[str, str]], now: Now) -> int:
+        prune = now.steady_s >= self._next_prune_s
+
+        def work(connection: Connection) -> tuple[int, set[Key]]:
+            for old_path, new_path in moved:
+                store.rename_file(connection, old_path, new_path)
+            renamed = {old_path for old_path, _ in moved}
+            store.note_gone(connection, [path for path in gone if path not in renamed], now.wall_ms)
+            if prune:
+                store.prune(connection, now.wall_ms)
+            return store.commit_readings(connection, readings, now.wall_ms)
+
+        found, losers = await self._database.write(work)
+        self._stale |= losers
+        if prune:
+            self._next_prune_s = now.steady_s + PRUNE_PERIOD_S
+        return found

@@ -1,0 +1,414 @@
+"""Reads the new lines of a transcript, from the position of the last reading, in blocks and with limited memory.
+
+A replaced file is recognised by its inode and by hashes of its first bytes and of the last bytes read. If one of them
+differs, or the file has become shorter, it is read again from the start. All functions block and run in a worker
+thread.
+"""
+
+from __future__ import annotations
+
+import glob
+import hashlib
+import io
+import os
+import re
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from typing import BinaryIO, cast
+
+import msgspec
+
+from mesh.base.clock import parse_rfc3339_ms
+from node.agents.claude.transcript import Skimmer
+from node.agents.formats import FORMATS
+from node.agents.transcript import LINE_BYTES_MAX, BadLine, Row, TokenUsage, load_object_untrusted, salvage
+from node.sessions.transcripts import opencode_db
+from node.sessions.transcripts.store import ReadPosition
+from node.sessions.transcripts.transcript_state import (
+    EMPTY,
+    TIME,
+    VERSION,
+    PromptOutcome,
+    Redact,
+    TranscriptReducer,
+    TranscriptState,
+)
+from node.sessions.transcripts.workspace import Workspace, read_place
+from node.system.files import open_plain, read_plain
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
+BLOCK_BYTES = 120 << 10
+"""Bytes read at a time; the allocator maps fresh pages for every larger block."""
+HEAD_BYTES = 1_024
+TAIL_BYTES = 64
+ANSWERS_MAX = 1_000
+"""Permission answers read from one file at a time; the rest of the file is read in the next pass."""
+SIDECAR_BYTES_MAX = 128 << 10
+"""Bytes read from the end of a file that describes transcripts, such as Codex's list of titles; the rest is ignored."""
+PACKED_BYTES_MAX = 1 << 30
+"""Unpacked bytes that are read of a transcript that Codex has compressed; the rest is ignored."""
+AHEAD_MS_MAX = 86_400_000
+"""Time by which a line may be newer than its file; a later time counts as unknown, since it would keep its session listed."""
+
+PlaceOf = Callable[[str | None], Workspace]
+_Freeze = Callable[[TranscriptReducer], TranscriptState]
+
+_START = ReadPosition("", "", "", False, 0, 0, 0, 0, 0, False, 0, b"", b"", 0, 0, 0, EMPTY)
+_STAMP = re.compile(rb'"timestamp" ?: ?"([^"]{10,40})"')
+
+
+class TranscriptFile(msgspec.Struct, frozen=True, gc=False):
+    """A transcript file on disk, or a session in opencode's database.
+
+    Attributes:
+        session: Session id from the file's path, or empty.
+        helper: The path shows that the file belongs to a helper (subagent).
+    """
+
+    path: str
+    agent: str
+    session: str
+    helper: bool
+    device: int
+    inode: int
+    size: int
+    mtime_ns: int
+
+
+@dataclass(slots=True)
+class ReadOutcome:
+    """Result of reading one file.
+
+    Attributes:
+        bytes_read: Bytes read from disk.
+        more: The file has more to read than the budget allowed.
+    """
+
+    position: ReadPosition
+    fresh: bool
+    usages: tuple[TokenUsage, ...]
+    answers: tuple[PromptOutcome, ...]
+    bytes_read: int
+    lines: int
+    more: bool
+
+
+@dataclass(slots=True)
+class _Progress:
+    """Intermediate results while one transcript is read.
+
+    Attributes:
+        latest_ms: Latest time that a line can have; a later one counts as unknown.
+    """
+
+    reducer: TranscriptReducer
+    latest_ms: int
+    skimmer: Skimmer | None = None
+    usages: dict[str, TokenUsage] = field(default_factory=dict)
+    answers: list[PromptOutcome] = field(default_factory=list)
+    lines: int = 0
+    bad: int = 0
+    oversized: int = 0
+    last_ms: int = 0
+
+    def take(self, lines: list[bytes]) -> None:
+        """Process complete lines; an invalid one is counted, and a complete record after an incomplete one is used."""
+        parse = self.skimmer.parse if self.skimmer else FORMATS[self.reducer.agent].parse
+        for line in lines:
+            if len(line) > LINE_BYTES_MAX:
+                self.skip(line[:4096] + line[-4096:])
+                continue
+            try:
+                rows = parse(line)
+            except BadLine:
+                if line.isspace():
+                    continue
+                self.bad += 1
+                rows = _salvaged(parse, line)
+            self.lines += 1
+            for row in rows:
+                self.apply(row)
+
+    def apply(self, row: Row) -> None:
+        """Process one event; Codex names the model only once a turn, so it is added to the usage here."""
+        if row.at_ms and row.at_ms > self.latest_ms:
+            row.at_ms = None
+        answer = self.reducer.apply(row)
+        if answer is not None:
+            self.answers.append(answer)
+        if (usage := row.usage) is not None and self.reducer.counts(row):
+            known = self.usages.get(usage.message_id)
+            if known is None or usage.output >= known.output:
+                self.usages[usage.message_id] = usage if usage.model else msgspec.structs.replace(usage, model=self.reducer.model or "unknown")
+
+    def skip(self, ends: bytes) -> None:
+        """Count a line that is too long; its time is read if it is near the start or end of the line."""
+        self.oversized += 1
+        self.lines += 1
+        for stamp in _STAMP.findall(ends):
+            if self.last_ms < (at_ms := parse_rfc3339_ms(stamp.decode(errors="replace")) or 0) <= self.latest_ms:
+                self.last_ms = at_ms
+
+
+def _salvaged(parse: Callable[[bytes], Sequence[Row]], line: bytes) -> Sequence[Row]:
+    """Return the events of a complete record at the end of an invalid line."""
+    for part in salvage(line):
+        with suppress(BadLine):
+            rows = parse(part)
+            if rows and rows[0].at_ms is not None:
+                return rows
+    return ()
+
+
+def last_rows(agent: str, path: str, bytes_max: int) -> list[Row]:
+    """Read the events in the last bytes of a transcript, oldest first and not redacted; empty if it cannot be read."""
+    if agent == opencode_db.AGENT:
+        return opencode_db.last_rows(path, bytes_max)
+    form, data = FORMATS[agent], read_end(path, bytes_max)
+    rows: list[Row] = []
+    for line in data.split(b"\n")[len(data) == bytes_max :]:
+        try:
+            rows += form.parse(line)
+        except BadLine:
+            rows += _salvaged(form.parse, line)
+    return list({row.message_id or at: row for at, row in enumerate(rows)}.values()) if form.rewrites else rows
+
+
+def read_new(
+    found: TranscriptFile,
+    position: ReadPosition | None,
+    budget_bytes: int,
+    redact: Redact,
+    place_of: PlaceOf = read_place,
+    brief: bool = False,
+) -> ReadOutcome | None:
+    """Read the new lines of one transcript.
+
+    Args:
+        found: The file as last scanned.
+        position: Position of the last reading, or None.
+        budget_bytes: Number of bytes after which to stop at the end of a line.
+        redact: Removes secrets and personal data from stored texts.
+        place_of: Finds the project of a folder.
+        brief: Leave out of the state what only the list of sessions needs.
+
+    Returns:
+        The result, or None if the file cannot be opened or is not a regular file.
+    """
+
+    def freeze(reducer: TranscriptReducer) -> TranscriptState:
+        """Return the state to store, with the project that the session had while its repository was there."""
+        place = place_of(reducer.folder)
+        before = position.state.project if position and position.state.folder == reducer.folder else None
+        reducer.project = place.project if place.present else before or place.project
+        return reducer.freeze(redact, brief=brief)
+
+    if found.agent == opencode_db.AGENT:
+        return _read_messages(found, position, budget_bytes, freeze)
+    skimmer = Skimmer() if brief and found.agent == "claude" else None
+    with open_transcript(found.path) as file:
+        try:
+            return None if file is None else _read(file, found, position, budget_bytes, freeze, skimmer)
+        except OSError:
+            return None
+
+
+@contextmanager
+def open_transcript(path: str) -> Iterator[BinaryIO | None]:
+    """Open a transcript for a block, also one that Codex has compressed, as it does after some days.
+
+    Yields:
+        The file, or None if it is not a regular file that can be read.
+
+    Raises:
+        BadLine: The compressed file is damaged.
+    """
+    handle = open_plain(path)
+    if handle is None:
+        yield None
+        return
+    with io.FileIO(handle) as file:
+        if not path.endswith(".zst"):
+            yield file
+            return
+        try:
+            yield cast("BinaryIO", zstd.ZstdFile(file))
+        except (zstd.ZstdError, EOFError) as error:
+            raise BadLine(f"the compressed file is damaged: {error}") from None
+
+
+def read_end(path: str, bytes_max: int) -> bytes:
+    """Read the last bytes of a transcript; empty if it cannot be read."""
+    try:
+        with open_transcript(path) as file:
+            if file is None:
+                return b""
+            end = file.seek(PACKED_BYTES_MAX) if isinstance(file, zstd.ZstdFile) else file.seek(0, os.SEEK_END)
+            return _at(file, max(0, end - bytes_max), bytes_max)
+    except (OSError, BadLine):
+        return b""
+
+
+def _read_messages(found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, freeze: _Freeze) -> ReadOutcome | None:
+    """Read on in a session of opencode's database; offset and tail are the time and id of its last settled message."""
+    fresh = position is None or position.state.version != VERSION
+    start = _START if fresh or position is None else position
+    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper), TIME.high)
+    read = opencode_db.read_after(found.path, (start.offset, start.tail), budget_bytes, progress.apply)
+    if read is None:
+        return None
+    position = ReadPosition(
+        found.path, found.agent, *_session_of(found, progress.reducer), 0, 0, 0 if read.more else found.size, found.mtime_ns,
+        read.cursor[0], False, 0, b"", read.cursor[1], start.bad + read.bad, 0, progress.reducer.last_ms or 0, freeze(progress.reducer),
+    )  # fmt: skip
+    return ReadOutcome(position, fresh, tuple(progress.usages.values()), (), read.bytes_read, read.messages, read.more)
+
+
+def _read(
+    file: BinaryIO, found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, freeze: _Freeze, skimmer: Skimmer | None
+) -> ReadOutcome:
+    status = os.fstat(file.fileno())
+    head = _at(file, 0, HEAD_BYTES)
+    checked = len(head)
+    fresh = position is None or not _continues(file, status, position, head)
+    if not fresh and position is not None:
+        checked += min(position.offset, TAIL_BYTES)
+    start = _START if fresh or position is None else position
+    latest_ms = max(status.st_mtime_ns, status.st_ctime_ns) // 1_000_000 + AHEAD_MS_MAX
+    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper), latest_ms, skimmer)
+    sidecar = _sidecar(found)
+    if sidecar:  # Before the lines for its working folder, and after them because it is newer.
+        progress.apply(sidecar)
+    offset, skipping, count, more = _read_lines(file, start.offset, start.skipping, progress, budget_bytes)
+    if sidecar:
+        progress.apply(sidecar)
+    more = more and not (offset >= PACKED_BYTES_MAX and isinstance(file, zstd.ZstdFile))
+    reducer = progress.reducer
+    moment_ms = max(start.last_ms, progress.last_ms, reducer.last_ms or 0, skimmer.last_ms() if skimmer else 0) or status.st_mtime_ns // 1_000_000
+    session, helper = _session_of(found, reducer)
+    tail_bytes = min(offset, TAIL_BYTES)
+    position = ReadPosition(
+        path=found.path,
+        agent=found.agent,
+        session=session,
+        helper=helper,
+        device=status.st_dev,
+        inode=_inode(status),
+        size=offset if more else status.st_size,
+        mtime_ns=status.st_mtime_ns,
+        offset=offset,
+        skipping=skipping,
+        head_bytes=len(head),
+        head=_hash(head),
+        tail=_hash(_at(file, offset - tail_bytes, tail_bytes)),
+        bad=start.bad + progress.bad,
+        oversized=start.oversized + progress.oversized,
+        last_ms=moment_ms,
+        state=freeze(reducer),
+    )
+    usages = tuple(progress.usages.values())
+    return ReadOutcome(position, fresh, usages, tuple(progress.answers), count + checked + tail_bytes, progress.lines, more)
+
+
+def _sidecar(found: TranscriptFile) -> Row | None:
+    form = FORMATS[found.agent]
+    path = form.sidecar_of(found.path)
+    return form.parse_sidecar(read_end(path, SIDECAR_BYTES_MAX), found.session) if path else None
+
+
+def _continues(file: BinaryIO, status: os.stat_result, position: ReadPosition, head: bytes) -> bool:
+    """Return whether the file still starts with the content that was read before."""
+    shorter = status.st_size < position.offset and not isinstance(file, zstd.ZstdFile)
+    if shorter or len(head) < position.head_bytes or _inode(status) != position.inode:
+        return False
+    if _hash(head[: position.head_bytes]) != position.head or position.state.version != VERSION:
+        return False
+    tail_bytes = min(position.offset, TAIL_BYTES)
+    return _hash(_at(file, position.offset - tail_bytes, tail_bytes)) == position.tail
+
+
+def _read_lines(
+    file: BinaryIO, start: int, skipping: bool, progress: _Progress, budget_bytes: int
+) -> tuple[int, bool, int, bool]:
+    """Read blocks and process their complete lines; at least one line, whatever the budget.
+
+    Returns:
+        Offset after the last processed line, whether it is inside a line being skipped, number of bytes read, and
+        whether the file continues.
+    """
+    file.seek(start)
+    offset, count, rest, more = start, 0, b"", True
+    while offset == start or (count < budget_bytes and len(progress.answers) < ANSWERS_MAX):
+        block = file.read(max(BLOCK_BYTES, len(rest)))
+        if not block:
+            more = False
+            break
+        count += len(block)
+        if skipping:
+            end = block.find(b"\n")
+            if end < 0:
+                offset += len(block)
+                continue
+            progress.skip(block[max(0, end - 4096) : end])
+            offset += end + 1
+            block, skipping = block[end + 1 :], False
+        offset += len(rest) + len(block)
+        lines = io.BytesIO(rest + block).readlines()  # Several times as fast as split.
+        rest = lines.pop() if lines and not block.endswith(b"\n") else b""
+        offset -= len(rest)
+        progress.take(lines)
+        if len(rest) > LINE_BYTES_MAX:
+            offset += len(rest)
+            rest, skipping = b"", True
+    if not skipping and _take_last(rest, progress):
+        offset += len(rest)
+    return offset, skipping, count, more
+
+
+def _take_last(rest: bytes, progress: _Progress) -> bool:
+    """Process a last line without a newline if it is complete; part of a record is never valid JSON."""
+    if not rest.rstrip().endswith(b"}"):
+        return False
+    try:
+        load_object_untrusted(rest)
+    except BadLine:
+        return False
+    progress.take([rest])
+    return True
+
+
+def _session_of(found: TranscriptFile, reducer: TranscriptReducer) -> tuple[str, bool]:
+    """Return the session that a file belongs to, and whether it is a helper's; from the path if possible, else from its lines."""
+    session = reducer.parent or found.session or reducer.session
+    if not session and found.agent == "gemini":
+        session = reducer.session = _resumed_session(found.path)
+    return (session or "unknown")[:64], found.helper or reducer.parent is not None
+
+
+def _resumed_session(path: str) -> str | None:
+    """Find the session of a log that Gemini CLI began without a first line while it resumed; the names of its logs end alike."""
+    for other in glob.iglob(f"{glob.escape(os.path.dirname(path))}/session-*-{glob.escape(path.rpartition('-')[2])}"):
+        with suppress(BadLine):
+            rows = FORMATS["gemini"].parse((read_plain(other, HEAD_BYTES) or b"").partition(b"\n")[0])
+            if rows and rows[0].session:
+                return rows[0].session
+    return None
+
+
+def _at(file: BinaryIO, offset: int, count: int) -> bytes:
+    file.seek(offset)
+    return file.read(count)
+
+
+def _hash(data: bytes) -> bytes:
+    return hashlib.blake2b(data, digest_size=16).digest()
+
+
+def _inode(status: os.stat_result) -> int:
+    return status.st_ino & (1 << 63) - 1

@@ -1,0 +1,166 @@
+"""The last turns of a session, from transcripts and from hook events."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from hive.redaction.redact import redact
+from mesh.base.clock import read_clock
+from mesh.base.db import Database
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
+from node.agents.calls import tool_call
+from node.agents.transcript import Kind, Row, ToolResult
+from node.cli.sessions.turns import turn_lines
+from node.hooks.event import HookEvent
+from node.messages.sessions import ARGUMENT_BYTES_MAX, PARTS_MAX, SESSION_MESSAGES, TURNS_BYTES_MAX
+from node.sessions.conversations import Conversations
+from node.sessions.show import hook_rows
+from node.sessions.show.turns import last_parts, turns_json
+from node.sessions.transcripts import store
+from node.sessions.watcher import Watcher
+from tests.fakes.transcripts import Claude
+from tests.homes import AGENTS, recorded
+
+TOKEN = "ghp_" + "a1B2c3D4e5F6" * 3
+EDIT = {"file_path": "a.py", "old_string": "x = 1", "new_string": "x = 2"}
+
+
+@pytest.fixture
+def conversations(tmp_path: Path) -> Iterator[Conversations]:
+    database = Database(tmp_path / "sessions.db", store.SCHEMA)
+    claude, codex, gemini, opencode = ([tmp_path / agent] for agent in AGENTS)
+    yield Conversations(database, Watcher(database, claude, codex, 24, redact, read_clock, gemini, opencode), redact)
+    database.close()
+
+
+async def turns_of(conversations: Conversations, agent: str, session: str, subagent: str = "") -> list[dict[str, Any]]:
+    await conversations.watcher.scan_once()
+    return turns_json(await conversations.last_parts(agent, session, subagent, PARTS_MAX))
+
+
+def outline(turn: dict[str, Any]) -> list[tuple[str, str, bool | None]]:
+    return [(part["kind"], part["text"], part["ok"]) for part in turn["parts"]]
+
+
+def call_turns(tool: str, arguments: dict[str, Any], result: str = "") -> list[dict[str, Any]]:
+    rows = [Row(Kind.REPLY, calls=(tool_call("1", tool, arguments),), results=(ToolResult("1", text=result),))]
+    parts = last_parts(rows, {}, redact, count=PARTS_MAX, open_state="running")
+    for part in parts:
+        assert SESSION_MESSAGES.decode_untrusted(SESSION_MESSAGES.encode(part), bytes_max=CHANNEL_MESSAGE_BYTES_MAX) == part
+    return turns_json(parts)
+
+
+async def test_terminals_a13_a_subagent_is_a_part_and_can_be_opened(conversations: Conversations, tmp_path: Path):
+    made, helper = Claude("s"), Claude("s", helper="a17")
+    made.prompt("look around")
+    made.result(made.call("Agent", {"description": "find callers"}), "two", toolUseResult={"agentId": "a17"})
+    made.denied(made.call("Bash", {"command": "rm -r x"}))
+    made.interrupted()
+    helper.prompt("find the callers")
+    helper.reply("two")
+    for one in (made, helper):
+        one.write(tmp_path / "claude")
+    _, turn = await turns_of(conversations, "claude", "s")
+    steps = [part for part in outline(turn) if part[0] != "text"]
+    assert steps == [("agent", "find callers", True), ("call", "rm -r x", False), ("notice", "stopped by the user", None)]
+    assert (turn["state"], turn["parts"][1]["agent"]) == ("interrupted", "a17")
+    assert [outline(one)[0][1] for one in await turns_of(conversations, "claude", "s", "a1")] == ["find the callers", "two"]
+
+
+async def test_terminals_a13_what_the_four_real_agents_wrote(conversations: Conversations, tmp_path: Path):
+    recorded(tmp_path)
+    while (await conversations.watcher.scan_once()).more:
+        pass
+    sessions = {"878b": "claude", "01a2ab31-87": "codex", "01a2ab31-a6": "codex", "bb50": "gemini", "ses_d54ce68": "opencode"}
+    for prefix, agent in sessions.items():
+        session, _ = conversations.find(prefix, ())
+        prompt, turn, *_ = await turns_of(conversations, agent, session)
+        assert prompt["parts"][0]["text"].startswith("Tidy the shop")
+        assert {("call", "false", False), ("text", "all done", None)} <= set(outline(turn))
+        write = turn["parts"][0]
+        assert ("\n+one" in write["diff"], write["ok"], "Wall time" in write["result"]) == (True, True, False)
+        (started,) = (part["agent"] for part in turn["parts"] if part["kind"] == "agent")
+        assert await turns_of(conversations, agent, session, started)
+    in_two_files = await turns_of(conversations, "gemini", conversations.find("bb50", ())[0])
+    prompts = [turn["parts"][0]["text"] for turn in in_two_files if turn["role"] == "user"]
+    assert "STUB bash: touch z" in prompts
+    assert len(prompts) == len(set(prompts))
+    troubled = await turns_of(conversations, "claude", conversations.find("0e5f", ())[0])
+    assert [turn["state"] for turn in troubled] == ["done", "failed", "done", "interrupted"]
+
+
+async def test_terminals_a13_hooks_alone_give_turns_in_the_order_of_their_times(conversations: Conversations):
+    events: list[tuple[str, dict[str, Any]]] = [
+        ("UserPromptSubmit", {"text": f"use {TOKEN}"}),
+        ("PreToolUse", {"tool": "Edit", "tool_input": EDIT, "call_id": "1"}),
+        ("PostToolUse", {"call_id": "1"}),
+        ("PreToolUse", {"tool": "Bash", "tool_input": {"command": "git push -f"}, "call_id": "2", "decision": {"verdict": "deny"}}),
+        ("SubagentStart", {"subagent": "a17", "subagent_type": "Explore"}),
+        ("SubagentStop", {"subagent": "a17", "text": "found"}),
+        ("Stop", {"text": "done"}),
+    ]
+    for at_ms, (name, fields) in reversed(list(enumerate(events))):
+        conversations.hook_rows.observe(HookEvent("claude", name, "s", at_ms, **fields))
+    prompt, turn = await turns_of(conversations, "claude", "s")
+    assert TOKEN not in json.dumps([prompt, await conversations.describe("claude", "s")])
+    assert outline(turn) == [("call", "a.py", True), ("call", "git push -f", False), ("agent", "Explore", True), ("text", "done", None)]
+    assert turn["parts"][0]["diff"].endswith("-x = 1\n+x = 2")
+    assert list(map(outline, await turns_of(conversations, "claude", "s", "a17"))) == [[("text", "found", None)]]
+    for number in range(hook_rows.SESSIONS_MAX):
+        conversations.hook_rows.observe(HookEvent("claude", "Stop", str(number), 1))
+    assert await turns_of(conversations, "claude", "s") == []
+
+
+def test_no_part_of_a_secret_survives_a_cut_a_diff_or_the_split_into_arguments():
+    lines = ["MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7VJTUt9Us8cK" + letter for letter in "abcdefghijk"]
+    key = "\n".join(["-----BEGIN PRIVATE KEY-----", *lines, "-----END PRIVATE KEY-----"])
+    assert "MIIE" not in repr(call_turns("Edit", {**EDIT, "old_string": key, "new_string": key.replace("cKf", "cKz")}))
+    assert "hunter2" not in repr(call_turns("mcp__db__login", {"password": "hunter2hunter", "more": {"password": "hunter2hunter"}}))
+    for shift in range(0, 45, 4):
+        for text in ("x " * (ARGUMENT_BYTES_MAX // 2 - 20) + " " * shift + TOKEN, " " * shift + f" {TOKEN}" * 60):
+            assert "a1B2" not in repr(call_turns("Bash", {"command": text}, text[:2000]))
+
+
+def test_the_newest_parts_are_kept_within_the_limit():
+    rows = [Row(Kind.PROMPT, text=f"{number} " + "é" * 16_000) for number in range(100)]
+    parts = last_parts(rows, {}, str, count=PARTS_MAX, open_state="running")
+    assert parts[-1].text.startswith("99 ")
+    assert TURNS_BYTES_MAX // 2 < sum(len(part.text.encode()) for part in parts) <= TURNS_BYTES_MAX
+    assert call_turns("Write", {"file_path": "é" * 5000, "content": "é " * 9000} | {f"{n}" * 200: "é " * 2000 for n in range(30)}, "é" * 2000)
+
+
+TEXTS = st.text(st.sampled_from("a \n\r\x1b\0\ud800\u202eé"), max_size=12)
+NAMES = st.sampled_from([*EDIT, "edits", "input"]) | TEXTS
+VALUES = st.recursive(st.none() | st.floats() | TEXTS, lambda inner: st.lists(inner) | st.dictionaries(NAMES, inner), max_leaves=5)
+
+
+@given(st.sampled_from(["Edit", "apply_patch", "Bash"]), st.dictionaries(NAMES, VALUES, max_size=4), TEXTS)
+def test_any_arguments_can_be_sent_and_printed(tool: str, arguments: dict[str, Any], result: str):
+    lines = list(turn_lines(call_turns(tool, arguments, result), brief=False, unfolded=False, columns=80, colour=False))
+    assert all(line.isprintable() and len(line) <= 80 for line in lines)
+
+
+async def test_hook_events_of_one_call_are_joined_whichever_of_them_arrive(conversations: Conversations):
+    events = [("PreToolUse", "a"), ("PermissionRequest", "a"), ("PostToolUseFailure", "a"), ("PostToolUse", "a"), ("PermissionRequest", "b")]
+    for at_ms, (name, command) in enumerate(events):
+        conversations.hook_rows.observe(HookEvent("claude", name, "s", at_ms, tool="Bash", tool_input={"command": command}))
+    (turn,) = await turns_of(conversations, "claude", "s")
+    assert outline(turn) == [("call", "a", False), ("call", "a", True), ("call", "b", None)]
+
+
+async def test_a_session_without_a_transcript_is_described_with_the_same_fields(conversations: Conversations, tmp_path: Path):
+    written = Claude("written")
+    written.prompt()
+    written.write(tmp_path / "claude")
+    conversations.watcher.observe(HookEvent("claude", "UserPromptSubmit", "heard", read_clock().wall_ms, text="go"))
+    await conversations.watcher.scan_once()
+    found = await conversations.describe("claude", "heard")
+    assert found.keys() == (await conversations.describe("claude", "written")).keys()
+    assert (found["status_source"], found["transcript"]) == ("hook", None)
