@@ -153,19 +153,6 @@ def test_what_asks_is_allowed_from_a_third_machine_and_never_by_who_wants_it(fle
 def test_an_agent_submits_work_with_its_own_rights_only(fleet: Fleet) -> None:
     """SECURITY: no option that grants rights, and a person's approval where no sandbox holds the task."""
     laptop = fleet.laptop
-    before = laptop.run("run", "mini", "--detach", "--", "true").out.strip()
-    laptop.run("wait", before)
-    for words, option in (
-        (("run", "mini", "--yes", "--", "true"), "--yes"),
-        (("run", "mini", "--env", "TOKEN", "--", "true"), "--env"),
-        (("delegate", "mini", "--allow", "Bash(*)", "go on"), "--allow"),
-        (("say", before, "--allow", "Bash(*)", "go on"), "--allow"),
-        (("apply", before, "--yes-executes"), "--yes-executes"),
-    ):
-        refused = laptop.run(*words, code=None, CLAUDECODE="1", TOKEN="t").err
-        assert f"{words[0]} {option} was refused: it was called from within an agent's session" in refused
-        assert "in a terminal that no agent started: hivemesh --home" in refused
-        assert shlex.join(words) in refused, "what the user can type"
     running = laptop.begin("run", "mini", "--", "echo", "done by an agent", CLAUDECODE="1")
     item = until("mini asks", lambda: next((one for one in fleet.tower.ask("inbox") if "done by an agent" in one["command"]), None))
     assert item["what"].startswith("an agent on laptop wants")
@@ -174,6 +161,17 @@ def test_an_agent_submits_work_with_its_own_rights_only(fleet: Fleet) -> None:
     ran = laptop.finish(running)
     assert ran.out == "done by an agent\n"
     assert "limits of this task, because an agent started it: 1h\n" in ran.err
+    for words, option in (
+        (("run", "mini", "--yes", "--", "true"), "--yes"),
+        (("run", "mini", "--env", "TOKEN", "--", "true"), "--env"),
+        (("delegate", "mini", "--allow", "Bash(*)", "go on"), "--allow"),
+        (("say", item["task"], "--allow", "Bash(*)", "go on"), "--allow"),
+        (("apply", item["task"], "--yes-executes"), "--yes-executes"),
+    ):
+        refused = laptop.run(*words, code=None, CLAUDECODE="1", TOKEN="t").err
+        assert f"{words[0]} {option} was refused: it was called from within an agent's session" in refused
+        assert "in a terminal that no agent started: hivemesh --home" in refused
+        assert shlex.join(words) in refused, "what the user can type"
 
 
 def test_a_task_passes_on_no_more_than_it_has_itself(fleet: Fleet) -> None:
