@@ -18,6 +18,7 @@ from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.node.daemonize import READY_S, run_in_background, stop_node
 from node.config.file import Value
+from node.control.caller import refuse_agents_here
 from node.home.lock import lock_holder, make_home, write_note
 from node.home.paths import Home
 from node.system.launchd import LaunchdService
@@ -76,6 +77,7 @@ def install_service(console: Console) -> Service:
 
 def _set_up(console: Console, service: Service) -> None:
     """Write and register the service; a node that runs already is restarted by it."""
+    refuse_agents_here("service install", console.home, creates=False)
     found = service.available()
     if not found.works:
         raise OurFault(
@@ -181,6 +183,7 @@ def _keep_after_logout(console: Console, service: Service) -> None:
 
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
+    refuse_agents_here("service remove", console.home, creates=False)
     service = find_service(console.home, console.environ)
     if service.file.exists():
         pid = lock_holder(console.home)

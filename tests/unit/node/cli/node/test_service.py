@@ -60,6 +60,7 @@ def machine(tmp_path: Path) -> Iterator[Callable[..., Machine]]:
 
     yield make
     for one in made:
+        one.environ.pop("CLAUDECODE", None)
         if lock_holder(one.home) is not None:
             one.ask("down")
         one.managers.close()
@@ -233,3 +234,12 @@ def test_join_on_a_terminal_offers_it_too(machine):
         screen.say("n\n")
         assert screen.end() == 0
         assert screen.text.count("looking for") == 1
+
+
+def test_an_agent_neither_installs_nor_removes_the_service(machine):
+    here = machine()
+    here.home.identity_dir.mkdir(parents=True)
+    here.environ["CLAUDECODE"] = "1"
+    for word in ("install", "remove"):
+        assert here.ask("service", word, code=5)["error"]["reason"] == "agent_caller"
+    assert here.managers.calls() == []
