@@ -44,8 +44,9 @@ def check_call(
     call = Call(cwd, tool, tool_input, os.path.dirname(gate_dir))
     repositories = RulesInForce(gate_dir, remember=remember, built_in=own["tree"])
     repositories.add_session(agent, session, call.trees())
-    if agent == "codex" and repositories.start:  # Codex reports the folder that its model chose for this call.
-        began_in = call.finder.nearest(repositories.start)
+    start = own.get("start") or repositories.start
+    if agent == "codex" and start:  # Codex reports the folder that its model chose for this call.
+        began_in = call.finder.nearest(resolved(start))
         if not call.tree.git_dir or not is_within(call.tree.common_dir, os.path.dirname(began_in.common_dir)):
             call.own_top = began_in.top
     decided = Decider(call, own, repositories, agent, lambda: read_session_facts(gate_dir, agent, session)).decide()

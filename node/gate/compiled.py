@@ -23,6 +23,7 @@ def compile_rules(
     hook: Mapping[str, Any] | None = None,
     tree: str | None = None,
     project: str | None = None,
+    start: str | None = None,
 ) -> dict[str, Any]:
     """Build the content of ``rules.json``; ``when`` lines, which can hold secrets, are left out.
 
@@ -33,6 +34,7 @@ def compile_rules(
         hook: Settings of the hook program.
         tree: A task's work tree; its lines hold for every call.
         project: A task's project, since the name of its folder says nothing.
+        start: The folder in which a task's agent begins, which its hook cannot remember.
 
     Raises:
         Usage: A line is not valid.
@@ -49,6 +51,7 @@ def compile_rules(
         "hook": dict(hook or {}),
         "tree": None if tree is None else read_repository(tree),
         "project": project,
+        "start": start,
     }
     return with_checksum(fields)
 

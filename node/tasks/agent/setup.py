@@ -313,8 +313,8 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
     memories = _instruction_files(context.folder_of(task.key) / "tree", cwd, inside)
     # The node denies an unanswered request, with the reason, before the agent stops waiting.
     wait_s = context.times.permission_s + PATIENCE_S
-    files, gate = home_files(spec, memories, wait_s, trees), build_task_gate(context, task, spec.agent, inside_home, wait_s)
     start = str(inside / cwd.relative_to(context.folder_of(task.key) / "tree"))
+    files, gate = home_files(spec, memories, wait_s, trees), build_task_gate(context, task, spec.agent, inside_home, start, wait_s)
     found = build_agent_setup(spec, program, login, files, env, start, gate=gate, sandboxed=context.sandbox != "none", resume=resume)
     return dataclasses.replace(found, secrets=secrets, credentials=credentials)
 

@@ -57,7 +57,7 @@ class TaskGate:
     binds: tuple[Bind, ...]
 
 
-def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: str, wait_s: float) -> TaskGate:
+def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: str, start: str, wait_s: float) -> TaskGate:
     """Build the gate for a task whose tree is checked out and has not run any of its code yet.
 
     Args:
@@ -65,6 +65,7 @@ def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: s
         task: The task.
         agent: Name of its agent.
         inside_home: Path of the task's home for the agent.
+        start: Path of the folder in which the agent begins.
         wait_s: Time to wait for a person's answer.
     """
     folder, settings = context.folder_of(task.key), context.settings
@@ -76,6 +77,7 @@ def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: s
         hook={"ask": ["/bin/sh", "-c", HOOK, "ask", str(int(wait_s))], "reports": f"{inside_home}/{QUESTIONS}"},
         tree=None if task.spec.tree is None else f"{folder}/tree",
         project=task.spec.project,
+        start=start,
     )
     files = {"start.py": _START.encode(), "modules": _MODULES, "gate/rules.json": json.dumps(compiled).encode(), "empty/.keep": b""}
     # Exit code 2 blocks the call in both agents; with any other failure they would run it.

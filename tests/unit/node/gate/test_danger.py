@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from node.gate.check import meet
+from node.gate.compiled import write_compiled
 from node.gate.danger import COMMANDS, LITERAL_COMMANDS, ROWS
 from tests.fakes.gate import corpus
 
@@ -118,6 +119,12 @@ def test_codex_does_not_move_its_tree_by_naming_a_folder(gate):
     assert verdicts == ["ask", "none", "none"]
     meet(gate.dir, "codex", "s1", str(gate.home / "photos"))
     assert gate.verdict("rm -rf old", cwd=gate.home / "photos", agent="codex") == "none"
+
+
+def test_a_delegated_codex_does_not_move_its_tree_either(gate):
+    (gate.home / "photos").mkdir()
+    write_compiled(gate.dir, [], start=str(gate.shop))
+    assert [gate.verdict("rm -rf old", cwd=gate.home / folder, agent="codex") for folder in ("photos", "shop/web")] == ["ask", "none"]
 
 
 def test_other_spellings_of_the_rows(gate):
