@@ -28,9 +28,8 @@ NOWHERE = ("127.0.0.1:1",)
 
 @pytest.fixture(autouse=True)
 def soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Circuits are opened at once, since connecting to a closed port fails at once here."""
-    for name in ("APART_S", "OTHER_SIDE_S"):
-        monkeypatch.setattr(circuits, name, 0.2)
+    """Circuits are opened at once, since connecting to a closed port fails at once here; by one side, so that none is replaced."""
+    monkeypatch.setattr(circuits, "APART_S", 0.2)
     for name in ("LOOK_S", "WATCH_S"):
         monkeypatch.setattr(relaying, name, 0.05)
 
