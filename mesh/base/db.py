@@ -56,7 +56,6 @@ def fault_of(error: apsw.Error, path: Path) -> Exception:
 
     Returns:
         The exception to raise; ``error`` itself where no other class fits.
-        The error to raise.
     """
     if isinstance(error, apsw.FullError):
         return StorageFull(f"the disk is full: {path.name} could not be written", hint="free some space; nothing acknowledged is lost")
@@ -235,6 +234,17 @@ class Database:
         """Close both connections; further use is a programming mistake."""
         self.reader.close()
         self._writer.close()
+
+    def read(self, work: Callable[[Connection], T]) -> T:
+        """Run statements on the reader connection.
+
+        Raises:
+            Damaged, OurFault: The file cannot be read.
+        """
+        try:
+            return work(self.reader)
+        except apsw.Error as error:
+            raise fault_of(error, self.path) from error
 
     def write_now(self, work: Callable[[Connection], T]) -> T:
         """Run one write in its own transaction, blocking. For start-up, short commands and the simulator.

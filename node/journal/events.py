@@ -37,7 +37,7 @@ def stored(value: object, depth: int = 0) -> Any:
     if isinstance(value, int) or (isinstance(value, float) and math.isfinite(value)):
         return value
     if isinstance(value, Mapping) and depth < DEPTH_MAX:
-        return {fit(str(name), 64): stored(item, depth + 1) for name, item in islice(value.items(), ITEMS_MAX)}
+        return {fit(stored(str(name)) if depth else name, 64): stored(item, depth + 1) for name, item in islice(value.items(), ITEMS_MAX)}
     if isinstance(value, (list, tuple)) and depth < DEPTH_MAX:
         return [stored(item, depth + 1) for item in value[:ITEMS_MAX]]
     return None

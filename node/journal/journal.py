@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from functools import partial
 
 import trio
@@ -54,7 +55,7 @@ class Journal:
         self._recorded = trio.Event()
         self._written = trio.Event()
         self._dropped = 0
-        self._trouble = ""
+        self._trouble = self._unreadable = ""
 
     def record(self, event: str, /, **fields: object) -> None:
         """Add an event without waiting for the disk; its texts are redacted and cut."""
@@ -73,8 +74,13 @@ class Journal:
         await self._write(self._entry(event, fields))
 
     def latest(self, event: str, /, *, since_ms: int = 0, limit: int = 1, **equal: str) -> list[Entry]:
-        """Read the written rows of one event whose fields have the given values, newest first."""
-        return store.read_latest(self._database.reader, event, since_ms, equal, limit)
+        """Return the rows of one event whose fields have the given values, newest first; of a damaged file, none."""
+        queued = [one for one in reversed(self._queued) if one.event == event and one.at_ms >= since_ms and equal.items() <= one.fields.items()]
+        try:
+            written = self._database.read(lambda connection: store.read_latest(connection, event, since_ms, equal, limit))
+        except (OurFault, Damaged) as error:
+            self._unreadable, written = error.message, []
+        return [*queued, *(entry for entry in written if replace(entry, number=0) not in queued)][:limit]
 
     async def read(self, since_ms: int, send: Callable[[list[Entry]], Awaitable[None]], *, follow: bool) -> None:
         """Pass rows to a reader, oldest first; a slow reader holds nothing up.
@@ -83,14 +89,16 @@ class Journal:
             since_ms: Time of the oldest row that is wanted.
             send: Receives some rows.
             follow: Go on with new rows until cancelled.
+
+        Raises:
+            Damaged, OurFault: The file cannot be read.
         """
         await self.flush()
-        reader = self._database.reader
-        last = store.last_number(reader)
-        first = store.first_number_since(reader, since_ms)
+        read = self._database.read
+        last, first = read(store.last_number), read(partial(store.first_number_since, since_ms=since_ms))
         number = last if first is None else first - 1
         while follow or number < last:
-            if page := store.read_after(reader, number, PAGE_ROWS):
+            if page := read(partial(store.read_after, number=number, limit=PAGE_ROWS)):
                 number = page[-1].number
                 await send([entry for entry in page if entry.number > last or entry.at_ms >= since_ms])
             elif follow:
@@ -100,8 +108,12 @@ class Journal:
 
     def warnings(self) -> tuple[str, ...]:
         """Say why rows are late or missing."""
-        late = (f"the journal cannot be written: {self._trouble}",) if self._trouble else ()
-        return (*late, f"{self._dropped} events are missing from the journal, because too many waited to be written") if self._dropped else late
+        found = (
+            self._trouble and f"the journal cannot be written: {self._trouble}",
+            self._unreadable and f"the journal cannot be read: {self._unreadable}",
+            self._dropped and f"{self._dropped} events are missing from the journal, because too many waited to be written",
+        )
+        return tuple(text for text in found if text)
 
     async def flush(self) -> None:
         """Write the events that wait; after an error they stay queued, and :meth:`warnings` has the reason."""

@@ -12,6 +12,7 @@ import pytest
 import trio
 
 from mesh.base.db import Database, StorageFull
+from mesh.base.errors import Damaged
 from node.journal import journal as journal_module
 from node.journal import store
 from node.journal.events import EVENTS, TEXT_BYTES_MAX, stored
@@ -99,10 +100,24 @@ async def test_a_full_disk_refuses_a_commit_and_delays_other_events_up_to_a_limi
     with pytest.raises(StorageFull):
         await journal.commit("inbox.answered", n=-1)
     assert await numbers(journal) == []
+    assert journal.latest("gate.decided")[0].fields["n"] == 49
     assert "cannot be written" in journal.warnings()[0]
     await database.write(lambda connection: connection.pragma("max_page_count", 100_000))
     assert await numbers(journal) == list(range(50))
     assert [warning.split()[0] for warning in journal.warnings()] == ["3"]
+
+
+async def test_damage_that_appears_while_the_node_runs_is_an_error_of_the_reader_only(database):
+    journal = Journal(database, Clock())
+    await journal.commit("inbox.answered", n=1)
+    await database.erase_deleted()  # Moves the rows from the log into the file.
+    with database.path.open("r+b") as file:
+        file.seek(4096)
+        file.write(b"\xff" * (database.path.stat().st_size - 4096))
+    assert journal.latest("inbox.answered") == []
+    assert "is damaged" in journal.warnings()[0]
+    with pytest.raises(Damaged):
+        await numbers(journal)
 
 
 def test_a_committed_event_survives_the_end_of_the_process(database):
