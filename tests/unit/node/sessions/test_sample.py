@@ -1,10 +1,10 @@
-from mesh.base.clock import Now
+from mesh.base.clock import Now, read_clock
 from mesh.base.db import Database
 from node.sessions.sample import write_sample
 from node.sessions.transcripts import store
 from node.sessions.watcher import Watcher
 
-NOW_MS = 1_800_000_000_000
+NOW_MS = read_clock().wall_ms
 
 
 async def test_the_sample_sessions_are_active_and_contain_decisions(tmp_path):
