@@ -128,7 +128,7 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
     if console.may_ask() and not console.yes:
         _ask_rest(arguments, console)
     if lock_holder(console.home) is None:
-        console.note("rules hold without the node; for status and inbox, start it: hivemesh up -d")
+        console.note("status and inbox need the node, rules do not; to start it: hivemesh up -d")
     return answer
 
 

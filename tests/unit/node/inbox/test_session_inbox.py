@@ -26,6 +26,7 @@ from node.inbox.dialog import closes, locate
 from node.inbox.exchange import fetch_whole, run_serving
 from node.inbox.open_items import SESSION_OPEN_MAX
 from node.inbox.session_inbox import SessionInbox
+from node.inbox.upkeep import item_without_hook
 from node.journal import store
 from node.journal.journal import Journal
 from node.messages.tasks import AnswerBody, Answered
@@ -218,3 +219,10 @@ async def test_a_text_with_a_secret_is_not_sent_on_request(desk: Desk) -> None:
         nursery.cancel_scope.cancel()
     assert long is not None
     assert (len(long.command), secret) == (2_005, None)
+
+
+@pytest.mark.parametrize(("waiting_for", "kind"), [("question: Which?", "question"), ("permission: Bash make", "permission"), (None, "permission")])
+def test_a_session_without_hooks_is_answered_only_there(waiting_for: str | None, kind: str) -> None:
+    session = Mock(agent="claude", session="s", project="shop", cwd=None, waiting_for=waiting_for, since_ms=None, last_active_ms=5)
+    item = item_without_hook(session, bytes(48))
+    assert (item.request.mode, item.body.kind, item.body.since_ms) == ("there", kind, 5)
