@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,8 @@ from mesh.base.errors import Refused
 from node.daemon.purge import purge_home
 from node.home.lock import lock_home, make_home
 from node.home.paths import Home, find_home
+from node.hooks.spool import SPOOL
+from tests.fakes.commands import ROOT
 
 
 def make(top: Path, *names: str) -> None:
@@ -51,3 +54,15 @@ def test_every_path_of_a_home_is_deleted(tmp_path: Path):
         (Path.mkdir if name.endswith("_dir") else Path.touch)(Path(getattr(home, name)), exist_ok=True)
     assert purge_home(home) == []
     assert not list(tmp_path.rglob("hivemesh*"))
+
+
+def test_every_file_that_the_source_names_in_the_home_is_deleted(tmp_path: Path):
+    """The hook and a few commands build their paths as texts, without ``Home``."""
+    source = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "node").rglob("*.py"))
+    places = {"gate": r'gate_dir\}/([\w.-]+)"', "run": r'(?:data_dir, "run"|run_dir), "([\w.-]+)"', ".": r'data_dir(?:\}/|, ")(\w+\.\w+)"'}
+    for folder, pattern in places.items():
+        names = re.findall(pattern, source)
+        assert names
+        make(tmp_path / folder, *names)
+    make(tmp_path, "mesh.db", f"gate/{SPOOL}")
+    assert purge_home(find_home(str(tmp_path), {})) == []
