@@ -340,7 +340,9 @@ def encodable(text: str) -> str:
 
 
 def count(value: Any) -> int | None:
-    """Return a value from parsed JSON if it is a plausible token count, else None."""
+    """Return a value from parsed JSON if it is a plausible token count, also as ``3.0`` or ``"3"``; else None."""
+    if (type(value) is float and value.is_integer()) or (type(value) is str and len(value) < 20 and value.isdecimal()):
+        value = int(value)
     return value if type(value) is int and 0 <= value < TOKENS_MAX else None
 
 

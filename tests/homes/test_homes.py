@@ -381,3 +381,20 @@ async def test_the_title_of_a_pasted_prompt_is_its_text(home):
     made.write(home.claude)
     await home.read()
     assert home.session("s").seen.title == "Fix the tax"
+
+
+@pytest.mark.parametrize("agent", FORMATS)
+@pytest.mark.parametrize("sent", ['"3"', "3.0"])
+async def test_a_token_count_in_another_notation_is_read(home, agent, sent):
+    minimal(home, agent, sent)
+    await home.read()
+    assert home.tokens(agent) == (3, 4, 0, 0)
+
+
+async def test_lines_that_end_with_a_carriage_return_are_read(home):
+    made = Claude("s")
+    made.prompt()
+    made.reply()
+    write(made.path(home.claude), made.text.replace("\n", "\r"), START_MS)
+    await home.read()
+    assert (home.tokens(), len(home.rows("s"))) == ((10, 5, 0, 0), 2)

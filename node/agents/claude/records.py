@@ -20,6 +20,7 @@ from node.agents.transcript import (
     NAME_CHARS_MAX,
     PATH_CHARS_MAX,
     TOKENS_MAX,
+    count,
     encodable,
     load_object_untrusted,
 )
@@ -129,6 +130,8 @@ def load_record_untrusted(line: bytes) -> Record:
 def _mended(kind: Any, value: Any) -> Any:
     """Convert parsed JSON to a type, leaving out the fields and items that do not fit."""
     for option in (kind, *typing.get_args(kind)):
+        if option is Tokens:
+            return count(value)
         if type(value) is list and typing.get_origin(option) is list:
             return [_mended(typing.get_args(option)[0], item) for item in value[:CALLS_MAX] if type(item) is dict]
         if type(value) is dict and isinstance(option, type) and issubclass(option, msgspec.Struct):

@@ -172,7 +172,7 @@ def last_rows(agent: str, path: str, bytes_max: int) -> list[Row]:
         return opencode_db.last_rows(path, bytes_max)
     form, data = FORMATS[agent], read_end(path, bytes_max)
     rows: list[Row] = []
-    for line in data.split(b"\n")[len(data) == bytes_max :]:
+    for line in data.splitlines()[len(data) == bytes_max :]:
         try:
             rows += form.parse(line)
         except BadLine:
@@ -360,6 +360,8 @@ def _read_lines(
             block, skipping = block[end + 1 :], False
         offset += len(rest) + len(block)
         lines = io.BytesIO(rest + block).readlines()  # Several times as fast as split.
+        if len(lines) == 1 and b"}\r{" in lines[0]:
+            lines = lines[0].splitlines(keepends=True)
         rest = lines.pop() if lines and not block.endswith(b"\n") else b""
         offset -= len(rest)
         progress.take(lines)

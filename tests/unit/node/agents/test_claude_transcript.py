@@ -46,7 +46,7 @@ def test_another_speed_is_priced_as_another_model():
     assert (row.model, row.usage.model) == ("claude-sonnet-4-5", "claude-sonnet-4-5:fast")
 
 
-@pytest.mark.parametrize("usage", [{}, {"input_tokens": "1", "output_tokens": "1"}, {"input_tokens": -1, "output_tokens": -1}])
+@pytest.mark.parametrize("usage", [{}, {"input_tokens": "a", "output_tokens": "b"}, {"input_tokens": -1, "output_tokens": -1}])
 def test_usage_that_makes_no_sense_is_unknown(usage):
     session = Claude("s")
     session.add("assistant", message={"id": "m", "model": "x", "usage": usage, "content": []})

@@ -41,7 +41,7 @@ def test_salvage_tries_a_bounded_number_of_places():
     assert len(list(salvage(b'{"type":"user"' * 100))) == SALVAGE_TRIES_MAX
 
 
-@pytest.mark.parametrize("value", [-1, 1.5, True, "3", None, 1 << 60])
+@pytest.mark.parametrize("value", [-1, 1.5, True, "3k", None, 1 << 60])
 def test_an_invalid_count_is_unknown(value):
     assert count(value) is None
 
