@@ -82,7 +82,8 @@ class TaskHandlers:
 
     async def input(self, call: Call) -> object:
         """Send a command's input; returns false if the connection to its machine was lost, and the input must be sent again from the last event on."""
-        task, offset = self._task(call), call.integer("offset", low=0, high=OFFSET_MAX)
+        # An agent may send input only to its own tasks, which is stricter than the rule for reading.
+        task, offset = self.runs.task(call.text("task", bytes_max=128)), call.integer("offset", low=0, high=OFFSET_MAX)
 
         async def report(taken: int, over: bool) -> None:
             await call.event({"kind": "input", "offset": taken, "over": over})

@@ -133,9 +133,9 @@ def _watch_ledger(line: Line) -> None:
     run, put = Database._run_transaction, store.put_task
 
     @wraps(put)
-    def put_task(connection: Any, task: Any) -> None:
+    def put_task(connection: Any, task: Any) -> list[str]:
         writing.append(f"{task.key.side} {task.state}{' (cancel)' * task.cancel_asked}{f' attempt {task.key.attempt}' * (task.key.attempt > 1)}")
-        put(connection, task)
+        return put(connection, task)
 
     def seen(cursor: Any, sql: str, bindings: Any) -> bool:
         words = sql.split()

@@ -144,7 +144,9 @@ async def test_a_waiting_requester_gets_its_position_and_every_change_of_it(tmp_
         async with laptop.up() as asks, phone.up() as calls, mini.up() as works, trio.open_nursery() as nursery:
             first = await ask(asks, "first")
             await until(lambda: asks.task(first.text_id).state == "running")
-            second, third = await ask(asks, "second"), await ask(asks, "third")
+            second = await ask(asks, "second")
+            await until(lambda: asks.task(second.text_id).state == "accepted")  # Two offers can overtake each other.
+            third = await ask(asks, "third")
             await until(lambda: asks.json(asks.task(third.text_id))["ahead"] == 2)
             seen_states: list[object] = []
             nursery.start_soon(places, asks, third, seen_states)
