@@ -105,7 +105,8 @@ def test_every_table_fits_the_terminal_and_keeps_what_matters(fleet_home: Path, 
     with Terminal([*PROGRAM, *words.split()], environ_of(fleet_home), columns=columns) as terminal:
         assert terminal.end() == 0
     lines = re.sub(r"\x1b\[[\d;]*m", "", terminal.text).splitlines()
-    assert max(map(width_of, lines)) <= columns, terminal.text
+    # A path is never broken, and the length of this one depends on the temporary folder.
+    assert max(width_of(line) for line in lines if line.strip() != f"{fleet_home}/config.toml") <= columns, terminal.text
     assert [text for text in SCREENS[words] if text not in terminal.text] == []
 
 
