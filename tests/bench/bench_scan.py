@@ -10,14 +10,13 @@ import argparse
 import json
 import os
 import random
-import resource
 import shutil
 import sqlite3
 import statistics
 import tempfile
 import time
 import uuid
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 from node.home.paths import find_home
@@ -77,17 +76,30 @@ def write_home(claude: Path, files: int, *, bookkeeping: bool) -> list[Path]:
     return paths
 
 
+def peaks_of(pid: int) -> dict[str, int]:
+    """Return the peak memory in kB of a node and of its children, by process id."""
+    found = {}
+    with suppress(OSError, IndexError):
+        children = [child for path in Path(f"/proc/{pid}/task").glob("*/children") for child in path.read_text().split()]
+        for one in (str(pid), *children):
+            found[one] = int(Path(f"/proc/{one}/status").read_text().partition("VmHWM:")[2].split()[0])
+    return found
+
+
 def first_scan(node: Node, files: int) -> tuple[float, tuple[int, ...]]:
     """Start a node and wait until it has read all files; returns the seconds, its start included, and the tokens."""
     os.sync()
     begun_s = time.monotonic()
     node.up()
+    peaks_kb: dict[str, int] = {}
     with closing(sqlite3.connect(f"file:{find_home(str(node.home), {}).sessions_db}?mode=ro", uri=True)) as database:
-        until("all is read", lambda: database.execute("SELECT max(id) FROM files").fetchall() == [(files,)], 1_800)
+        while database.execute("SELECT max(id) FROM files").fetchall() != [(files,)]:
+            peaks_kb |= peaks_of(pid_of(node))
+            time.sleep(0.05)
         took_s = time.monotonic() - begun_s
         tokens = database.execute("SELECT sum(input), sum(output), sum(cache_read), sum(write_5m + write_1h) FROM totals").fetchone()
-    peak_kb = int(Path(f"/proc/{pid_of(node)}/status").read_text().partition("VmHWM:")[2].split()[0])
-    print(f"  first scan, with the node's start: {took_s:.1f} s, {cpu_s(pid_of(node)):.1f} s of CPU, at most {peak_kb * 1.024e-3:.0f} MB")
+    peak_mb = 1.024e-3 * sum((peaks_kb | peaks_of(pid_of(node))).values())
+    print(f"  first scan, with the node's start: {took_s:.1f} s, at most {peak_mb:.0f} MB in all its processes")
     return took_s, tokens
 
 
@@ -95,14 +107,13 @@ def compare(node: Node, files: int, *, bookkeeping: bool) -> list[Path]:
     paths = write_home(node.user / ".claude", files, bookkeeping=bookkeeping)
     print(f"{files} transcripts, {sum(path.stat().st_size for path in paths) / 1e6:.0f} MB, {'with' if bookkeeping else 'without'} bookkeeping")
     ours_s, tokens = first_scan(node, files)
-    ours_cpu_s = cpu_s(pid_of(node))
     if CCUSAGE is None:
         print("  ccusage: not installed (npm install ccusage@18.0.5)")
         return paths
-    begun_s, before_s = time.monotonic(), sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+    begun_s = time.monotonic()
     same = ccusage_tokens(node.user / ".claude") == tokens
-    took_s, used_s = time.monotonic() - begun_s, sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before_s
-    print(f"  ccusage: {took_s:.1f} s ({took_s / ours_s:.1f}x), {used_s:.1f} s of CPU ({used_s / ours_cpu_s:.1f}x); equal totals: {same}")
+    took_s = time.monotonic() - begun_s
+    print(f"  ccusage: {took_s:.1f} s ({took_s / ours_s:.1f}x); equal totals: {same}")
     return paths
 
 

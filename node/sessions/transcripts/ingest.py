@@ -8,19 +8,20 @@ from __future__ import annotations
 
 import functools
 import logging
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import accumulate
 from pathlib import Path
 
 import trio
 
 from mesh.base.clock import Now
 from mesh.base.db import Connection, Database
-from mesh.base.errors import PeerFault
 from mesh.base.printable import escaped
 from node.agents.transcript import fit
 from node.sessions.transcripts import store
-from node.sessions.transcripts.reader import ReadOutcome, TranscriptFile, read_new
+from node.sessions.transcripts.read_ahead import ReadAhead
+from node.sessions.transcripts.reader import CONTENT_FAULTS, ReadOutcome, TranscriptFile, read_first, read_new
 from node.sessions.transcripts.scan import TranscriptScan, roots
 from node.sessions.transcripts.store import (
     FileReading,
@@ -33,12 +34,10 @@ from node.sessions.transcripts.store import (
 from node.sessions.transcripts.transcript_state import VERSION, Redact
 from node.sessions.transcripts.workspace import read_place
 
-PASS_BYTES_MAX = 32 << 20
+PASS_BYTES_MAX = 48 << 20
 """Bytes of transcripts read in one pass; the rest is read in the next."""
 PASS_FILES_MAX = 500
 """Transcripts read in one pass, most recently changed first; the others are read in the next."""
-BRIEF_BYTES_MAX = 256 << 10
-"""Bytes of an old transcript for which a long scan stores no title or last words; it is read again if they are needed."""
 BRIEF_AFTER = 50
 """Transcripts older than a day after which a scan counts as long."""
 SUBAGENTS_MAX = 64
@@ -47,8 +46,6 @@ GATHER_S = 0.1
 """Seconds between the notification of a change and the pass that reads it, so that a burst of lines is read at once."""
 PRUNE_PERIOD_S = 86_400.0
 """Seconds between two deletions of old rows in the database."""
-CONTENT_FAULTS = (PeerFault, ArithmeticError, AssertionError, AttributeError, EOFError, LookupError, RuntimeError, TypeError, ValueError)
-"""Errors that the content of a transcript can cause; they cost that transcript, and never the node."""
 
 log = logging.getLogger(__name__)
 
@@ -105,6 +102,7 @@ class Transcripts:
         self._stale: set[Key] = set()
         self._outdated: set[str] = set()
         self._old_files = 0
+        self._ahead = ReadAhead()
         self._place_of = functools.lru_cache(PASS_FILES_MAX)(read_place)
 
     @property
@@ -150,11 +148,12 @@ class Transcripts:
         """
         while self._outdated:
             self._scan.read_again(self._outdated.pop())
-        gone, files = await trio.to_thread.run_sync(lambda: (self._scan.look(now), self._scan.next_files(PASS_FILES_MAX, PASS_BYTES_MAX)))
+        gone, files, later = await trio.to_thread.run_sync(self._look, now)
         work = [(found, self._position_for(found)) for found in files]
+        later = [found for found in later if store.position_of(self._database.reader, found.path) is None]
         tried = {*gone, *(found.path for found, _ in work)}
         self._reported, self._left_out = self._left_out, {path: text for path, text in self._left_out.items() if path not in tried}
-        readings, reads, unreadable = await trio.to_thread.run_sync(self._read_batch, work, now) if work else ([], [], [])
+        readings, reads, unreadable = await trio.to_thread.run_sync(self._read_batch, work, later, now) if work else ([], [], [])
         moved = [(position.path, found.path) for found, position in work if position is not None and position.path != found.path]
         decisions = 0
         if readings or gone or moved or now.steady_s >= self._next_prune_s:
@@ -172,8 +171,16 @@ class Transcripts:
         if not self._scan.waiting:
             self._old_files = 0
             self._place_of.cache_clear()
+            self._ahead.close()
         size, lines = sum(read.bytes_read for read in reads), sum(read.lines for read in reads)
         return ReadPass(len(reads), size, lines, decisions, touched, bool(gone), self._scan.waiting)
+
+    def _look(self, now: Now) -> tuple[list[str], list[TranscriptFile], list[TranscriptFile]]:
+        """Return the paths that have disappeared, the files of this pass, and those of the next."""
+        gone, files = self._scan.look(now), self._scan.next_files(2 * PASS_FILES_MAX, 2 * PASS_BYTES_MAX)
+        before = accumulate((found.size if found.inode else 0 for found in files[: PASS_FILES_MAX - 1]), initial=0)
+        count = sum(size < PASS_BYTES_MAX for size in before)
+        return gone, files[:count], files[count:]
 
     def _position_for(self, found: TranscriptFile) -> ReadPosition | None:
         """Return the position of the last reading of a file, even if the file was renamed or compressed since."""
@@ -189,20 +196,24 @@ class Transcripts:
         return position
 
     def _read_batch(
-        self, work: list[tuple[TranscriptFile, ReadPosition | None]], now: Now
+        self, work: list[tuple[TranscriptFile, ReadPosition | None]], later: list[TranscriptFile], now: Now
     ) -> tuple[list[FileReading], list[ReadOutcome], list[TranscriptFile]]:
         """Read the new lines of several files within the budget of one pass. Runs in a worker thread.
 
         Returns:
             Results to store, reports, and files that could not be read.
         """
-        budget_bytes = PASS_BYTES_MAX
+        budget_bytes, old_ms = PASS_BYTES_MAX, now.wall_ms - store.DAY_MS
+        ready = self._ahead.exchange(later, self._first_reader(budget_bytes, old_ms))
         readings, reads, unreadable = [], [], []
         for found, position in work:
             if budget_bytes <= 0:
                 break
             try:
-                read = self._read_one(found, position, budget_bytes, now.wall_ms - store.DAY_MS)
+                if position is None:
+                    read = ready.get(found) or self._first_reader(budget_bytes, old_ms)(found, place_of=self._place_of)
+                else:
+                    read = read_new(found, position, budget_bytes, self._redact, self._place_of)
                 reading = None if read is None else self._reading_of(read)
             except CONTENT_FAULTS as error:
                 self._leave_out(found.path, error)
@@ -210,21 +221,15 @@ class Transcripts:
             if read is None or reading is None:
                 unreadable.append(found)
                 continue
+            self._old_files += read.position.last_ms < old_ms
             budget_bytes -= read.bytes_read
             reads.append(read)
             readings.append(reading)
         return readings, reads, unreadable
 
-    def _read_one(self, found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, old_ms: int) -> ReadOutcome | None:
-        """Read one transcript. A long scan reads small old ones briefly: redacting their texts would double its time."""
-        small = found.inode != 0 and found.size <= BRIEF_BYTES_MAX and not found.path.endswith(".zst")
-        brief = small and position is None and self._old_files >= BRIEF_AFTER
-        read = read_new(found, position, budget_bytes, self._redact, self._place_of, brief)
-        if read is not None and read.position.last_ms < old_ms:
-            self._old_files += 1
-        elif brief:
-            return read_new(found, position, budget_bytes, self._redact, self._place_of)
-        return read
+    def _first_reader(self, budget_bytes: int, old_ms: int) -> Callable[..., ReadOutcome | None]:
+        brief_before_ms = old_ms if self._old_files >= BRIEF_AFTER else 0
+        return functools.partial(read_first, budget_bytes=budget_bytes, redact=self._redact, brief_before_ms=brief_before_ms)
 
     def _leave_out(self, path: str, error: Exception) -> None:
         """Report a transcript whose content causes an error; the node goes on without it until the file changes."""

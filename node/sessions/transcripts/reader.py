@@ -21,6 +21,7 @@ from typing import BinaryIO, cast
 import msgspec
 
 from mesh.base.clock import parse_rfc3339_ms
+from mesh.base.errors import PeerFault
 from node.agents.claude.transcript import Skimmer
 from node.agents.formats import FORMATS
 from node.agents.transcript import LINE_BYTES_MAX, BadLine, Row, TokenUsage, load_object_untrusted, salvage
@@ -55,6 +56,10 @@ PACKED_BYTES_MAX = 1 << 30
 """Unpacked bytes that are read of a transcript that Codex has compressed; the rest is ignored."""
 AHEAD_MS_MAX = 86_400_000
 """Time by which a line may be newer than its file; a later time counts as unknown, since it would keep its session listed."""
+CONTENT_FAULTS = (PeerFault, ArithmeticError, AssertionError, AttributeError, EOFError, LookupError, RuntimeError, TypeError, ValueError)
+"""Errors that the content of a transcript can cause; they cost that transcript, and never the node."""
+BRIEF_BYTES_MAX = 256 << 10
+"""Bytes of an old transcript for which a long scan stores no title or last words; it is read again if they are needed."""
 
 PlaceOf = Callable[[str | None], Workspace]
 _Freeze = Callable[[TranscriptReducer], TranscriptState]
@@ -217,6 +222,15 @@ def read_new(
             return None if file is None else _read(file, found, position, budget_bytes, freeze, skimmer)
         except OSError:
             return None
+
+
+def read_first(found: TranscriptFile, *, budget_bytes: int, redact: Redact, place_of: PlaceOf, brief_before_ms: int) -> ReadOutcome | None:
+    """Read a transcript for the first time; briefly if it is small and older than a time, since redacting texts takes as long as the rest."""
+    if brief_before_ms and found.inode != 0 and found.size <= BRIEF_BYTES_MAX and not found.path.endswith(".zst"):
+        read = read_new(found, None, budget_bytes, redact, place_of, brief=True)
+        if read is not None and read.position.last_ms < brief_before_ms:
+            return read
+    return read_new(found, None, budget_bytes, redact, place_of)
 
 
 @contextmanager

@@ -401,12 +401,12 @@ async def test_huge_lines_do_not_hold_up_the_loop(world):
 async def test_a_file_that_cannot_be_read_does_not_keep_the_watch_busy(world, monkeypatch):
     session().write(world.claude)
     session("t").write(world.claude)
-    real = watch.read_new
+    real = reader.read_new
 
     def refuse(found, *rest):
         return None if found.session == "s" else real(found, *rest)
 
-    monkeypatch.setattr(watch, "read_new", refuse)
+    monkeypatch.setattr(reader, "read_new", refuse)
     assert not (await world.scan())[-1].more
     assert list(world.rows()) == ["t"]
 
@@ -455,7 +455,7 @@ async def test_an_error_that_one_transcript_causes_costs_that_file_only(world, m
     """Whatever the content causes, while it is read or while it is stored."""
     for name in ("s", "bad", "t"):
         session(name).write(world.claude)
-    module = {"read_new": watch, "encode": store}[place]
+    module = {"read_new": reader, "encode": store}[place]
     real = getattr(module, place)
 
     def fail(found, *rest):
