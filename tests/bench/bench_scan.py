@@ -103,13 +103,22 @@ def first_scan(node: Node, files: int) -> tuple[float, tuple[int, ...]]:
     return took_s, tokens
 
 
+def warm(paths: list[Path]) -> None:
+    """Bring the files into the page cache; otherwise whoever reads first does that for the other."""
+    os.sync()
+    for path in paths:
+        path.read_bytes()
+
+
 def compare(node: Node, files: int, *, bookkeeping: bool) -> list[Path]:
     paths = write_home(node.user / ".claude", files, bookkeeping=bookkeeping)
     print(f"{files} transcripts, {sum(path.stat().st_size for path in paths) / 1e6:.0f} MB, {'with' if bookkeeping else 'without'} bookkeeping")
+    warm(paths)
     ours_s, tokens = first_scan(node, files)
     if CCUSAGE is None:
         print("  ccusage: not installed (npm install ccusage@18.0.5)")
         return paths
+    warm(paths)
     begun_s = time.monotonic()
     same = ccusage_tokens(node.user / ".claude") == tokens
     took_s = time.monotonic() - begun_s

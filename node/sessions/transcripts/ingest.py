@@ -204,7 +204,8 @@ class Transcripts:
             Results to store, reports, and files that could not be read.
         """
         budget_bytes, old_ms = PASS_BYTES_MAX, now.wall_ms - store.DAY_MS
-        ready = self._ahead.exchange(later, self._first_reader(budget_bytes, old_ms))
+        old_later = sum(found.mtime_ns < old_ms * 1_000_000 for found in later)
+        ready = self._ahead.exchange(later, self._first_reader(budget_bytes, old_ms, old_later))
         readings, reads, unreadable = [], [], []
         for found, position in work:
             if budget_bytes <= 0:
@@ -227,8 +228,8 @@ class Transcripts:
             readings.append(reading)
         return readings, reads, unreadable
 
-    def _first_reader(self, budget_bytes: int, old_ms: int) -> Callable[..., ReadOutcome | None]:
-        brief_before_ms = old_ms if self._old_files >= BRIEF_AFTER else 0
+    def _first_reader(self, budget_bytes: int, old_ms: int, old_later: int = 0) -> Callable[..., ReadOutcome | None]:
+        brief_before_ms = old_ms if self._old_files + old_later >= BRIEF_AFTER else 0
         return functools.partial(read_first, budget_bytes=budget_bytes, redact=self._redact, brief_before_ms=brief_before_ms)
 
     def _leave_out(self, path: str, error: Exception) -> None:
