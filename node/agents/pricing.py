@@ -152,6 +152,7 @@ def _priced(total: ModelTotal, prices: Prices | None) -> tuple[int, bool]:
 PRICES = PriceTable(
     "2026-11-30",
     {
+        "claude-opus-5-6": Prices(4_000, 20_000, 200, 5_000, 8_000, 1_000_000),
         "claude-opus-5-5": Prices(4_000, 20_000, 200, 5_000, 8_000, None),
         "claude-opus-4-8": Prices(5_000, 25_000, 500, 6_250, None, None),
         "claude-opus-4-6": Prices(5_000, 25_000, 500, 6_250, 10_000, 200_000),

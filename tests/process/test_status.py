@@ -167,6 +167,7 @@ def test_terminals_a8_o_s10_every_moment_of_claude_code(fleet: Fleet):
     session = Session(fleet, "claude", "shop")
     session.shows("your_turn", status_source="hook")
     approved_in_the_terminal(session)
+    session.stays(cost_usd=bool)  # Rules on the cost need a price for the default model.
     words = ("your_turn", "working", "needs_you", "working", "your_turn")
     assert session.journal() == [("session.started", "your_turn"), *(("session.status", word) for word in words)]
     for moments in (denied_in_the_terminal, answered_from_the_other_machine, subagents_outlast_the_turn, the_api_is_down, asks_a_question):
