@@ -385,7 +385,7 @@ def _help_text() -> str:
         lines += wrapped(f"  {name:<10}{COMMANDS[name][1]}", columns, 12)
     more = " ".join(name for name in COMMANDS if name not in SHOWN)
     lines += ["", *wrapped(f"more: {more}", columns, 6), "", *wrapped(GLOBAL_HELP, columns)]
-    lines += ["options of a command: hivemesh COMMAND --help", *wrapped(f"manual: hivemesh help {' | '.join(PAGES)}", columns, 8)]
+    lines += ["options of a command: hivemesh COMMAND --help", "manual: hivemesh help PAGE", *wrapped(f"pages: {' '.join(PAGES)}", columns, 7)]
     return "\n".join(lines)
 
 

@@ -17,7 +17,7 @@ from node.cli.console import Console, shown
 SINCE = "24h"
 """Age of the oldest event that is printed without ``--since`` and ``--follow``."""
 _FIRST = ("at", "event", "session", "task")
-_DETAILS = ("node", "name", "attempt", "side", "decision", "because", "confidence", "took_ms", "digest")
+_DETAILS = ("node", "name", "attempt", "side", "decision", "because", "confidence", "took_ms", "since", "pid", "hooks_only", "what", "from_node")
 """Fields that only ``-v`` and ``--json`` print."""
 
 
