@@ -261,20 +261,19 @@ async def test_only_so_many_channels_wait_to_be_taken(linked: Factory) -> None:
     async with linked() as world:
         inbox = world.b.incoming(PURPOSES)
         refused = 0
-        channels = []
-        with trio.fail_after(DEADLINE_S):
+
+        async def open_one() -> None:
+            nonlocal refused
+            try:
+                await (await world.a.open_channel(world.b_id, PURPOSE, b"hello")).receive()
+            except Unreachable:
+                refused += 1
+
+        async with trio.open_nursery() as nursery:
             for _ in range(80):
-                try:
-                    channels.append(await world.a.open_channel(world.b_id, PURPOSE, b"hello"))
-                except Unreachable:
-                    refused += 1
-            await trio.sleep(0.2)
-            for channel in channels:
-                with trio.move_on_after(0.001):
-                    try:
-                        await channel.receive()
-                    except Unreachable:
-                        refused += 1
+                nursery.start_soon(open_one)
+            await until(lambda: refused + inbox.statistics().current_buffer_used >= 80)
+            nursery.cancel_scope.cancel()
         assert refused == 80 - 64
         assert inbox.statistics().current_buffer_used == 64
 
