@@ -13,9 +13,9 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.names import base32
 from node.hooks.event import HookEvent, HookReply
-from node.inbox.binding import call_digest, files_digest, text_before
 from node.inbox.call_text import CallText, call_text_untrusted
 from node.inbox.dialog import dialog_stands, locate, read_status
+from node.inbox.digests import call_digest, files_digest, text_before
 from node.inbox.item import Item, make_item
 from node.journal.journal import Journal
 from node.messages.inbox import PASS, PROPOSAL, THERE, SessionRequest

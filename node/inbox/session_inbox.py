@@ -15,7 +15,7 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.ports import Directory, Member
 from node.hooks.event import HookEvent, HookReply
-from node.inbox.answering import Answering, Rights
+from node.inbox.answer_handler import AnswerHandler, Rights
 from node.inbox.dialog import call_key, closes
 from node.inbox.item import Item
 from node.inbox.open_items import LIFE_MS, OpenItem, OpenItems
@@ -59,7 +59,7 @@ class SessionInbox:
         self._codex_wait_s = codex_wait_s
         self._call_ids: dict[int, str] = {}
         self._items = OpenItems(watcher, journal, claude_dirs, clock)
-        self._answering = Answering(self._items, directory, watcher, journal, rights)
+        self._answers = AnswerHandler(self._items, directory, watcher, journal, rights)
         self._upkeep = Upkeep(self._items, watcher, rights.session_answerers)
 
     def waiting(self) -> list[WaitingBody]:
@@ -143,7 +143,7 @@ class SessionInbox:
         if not event.complete:
             return HookReply("deny", "The call is too large to be shown to a person.")
         one = await self._items.read(event, PASS, self._items.now_ms() + LIFE_MS[PASS])
-        if reply := await self._answering.use_pass(one):
+        if reply := await self._answers.use_pass(one):
             return reply
         for other in self._items.of(one.session, PASS):
             if (other.bound, other.files) == (one.bound, one.files):
@@ -155,8 +155,8 @@ class SessionInbox:
         return HookReply("deny", f"It waits in the inbox as {one.short_id}. After a person has allowed it, exactly the same call passes once.")
 
     async def answer(self, answer: AnswerBody, answerer: Member) -> Answered | None:
-        """Check and apply an answer; see :meth:`node.inbox.answering.Answering.answer`."""
-        return await self._answering.answer(answer, answerer)
+        """Check and apply an answer; see :meth:`node.inbox.answer_handler.AnswerHandler.answer`."""
+        return await self._answers.answer(answer, answerer)
 
     async def run(self, records: WaitingRecords) -> None:
         """Keep the items current and published until cancelled."""

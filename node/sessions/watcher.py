@@ -22,8 +22,8 @@ from node.agents.pricing import PRICES
 from node.hooks.event import HookEvent
 from node.hooks.protocol import EVENTS
 from node.sessions.processes.codex_retries import latest_retries
+from node.sessions.processes.process_map import RunningSessions
 from node.sessions.processes.process_scan import BY_FOLDER, AgentProcess, AgentProcesses, ProcessLook
-from node.sessions.processes.running import RunningSessions
 from node.sessions.show import detail
 from node.sessions.status.file_status import Life
 from node.sessions.status.session_list import KEPT_MAX, Listing, Recalled

@@ -1,4 +1,4 @@
-"""What the real agents wrote, and damaged copies of it, from the files to the stored sessions."""
+"""Recorded transcripts of the real agents, and damaged copies of them, from the files to the stored sessions."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""``init`` and the hook rows of ``doctor``, on homes whose node is down or has never run."""
+"""``init`` and the hook rows of ``doctor`` (``node.cli.setup.hook_checks``), on homes whose node is down or has never run."""
 
 from __future__ import annotations
 

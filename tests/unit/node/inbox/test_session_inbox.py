@@ -20,9 +20,9 @@ from mesh.base.db import Database, StorageFull
 from mesh.base.errors import OurFault, Refused
 from node.control.caller import ProcessKey
 from node.hooks.event import HookEvent, HookReply
-from node.inbox.answering import PASS_MS
-from node.inbox.binding import HASHED_BYTES_MAX, files_digest
+from node.inbox.answer_handler import PASS_MS
 from node.inbox.dialog import closes, locate
+from node.inbox.digests import HASHED_BYTES_MAX, files_digest
 from node.inbox.exchange import fetch_whole, run_serving
 from node.inbox.open_items import SESSION_OPEN_MAX
 from node.inbox.session_inbox import SessionInbox

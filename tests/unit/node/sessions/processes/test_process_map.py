@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from node.agents.transcript import ProcessNote
+from node.sessions.processes.process_map import RunningSessions
 from node.sessions.processes.process_scan import AgentProcess, ProcessLook
-from node.sessions.processes.running import RunningSessions
 from node.sessions.processes.terminals import AgentTerminal
 from node.sessions.status.file_status import Life
 from tests.unit.node.sessions.status.test_fold import asking, ms

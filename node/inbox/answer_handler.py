@@ -43,7 +43,7 @@ class Rights(Protocol):
         ...
 
 
-class Answering:
+class AnswerHandler:
     """Takes the answers: one at a time for each item, and those for different items at the same time."""
 
     def __init__(self, items: OpenItems, directory: Directory, watcher: Watcher, journal: Journal, rights: Rights) -> None:
