@@ -29,7 +29,8 @@ from query.indexing.git_source import (
 )
 from query.indexing.never_indexed import format_of, is_denied, path_text_untrusted
 from query.indexing.secret_scan import has_secret, secret_ranges
-from query.search.index import IndexedFile, IndexMeta, index_path, write_index
+from query.indexing.writer import IndexedFile, write_index
+from query.search.index import IndexMeta, index_path
 from query.search.spans import FILE_SPANS_MAX, Range, Span, hidden_ranges, without
 
 SPANS_MAX = 200_000

@@ -5,8 +5,9 @@ import pytest
 
 from mesh.base.errors import Damaged, OurFault
 from mesh.base.readonly_db import ReadTooLong, WholeFile, write_whole
+from query.indexing.writer import IndexedFile, write_index
 from query.search import index as rooms
-from query.search.index import Index, IndexedFile, IndexMeta, NoIndex, index_path, write_index
+from query.search.index import Index, IndexMeta, NoIndex, index_path
 from query.search.question import question_untrusted
 from query.search.spans import Span
 

@@ -1,0 +1,39 @@
+"""``query ask``: searches an indexed project, and prints quotes."""
+
+from __future__ import annotations
+
+import argparse
+
+from node.cli.console import Console, shown
+
+
+def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Declare ``query ask`` and its arguments."""
+    ask = inner.add_parser("ask", help="search an indexed project, and print quotes")
+    ask.add_argument("project", metavar="PROJECT", help="name of an indexed project")
+    ask.add_argument("question", metavar='"Q"', help="the question, in quotes")
+    ask.add_argument("--limit", metavar="N", type=int, default=5, help="number of quotes, at most 20; default: 5")
+    ask.set_defaults(act=_ask)
+
+
+def _ask(arguments: argparse.Namespace, console: Console) -> int:
+    from query.indexing.ask_local import ask_local
+
+    again: list[str] = []
+    found = ask_local(console.home.index_dir, arguments.project, arguments.question, arguments.limit, on_stale=again.append)
+    if console.as_json:
+        console.json(found)
+        return 0
+    for answer in found["answers"]:
+        cited = answer["citation"]
+        console.line(f"{shown(cited['path'])}:{cited['lines'][0]}-{cited['lines'][1]}  {shown(answer['heading'] or '')}".rstrip())
+        for text in str(answer["text"]).splitlines():
+            console.line(f"    {shown(text)}".rstrip())
+        console.line()
+    if not found["answers"]:
+        console.note("the index has no answer to this question")
+    if found["stale"]:
+        console.note(f"the index is of commit {shown(found['index_commit'])[:12]}, but HEAD has changed. To update it: {shown(' '.join(again))}")
+    elif again:
+        console.note(f"the index is from an older version, which rarely finds Chinese, Japanese, Korean or Thai text. To update it: {shown(' '.join(again))}")
+    return 0

@@ -1,0 +1,21 @@
+"""``query``: indexes a project, searches the index, and answers outsiders.
+
+These commands run without a node, so outsiders never reach one.
+"""
+
+from __future__ import annotations
+
+import argparse
+
+from node.cli.query import ask, index, serve
+
+SUBCOMMANDS = (index, ask, serve)
+"""Modules of the subcommands, in the order of the help."""
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``query``."""
+    inner = parser.add_subparsers(required=True)
+    for module in SUBCOMMANDS:
+        module.add_to(inner)
+    inner.metavar = "|".join(inner.choices)
