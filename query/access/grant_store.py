@@ -262,7 +262,7 @@ class Register:
         row = _select_one(connection, grant)
         wall_ms = grants.believed_ms(now.wall_ms, _newest_ms(connection))
         proven = same(row.hash if row else self._decoy, grants.secret_hash(self._pepper, token.secret if token else ""))
-        reason = grants.fault(
+        reason = attempt.refusal or grants.fault(
             known=row is not None and token is not None,
             proven=proven,
             revoked=row is not None and row.revoked_ms is not None,
@@ -276,7 +276,7 @@ class Register:
         if reason or row is None:
             self._write_denial(connection, wall_ms, grant if proven else b"", attempt, reason or "unknown", remote)
             return Denied(reason or "unknown")
-        after = grants.charge(row.budget, wall_ms)
+        after = row.budget if attempt.is_free else grants.charge(row.budget, wall_ms)
         if isinstance(after, Wait):
             self._write_denial(connection, wall_ms, grant, attempt, after.reason, remote)
             return Denied(after.reason, after.retry_after_s)
@@ -285,8 +285,8 @@ class Register:
             "UPDATE permission SET day = ?, used = ?, due_us = ?, uses = uses + 1, last_ms = ? WHERE id = ?",
             (after.day, after.used, after.due_us, wall_ms, grant),
         )
-        self._write_row(connection, wall_ms, grant, row.project, "ask", "done", question=attempt.question, remote=remote)
-        return Permit(grant, after)
+        self._write_row(connection, wall_ms, grant, row.project, attempt.operation, "done", question=attempt.question, remote=remote)
+        return Permit(grant, after, row.project, row.scopes, row.expires_ms)
 
     def _write_denial(self, connection: Connection, wall_ms: int, grant: bytes, attempt: AccessAttempt, reason: str, remote: bytes) -> None:
         """Write a denied attempt to the audit log; only count it if its address or grant is denied too often."""
@@ -299,8 +299,8 @@ class Register:
         if isinstance(after, Wait):
             self._denials_unwritten += 1
             return
-        project = attempt.project[:64]
-        self._write_row(connection, wall_ms, grant, project, "ask", "denied", reason=reason, question=attempt.question, remote=remote)
+        project = (attempt.project or "")[:64]
+        self._write_row(connection, wall_ms, grant, project, attempt.operation, "denied", reason=reason, question=attempt.question, remote=remote)
 
     def _write_row(
         self, connection: Connection, wall_ms: int, grant: bytes, project: str, operation: str, outcome: str,
@@ -317,6 +317,10 @@ class Register:
         )  # fmt: skip
         connection.execute("INSERT INTO audit VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", values)
         connection.execute("DELETE FROM audit WHERE number <= ?", (row.number - AUDIT_ROWS_MAX,))
+
+    def cursor_mac(self, *parts: bytes) -> bytes:
+        """Return 16 bytes that authenticate the parts of a cursor; the same in all processes of this installation."""
+        return digest(*parts, size=16, key=derive(self._pepper, "cursor"))
 
     def audit_rows(self, limit: int) -> Sequence[audit.Row]:
         """List the newest rows of the audit log, newest first.

@@ -127,10 +127,15 @@ class Permit:
 
     Attributes:
         budget: The budget that is left.
+        number: Number of the request's row in the audit log.
     """
 
     grant: GrantId
     budget: Budget
+    project: str = ""
+    scopes: tuple[str, ...] = ()
+    expires_ms: int = 0
+    number: int = 0
 
     def as_json(self) -> dict[str, Any]:
         """Return the remaining budget as shown in the answer to a question."""
@@ -163,14 +168,20 @@ class AccessAttempt:
 
     Attributes:
         token: The parsed token, or None if the header contained no valid one.
-        project: The requested project, or empty.
-        scope: The scope that the request needs.
+        project: The requested project; None for that of the grant.
+        scope: The scope that the request needs; None if any will do.
         question: The question, for the audit log.
         remote: The client's address; only its keyed hash is stored in the audit log.
+        operation: Name of the operation, for the audit log.
+        is_free: The request reads nothing of the project, so it uses up neither the rate nor the daily budget.
+        refusal: Reason to refuse the request whatever its token, such as ``token_in_url``; or empty.
     """
 
     token: Token | None
-    project: str
-    scope: str
+    project: str | None
+    scope: str | None
     question: str
     remote: str
+    operation: str = "ask"
+    is_free: bool = False
+    refusal: str = ""

@@ -216,7 +216,7 @@ def believed_ms(wall_ms: int, newest_ms: int) -> int:
 
 
 def fault(
-    *, known: bool, proven: bool, revoked: bool, expired: bool, granted: tuple[str, tuple[str, ...]], wanted: tuple[str, str]
+    *, known: bool, proven: bool, revoked: bool, expired: bool, granted: tuple[str, tuple[str, ...]], wanted: tuple[str | None, str | None]
 ) -> str | None:
     """Check whether a grant allows a request; the reason is for the owner's audit log and is never sent to the outsider.
 
@@ -236,7 +236,7 @@ def fault(
         (not proven, "bad_secret"),
         (revoked, "revoked"),
         (expired, "expired"),
-        (granted[0] != wanted[0], "project"),
-        (wanted[1] not in granted[1], "scope"),
+        (wanted[0] not in (None, granted[0]), "project"),
+        (wanted[1] not in (None, *granted[1]), "scope"),
     )
     return next((word for holds, word in checks if holds), None)
