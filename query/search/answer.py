@@ -2,15 +2,83 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
-from query.search.index import IndexMeta, Quote
+from query.search.index import Index, IndexMeta
+from query.search.injection import is_suspicious
+from query.search.question import Question
+from query.search.quotes import Quote
 
 ANSWER_BYTES_MAX = 32 << 10
-"""Bytes of text quoted in one answer, as JSON; quotes beyond it are left out."""
+"""Bytes of one answer as JSON; quotes beyond it are left to the next page."""
+_LATE_BYTES = 32
+"""Room for the values that are set after an answer was measured."""
+
+
+def answer(
+    index: Index,
+    question: Question,
+    *,
+    began_s: float | None = None,
+    stale: bool | None = None,
+    budget: dict[str, Any] | None = None,
+    cursor_of: Callable[[int], str] | None = None,
+    bytes_max: int = ANSWER_BYTES_MAX,
+) -> dict[str, Any]:
+    """Search an index, and build the whole answer. Blocks.
+
+    Args:
+        index: The index of the project.
+        question: The question.
+        began_s: When the question arrived, on the monotonic clock; default: now.
+        stale: The repository has newer commits than the index; None if unknown.
+        budget: The rest of the grant's budget, or None.
+        cursor_of: Makes ``next_cursor`` from the offset of the next page; without it there is no cursor.
+        bytes_max: Size of the answer as JSON, also with blanks and ASCII escapes; at least 2 KiB. If not even the first
+            quote fits, it is shortened and its citation is that of the shorter text.
+
+    Raises:
+        ReadTooLong, Damaged, OurFault: See :meth:`query.search.index.Index.search`.
+    """
+    began_s = time.monotonic() if began_s is None else began_s
+    found = index.find(question)
+    answers = [cited(index.meta, quote) for quote in found.quotes]
+    topics = [topic_of(quote) for quote in found.nearest]
+    body: dict[str, Any] = {
+        "status": "ok", "answers": answers, "took_ms": 0, "index_commit": index.meta.commit, "stale": stale, "next_cursor": None,
+        "budget": budget, "topics": topics, "corrections": found.corrections, "untrusted": True,
+    }  # fmt: skip
+    first = found.quotes[0] if answers else None
+    while True:
+        if cursor_of is not None and (found.has_more or max(len(answers), 1) < len(found.quotes)):
+            body["next_cursor"] = cursor_of(question.offset + max(len(answers), 1))
+        if len(json.dumps(body)) + _LATE_BYTES <= bytes_max or not (answers or topics):
+            break
+        if len(answers) == 1 and first is not None and len(first.text) > 1:
+            first = _shortened(first)
+            answers[0] = cited(index.meta, first) | {"truncated": True}
+        else:
+            (answers or topics).pop()
+    return body | {"status": "ok" if answers else "no_answer", "took_ms": round((time.monotonic() - began_s) * 1000, 1)}
+
+
+def topic_of(quote: Quote) -> dict[str, Any]:
+    """Return the JSON form of a span that is only pointed to."""
+    return {"id": quote.id, "heading": quote.heading, "path": quote.path, "line": quote.lines[0]}
+
+
+def _shortened(quote: Quote) -> Quote:
+    """Drop a quarter to a half of a quote's text, at the end of a sentence or line if there is one."""
+    low, high = len(quote.text) // 2, len(quote.text) * 3 // 4
+    end = max(quote.text.rfind(mark, low, high) for mark in (". ", "\n", "\u3002")) + 1
+    text = quote.text[: end or high].rstrip()
+    raw, line, start = text.encode(), quote.lines[0], quote.bytes[0]
+    digest = hashlib.sha256(raw).hexdigest()
+    return quote._replace(text=text, lines=(line, line + text.count("\n")), bytes=(start, start + len(raw)), sha256=digest)
 
 
 def envelope(
@@ -34,7 +102,7 @@ def envelope(
         room -= len(json.dumps(quote.text, ensure_ascii=False).encode())
         if room < 0:
             break
-        answers.append(_cited(meta, quote))
+        answers.append(cited(meta, quote))
     return {
         "status": "ok" if answers else "no_answer",
         "answers": answers,
@@ -46,12 +114,17 @@ def envelope(
     }
 
 
-def _cited(meta: IndexMeta, quote: Quote) -> dict[str, Any]:
+def cited(meta: IndexMeta, quote: Quote) -> dict[str, Any]:
+    """Return the JSON form of a quote."""
     return {
+        "id": quote.id,
         "text": quote.text,
         "heading": quote.heading,
         "kind": quote.kind,
         "score": quote.score,
+        "untrusted": True,
+        "suspicious": is_suspicious(f"{quote.heading}\n{quote.text}"),
+        "truncated": False,
         "citation": {
             "project": meta.project,
             "commit": meta.commit,

@@ -8,21 +8,23 @@ meanwhile. The file contains only text that may be quoted, no whole source files
 from __future__ import annotations
 
 import itertools
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Protocol, TypeVar
 
 from mesh.base.db import Connection
 from mesh.base.errors import Damaged, Refused
 from mesh.base.readonly_db import WholeFile
 from query.search.question import Question
+from query.search.quotes import TRAIL_MARK as TRAIL_MARK
+from query.search.quotes import Quote as Quote
+from query.search.quotes import read_quotes
 from query.search.rank import FIELD_WEIGHTS, SpanContext, claim, order, rarity, scale, word_borders
+from query.search.terms import TERMS_VERSION as TERMS_VERSION
 
 FORMAT = 1
 """Version of the schema; an index with another one must be built again."""
-TERMS_VERSION = 2
-"""Version of the search terms in an index, which :func:`query.search.question.indexed` makes. An older index still
-answers, but version 1 has no bigrams, so it hardly finds Chinese, Japanese, Korean or Thai text."""
 CANDIDATES_MAX = 200
 """Best matching spans of each search term that are ranked; further ones are ignored."""
 PAIRS_MAX = 8
@@ -33,7 +35,7 @@ SEARCH_MS_MAX = 1_000
 """Time of one search, in milliseconds; a longer one is stopped and the question refused."""
 FILE_SUFFIX = ".db"
 
-TRAIL_MARK = "\n"
+T = TypeVar("T")
 _WEIGHTS = ", ".join(str(weight) for weight in FIELD_WEIGHTS)
 
 
@@ -62,18 +64,36 @@ class IndexMeta:
     is_current: bool = True
 
 
-class Quote(NamedTuple):
-    """A search result: verbatim text with all fields of its citation."""
+class Reranker(Protocol):
+    """Second stage of a search, which may reorder the spans, add some and drop some."""
 
-    score: float
-    text: str
-    heading: str
-    kind: str
-    path: str
-    blob: str
-    lines: tuple[int, int]
-    bytes: tuple[int, int]
-    sha256: str
+    def rerank(
+        self, connection: Connection, question: Question, lexical: Sequence[tuple[int, float]], is_answer: bool
+    ) -> Sequence[tuple[int, float]]:
+        """Return the final order as row ids of the table ``span`` with scores, best first; empty for ``no_answer``.
+
+        Args:
+            connection: The index file.
+            question: The question; added spans must be of its ``kinds``.
+            lexical: The order by words, in the form of the result.
+            is_answer: The best of these spans cover enough of the question's words.
+        """
+
+
+class Found(NamedTuple):
+    """Result of a search.
+
+    Attributes:
+        quotes: The page of quotes that the question asks for, best first.
+        has_more: Further quotes follow this page.
+        nearest: Without an answer, the spans that came closest.
+        corrections: The project's word for each word of the question that was taken for a typing error.
+    """
+
+    quotes: list[Quote]
+    has_more: bool
+    nearest: list[Quote]
+    corrections: dict[str, str]
 
 
 def index_path(folder: Path, project: str) -> Path:
@@ -91,13 +111,15 @@ class Index:
 
     Args:
         path: The index file.
+        reranker: Second stage of each search, if any.
 
     Raises:
         NoIndex: The file does not exist.
         Damaged: The file is damaged or has another schema version.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, reranker: Reranker | None = None) -> None:
+        self._reranker = reranker
         if not path.is_file():
             raise NoIndex("this project has no index on this machine", reason="no_index", hint="create it: hivemesh query index PATH")
         self._file = WholeFile(path)
@@ -124,7 +146,23 @@ class Index:
             ReadTooLong: The search took longer than SEARCH_MS_MAX.
             Damaged, OurFault: The file cannot be read.
         """
-        return self._file.read(lambda connection: _search(connection, self.meta.spans, question), time_ms_max=SEARCH_MS_MAX)
+        return self.find(question).quotes
+
+    def find(self, question: Question) -> Found:
+        """Search like :meth:`search`, and also return what an answer says beside its quotes."""
+        return self.read(lambda connection: self._find(connection, question))
+
+    def read(self, work: Callable[[Connection], T]) -> T:
+        """Run SELECT statements on the file, with the time limit and the errors of :meth:`search`."""
+        return self._file.read(work, time_ms_max=SEARCH_MS_MAX)
+
+    def _find(self, connection: Connection, question: Question) -> Found:
+        ranked: Sequence[tuple[int, float]] = _search(connection, self.meta.spans, question)
+        if self._reranker is not None:
+            ranked = self._reranker.rerank(connection, question, ranked, bool(ranked))
+        quotes = [quote for quote in read_quotes(connection, ranked) if not question.kinds or quote.kind in question.kinds]
+        end = question.offset + question.limit
+        return Found(quotes[question.offset : end], len(quotes) > end, [], {})
 
 
 def _select_meta(connection: Connection) -> dict[str, str]:
@@ -138,7 +176,7 @@ def _read_meta(values: dict[str, str], path: Path) -> IndexMeta:
     return IndexMeta(values["project"], values["commit"], values["repository"], int(values["spans"]), values.get("terms") == str(TERMS_VERSION))
 
 
-def _search(connection: Connection, spans: int, question: Question) -> list[Quote]:
+def _search(connection: Connection, spans: int, question: Question) -> list[tuple[int, float]]:
     scores: dict[int, dict[int, float]] = {}
     holdings = []
     for number, term in enumerate(question.terms):
@@ -156,8 +194,7 @@ def _search(connection: Connection, spans: int, question: Question) -> list[Quot
     for first, second in itertools.pairwise(question.terms[: PAIRS_MAX + 1]):
         for span, score in _best(connection, spans, f'NEAR("{first.word}" "{second.word}", {PAIR_DISTANCE})')[1]:
             bonus[span] = bonus.get(span, 0.0) + score
-    chosen = order(scores, bonus, weights, claims, lambda span: _place(connection, span), question.limit)
-    return [_quote(connection, span, score) for span, score in chosen]
+    return order(scores, bonus, weights, claims, lambda span: _place(connection, span), 40)
 
 
 def _best(connection: Connection, spans: int, expression: str) -> tuple[int, list[tuple[int, float]]]:
@@ -178,12 +215,3 @@ def _count(connection: Connection, expression: str) -> int:
 def _place(connection: Connection, span: int) -> SpanContext:
     blob, heading, weight = next(iter(connection.execute("SELECT blob, heading, prior FROM span WHERE id = ?", (span,))))
     return SpanContext((blob, heading), weight)
-
-
-def _quote(connection: Connection, span: int, score: float) -> Quote:
-    statement = (
-        "SELECT text, heading, trail, kind, path, sha, l0, l1, b0, b1, sha256 FROM span JOIN blob ON blob.id = span.blob WHERE span.id = ?"
-    )
-    text, heading, trail, kind, path, sha, l0, l1, b0, b1, digest = next(iter(connection.execute(statement, (span,))))
-    names = [*trail.split(TRAIL_MARK), heading] if kind == "section" else [heading]
-    return Quote(score, text, " > ".join(name for name in names if name), kind, path, sha, (l0, l1), (b0, b1), digest.hex())

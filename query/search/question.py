@@ -25,6 +25,8 @@ TERM_CHARS_MAX = 64
 LIMIT_DEFAULT = 5
 LIMIT_MAX = 20
 """Answers that one question can ask for; a higher ``limit`` is refused."""
+KINDS = ("section", "docstring", "signature", "fact")
+"""Kinds of spans that a question can be limited to."""
 
 _WORD = re.compile(r"[^\W_]+")
 _HUMP = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+")
@@ -74,11 +76,15 @@ class Question:
         text: The question as asked, with invalid characters replaced.
         terms: The search terms, at most TERMS_MAX; empty if the text contains no word.
         limit: Number of answers wanted, 1 to LIMIT_MAX.
+        kinds: Kinds of spans wanted, in the order of KINDS; empty for all.
+        offset: Number of best answers to skip, for a further page.
     """
 
     text: str
     terms: tuple[Term, ...]
     limit: int
+    kinds: tuple[str, ...] = ()
+    offset: int = 0
 
 
 def parse_untrusted(body: bytes) -> Question:
@@ -106,18 +112,20 @@ def parse_untrusted(body: bytes) -> Question:
     return question_untrusted(value.get("question"), value.get("limit", LIMIT_DEFAULT))
 
 
-def question_untrusted(text: object, limit: object = LIMIT_DEFAULT) -> Question:
+def question_untrusted(text: object, limit: object = LIMIT_DEFAULT, kinds: object = None, offset: int = 0) -> Question:
     """Validate a question and its limit, and extract the search terms.
 
     Args:
         text: The question; must be a text of 1 to QUESTION_BYTES_MAX bytes that is not blank.
         limit: Number of answers; must be 1 to LIMIT_MAX.
+        kinds: A list of KINDS; None or an empty list for all.
+        offset: Number of best answers to skip; from a verified cursor.
 
     Returns:
         The question.
 
     Raises:
-        BadQuestion: The text or the limit is invalid.
+        BadQuestion: The text, the limit or a kind is invalid.
     """
     if type(text) is not str:
         raise BadQuestion("question must be a text", reason="no_question")
@@ -128,7 +136,10 @@ def question_untrusted(text: object, limit: object = LIMIT_DEFAULT) -> Question:
         raise BadQuestion("the question is empty", reason="no_question")
     if type(limit) is not int or not 1 <= limit <= LIMIT_MAX:
         raise BadQuestion(f"limit must be a whole number from 1 to {LIMIT_MAX}", reason="bad_limit")
-    return Question(clean, terms_of(clean), limit)
+    kinds = () if kinds is None else kinds
+    if not isinstance(kinds, (list, tuple)) or any(kind not in KINDS for kind in kinds):
+        raise BadQuestion(f"kinds must be a list of: {', '.join(KINDS)}", reason="bad_kinds")
+    return Question(clean, terms_of(clean), limit, tuple(kind for kind in KINDS if kind in kinds), offset)
 
 
 def terms_of(text: str) -> tuple[Term, ...]:

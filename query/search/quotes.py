@@ -1,0 +1,68 @@
+"""Quotes: spans as they are read from an index, with their citations and public ids."""
+
+from __future__ import annotations
+
+import re
+import zlib
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from mesh.base.db import Connection
+
+TRAIL_MARK = "\n"
+"""Separator of the headings in the column ``trail``."""
+
+_ID = re.compile(r"([0-9a-f]{12})[0-9a-f]{8}-([0-9]{1,10})")
+
+
+class Quote(NamedTuple):
+    """A search result: verbatim text with all fields of its citation."""
+
+    score: float
+    text: str
+    heading: str
+    kind: str
+    path: str
+    blob: str
+    lines: tuple[int, int]
+    bytes: tuple[int, int]
+    sha256: str
+
+    @property
+    def id(self) -> str:
+        """The public id, see :func:`span_id`."""
+        return span_id(self.path, self.blob, self.bytes[0])
+
+
+def span_id(path: str, blob: str, start: int) -> str:
+    """Return the public id of a span; it stays valid through updates of the index until the span's file changes."""
+    return f"{blob[:12]}{zlib.crc32(path.encode()):08x}-{start}"
+
+
+def full_heading(kind: str, trail: str, heading: str) -> str:
+    """Join the heading of a section with those above it; the name of a symbol is complete by itself."""
+    return " > ".join(name for name in (*trail.split(TRAIL_MARK), heading) if name) if kind == "section" else heading
+
+
+def read_quotes(connection: Connection, scored: Sequence[tuple[int, float]]) -> list[Quote]:
+    """Read spans in the given order; each is given as its row id and the score that its quote gets."""
+    statement = f"""
+        SELECT span.id, text, heading, trail, kind, path, sha, l0, l1, b0, b1, sha256
+        FROM span JOIN blob ON blob.id = span.blob WHERE span.id IN ({", ".join("?" * len(scored))})"""
+    scores = dict(scored)
+    found = {
+        row: Quote(round(scores[row], 4), text, full_heading(kind, trail, heading), kind, path, sha, (l0, l1), (b0, b1), digest.hex())
+        for row, text, heading, trail, kind, path, sha, l0, l1, b0, b1, digest in connection.execute(statement, [row for row, _ in scored])
+    }
+    return [found[row] for row in scores]
+
+
+def find_quote(connection: Connection, wanted: str) -> Quote | None:
+    """Read the span that has a public id; None for every other text."""
+    parts = _ID.fullmatch(wanted)
+    if parts is None:
+        return None
+    start = int(parts[2])
+    statement = "SELECT span.id, path, sha FROM blob CROSS JOIN span ON blob.id = span.blob WHERE substr(sha, 1, 12) = ? AND b0 = ?"
+    rows = [row for row, path, sha in connection.execute(statement, (parts[1], start)) if span_id(path, sha, start) == wanted]
+    return read_quotes(connection, [(rows[0], 0.0)])[0] if rows else None
