@@ -1,0 +1,73 @@
+"""Staleness of an index, for processes that may not read its repository.
+
+The sandbox of the outsiders' server allows ``stat``. So a process that may run git stores a stamp beside the index: the
+commit of HEAD, and the state of the files in which git keeps it. While those are unchanged, so is HEAD.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from query.search.index import IndexMeta
+
+STAMP_BYTES_MAX = 64 << 10
+"""Bytes read of a stamp; a longer one counts as missing."""
+
+
+class Stamp(NamedTuple):
+    """Record of a repository's HEAD.
+
+    Attributes:
+        repository: Folder of the repository.
+        commit: Hex id of HEAD's commit; empty on a branch without commits.
+        files: The result of :func:`file_states` for the files that hold HEAD, from before the commit was read.
+    """
+
+    repository: str
+    commit: str
+    files: dict[str, str]
+
+
+def stamp_path(index_dir: Path, project: str) -> Path:
+    """Return the path of a project's stamp."""
+    return index_dir / f"{project}.head"
+
+
+def file_states(paths: Iterable[str | Path]) -> dict[str, str]:
+    """Return for each file a text that changes when it is written or replaced; empty for a missing one."""
+    states = {}
+    for path in paths:
+        try:
+            found = os.stat(path)
+            states[str(path)] = f"{found.st_ino}:{found.st_mtime_ns}:{found.st_size}"
+        except (OSError, ValueError):
+            states[str(path)] = ""
+    return states
+
+
+def read_stamp(index_dir: Path, project: str) -> Stamp | None:
+    """Read a project's stamp; None if it is missing or damaged."""
+    try:
+        with stamp_path(index_dir, project).open("rb", buffering=0) as file:
+            stamp = Stamp(*json.loads(file.read(STAMP_BYTES_MAX)))
+    except (OSError, ValueError, TypeError, RecursionError):
+        return None
+    return stamp if isinstance(stamp.files, dict) else None
+
+
+def is_stale(index_dir: Path, meta: IndexMeta) -> bool | None:
+    """Return whether HEAD has left the commit of an index, without opening a file of the repository.
+
+    Returns:
+        False only if HEAD is that commit. True also if the repository is gone, and from the moment at which git
+        rewrites HEAD's files until the node or a command renews the stamp. None without a stamp.
+    """
+    stamp = read_stamp(index_dir, meta.project)
+    if stamp is None or stamp.repository != meta.repository:
+        return None if os.path.isdir(meta.repository) else True
+    return stamp.commit != meta.commit or file_states(stamp.files) != stamp.files
