@@ -60,7 +60,7 @@ def answer(
             break
         if len(answers) == 1 and first is not None and len(first.text) > 1:
             first = _shortened(first)
-            answers[0] = cited(index.meta, first) | {"truncated": True}
+            answers[0] = cited(index.meta, first) | {"id": answers[0]["id"], "truncated": True}
         else:
             (answers or topics).pop()
     return body | {"status": "ok" if answers else "no_answer", "took_ms": round((time.monotonic() - began_s) * 1000, 1)}

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
-import zlib
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -12,7 +12,7 @@ from mesh.base.db import Connection
 TRAIL_MARK = "\n"
 """Separator of the headings in the column ``trail``."""
 
-_ID = re.compile(r"([0-9a-f]{12})[0-9a-f]{8}-([0-9]{1,10})")
+_ID = re.compile(r"[0-9a-f]{24}")
 
 
 class Quote(NamedTuple):
@@ -31,12 +31,12 @@ class Quote(NamedTuple):
     @property
     def id(self) -> str:
         """The public id, see :func:`span_id`."""
-        return span_id(self.path, self.blob, self.bytes[0])
+        return span_id(self.path, self.blob, self.bytes[0], self.sha256)
 
 
-def span_id(path: str, blob: str, start: int) -> str:
-    """Return the public id of a span; it stays valid through updates of the index until the span's file changes."""
-    return f"{blob[:12]}{zlib.crc32(path.encode()):08x}-{start}"
+def span_id(path: str, blob: str, start: int, sha256: str) -> str:
+    """Return the public id of a span: valid until its file changes, and not to be guessed without knowing its text."""
+    return blob[:8] + hashlib.sha256(f"{path}\0{start}\0{sha256}".encode()).hexdigest()[:16]
 
 
 def full_heading(kind: str, trail: str, heading: str) -> str:
@@ -59,10 +59,9 @@ def read_quotes(connection: Connection, scored: Sequence[tuple[int, float]]) -> 
 
 def find_quote(connection: Connection, wanted: str) -> Quote | None:
     """Read the span that has a public id; None for every other text."""
-    parts = _ID.fullmatch(wanted)
-    if parts is None:
+    if not _ID.fullmatch(wanted):
         return None
-    start = int(parts[2])
-    statement = "SELECT span.id, path, sha FROM blob CROSS JOIN span ON blob.id = span.blob WHERE substr(sha, 1, 12) = ? AND b0 = ?"
-    rows = [row for row, path, sha in connection.execute(statement, (parts[1], start)) if span_id(path, sha, start) == wanted]
+    statement = "SELECT span.id, path, sha, b0, sha256 FROM blob CROSS JOIN span ON blob.id = span.blob WHERE substr(sha, 1, 8) = ?"
+    spans = connection.execute(statement, (wanted[:8],))
+    rows = [row for row, path, sha, start, digest in spans if span_id(path, sha, start, digest.hex()) == wanted]
     return read_quotes(connection, [(rows[0], 0.0)])[0] if rows else None
