@@ -15,9 +15,11 @@ from quart import Response, request
 from quart_trio import QuartTrio
 from werkzeug.exceptions import HTTPException
 
+from query.search.question import BadQuestion
 from query.server.refusals import RefusalLog
 from query.server.request_filter import BODY_BYTES_MAX, CLOSE_HEADER, REFUSED_PATH
-from query.server.service import Answered, InvalidQuestion, NotFound, QueryService, TryLater
+from query.server.routes import parse_json_untrusted
+from query.server.service import Answered, Client, InvalidQuestion, NotFound, QueryService, TryLater
 
 ANSWER_TIME_S = 15
 """Time to send an answer, in seconds; a slower one is abandoned."""
@@ -50,8 +52,13 @@ def make_app(service: QueryService, refusals: RefusalLog) -> QuartTrio:
             return not_found()
         body = await request.get_data()
         assert isinstance(body, bytes)
-        is_json = request.mimetype == "application/json"
-        outcome = await service.ask_untrusted(request.headers.get("authorization"), project, body, request.remote_addr or "", is_json=is_json)
+        arguments: object = InvalidQuestion("the header Content-Type must be application/json", 415)
+        if request.mimetype == "application/json":
+            try:
+                arguments = parse_json_untrusted(body)
+            except BadQuestion as error:
+                arguments = InvalidQuestion(error.message)
+        outcome = await service.run_untrusted(Client(request.headers.get("authorization"), request.remote_addr or ""), project, "ask", arguments)
         if isinstance(outcome, NotFound) and outcome.reason:
             refusals.add(outcome.reason)
         response = _respond(outcome)

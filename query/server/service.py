@@ -1,44 +1,60 @@
-"""Query service: answers outsiders' questions and counts each against its grant.
+"""Query service: the one place where an outsider's request is authorised, charged and run.
 
-Every request takes the same steps: parse the token and the question, authorise and count it, search, cite. Outsiders
-cannot tell a wrong token from a wrong project. Only the holder of a valid token learns why a question is malformed.
+Outsiders cannot tell a wrong token from a wrong project. Only the holder of a valid token learns why a request is
+malformed.
 """
 
 from __future__ import annotations
 
-import logging
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
-from typing import Any
+from weakref import WeakValueDictionary
 
 import trio
 
 from mesh.base.clock import Now
-from mesh.base.errors import MeshError, Refused
+from mesh.base.errors import MeshError
 from mesh.base.readonly_db import ReadTooLong
 from query.access.grant_store import Register
-from query.access.grants import AccessAttempt, Denied
-from query.access.token import SCOPE_QUERY, open_untrusted
-from query.search.answer import envelope
-from query.search.index import Index, IndexMeta, NoIndex, Quote, index_path
-from query.search.question import BadQuestion, Question, parse_untrusted
+from query.access.grants import AccessAttempt, Permit
+from query.access.token import open_untrusted
+from query.search.answer import ANSWER_BYTES_MAX
+from query.search.browse import NotIndexed
+from query.search.index import Reranker
+from query.search.question import QUESTION_BYTES_MAX, BadQuestion
+from query.server.indexes import Indexes
+from query.server.operations import OPERATIONS, Caller, Result, describe_grant
 
-_LOG = logging.getLogger(__name__)
 SEARCHES_MAX = 4
-"""Searches that run at one time; further ones wait."""
+"""Searches that run at one time, each for another grant; further ones wait."""
 SEARCH_WAIT_S = 3.0
 """Time that a question waits for a free search, in seconds; then the token's holder gets a 429 and has to retry."""
-IDLE_INDEXES_MAX = 8
-"""Open index files kept for further questions; beyond it the least recently used is closed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Client:
+    """The sender of a request.
+
+    Attributes:
+        authorization: The Authorization header, or None.
+        remote: The client's address.
+        refusal: Reason to refuse the request whatever its token, such as ``token_in_url``; or empty.
+    """
+
+    authorization: str | None = field(repr=False)
+    remote: str
+    refusal: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Answered:
-    """The question was processed; the body may contain the status ``no_answer``."""
+    """The operation was run; the body may contain the status ``no_answer``. ``scopes`` are those of the grant."""
 
-    body: dict[str, Any]
+    body: Result
+    scopes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,136 +64,122 @@ class NotFound:
     Attributes:
         fault: This server's error, for its log; None if the request was at fault.
         reason: Reason for the owner's log, if the request was at fault.
+        is_proven: The token allows the request, but the index, document or span is missing.
     """
 
     fault: MeshError | None = None
     reason: str = ""
+    is_proven: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class TryLater:
-    """The holder of a valid token has to wait this many seconds."""
+    """The holder of a valid token has to wait this many seconds; ``message`` is the reason."""
 
     retry_after_s: int
+    message: str = "the server is busy"
 
 
 @dataclass(frozen=True, slots=True)
 class InvalidQuestion:
-    """The holder of a valid token sent a malformed question; ``message`` is the reason, ``status`` the HTTP status."""
+    """The holder of a valid token sent a malformed request; ``message`` is the reason, ``status`` the HTTP status."""
 
     message: str
     status: int = 400
 
 
-_State = tuple[str, int, int, int, int]
-"""A project and the identity of its index file: device, inode, modification time, size."""
-
 Outcome = Answered | NotFound | TryLater | InvalidQuestion
 
 
 class QueryService:
-    """Answers outsiders' questions.
+    """Answers outsiders' requests.
 
     Args:
-        register: The grants database.
-        index_dir: Folder of the index files; a replaced file is used from the next question on.
+        meter: The grants database.
+        index_dir: Folder of the index files; a replaced file is used from the next request on.
         clock: Reads the time.
+        reranker: Second stage of each search, if any.
     """
 
-    def __init__(self, register: Register, index_dir: Path, clock: Callable[[], Now]) -> None:
-        self._register = register
-        self._index_dir = index_dir
+    def __init__(self, meter: Register, index_dir: Path, clock: Callable[[], Now], reranker: Reranker | None = None) -> None:
+        self._meter = meter
+        self._indexes = Indexes(index_dir, reranker)
         self._clock = clock
         self._slots = trio.CapacityLimiter(SEARCHES_MAX)
-        self._idle: list[tuple[_State, Index]] = []
+        self._turns: WeakValueDictionary[bytes, trio.Lock] = WeakValueDictionary()
 
     def close(self) -> None:
         """Close all index files."""
-        for _, index in self._idle:
-            index.close()
-        self._idle.clear()
+        self._indexes.close()
 
-    async def ask_untrusted(self, authorization: str | None, project: str, body: bytes, remote: str, *, is_json: bool = True) -> Outcome:
-        """Answer one request.
+    async def admit_untrusted(self, client: Client, project: str | None, operation: str) -> Permit | NotFound | TryLater:
+        """Authorise a request that reads nothing of the project: any scope will do, and it is not charged.
 
         Args:
-            authorization: The Authorization header, or None.
-            project: The project's name from the URL.
-            body: The request body, at most BODY_BYTES_MAX of the request filter.
-            remote: The client's address.
-            is_json: The request declares its body as JSON.
+            client: The sender.
+            project: The requested project; None for that of the grant.
+            operation: Name of the request in the audit log.
+        """
+        token = open_untrusted(client.authorization)
+        return await self._authorise(AccessAttempt(token, project, None, "", client.remote, operation, True, client.refusal))
+
+    async def run_untrusted(self, client: Client, project: str | None, name: str, arguments: object, *, bytes_max: int = ANSWER_BYTES_MAX) -> Outcome:
+        """Authorise, charge and run one operation.
+
+        Args:
+            client: The sender.
+            project: The requested project; None for that of the grant.
+            name: A key of OPERATIONS.
+            arguments: Any decoded JSON; or, if the request could not be decoded, the InvalidQuestion for a valid token.
+            bytes_max: Size of the result as JSON.
 
         Returns:
-            The outcome to send. Without a valid token, every failure gives the same one.
+            The outcome to send. Without a valid token, every failure gives NotFound.
 
-        If cancelled: the question may have been counted; a running search ends within its own time limit.
+        If cancelled: the request may have been charged; a running search ends within its own time limit.
         """
-        began_s = time.monotonic()
-        question: Question | BadQuestion
+        began_s, operation, token = time.monotonic(), OPERATIONS[name], open_untrusted(client.authorization)
+        permit = await self._authorise(
+            AccessAttempt(token, project, operation.scope or None, _subject(arguments), client.remote, name, operation.is_free, client.refusal)
+        )
+        if not isinstance(permit, Permit):
+            return permit
+        if isinstance(arguments, InvalidQuestion):
+            return arguments
         try:
-            question = parse_untrusted(body)
-        except BadQuestion as error:
-            question = error
-        text = question.text if isinstance(question, Question) else ""
-        attempt = AccessAttempt(open_untrusted(authorization), project, SCOPE_QUERY, text, remote)
-        try:
-            permit = await self._register.authorise_and_charge_untrusted(attempt, self._clock())
-            if isinstance(permit, Denied):
-                if permit.retry_after_s is not None:
-                    return TryLater(permit.retry_after_s)
-                return NotFound(reason=permit.reason if attempt.token else "no_token")
-            if not is_json:
-                return InvalidQuestion("the header Content-Type must be application/json", status=415)
-            if isinstance(question, BadQuestion):
-                return InvalidQuestion(question.message)
-            found = await self._search(project, question)
-        except ReadTooLong as error:
+            if operation.read is None:
+                operation.check(arguments)
+                return Answered(describe_grant(permit), permit.scopes)
+            caller = Caller(bytes_max, permit, self._meter.cursor_mac, began_s)
+            body = await self._read(permit.grant, partial(self._indexes.run_untrusted, permit.project, name, arguments, caller))
+        except (BadQuestion, ReadTooLong) as error:
             return InvalidQuestion(error.message)
         except MeshError as error:
+            return NotFound(None if isinstance(error, NotIndexed) else error, is_proven=True)
+        return TryLater(1) if body is None else Answered(body, permit.scopes)
+
+    async def _authorise(self, attempt: AccessAttempt) -> Permit | NotFound | TryLater:
+        try:
+            verdict = await self._meter.authorise_and_charge_untrusted(attempt, self._clock())
+        except MeshError as error:
             return NotFound(error)
-        if found is None:
-            return TryLater(1)
-        meta, quotes = found
-        return Answered(envelope(meta, quotes, began_s, stale=None, budget=permit.as_json()))
+        if isinstance(verdict, Permit):
+            return verdict
+        if verdict.retry_after_s is None:
+            return NotFound(reason=attempt.refusal or (verdict.reason if attempt.token else "no_token"))
+        period = "today" if verdict.reason == "budget" else "this minute"
+        return TryLater(verdict.retry_after_s, f"this token has used up its requests for {period}")
 
-    async def _search(self, project: str, question: Question) -> tuple[IndexMeta, list[Quote]] | None:
-        """Search in a worker thread; None if no search slot became free in time."""
-        with trio.move_on_after(SEARCH_WAIT_S) as waiting:
-            await self._slots.acquire()
-        if waiting.cancelled_caught:
-            return None
-        try:
-            state, index = self._open_index(project)
-            try:
-                quotes = await trio.to_thread.run_sync(index.search, question)
-            except BaseException:
-                index.close()
-                raise
-            self._keep_index(state, index)
-            return index.meta, quotes
-        finally:
-            self._slots.release()
+    async def _read(self, grant: bytes, work: Callable[[], Result]) -> Result | None:
+        """Read in a worker thread, one for each grant, so that no grant keeps others waiting; None if its turn did not come in time."""
+        with trio.move_on_after(SEARCH_WAIT_S):
+            async with self._turns.setdefault(grant, trio.Lock()):
+                return await trio.to_thread.run_sync(work, limiter=self._slots)
+        return None
 
-    def _open_index(self, project: str) -> tuple[_State, Index]:
-        """Take an open index whose file has not been replaced, or open the current file."""
-        path = index_path(self._index_dir, project)
-        try:
-            now = path.stat()
-        except OSError:
-            raise NoIndex("this project has no index on this machine", reason="no_index") from None
-        state = (project, now.st_dev, now.st_ino, now.st_mtime_ns, now.st_size)
-        for at in range(len(self._idle) - 1, -1, -1):
-            if self._idle[at][0] == state:
-                return self._idle.pop(at)
-        index = Index(path)
-        if index.meta.project != project:
-            index.close()
-            raise Refused(f"the index file {path.name} belongs to the project {index.meta.project}", reason="renamed")
-        if not index.meta.is_current:
-            _LOG.warning("an older version built the index of %s, so it hardly finds Chinese, Japanese, Korean or Thai: build it again", project)
-        return state, index
 
-    def _keep_index(self, state: _State, index: Index) -> None:
-        self._idle.append((state, index))
-        if len(self._idle) > IDLE_INDEXES_MAX:
-            self._idle.pop(0)[1].close()
+def _subject(arguments: object) -> str:
+    """Return the question, path or id among any arguments, for the audit log."""
+    given = arguments if isinstance(arguments, dict) else {}
+    text = given.get("question") or given.get("path") or given.get("id")
+    return text[:QUESTION_BYTES_MAX].encode(errors="replace").decode() if isinstance(text, str) else ""

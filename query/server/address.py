@@ -1,0 +1,66 @@
+"""Public address of the outsiders' server, which it records at its start so that ``access grant`` can print working commands."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+from typing import NamedTuple
+
+from mesh.base.errors import OurFault
+
+FOLDER = "serve"
+"""Folder for the address and the self-signed certificate, beside the grants database."""
+
+
+class PublicAddress(NamedTuple):
+    """The address at which outsiders reach the server; all but ``url`` are None unless its certificate is self-signed.
+
+    Attributes:
+        url: Scheme, host and port, without a final slash.
+        fingerprint: SHA-256 of the certificate in hex, as a browser shows it.
+        pin: Hash of the public key, as curl's ``--pinnedpubkey`` takes it.
+        certificate: Path of the certificate's PEM file.
+    """
+
+    url: str
+    fingerprint: str | None = None
+    pin: str | None = None
+    certificate: str | None = None
+
+    def page(self, project: str) -> str:
+        """Return the link to a project's page; the fingerprint is in the fragment, which browsers do not send."""
+        return f"{self.url}/p/{project}" + (f"#sha256={self.fingerprint}" if self.fingerprint else "")
+
+
+def read_address(data_dir: Path) -> PublicAddress | None:
+    """Read the address of the server that started last; None if there was none, or the record is damaged."""
+    try:
+        stored = json.loads((data_dir / FOLDER / "address.json").read_bytes())
+        address = PublicAddress(*(stored[name] for name in PublicAddress._fields))
+    except (OSError, ValueError, TypeError, KeyError, RecursionError):
+        return None
+    return address if address.url and all(value is None or isinstance(value, str) for value in address) else None
+
+
+def write_address(data_dir: Path, address: PublicAddress) -> None:
+    """Record the address; errors are those of :func:`replace_file`."""
+    replace_file(data_dir / FOLDER / "address.json", json.dumps(address._asdict()).encode())
+
+
+def replace_file(path: Path, content: bytes) -> None:
+    """Write a file of FOLDER atomically, readable only by its owner.
+
+    Raises:
+        OurFault: It cannot be written.
+    """
+    aside = path.with_name(f"{path.name}.{os.getpid()}")
+    try:
+        path.parent.mkdir(mode=0o700, exist_ok=True)
+        with os.fdopen(os.open(aside, os.O_CREAT | os.O_TRUNC | os.O_WRONLY, 0o600), "wb") as file:
+            file.write(content)
+            file.flush()
+            os.fsync(file.fileno())
+        os.replace(aside, path)
+    except OSError as error:
+        raise OurFault(f"{path} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk") from error

@@ -1,0 +1,99 @@
+"""Pool of open index files, on which operations run. A replaced or removed file counts from the next operation on."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from pathlib import Path
+
+from mesh.base.errors import Damaged
+from mesh.base.names import project_name
+from query.search.index import Index, NoIndex, Reranker, index_path
+from query.search.question import BadQuestion
+from query.search.stale import is_stale
+from query.server.operations import OPERATIONS, Call, Caller, Result
+
+IDLE_INDEXES_MAX = 8
+"""Open index files kept for further operations; beyond it the least recently used is closed."""
+
+_LOG = logging.getLogger(__name__)
+_Version = tuple[int, ...]
+"""Identity of an index file: device, inode, modification time, size. Empty for a missing file."""
+
+
+class Indexes:
+    """The indexes of one folder; safe for use by several threads. It checks no token.
+
+    Args:
+        folder: Folder of the index files.
+        reranker: Second stage of each search, if any.
+    """
+
+    def __init__(self, folder: Path, reranker: Reranker | None = None) -> None:
+        self._folder = folder
+        self._reranker = reranker
+        self._lock = threading.Lock()
+        self._idle: list[tuple[_Version, Index]] = []
+
+    def close(self) -> None:
+        """Close all index files that are not in use."""
+        with self._lock:
+            while self._idle:
+                self._idle.pop()[1].close()
+
+    def run_untrusted(self, project: str, name: str, arguments: object, caller: Caller) -> Result:
+        """Run one operation. Blocks.
+
+        Args:
+            project: A project that the caller may read.
+            name: Name of the operation.
+            arguments: Any decoded JSON.
+            caller: The party that asks.
+
+        Raises:
+            BadQuestion: The operation or an argument is invalid.
+            NoIndex, NotIndexed: The project has no index, or the index has no such document or span.
+            ReadTooLong, Damaged, OurFault: The index could not be read.
+            Usage: ``project`` is not a project name.
+        """
+        operation = OPERATIONS.get(name)
+        if operation is None or operation.read is None:
+            raise BadQuestion("there is no such operation on an index", reason="bad_operation")
+        checked = operation.check(arguments)
+        version, index = self._take(project_name(project))
+        try:
+            return operation.read(Call(index, is_stale(self._folder, index.meta), checked, caller))
+        finally:
+            with self._lock:
+                self._idle.append((version, index))
+                if len(self._idle) > IDLE_INDEXES_MAX:
+                    self._idle.pop(0)[1].close()
+
+    def _take(self, project: str) -> tuple[_Version, Index]:
+        """Take an open index whose file has not been replaced, or open the current file."""
+        path = index_path(self._folder, project)
+        version = _version_of(path)
+        with self._lock:
+            for entry in self._idle[::-1]:
+                if entry[1].meta.project == project:
+                    self._idle.remove(entry)
+                    if entry[0] == version:
+                        return entry
+                    entry[1].close()
+        if not version:
+            raise NoIndex("this project has no index on this machine", reason="no_index", hint="create it: hivemesh query index PATH")
+        index = Index(path, self._reranker)
+        if index.meta.project != project:
+            index.close()
+            raise Damaged(f"the index file {path.name} belongs to another project", path=str(path), hint="build it again: hivemesh query index PATH")
+        if not index.meta.is_current:
+            _LOG.warning("an older version built the index of %s, so it finds less: build it again", project)
+        return version, index
+
+
+def _version_of(path: Path) -> _Version:
+    try:
+        found = path.stat()
+    except OSError:
+        return ()
+    return found.st_dev, found.st_ino, found.st_mtime_ns, found.st_size
