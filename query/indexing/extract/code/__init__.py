@@ -1,0 +1,1 @@
+"""Extractors for source code: docstrings, doc comments and public signatures, never bodies."""

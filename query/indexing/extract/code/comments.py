@@ -1,0 +1,86 @@
+"""Text of doc comments and docstrings: paragraphs, headings, licence headers and tags that hide a symbol."""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections.abc import Iterator
+
+from query.search.spans import Outline, Range, gather, heading_text
+
+_LINE = re.compile(rb"[ \t]*+(?://[/!]?|/\*[*!]?|\*(?=\s)|#:|[rR]?\"\"\")?([^\n]*)\n?")
+_TITLE = re.compile(rb" ?(#{1,6}) +(\S.*)|\s*+<[hH]([1-6])[^>]{0,200}>(.{1,400}?)</[hH].*")
+_UNDERLINE = re.compile(rb"={3,}|-{3,}|~{3,}")
+_FENCE = re.compile(rb"`{3,}+(?!.*`)|~{3,}")
+_TAG = re.compile(r"<[^<>]*>|`")
+_OLD_GO_TITLE = re.compile(rb"//\r?\n// ([A-Z][A-Za-z0-9 ,'()-]{1,60}[A-Za-z0-9])\r?\n//\r?\n// \S")
+_LICENCE = re.compile(
+    rb"copyright:?\s{1,9}(?:\(c\)|\xc2\xa9|\d{4}|the\b)|\(c\) \d{4}|spdx-license-identifier|@license|all rights reserved|mit licensed"
+    rb"|licensed (?:under|to) the|permission is hereby granted|general public license|redistribution and use in|disclaims copyright"
+    rb"|this source code (?:is|form is) (?:governed|licensed|subject)"
+)
+_HIDDEN = re.compile(rb"[*/!][ \t]{0,9}[@\\](?:private|internal|ignore|hidden|hide|(?:api|access) private)\b")
+_WORD = re.compile(rb"[A-Za-z\x80-\xff]{2}")
+LICENCE_PROBE_BYTES = 1_200
+"""Bytes at the start of a comment in which a licence notice makes it a licence header."""
+
+
+def is_noise(data: bytes, comment: Range) -> bool:
+    """Return whether a comment is a licence header, or a rule without words."""
+    start, end = comment
+    return not _WORD.search(data, start, end) or bool(_LICENCE.search(data[start : min(end, start + LICENCE_PROBE_BYTES)].lower()))
+
+
+def hides(data: bytes, comment: Range) -> bool:
+    """Return whether a doc comment declares its symbol private, by a tag such as ``@internal``."""
+    return _HIDDEN.search(data, *comment) is not None
+
+
+def sections(data: bytes, whole: Range, *, titled: bool) -> Iterator[tuple[tuple[str, ...], Range]]:
+    """Split long documentation at paragraphs; a fenced example stays in one piece if it fits a span.
+
+    Args:
+        data: Content of the file.
+        whole: The documentation, with its comment markers.
+        titled: Split at headings too: those of Markdown, reStructuredText, Go and HTML.
+
+    Yields:
+        The headings above a piece, outermost first, and the piece.
+    """
+    outline = Outline()
+    titles: tuple[str, ...] = ()
+    edges, has_text = [whole[0]], False
+    for start, title in _paragraphs(data, whole):
+        if title and titled:
+            if has_text:
+                yield from ((titles, piece) for piece in gather(data, itertools.pairwise([*edges, start])))
+            outline.enter(title[0], heading_text(_TAG.sub("", title[1].decode(errors="ignore"))))
+            titles, edges, has_text = (*outline.trail, outline.heading), [start], False
+        else:
+            if has_text:
+                edges.append(start)
+            has_text = title is None
+    yield from ((titles, piece) for piece in gather(data, itertools.pairwise([*edges, whole[1]])))
+
+
+def _paragraphs(data: bytes, whole: Range) -> Iterator[tuple[int, tuple[int, bytes] | None]]:
+    """List the start of each paragraph and heading; a heading comes with its level and text."""
+    fence, fresh, underlined = b"", True, False
+    for line, following in itertools.pairwise(_LINE.finditer(data, *whole)):
+        words = line[1].strip()
+        if fence:
+            fence = b"" if words.startswith(fence) else fence
+        elif not words or underlined:
+            fresh, underlined = True, False
+        elif found := _TITLE.match(line[1]):
+            yield line.start(), (len(found[1]), found[2].rstrip(b"# \r")) if found[1] else (int(found[3]), found[4])
+            fresh = True
+        elif fresh and _UNDERLINE.fullmatch(rule := following[1].strip()) and len(rule) >= len(words):
+            yield line.start(), (b"=-~".index(rule[0]) + 1, words)
+            underlined = True
+        else:
+            if fresh:
+                old = _OLD_GO_TITLE.search(data, max(whole[0], line.start() - 4), min(whole[1], following.end() + 4))
+                yield line.start(), (1, old[1]) if old else None
+            opening = _FENCE.match(words)
+            fence, fresh = opening[0] if opening else b"", False

@@ -1,0 +1,95 @@
+"""Symbols, the result of every language's reader, and their conversion to spans."""
+
+from __future__ import annotations
+
+import enum
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+
+from query.indexing.extract.code.comments import sections
+from query.search.spans import FILE_SPANS_MAX, HEADING_CHARS_MAX, SPAN_BYTES_GOAL, SPAN_BYTES_MAX, TRAIL_MAX, Range, Span, cut, heading_text
+
+NESTING_MAX = 12
+"""Depth of nested classes, modules and conditions that is read; deeper declarations are left out."""
+SPANS_READ_MAX = 2 * FILE_SPANS_MAX
+"""Spans after which a file is read no further; more than the index keeps, so that its report shows the loss."""
+
+Name = tuple[str, ...]
+"""Parts of a qualified name, outermost first; empty for the file itself."""
+
+_PUNCTUATION = re.compile(rb"[\s{(,;]*")
+_CLOSING = re.compile(rb"[\s,;]*\}")
+
+
+class Unparsable(ValueError):
+    """Raised by a reader for a file of which nothing can be quoted safely."""
+
+
+class Bare(enum.Enum):
+    """Treatment of a symbol that has no documentation."""
+
+    QUOTED = enum.auto()
+    """Its signature is a span."""
+    LISTED = enum.auto()
+    """It extends the span of its type if it directly follows that span: fields and enum members."""
+    DROPPED = enum.auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Symbol:
+    """One public declaration, or documentation that stands alone.
+
+    Attributes:
+        name: The qualified name.
+        head: The signature, without body or initialiser.
+        doc: The documentation, before or after the signature.
+        bare: Its treatment if ``doc`` is None.
+    """
+
+    name: Name
+    head: Range | None
+    doc: Range | None
+    bare: Bare = Bare.QUOTED
+
+
+def spans_of(data: bytes, symbols: Iterable[Symbol], separator: str) -> list[Span]:
+    """Convert symbols to spans; no byte outside their ranges is quoted, except white space and punctuation."""
+    spans: list[Span] = []
+    owner: Name | None = None
+    for symbol in symbols:
+        if symbol.doc or symbol.bare is Bare.QUOTED:
+            spans.extend(_spans(data, symbol, separator))
+            owner = symbol.name
+        elif symbol.bare is Bare.LISTED and symbol.head and spans and owner == symbol.name[:-1]:
+            spans[-1] = _extended(data, spans[-1], symbol.head)
+        if len(spans) > SPANS_READ_MAX:
+            break
+    return sorted(spans[:SPANS_READ_MAX], key=lambda span: span.start)
+
+
+def _extended(data: bytes, span: Span, member: Range) -> Span:
+    closing = _CLOSING.match(data, member[1])
+    end = closing.end() if closing else member[1]
+    return replace(span, end=end) if end - span.start <= SPAN_BYTES_MAX and _PUNCTUATION.fullmatch(data, span.end, member[0]) else span
+
+
+def _spans(data: bytes, symbol: Symbol, separator: str) -> Iterator[Span]:
+    name = [part if len(part) < 80 and part.isascii() and part.isidentifier() else heading_text(part) for part in symbol.name[-NESTING_MAX:]]
+    heading, trail = separator.join(name)[:HEADING_CHARS_MAX], tuple(name[:-1])[-TRAIL_MAX:]
+    head, doc = symbol.head, symbol.doc
+    whole = doc
+    if head and doc:
+        first, second = sorted((head, doc))
+        if _PUNCTUATION.fullmatch(data, first[1], second[0]):
+            head, whole = None, (first[0], second[1])
+    if head:
+        yield from (Span("signature", heading, trail, *piece) for piece in cut(data, *head))
+    if not doc or not whole:
+        return
+    if whole[1] - whole[0] <= SPAN_BYTES_GOAL // (1 if symbol.head else 4):
+        yield from (Span("docstring", heading, trail, *piece) for piece in cut(data, *whole))
+        return
+    for titles, piece in sections(data, whole, titled=symbol.head is None):
+        path = (*trail, heading, *titles) if heading or not titles else titles
+        yield Span("docstring", path[-1], path[:-1][-TRAIL_MAX:], *piece)
