@@ -13,14 +13,19 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     ask.add_argument("project", metavar="PROJECT", help="name of an indexed project")
     ask.add_argument("question", metavar='"Q"', help="the question, in quotes")
     ask.add_argument("--limit", metavar="N", type=int, default=5, help="number of quotes, at most 20; default: 5")
+    ask.add_argument("--node", metavar="NODE", help="ask the index on this machine: yours, or that of a person who shares the project")
     ask.set_defaults(act=_ask)
 
 
 def _ask(arguments: argparse.Namespace, console: Console) -> int:
+    from node.cli.query.ask_node import ask_node
     from query.indexing.ask_local import ask_local
 
     again: list[str] = []
-    found = ask_local(console.home.index_dir, arguments.project, arguments.question, arguments.limit, on_stale=again.append)
+    if arguments.node is not None:
+        found = ask_node(arguments, console)
+    else:
+        found = ask_local(console.home.index_dir, arguments.project, arguments.question, arguments.limit, on_stale=again.append)
     if console.as_json:
         console.json(found)
         return 0
@@ -32,7 +37,7 @@ def _ask(arguments: argparse.Namespace, console: Console) -> int:
         console.line()
     if not found["answers"]:
         console.note("the index has no answer to this question")
-    if found["stale"]:
+    if found["stale"] and again:
         console.note(f"the index is of commit {shown(found['index_commit'])[:12]}, but HEAD has changed. To update it: {shown(' '.join(again))}")
     elif again:
         console.note(f"the index is from an older version, which rarely finds Chinese, Japanese, Korean or Thai text. To update it: {shown(' '.join(again))}")
