@@ -20,7 +20,7 @@ class NotIndexed(Refused):
 def list_documents(connection: Connection, offset: int, count: int) -> list[dict[str, Any]]:
     """List documents as topics, each with its first heading: prose before code, upper folders first, README first."""
     statement = """
-        SELECT path, sha, kind, trail, heading, b0, l0, spans
+        SELECT path, sha, sha256, kind, trail, heading, b0, l0, spans
         FROM (SELECT id, min(b0), count(*) AS spans FROM span GROUP BY blob) AS first
         JOIN span ON span.id = first.id JOIN blob ON blob.id = span.blob
         ORDER BY kind != 'section', length(path) - length(replace(path, '/', '')), path NOT LIKE 'readme%', path LIMIT ? OFFSET ?"""
@@ -34,7 +34,7 @@ def list_headings(connection: Connection, path: str, offset: int, count: int) ->
         NotIndexed: There is no such document.
     """
     statement = """
-        SELECT path, sha, kind, trail, heading, min(b0) AS start, l0, count(*) FROM span JOIN blob ON blob.id = span.blob
+        SELECT path, sha, sha256, kind, trail, heading, min(b0) AS start, l0, count(*) FROM span JOIN blob ON blob.id = span.blob
         WHERE span.blob = ? GROUP BY trail, heading ORDER BY start LIMIT ? OFFSET ?"""
     return [_topic(*row) for row in connection.execute(statement, (_find_document(connection, path), count, offset))]
 
@@ -65,5 +65,6 @@ def _find_document(connection: Connection, path: str) -> int:
     return int(found)
 
 
-def _topic(path: str, blob: str, kind: str, trail: str, heading: str, start: int, line: int, spans: int) -> dict[str, Any]:
-    return {"id": span_id(path, blob, start), "heading": full_heading(kind, trail, heading), "path": path, "line": line, "spans": spans}
+def _topic(path: str, blob: str, digest: bytes, kind: str, trail: str, heading: str, start: int, line: int, spans: int) -> dict[str, Any]:
+    first = span_id(path, blob, start, digest.hex())
+    return {"id": first, "heading": full_heading(kind, trail, heading), "path": path, "line": line, "spans": spans}
