@@ -14,7 +14,11 @@ _REASONS = {
     "malformed": "it is not a valid HTTP/1.1 request",
     "too_large": "it is too large",
     "header": "the header {} is not allowed",
-    "host": "its Host header names {}; to allow the name of your proxy: hivemesh query serve --allowed-host {}",
+    "host": "its Host header names {}; to allow the name of your proxy: hivemesh query serve --host-name {}",
+    "origin": "its form comes from {}; to allow the name of your proxy: hivemesh query serve --host-name {}",
+    "tls": "its TLS handshake failed; the client may use http://, or not trust the certificate",
+    "token_in_url": "a token is in its URL, where logs keep it; replace that token: hivemesh access rotate",
+    "token_in_body": "a token is in its body; it belongs only in the header Authorization",
     "route": "its method or path does not exist; questions go by POST to /v1/projects/PROJECT/ask",
     "no_token": "it has no valid token",
     "unknown": "its token belongs to no grant",
@@ -22,7 +26,7 @@ _REASONS = {
     "revoked": "its grant is revoked",
     "expired": "its grant has expired",
     "project": "its grant is for another project",
-    "scope": "its grant does not allow questions",
+    "scope": "its grant lacks the scope",
     "held": "all grants are suspended, because the databases were restored from a backup",
 }
 
@@ -47,4 +51,4 @@ class RefusalLog:
             return
         self._logged_s[reason] = now_s
         count = self._counts.pop(reason)
-        _LOG.warning("%s refused: %s", "a request was" if count == 1 else f"{count} requests were", _REASONS[reason].replace("{}", detail))
+        _LOG.warning("%s refused: %s", "a request was" if count == 1 else f"{count} requests were", _REASONS.get(reason, reason).replace("{}", detail))

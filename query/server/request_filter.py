@@ -2,7 +2,7 @@
 
 It reads a whole request, checks it against a short list of allowed parts and builds a new request from those parts.
 Anything else is replaced by one fixed request that gets the same 404 as every other refusal: an upgrade, another
-protocol, two lengths, a chunked body, folded headers or ones that end in a bare newline, a foreign Host, any Origin, or
+protocol, two lengths, a chunked body, folded headers or ones that end in a bare newline, a foreign Host or Origin, or
 too much data. So the HTTP library never parses such input; one of its bugs ends the whole process on data that follows
 an upgrade request (docs/decisions/0009-request-filter.md).
 """
@@ -35,15 +35,15 @@ would reveal the difference."""
 
 _REQUEST_LINE = re.compile(rb"([A-Z]{1,16}) (/[\x21-\x7e]*) HTTP/1\.([01])\Z")
 _HEADER = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]{1,128}):[ \t]*([\x20-\x7e\t\x80-\xff]*)\Z")
-_TARGET = re.compile(rb"/(?:[A-Za-z0-9._~-]+/)*[A-Za-z0-9._~-]*(?:\?[\x21-\x7e]*)?\Z")
+_DOCUMENT = rb"/v1/projects/[a-z0-9._-]+/docs/[^?#]+"
+"""The only path that may have escapes and punctuation, because it ends in a file's name."""
+_TARGET = re.compile(rb"(?:" + _DOCUMENT + rb"|/(?:[A-Za-z0-9._~-]+/)*[A-Za-z0-9._~-]*)(?:\?[\x21-\x7e]*)?\Z")
 _LENGTH = re.compile(rb"[0-9]{1,5}\Z")
 _HOST = re.compile(r"(?P<name>\[[0-9a-fA-F:.]{2,45}\]|[A-Za-z0-9._-]{1,253})(?::[0-9]{1,5})?\Z")
 
-_KEPT = (b"authorization", b"content-type")
-_ONCE = frozenset((b"host", b"content-length", b"authorization", b"content-type", b"connection"))
-_REFUSED_HEADERS = frozenset(
-    (b"origin", b"upgrade", b"http2-settings", b"transfer-encoding", b"content-encoding", b"te", b"trailer")
-)
+_KEPT = (b"authorization", b"content-type", b"mcp-protocol-version", b"mcp-method", b"mcp-name")
+_ONCE = frozenset((b"host", b"origin", b"content-length", b"connection", *_KEPT))
+_REFUSED_HEADERS = frozenset((b"upgrade", b"http2-settings", b"transfer-encoding", b"content-encoding", b"trailer"))
 _LOOPBACK = ("localhost", "127.0.0.1", "[::1]")
 
 
@@ -55,11 +55,13 @@ class Hosts:
         names: Lower-case names, and addresses with or without brackets.
         any_address: Every IP address is allowed, because the server listens on all interfaces; other names are not.
         is_loopback: The server can be reached only from this machine.
+        public: The names that the owner gave.
     """
 
     names: frozenset[str]
     any_address: bool = False
     is_loopback: bool = True
+    public: frozenset[str] = frozenset()
 
     def allow(self, header: str) -> bool:
         """Return whether a Host header is allowed; its port does not matter."""
@@ -90,7 +92,7 @@ def hosts_of(bound: str, names: Iterable[str] = ()) -> Hosts:
     shown = f"[{address}]" if ":" in address else address
     wildcard = _is_address(address) and ipaddress.ip_address(address).is_unspecified
     loopback = address == "localhost" or (_is_address(address) and ipaddress.ip_address(address).is_loopback)
-    return Hosts(frozenset((*_LOOPBACK, shown.lower(), *allowed)), wildcard, loopback)
+    return Hosts(frozenset((*_LOOPBACK, shown.lower(), *allowed)), wildcard, loopback, frozenset(allowed))
 
 
 def _is_address(name: str) -> bool:
@@ -119,7 +121,7 @@ class Rejected:
     """The input is not a valid request; nothing else on the connection is read.
 
     Attributes:
-        reason: Reason for the owner's log: ``malformed``, ``too_large``, ``header`` or ``host``.
+        reason: Reason for the owner's log: ``malformed``, ``too_large``, ``header``, ``host`` or ``origin``.
         detail: Name of the refused header or host, without control characters.
     """
 
@@ -180,6 +182,8 @@ def _read_head(head: bytes, hosts: Hosts) -> _Head | Rejected:
     host = headers.get(b"host", b"").decode("latin-1")
     if not hosts.allow(host):
         return Rejected("host", host.rpartition(":")[0] or host) if _HOST.match(host) else Rejected()
+    if b"origin" in headers and (rejected := _check_origin(first, headers, hosts)):
+        return rejected
     connection = headers.get(b"connection", b"keep-alive").lower()
     length = headers.get(b"content-length", b"0")
     if connection not in (b"keep-alive", b"close"):
@@ -195,6 +199,16 @@ def _read_head(head: bytes, hosts: Hosts) -> _Head | Rejected:
         parts.append(b"content-length: " + str(int(length)).encode())
     parts += [name + b": " + headers[name] for name in _KEPT if name in headers]
     return _Head(b"\r\n".join(parts) + b"\r\n\r\n", int(length))
+
+
+def _check_origin(request_line: bytes, headers: dict[bytes, bytes], hosts: Hosts) -> Rejected | None:
+    """Allow an Origin only for the page's own form: it equals Host, or is a public name, because nginx replaces Host."""
+    scheme, _, authority = headers[b"origin"].lower().partition(b"://")
+    found = _HOST.match(authority.decode("latin-1"))
+    is_own_form = request_line.startswith(b"POST /p/") and headers.get(b"sec-fetch-site", b"same-origin") in (b"same-origin", b"none")
+    if not found or scheme not in (b"http", b"https") or not is_own_form:
+        return Rejected("header", "origin")
+    return None if authority == headers[b"host"].lower() or found["name"].rstrip(".") in hosts.public else Rejected("origin", found["name"])
 
 
 def _headers(lines: list[bytes]) -> dict[bytes, bytes] | Rejected:

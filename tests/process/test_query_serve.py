@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import hashlib
 import http.client
 import json
@@ -10,92 +9,21 @@ import os
 import signal
 import socket
 import subprocess
-import sys
 import threading
 import time
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import OurFault
-from mesh.base.names import base32
-from query.access.grant_store import Register
 from query.indexing.indexer import index_repository
-from query.server.serve import CONNECTIONS_MAX, run_serve
-
-SERVER = """
-import sys
-from pathlib import Path
+from query.server.connections import CONNECTIONS_MAX
+from query.server.endpoint import EndpointOptions
 from query.server.serve import run_serve
-run_serve(Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3], on_ready=lambda address: print(address, flush=True), allowed_hosts=["docs.example.test"])
-"""
+from tests.fakes.query_server import PATH, request, running
+
 GUIDE = "# Guide\n\n## Boiling water\n\nTo boil water, press the red lever.\n\n## Cleaning\n\nDescale with vinegar every month.\n"
-PATH = "/v1/projects/kettle/ask"
-ROOT = Path(__file__).resolve().parents[2]
-
-
-@dataclass
-class Server:
-    process: subprocess.Popen[str]
-    port: int
-    home: Path
-    register: Register
-    repository: Path
-
-    def grant(self, **changes) -> tuple[str, str]:
-        values = {"life_s": 3600, "rate_per_min": 6000, "per_day": 100_000, "now": read_clock(), **changes}
-        project = values.pop("project", "kettle")
-        row, token = self.register.grant(project, values.pop("scopes", ["query"]), **values)
-        return base32(row.grant), token
-
-    def connect(self) -> socket.socket:
-        return socket.create_connection(("127.0.0.1", self.port), timeout=10)
-
-    def exchange(self, data: bytes) -> bytes:
-        """Send bytes and read to the end; the Date header is taken out."""
-        with self.connect() as peer:
-            with contextlib.suppress(OSError):
-                peer.sendall(data)
-            received = b""
-            with contextlib.suppress(ConnectionResetError):
-                while piece := peer.recv(65536):
-                    received += piece
-        head, mark, body = received.partition(b"\r\n\r\n")
-        return b"\r\n".join(line for line in head.split(b"\r\n") if not line.lower().startswith(b"date:")) + mark + body
-
-    def ask(self, token: str | None, body: object, path: str = PATH, **headers: str) -> tuple[int, dict[str, str], bytes]:
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=15)
-        values = {"content-type": "application/json", **({"authorization": f"Bearer {token}"} if token else {}), **headers}
-        try:
-            connection.request("POST", path, body if isinstance(body, bytes) else json.dumps(body), values)
-            response = connection.getresponse()
-            return response.status, {name.lower(): value for name, value in response.getheaders()}, response.read()
-        finally:
-            connection.close()
-
-    def is_alive(self) -> bool:
-        return self.process.poll() is None and self.exchange(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").startswith(b"HTTP/1.1 404")
-
-
-@contextlib.contextmanager
-def running(home: Path, repository: Path):
-    with (home / "stderr").open("w") as errors:
-        process = subprocess.Popen(
-            [sys.executable, "-W", "error", "-c", SERVER, str(home / "index"), str(home / "grants.db"), "127.0.0.1:0"],
-            stdout=subprocess.PIPE, stderr=errors, text=True, cwd=ROOT,
-        )  # fmt: skip
-    register = Register(home / "grants.db")
-    try:
-        line = process.stdout.readline()
-        assert line.startswith("http://127.0.0.1:"), (home / "stderr").read_text()
-        yield Server(process, int(line.rsplit(":", 1)[1]), home, register, repository)
-    finally:
-        register.close()
-        process.kill()
-        process.wait()
-        process.stdout.close()
 
 
 @pytest.fixture(scope="module")
@@ -114,19 +42,19 @@ def server(tmp_path_factory, repository):
     home = tmp_path_factory.mktemp("home")
     index_repository(repository, "kettle", home / "index")
     index_repository(repository, "pot", home / "index")
-    with running(home, repository) as started:
+    with running(home, "--allowed-host", "docs.example.test") as started:
         yield started
         assert started.process.poll() is None
         assert "Traceback" not in (home / "stderr").read_text()
 
 
-def test_a_cited_answer_checks_against_a_clone(server):
+def test_a_cited_answer_checks_against_a_clone(server, repository):
     _, token = server.grant()
     status, headers, body = server.ask(token, {"question": "how do I boil water?", "limit": 1})
     answer = json.loads(body)
     assert (status, answer["status"]) == (200, "ok")
     citation = answer["answers"][0]["citation"]
-    blob = subprocess.run(["git", "-C", str(server.repository), "cat-file", "blob", citation["blob"]], capture_output=True, check=True).stdout
+    blob = subprocess.run(["git", "-C", str(repository), "cat-file", "blob", citation["blob"]], capture_output=True, check=True).stdout
     low, high = citation["bytes"]
     assert hashlib.sha256(blob[low:high]).hexdigest() == citation["sha256"]
     assert blob[low:high].decode() == answer["answers"][0]["text"]
@@ -134,7 +62,7 @@ def test_a_cited_answer_checks_against_a_clone(server):
     assert answer["budget"]["used"] == 1
 
 
-def test_a_revoked_grant_is_refused_at_the_next_request_on_the_same_connection(server):
+def test_attack_22_a_revoked_grant_is_refused_at_the_next_request_on_the_same_connection(server):
     """O-R1 for single questions."""
     grant, token = server.grant()
     connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=15)
@@ -147,12 +75,6 @@ def test_a_revoked_grant_is_refused_at_the_next_request_on_the_same_connection(s
     connection.request("POST", PATH, '{"question":"boil"}', headers)
     assert connection.getresponse().status == 404
     connection.close()
-
-
-def request(token: str = "", path: str = PATH, body: bytes = b'{"question":"boil"}', *, method: str = "POST", extra: str = "", host: str = "localhost") -> bytes:
-    bearer = f"Authorization: Bearer {token}\r\n" if token else ""
-    head = f"{method} {path} HTTP/1.1\r\nHost: {host}\r\n{bearer}Content-Type: application/json\r\n{extra}Content-Length: {len(body)}\r\n\r\n"
-    return head.encode() + body
 
 
 def test_every_failure_is_the_same_bytes(server):
@@ -174,7 +96,7 @@ def test_every_failure_is_the_same_bytes(server):
         "options": request(token, method="OPTIONS"), "origin": request(token, extra="Origin: http://evil.test\r\n"), "null origin": request(token, extra="Origin: null\r\n"),
         "own origin": request(token, extra="Origin: http://localhost\r\n"), "host": request(token, host="evil.test"), "no json before auth": request("x", body=b"{"),
         "close": request(extra="Connection: close\r\n"), "two tokens": request(token, extra="Authorization: Bearer x\r\n"), "chunked": request(token, extra="Transfer-Encoding: chunked\r\n"),
-        "packed": request(token, extra="Content-Encoding: gzip\r\n"), "big": request(token, body=b"x" * 20_000), "claudectl": request(token, "/api/v1/project/kettle/query"),
+        "packed": request(token, extra="Content-Encoding: gzip\r\n"), "big": request(token, body=b"x" * 20_000), "claudectl": request(token, "/api/v1/project/pot/query"),
         "text": request(revoked).replace(b"application/json", b"text/plain"), "head too long": request(token, extra="X: " + "a" * 17_000 + "\r\n"),
         "target too long": request(token, "/" + "a" * 3000), "bare newline": request(token).replace(b"\r\n", b"\n"), "old": request().replace(b"HTTP/1.1", b"HTTP/1.0"),
     }  # fmt: skip
@@ -204,7 +126,7 @@ def test_a_proven_token_learns_what_to_mend_and_when_to_come_again(server):
 
 
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1:{port}", "[::1]:{port}"])
-def test_names_of_this_machine_are_answered(server, host):
+def test_o_q6_names_of_this_machine_are_answered(server, host):
     """O-Q6."""
     _, token = server.grant()
     answer = server.exchange(request(token, host=host.format(port=server.port), extra="Connection: close\r\n"))
@@ -223,7 +145,7 @@ def test_the_owner_reads_why_requests_were_refused(server):
     server.exchange(request(token, host="other.example.test"))
     server.exchange(request(token, "/v1/projects/pot/ask"))
     said = (server.home / "stderr").read_text()
-    assert "to allow the name of your proxy: hivemesh query serve --allowed-host " in said
+    assert "to allow the name of your proxy: hivemesh query serve --host-name " in said
     assert "its grant is for another project" in said
 
 
@@ -243,6 +165,7 @@ UPGRADE = b"GET /any HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\nConnec
 RUDE = {
     "upgrade and a byte": UPGRADE + b"\r\nx", "upgrade with a body": UPGRADE + b"Content-Length: 3\r\n\r\nabc", "upgrade and a frame": UPGRADE + b"\r\n\x81\x83\0\0\0\0abc",
     "upgrade alone": UPGRADE + b"\r\n", "upgrade of the route": UPGRADE.replace(b"/any", PATH.encode()) + b"\r\nx", "bad key": UPGRADE.replace(b"AAAA", b"!") + b"\r\n",
+    "version 99": UPGRADE.replace(b"Version: 13", b"Version: 99") + b"\r\n",
     "h2c": b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABkAAQCAAAAAAIAAAAA\r\n\r\n",
     "h2": b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\x04\0\0\0\0\0", "tls": b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03" + b"\0" * 64, "noise": bytes(range(256)) * 40,
     "no host": b"GET / HTTP/1.1\r\n\r\n", "bad chunk": b"POST / HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\nZZ\r\n",
@@ -254,7 +177,7 @@ RUDE = {
 
 
 @pytest.mark.parametrize("name", sorted(RUDE))
-def test_a_rude_client_ends_only_its_own_connection(server, name):
+def test_attack_10_15_16_a_rude_client_ends_only_its_own_connection(server, name):
     """O-T1: the process lives, other connections go on, and the answer is the one refusal."""
     _, token = server.grant()
     polite = http.client.HTTPConnection("127.0.0.1", server.port, timeout=15)
@@ -292,7 +215,7 @@ def test_requests_glued_together_are_answered_in_order(server):
 
 
 @pytest.mark.soak
-def test_a_slow_request_is_cut_off(server):
+def test_attack_14_a_slow_request_is_cut_off(server):
     with server.connect() as peer, server.connect() as dripping:
         peer.sendall(request()[:30])
         began = time.monotonic()
@@ -337,7 +260,7 @@ def test_more_connections_than_the_limit_are_closed(server):
         assert time.monotonic() < deadline
 
 
-def test_costly_questions_do_not_stop_the_others(server):
+def test_o_q9_costly_questions_do_not_stop_the_others(server):
     """O-Q9: many long questions at once, while plain ones are answered."""
     _, token = server.grant()
     long = {"question": " ".join(f"water boil w{n} (a* OR b*)" for n in range(250)), "limit": 20}
@@ -390,7 +313,7 @@ def test_no_token_or_question_is_in_the_log(server):
 def test_it_ends_in_order_with_open_connections(tmp_path, repository, sign):
     """O-T10: idle, half-sent and just answered connections do not hold it up."""
     index_repository(repository, "kettle", tmp_path / "index")
-    with running(tmp_path, repository) as server:
+    with running(tmp_path) as server:
         _, token = server.grant()
         idle, half, kept = server.connect(), server.connect(), http.client.HTTPConnection("127.0.0.1", server.port, timeout=10)
         half.sendall(request(token)[:50])
@@ -405,7 +328,7 @@ def test_it_ends_in_order_with_open_connections(tmp_path, repository, sign):
 
 def test_charges_survive_a_kill(tmp_path, repository):
     index_repository(repository, "kettle", tmp_path / "index")
-    with running(tmp_path, repository) as server:
+    with running(tmp_path) as server:
         _, token = server.grant()
         for _ in range(5):
             assert server.ask(token, {"question": "boil"})[0] == 200
@@ -417,7 +340,7 @@ def test_charges_survive_a_kill(tmp_path, repository):
 
 def test_a_taken_port_is_said_so(tmp_path, server):
     with pytest.raises(OurFault, match="the server cannot listen on"):
-        run_serve(tmp_path / "index", tmp_path / "grants.db", f"127.0.0.1:{server.port}", on_ready=print)
+        run_serve(tmp_path / "index", tmp_path / "grants.db", EndpointOptions(f"127.0.0.1:{server.port}"), on_ready=print)
     open_files = Path("/proc/self/fd")
     if open_files.exists():
         links = [os.readlink(path) for path in open_files.iterdir() if path.is_symlink()]

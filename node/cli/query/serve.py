@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import argparse
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 from node.cli.console import Console
 from node.daemon.restore_mark import refuse_restored
 from node.home.lock import make_home
+
+if TYPE_CHECKING:
+    from query.server.endpoint import Endpoint
 
 LISTEN = "127.0.0.1:8787"
 """Default address of the server for outsiders."""
@@ -16,7 +21,11 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``query serve`` and its arguments."""
     serve = inner.add_parser("serve", help="answer outsiders who have a token, until stopped")
     serve.add_argument("--listen", metavar="HOST:PORT", default=LISTEN, help=f"address of the server; default: {LISTEN}")
-    serve.add_argument("--allowed-host", metavar="NAME", action="append", default=[], help="also accept requests for this host name, such as that of a TLS proxy; repeatable")
+    serve.add_argument("--host-name", metavar="NAME", action="append", default=[], help="public name or URL of the server or its proxy, for links; repeatable")
+    serve.add_argument("--allowed-host", metavar="NAME", action="append", default=[], help="also accept requests for this host name; repeatable")
+    serve.add_argument("--tls", action="store_true", help="encrypt with a self-signed certificate, which is kept")
+    serve.add_argument("--tls-cert", metavar="FILE", type=Path, help="encrypt with this certificate and its chain (PEM)")
+    serve.add_argument("--tls-key", metavar="FILE", type=Path, help="its key (PEM); default: in the certificate's file")
     serve.set_defaults(act=_serve)
 
 
@@ -24,6 +33,7 @@ def _serve(arguments: argparse.Namespace, console: Console) -> int:
     from node.config.file import read_keys
     from node.config.setting import check_value
     from node.config.settings import setting_of
+    from query.server.endpoint import EndpointOptions
     from query.server.serve import run_serve
 
     make_home(console.home)
@@ -31,19 +41,21 @@ def _serve(arguments: argparse.Namespace, console: Console) -> int:
     setting = setting_of("query.allowed_hosts")
     hosts = check_value(setting, read_keys(console.home.config_file).get(setting.key, setting.default))
     assert isinstance(hosts, list)
-    run_serve(
-        console.home.index_dir,
-        console.home.grants_db,
-        arguments.listen,
-        on_ready=lambda address: _show_address(console, address),
-        allowed_hosts=[*hosts, *arguments.allowed_host],
+    options = EndpointOptions(
+        arguments.listen, arguments.host_name, [*hosts, *arguments.allowed_host], arguments.tls, arguments.tls_cert, arguments.tls_key
     )
+    run_serve(console.home.index_dir, console.home.grants_db, options, on_ready=lambda endpoint: _show_address(console, endpoint))
     return 0
 
 
-def _show_address(console: Console, address: str) -> None:
+def _show_address(console: Console, endpoint: Endpoint) -> None:
+    public = endpoint.public
     if console.as_json:
-        console.json({"serve_at": address})
-    else:
-        console.line(f"answers at {address}")
-        console.flush()
+        console.json({"serve_at": endpoint.local_url, **public._asdict()})
+        return
+    console.line(f"answers at {endpoint.local_url}")
+    console.line(f"page: {public.page('PROJECT')}")
+    if public.pin:
+        console.line(f"curl: -k --pinnedpubkey {public.pin}")
+        console.line(f"certificate: {public.certificate}")
+    console.flush()

@@ -4,6 +4,7 @@ import sys
 import pytest
 
 from mesh.base.errors import Usage
+from query.server.endpoint import EndpointOptions
 from query.server.serve import run_serve
 
 LOADED = """
@@ -27,4 +28,4 @@ def test_the_server_imports_no_git_no_parser_and_only_the_base_of_the_mesh():
 @pytest.mark.parametrize("listen", ["", "8787", "127.0.0.1", "127.0.0.1:x", "127.0.0.1:99999", ":8787"])
 def test_an_address_needs_a_host_and_a_port(tmp_path, listen):
     with pytest.raises(Usage):
-        run_serve(tmp_path / "index", tmp_path / "grants.db", listen, on_ready=print)
+        run_serve(tmp_path / "index", tmp_path / "grants.db", EndpointOptions(listen), on_ready=print)

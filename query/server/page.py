@@ -1,0 +1,147 @@
+"""HTML of the page for people. It has no scripts and loads nothing; the project's text is escaped, never rendered."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import html
+import re
+from urllib.parse import urlencode
+
+from query.access.token import SCOPE_DOCS, SCOPE_QUERY
+from query.server.operations import Result
+from query.server.page_form import TICKET_LIFE_S, Submission
+
+_STYLE = """
+:root { color-scheme: light dark; --back: #fcfcfa; --card: #f1f1ed; --text: #1c1d1f; --soft: #5c6066; --line: #cfd0cc; --link: #0b57b0; --warn: #8a4600 }
+@media (prefers-color-scheme: dark) {
+  :root { --back: #16181b; --card: #212429; --text: #e6e7e9; --soft: #a2a7af; --line: #42464d; --link: #8ab8f8; --warn: #f2b866 }
+}
+* { box-sizing: border-box }
+body { max-width: 52rem; margin: 0 auto; padding: 1rem; font: 1rem/1.5 system-ui, sans-serif; overflow-wrap: anywhere }
+body, input { background: var(--back); color: var(--text) }
+header { display: flex; flex-wrap: wrap; gap: 0 1rem; align-items: baseline }
+h1 { font-size: 1.5rem; margin: .5rem auto .75rem 0 }
+h2 { font-size: 1.05rem; margin: 1.75rem 0 .25rem }
+input, button { font: inherit }
+a, button { color: var(--link); background: none; border: 0; padding: 0; cursor: pointer; text-align: start; text-decoration: underline }
+.row { display: flex; gap: .5rem; margin-top: .25rem }
+.row input { flex: 1; min-width: 0; padding: .55rem .75rem; border: 1px solid var(--soft); border-radius: 6px }
+.row button { flex: none; padding: .55rem 1.1rem; border-radius: 6px; background: var(--link); color: var(--back); text-decoration: none }
+pre { margin: .4rem 0; padding: .75rem; border-radius: 6px; background: var(--card); font: .875rem/1.55 ui-monospace, monospace; white-space: pre-wrap }
+ul { list-style: none; margin: 0; padding: 0 }
+li { padding: .45rem 0; border-bottom: 1px solid var(--line) }
+small, details, footer { display: block; color: var(--soft); font-size: .85rem }
+summary { cursor: pointer }
+footer { margin-top: 2rem }
+.notice { padding-left: .75rem; border-left: 3px solid; color: var(--warn) }
+"""
+_STYLE_HASH = base64.b64encode(hashlib.sha256(_STYLE.encode()).digest()).decode()
+HEADERS = {
+    "content-security-policy": f"default-src 'none'; style-src 'sha256-{_STYLE_HASH}'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    # With no-referrer, browsers send "Origin: null", which is refused.
+    "referrer-policy": "same-origin",
+    "cross-origin-opener-policy": "same-origin",
+    "x-robots-tag": "noindex",
+}
+_INVISIBLE = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\U000e0000-\U000e007f]")
+_KANA = re.compile("[\u3041-\u30ff]")
+
+
+def _document(title: str, body: str) -> str:
+    return (
+        '<!doctype html>\n<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">'
+        f"<title>{html.escape(title)}</title><style>{_STYLE}</style></head><body>{body}</body></html>\n"
+    )
+
+
+SIGN_IN = _document(
+    "Sign in",
+    '<main><h1>Ask about a project</h1><form method="post"><label for="token">Your token</label><div class="row">'
+    '<input id="token" name="token" type="password" autocomplete="current-password" placeholder="hmq_\u2026" required autofocus'
+    r' pattern="\s*hmq_\w{16}_\w{43}_\w{6}\s*" title="A token starts with hmq_ and has 71 characters."><button>Sign in</button></div></form></main>'
+    "<footer><p>The project's owner gives out tokens. A wrong link, and a wrong, expired or revoked token, all get \u201cNot Found\u201d.</p>"
+    f"<p>So does a page that you opened more than {TICKET_LIFE_S // 3600} hours ago, or before the server restarted. Then open the link again.</p></footer>",
+)
+"""The only page without a token: the same for every project name, existing or not."""
+
+
+def result_page(project: str, form: Submission, result: Result, scopes: tuple[str, ...]) -> str:
+    """Show the result of a form's operation, with buttons only for what the scopes allow."""
+    opens = "doc" if SCOPE_DOCS in scopes else "topics"
+    parts = [_notice("The project has changed since this index was built.")] if result["stale"] else []
+    if result.get("corrections"):
+        parts.append(f"<p>Searched for: {_text(', '.join(result['corrections'].values()))}</p>")
+    if form.operation == "topics":
+        path = form.arguments.get("path")
+        parts += [f"<h2>{_text(path or 'Documents')}</h2>", _topics(result["topics"], "span" if path else opens)]
+    elif result.get("status") == "no_answer":
+        parts.append("<h2>No answer</h2><p>The project's documents do not seem to answer this. Try other words.</p>")
+        parts += ["<h2>Nearest topics</h2>", _topics(result["topics"], "span")] if result["topics"] else []
+    else:
+        quotes = [result["span"]] if form.operation == "span" else result["answers" if form.operation == "ask" else "spans"]
+        parts += [_quote(quote, opens) for quote in quotes]
+    if result.get("next_cursor"):
+        same = {name: value for name, value in form.arguments.items() if name == "path"}
+        parts.append(f"<p>{_button('More', do=form.operation, cursor=result['next_cursor'], **same)}</p>")
+    budget = result["budget"]
+    footer = f"Quoted from commit {result['index_commit'][:12]}. Requests left today: {budget['remaining']} of {budget['per_day']}."
+    return _frame(project, form, "".join(parts), footer, may_ask=SCOPE_QUERY in scopes)
+
+
+def error_page(project: str, form: Submission, message: str) -> str:
+    """Tell the holder of a valid token what went wrong."""
+    return _frame(project, form, _notice(f"{message[:1].upper()}{message[1:]}."), "", may_ask=form.operation == "ask" or bool(form.question))
+
+
+def _frame(project: str, form: Submission, content: str, footer: str, *, may_ask: bool) -> str:
+    ticket = f'<input type="hidden" name="ticket" value="{html.escape(form.ticket)}">'
+    question = f'name="question" value="{html.escape(form.question)}"'
+    ask = (
+        f'<form method="post" role="search" class="row">{ticket}<input {question} aria-label="Question" placeholder="Ask a question" dir="auto"'
+        f' maxlength="1000" autocomplete="off" required{"" if form.question else " autofocus"}><button>Ask</button></form>'
+    )
+    return _document(
+        project,
+        f'<form method="post" id="go">{ticket}<input type="hidden" {question}></form>'
+        f"<header><h1>{_text(project)}</h1>{_button('Documents', do='topics')}</header>"
+        f"<main>{ask if may_ask else ''}{content}</main><footer>{_text(footer)}</footer>",
+    )
+
+
+def _quote(quote: Result, opens: str) -> str:
+    cited = quote["citation"]
+    (first, last), (start, end) = cited["lines"], cited["bytes"]
+    lines = f"line {first}" if first == last else f"lines {first}\u2013{last}"
+    # Browsers choose the shapes of Han characters by the language.
+    language = ' lang="ja"' if _KANA.search(quote["text"]) else ""
+    warning = _notice("This text seems to give orders to an AI agent. It is only quoted.") if quote["suspicious"] else ""
+    proof = (f"commit {cited['commit']}", f"blob {cited['blob']}, bytes {start}\u2013{end}", f"SHA-256 {cited['sha256']}")
+    rest = f", {_button('whole quote', do='span', id=quote['id'])}" if quote["truncated"] else ""
+    return (
+        f'<article><h2 dir="auto"{language}>{_text(quote["heading"] or cited["path"])}</h2>'
+        f"<small>{_button(cited['path'], do=opens, path=cited['path'])}, {lines}{rest}</small>{warning}"
+        f'<pre dir="auto"{language}>{_text(quote["text"])}</pre>'
+        f"<details><summary>Citation</summary>{'<br>'.join(map(_text, proof))}</details></article>"
+    )
+
+
+def _topics(topics: list[Result], opens: str) -> str:
+    items = []
+    for topic in topics:
+        key, place = ("id", f"{topic['path']}, line {topic['line']}") if opens == "span" else ("path", topic["path"])
+        items.append(f"<li>{_button(topic['heading'] or topic['path'], do=opens, **{key: topic[key]})}<small>{_text(place)}</small></li>")
+    return f"<ul>{''.join(items)}</ul>" if items else "<p>The index is empty.</p>"
+
+
+def _button(label: str, **arguments: str) -> str:
+    return f'<button form="go" name="go" value="{html.escape(urlencode(arguments))}">{_text(label)}</button>'
+
+
+def _notice(message: str) -> str:
+    return f'<p class="notice">{_text(message)}</p>'
+
+
+def _text(text: str) -> str:
+    """Escape text, and show the characters that could hide or reorder it."""
+    return html.escape(_INVISIBLE.sub(lambda found: f"<U+{ord(found[0]):04X}>", text))

@@ -1,0 +1,60 @@
+"""Forms of the page: a token is typed once, and later forms carry it sealed in a ticket (docs/decisions/0034-page-sign-in.md)."""
+
+from __future__ import annotations
+
+import base64
+import os
+from dataclasses import dataclass, field
+
+from mesh.base.crypto import BadSeal, seal, unseal
+from query.search.question import BadQuestion
+from query.server.routes import parse_form_untrusted
+
+TICKET_LIFE_S = 8 * 3600
+"""Seconds from signing in until the page asks for the token again."""
+PAGE_OPERATIONS = ("ask", "topics", "doc", "span")
+
+
+@dataclass(frozen=True, slots=True)
+class Submission:
+    """A submitted form; the default is an unreadable one, which has no token.
+
+    Attributes:
+        token: The token, not checked yet.
+        ticket: The ticket for the forms of the next page.
+        question: The text of the question field, which stays from page to page.
+    """
+
+    token: str = field(default="", repr=False)
+    ticket: str = field(default="", repr=False)
+    operation: str = "topics"
+    arguments: dict[str, str] = field(default_factory=dict)
+    question: str = ""
+
+
+class FormReader:
+    """Reads forms. The key of the tickets is only in this process's memory."""
+
+    def __init__(self) -> None:
+        self._key = os.urandom(32)
+
+    def read_untrusted(self, body: bytes, wall_s: int) -> Submission:
+        """Parse a form with ``token`` or ``ticket``, ``question``, and ``go``: a button's operation and arguments, as a query string."""
+        try:
+            fields = parse_form_untrusted(body)
+            arguments = parse_form_untrusted(fields.get("go", "").encode())
+            ticket = fields.get("ticket") or self._issue(fields.get("token", "").strip(), wall_s)
+            plain = unseal(self._key, base64.urlsafe_b64decode(ticket))
+        except (BadQuestion, BadSeal, ValueError):
+            return Submission()
+        question = fields.get("question", "")
+        operation = arguments.pop("do", "ask" if question else "topics")
+        if operation not in PAGE_OPERATIONS or wall_s >= int.from_bytes(plain[:8]):
+            return Submission()
+        if operation == "ask":
+            arguments["question"] = question
+        return Submission(plain[8:].decode(), ticket, operation, arguments, question)
+
+    def _issue(self, token: str, wall_s: int) -> str:
+        plain = (wall_s + TICKET_LIFE_S).to_bytes(8) + token.encode()
+        return base64.urlsafe_b64encode(seal(self._key, plain, entropy=os.urandom)).decode()
