@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import errno
 import os
+import re
+import shutil
 import time
 import urllib.parse
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TypeVar
 
 import apsw
 
-from mesh.base.db import CACHE_KIB, Connection, fault_of, sync
+from mesh.base.db import CACHE_KIB, Connection, StorageFull, fault_of, sync
 from mesh.base.errors import Damaged, OurFault, Refused
 
 T = TypeVar("T")
@@ -45,37 +49,74 @@ def write_whole(path: Path, schema: str, fill: Callable[[Connection], T]) -> T:
     Raises:
         StorageFull, OurFault: The new file could not be written; the old one is unchanged.
     """
-    aside = path.with_name(f".{path.name}.{os.getpid()}.new")
+    with _temporary(path, "new") as aside:
+        with _writable(aside) as connection:
+            connection.execute(schema)
+            result = _in_transaction(connection, fill)
+        _put_in_place(aside, path)
+    return result
+
+
+def change_whole(path: Path, change: Callable[[Connection], T]) -> T:
+    """Change a copy of a database and replace the original atomically; otherwise like :func:`write_whole`.
+
+    The copy is vacuumed, because even ``secure_delete`` can leave bytes of a row on a page from which it had been moved.
+    """
+    with _temporary(path, "copy") as copy, _temporary(path, "new") as aside:
+        shutil.copyfile(path, copy)
+        with _writable(copy) as connection:
+            result = _in_transaction(connection, change)
+            connection.execute("VACUUM INTO ?", (str(aside),))
+        copy.unlink()
+        _put_in_place(aside, path)
+    return result
+
+
+def remove_leftovers(path: Path) -> None:
+    """Delete the temporary files of killed writers of a database; the caller makes sure that no writer runs."""
+    for other in path.parent.glob(".*"):
+        if re.fullmatch(rf"\.{re.escape(path.name)}\.\d+\.(new|copy)(-journal)?", other.name):
+            other.unlink(missing_ok=True)
+
+
+@contextmanager
+def _temporary(path: Path, ending: str) -> Iterator[Path]:
+    """Provide an empty private file beside a database, and translate the errors of the work on it."""
+    aside = path.with_name(f".{path.name}.{os.getpid()}.{ending}")
     try:
         aside.unlink(missing_ok=True)
         os.close(os.open(aside, os.O_CREAT | os.O_EXCL | os.O_RDWR, 0o600))
-        result = _fill(aside, schema, fill)
-        sync(aside)
-        os.replace(aside, path)
-        sync(path.parent)
+        yield aside
     except apsw.Error as error:
         raise fault_of(error, path) from error
     except OSError as error:
-        raise OurFault(f"{path} cannot be written: {error.strerror}", hint="check the folder's rights and the disk") from error
+        fault = StorageFull if error.errno == errno.ENOSPC else OurFault
+        raise fault(f"{path} cannot be written: {error.strerror}", hint="check the folder's rights and the disk") from error
     finally:
         aside.unlink(missing_ok=True)
-    return result
 
 
-def _fill(aside: Path, schema: str, fill: Callable[[Connection], T]) -> T:
-    """Fill a new file in one transaction, without a journal: a crash leaves only the temporary file behind."""
-    connection = apsw.Connection(str(aside))
-    try:
-        connection.execute("PRAGMA journal_mode=OFF")
+@contextmanager
+def _writable(aside: Path) -> Iterator[Connection]:
+    """Open a temporary file without a journal: a crash leaves only that file behind."""
+    with closing(apsw.Connection(str(aside))) as connection:
+        connection.execute("PRAGMA journal_mode=OFF").fetchall()
         connection.execute("PRAGMA synchronous=OFF")
         connection.execute(f"PRAGMA cache_size=-{4 * CACHE_KIB}")
-        connection.execute(schema)
-        connection.execute("BEGIN IMMEDIATE")
-        result = fill(connection)
-        connection.execute("COMMIT")
-    finally:
-        connection.close()
+        yield connection
+
+
+def _in_transaction(connection: Connection, work: Callable[[Connection], T]) -> T:
+    connection.execute("BEGIN IMMEDIATE")
+    result = work(connection)
+    connection.execute("COMMIT")
     return result
+
+
+def _put_in_place(aside: Path, path: Path) -> None:
+    sync(aside)
+    os.replace(aside, path)
+    sync(path.parent)
 
 
 def _allow_reading(action: int, first: str | None, second: str | None, base: str | None, inner: str | None) -> int:

@@ -10,10 +10,11 @@ from __future__ import annotations
 import itertools
 import os
 import subprocess
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
+import threading
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from mesh.base.errors import OurFault, Usage
 from mesh.base.git_environment import git_environment
@@ -36,29 +37,27 @@ GIT_TIMEOUT_S = 120
 _OPTIONS = ("--no-pager", "--no-optional-locks", "--no-replace-objects", "--literal-pathspecs")
 
 
-@dataclass(frozen=True, slots=True)
-class Entry:
+class Entry(NamedTuple):
     """One entry of HEAD's tree.
 
     Attributes:
         mode: Git's mode: ``100644``, ``100755``, ``120000`` (symbolic link) or ``160000`` (submodule).
         sha: Hex id of the object.
-        size: Bytes of the blob; None for a submodule.
-        path: Path from the root of the repository, as bytes.
+        path: Path from the root of the repository, not validated; bytes that are not UTF-8 are lone surrogates.
     """
 
     mode: str
     sha: str
-    size: int | None
-    path: bytes
+    path: str
 
 
-def run_git(repository: Path, *arguments: str) -> bytes | None:
+def run_git(repository: Path, *arguments: str, lines: Iterable[str] = ()) -> bytes | None:
     """Run a short git command, isolated from the configuration of the user and the system.
 
     Args:
         repository: The git folder, from :func:`find_repository`.
-        arguments: Constants and object ids, never text from outside.
+        arguments: Constants, object ids and full names of refs, never text from outside.
+        lines: Its input.
 
     Returns:
         Its output, or None if git did not find what was asked for (exit code 1).
@@ -66,9 +65,10 @@ def run_git(repository: Path, *arguments: str) -> bytes | None:
     Raises:
         OurFault: Git is not installed, cannot read the repository, or took longer than GIT_TIMEOUT_S.
     """
+    given = "".join(f"{line}\n" for line in lines).encode()
     try:
         done = subprocess.run(
-            _command(repository, *arguments), env=_environment(), stdin=subprocess.DEVNULL, capture_output=True, timeout=GIT_TIMEOUT_S, check=False
+            _command(repository, *arguments), env=_environment(), input=given, capture_output=True, timeout=GIT_TIMEOUT_S, check=False
         )
     except FileNotFoundError:
         raise OurFault("git is not installed", hint="install git; hivemesh doctor shows how") from None
@@ -94,13 +94,18 @@ def _environment() -> dict[str, str]:
 
 
 def find_repository(path: Path) -> Path:
-    """Find the git folder of the repository that contains a path.
+    """Find the git folder of the repository that contains a path; see :func:`locate`."""
+    return locate(path)[1]
+
+
+def locate(path: Path) -> tuple[Path, Path]:
+    """Find the repository that contains a path.
 
     Args:
         path: A folder in a work tree, or a bare repository.
 
     Returns:
-        The git folder of that work tree, with its ``HEAD``.
+        The top folder of that work tree or bare repository, and the git folder with its ``HEAD``.
 
     Raises:
         Usage: The path is not a folder that can be read, or not in a repository.
@@ -113,12 +118,20 @@ def find_repository(path: Path) -> Path:
     except OSError:
         raise Usage(f"{path} is not a folder", hint="give a folder of a git repository") from None
     for folder in (start, *start.parents):
-        for git in (folder / ".git", folder):
-            if os.path.isfile(git):
-                git = _linked(git)
-            if _is_git_folder(git):
-                return git
+        if git := git_folder_of(folder):
+            return (folder.parent if folder.name == ".git" else folder), git
     raise Usage(f"{path} is not in a git repository", hint="only committed files are indexed: run git init, add and commit first")
+
+
+def git_folder_of(root: Path) -> Path | None:
+    """Return the git folder of a work tree's top folder or of a bare repository; None if it is neither.
+
+    Raises:
+        Usage: Its ``.git`` file names no git folder.
+    """
+    if os.path.isfile(root / ".git"):
+        return _linked(root / ".git")
+    return next(filter(_is_git_folder, (root / ".git", root)), None)
 
 
 def _linked(link: Path) -> Path:
@@ -145,25 +158,23 @@ def common_folder(repository: Path) -> Path:
     Args:
         repository: The git folder of one work tree.
     """
-    try:
-        return (repository / os.fsdecode((repository / "commondir").read_bytes().rstrip(b"\r\n"))).resolve()
-    except OSError:
-        return repository
+    link = repository / "commondir"
+    with suppress(OSError, ValueError):
+        if link.is_file():
+            with link.open("rb") as file:
+                return (repository / os.fsdecode(file.read(LINK_BYTES_MAX).rstrip(b"\r\n"))).resolve()
+    return repository
 
 
-def head_commit(repository: Path) -> str:
-    """Return the id of HEAD's commit.
+def head_branch(repository: Path) -> str | None:
+    """Return the full name of the branch that is checked out; None if HEAD is detached."""
+    answer = run_git(repository, "symbolic-ref", "--quiet", "HEAD") or b""
+    return os.fsdecode(answer.rstrip(b"\n")) if answer.startswith(b"refs/") else None
 
-    Args:
-        repository: The git folder.
 
-    Raises:
-        Usage: The repository has no commit yet.
-    """
-    answer = run_git(repository, "rev-parse", "--verify", "--quiet", "HEAD^{commit}")
-    if not answer:
-        raise Usage(f"the repository {repository} has no commits yet", hint="only committed files are indexed: commit first")
-    return answer.decode("ascii").strip()
+def commit_of(repository: Path, ref: str = "HEAD") -> str:
+    """Return the hex id of the commit that a ref names; empty if there is none."""
+    return (run_git(repository, "rev-parse", "--verify", "--quiet", f"{ref}^{{commit}}") or b"").decode("ascii").strip()
 
 
 def project_of(repository: Path) -> str:
@@ -195,15 +206,31 @@ def list_tree(repository: Path, commit: str) -> list[Entry]:
     Raises:
         OurFault: The tree cannot be read, or has more than ENTRIES_MAX entries.
     """
-    output = run_git(repository, "ls-tree", "-r", "-z", "-l", "--full-tree", commit) or b""
-    if len(output) > LISTING_BYTES_MAX or output.count(b"\0") > ENTRIES_MAX:
-        raise OurFault(f"the repository has more than {ENTRIES_MAX} files", hint="index a smaller repository")
-    entries = []
-    for line in output.split(b"\0")[:-1]:
-        head, _, name = line.partition(b"\t")
-        mode, _, sha, size = head.decode("ascii").split()
-        entries.append(Entry(mode, sha, int(size) if size.isdigit() else None, name))
-    return entries
+    pieces, count, size = [], 0, 0
+    with _open_git(repository, "ls-tree", "-r", "-z", "--full-tree", commit) as process:
+        assert process.stdout
+        timer = threading.Timer(GIT_TIMEOUT_S, process.kill)
+        timer.start()
+        try:
+            # A few small trees that contain each other can list billions of files, so the limits apply while git writes.
+            while piece := process.stdout.read(1 << 20):
+                pieces.append(piece)
+                count, size = count + piece.count(b"\0"), size + len(piece)
+                if size > LISTING_BYTES_MAX or count > ENTRIES_MAX:
+                    raise OurFault(f"the repository has more than {ENTRIES_MAX} files", hint="index a smaller repository")
+            if process.wait():
+                raise OurFault(f"git cannot list the files of the repository {repository}", hint="check the repository: git fsck")
+        finally:
+            timer.cancel()
+    lines = (line.partition("\t") for line in b"".join(pieces).decode(errors="surrogateescape").split("\0")[:-1])
+    return [Entry(head[:6], head[-len(commit) :], path) for head, _, path in lines]
+
+
+def blob_sizes(repository: Path, shas: Sequence[str]) -> dict[str, int]:
+    """Return the bytes of each blob that the repository has, without reading its content."""
+    output = run_git(repository, "cat-file", "--batch-check", "--buffer", lines=shas) if shas else None
+    rows = map(str.split, (output or b"").decode("ascii").splitlines())
+    return {row[0]: int(row[2]) for row in rows if row[1] == "blob"}
 
 
 @contextmanager
@@ -219,17 +246,24 @@ def open_blobs(repository: Path) -> Iterator[BlobReader]:
     Raises:
         OurFault: Git cannot be started.
     """
+    with _open_git(repository, "cat-file", "--batch") as process:
+        yield BlobReader(process)
+
+
+@contextmanager
+def _open_git(repository: Path, *arguments: str) -> Iterator[subprocess.Popen[bytes]]:
     process = subprocess.Popen(
-        _command(repository, "cat-file", "--batch"), env=_environment(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+        _command(repository, *arguments), env=_environment(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
     )
     try:
-        yield BlobReader(process)
+        yield process
     finally:
         process.kill()
         process.wait()
         for pipe in (process.stdin, process.stdout):
             if pipe:
-                pipe.close()
+                with suppress(BrokenPipeError):
+                    pipe.close()
 
 
 class BlobReader:

@@ -1,60 +1,79 @@
-"""Reads the commit of HEAD from a repository's files, without running git, to find out if an index is out of date."""
+"""HEAD of an indexed repository: asks git for it, and renews the stamp from which :mod:`query.search.stale` judges."""
 
 from __future__ import annotations
 
-import re
+from contextlib import closing, suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-LINK_BYTES_MAX = 4_096
-"""Bytes read from ``HEAD`` or a ref; with a longer one it is unknown whether an index is out of date."""
-PACKED_BYTES_MAX = 16 << 20
-"""Bytes read from ``packed-refs``; refs after them are not found."""
-DEPTH_MAX = 5
-"""Length of a chain of refs that point to refs; the end of a longer one is not found."""
+from mesh.base.errors import MeshError, OurFault, Usage
+from query.indexing.git_source import commit_of, common_folder, git_folder_of, head_branch
+from query.indexing.project_files import indexed_projects, write_json
+from query.search.stale import Stamp, file_states, read_stamp, stamp_path
 
-_COMMIT = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?\Z")
-_REFERENCE = re.compile(r"ref: (refs/[^\x00-\x20~^:?*\[\\]{1,400})\Z")
+if TYPE_CHECKING:
+    from query.search.index import IndexMeta
 
 
-def read_head(repository: Path) -> str | None:
-    """Read the id of the commit that HEAD points to.
+def read_head(root: Path, git: Path) -> tuple[str | None, Stamp]:
+    """Return the branch that is checked out, if any, and a stamp with its commit.
 
-    Args:
-        repository: Folder of the main work tree, or a bare repository.
+    The state of each file is taken before git reads it, so that a change in between outdates the stamp. The commit is
+    looked up by the branch's name, so that a checkout in between cannot pass another branch off as this one.
+    """
+    common = common_folder(git)
+    files = file_states([git / "HEAD", *(folder / "reftable/tables.list" for folder in (git, common) if (folder / "reftable").is_dir())])
+    if (root / ".git").is_file():
+        files |= file_states([root / ".git"])
+    branch = head_branch(git)
+    if branch:
+        files |= file_states([common / branch])
+        if not files[str(common / branch)]:
+            files |= file_states([common / "packed-refs"])
+    return branch, Stamp(str(root), commit_of(git, branch or "HEAD"), files)
+
+
+def check_stale(index_dir: Path, meta: IndexMeta) -> bool | None:
+    """Return whether HEAD has left the commit of an index, and renew an outdated stamp.
 
     Returns:
-        The hex id; None if it cannot be found in these files (another storage format, no commit, damage).
+        True also if the repository is gone; None if git cannot read it.
+    """
+    stamp = read_stamp(index_dir, meta.project)
+    if stamp is None or stamp.repository != meta.repository or file_states(stamp.files) != stamp.files:
+        root = Path(meta.repository)
+        try:
+            git = git_folder_of(root)
+            if git is None:
+                return True
+            stamp = read_head(root, git)[1]
+        except Usage:
+            return True
+        except (OurFault, OSError):
+            return None
+        with suppress(OSError):
+            write_json(stamp_path(index_dir, meta.project), stamp)
+    return stamp.commit != meta.commit
+
+
+def read_meta(index_dir: Path, project: str) -> IndexMeta:
+    """Read the description of a project's index.
 
     Raises:
-        FileNotFoundError: The repository does not exist any more.
+        Usage: The project has no index.
+        Damaged, OurFault: The index cannot be read.
     """
-    git = repository / ".git" if (repository / ".git").is_dir() else repository
-    if not (git / "HEAD").is_file():
-        raise FileNotFoundError(str(repository))
-    text = _line(git / "HEAD")
-    for _ in range(DEPTH_MAX):
-        if text is None or _COMMIT.match(text):
-            return text
-        found = _REFERENCE.match(text)
-        if not found or ".." in found[1]:
-            return None
-        text = _line(git / found[1]) or _packed(git, found[1])
-    return None
+    from query.search.index import Index, NoIndex, index_path
 
-
-def _line(path: Path) -> str | None:
     try:
-        with path.open("rb") as file:
-            return file.read(LINK_BYTES_MAX).decode(errors="replace").strip() or None
-    except OSError:
-        return None
+        with closing(Index(index_path(index_dir, project))) as index:
+            return index.meta
+    except NoIndex as error:
+        raise Usage(f"the project {project} has no index on this machine", hint=error.hint) from None
 
 
-def _packed(git: Path, name: str) -> str | None:
-    try:
-        with (git / "packed-refs").open("rb") as file:
-            lines = file.read(PACKED_BYTES_MAX).split(b"\n")
-    except OSError:
-        return None
-    wanted = b" " + name.encode()
-    return next((line[: -len(wanted)].decode(errors="replace") for line in lines if line.endswith(wanted)), None)
+def renew_stamps(index_dir: Path) -> None:
+    """Renew the outdated stamps of all readable indexes."""
+    for project in indexed_projects(index_dir):
+        with suppress(MeshError):
+            check_stale(index_dir, read_meta(index_dir, project))

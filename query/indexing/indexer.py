@@ -1,4 +1,4 @@
-"""Indexer: reads HEAD of a repository, selects files, extracts quotable text, removes secrets and writes the index.
+"""Indexer: creates, updates and removes the index of a project, one process at a time.
 
 Every file is counted once in the report, as indexed or with the reason why it was left out.
 """
@@ -6,41 +6,21 @@ Every file is counted once in the report, as indexed or with the reason why it w
 from __future__ import annotations
 
 import time
-from collections import Counter
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from mesh.base.errors import OurFault
+from mesh.base.db import sync
+from mesh.base.errors import Usage
 from mesh.base.names import project_name
-from query.indexing import ignore_files
-from query.indexing.extract import markdown, python, rst
-from query.indexing.git_source import (
-    FILE_BYTES_MAX,
-    BlobReader,
-    Entry,
-    common_folder,
-    find_repository,
-    head_commit,
-    list_tree,
-    open_blobs,
-    project_of,
-)
-from query.indexing.never_indexed import format_of, is_denied, path_text_untrusted
-from query.indexing.secret_scan import has_secret, secret_ranges
-from query.indexing.writer import IndexedFile, write_index
-from query.search.index import IndexMeta, index_path
-from query.search.spans import FILE_SPANS_MAX, Range, Span, hidden_ranges, without
-
-SPANS_MAX = 200_000
-"""Spans of one index; further ones are left out, and counted in the report."""
-LINE_BYTES_MAX = 4_096
-"""Bytes of a line; a file with a longer one counts as data or generated code and is not indexed."""
-BINARY_PROBE_BYTES = 8_192
-
-Progress = Callable[[int, int], None]
-"""Callback that receives the number of processed files and their total."""
+from mesh.base.readonly_db import remove_leftovers
+from query.indexing.build import Progress, build_index
+from query.indexing.git_source import commit_of, git_folder_of, locate, project_of
+from query.indexing.head import read_head, read_meta
+from query.indexing.project_files import ProjectFiles, write_json
+from query.search.index import IndexMeta
+from query.search.stale import Stamp
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +37,10 @@ class IndexReport:
         spans_dropped: Number of spans left out of indexed files, by reason (``secret``, ``limit``).
         took_ms: Duration in milliseconds.
         path: The index file.
+        files_read: Number of files that this run parsed.
+        repository: Folder of the repository.
+        branch: Full name of the branch that is checked out; None if HEAD is detached.
+        follows: Full name of the branch whose commits the node indexes, or None.
     """
 
     project: str
@@ -68,13 +52,20 @@ class IndexReport:
     spans_dropped: dict[str, int]
     took_ms: int
     path: str
+    files_read: int
+    repository: str
+    branch: str | None
+    follows: str | None
 
     def as_json(self) -> dict[str, Any]:
         """Return the report as ``query index --json`` prints it."""
         return {name: getattr(self, name) for name in self.__slots__}
 
 
-def index_repository(path: Path, project: str | None, index_dir: Path, progress: Progress | None = None) -> IndexReport:
+def index_repository(
+    path: Path, project: str | None, index_dir: Path, progress: Progress | None = None, *, rebuild: bool = False,
+    follow: bool | None = None, on_wait: Callable[[], None] | None = None,
+) -> IndexReport:  # fmt: skip
     """Index the committed files of a repository.
 
     Args:
@@ -82,7 +73,10 @@ def index_repository(path: Path, project: str | None, index_dir: Path, progress:
         project: Name of the project. None uses ``hivemesh.project`` from the git config, else the name of the main
             work tree.
         index_dir: Folder of the index files; created with mode 0700 if it does not exist.
-        progress: Called after each file.
+        progress: Called after each file that is read.
+        rebuild: Reuse nothing of an existing index.
+        follow: True lets the node index each commit of the current branch, False ends that, None changes nothing.
+        on_wait: Called if another process is changing this index, before waiting for it.
 
     Returns:
         The report. The new index is on disk and in use.
@@ -91,145 +85,89 @@ def index_repository(path: Path, project: str | None, index_dir: Path, progress:
         Usage: There is no repository or commit, or the project name is invalid.
         OurFault, StorageFull: Git or the disk failed; an older index stays in use.
     """
-    began = time.monotonic()
-    git = find_repository(path)
-    commit = head_commit(git)
-    name = project_name(project) if project else project_of(git)
-    try:
-        index_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-    except OSError as error:
-        raise OurFault(f"the folder {index_dir} cannot be created: {error.strerror}", hint="check the folder's permissions and the disk") from error
-    target = index_path(index_dir, name)
-    tally = _Tally()
-    entries = list_tree(git, commit)
-    common = common_folder(git)
-    with open_blobs(git) as blobs:
-        files = _files(entries, blobs, tally, progress or (lambda done, total: None))
-        repository = str(common.parent if common.name == ".git" else common)
-        spans = write_index(target, IndexMeta(name, commit, repository, 0), files)
+    began_s = time.monotonic()
+    root, git = locate(path)
+    files = ProjectFiles(index_dir, project_name(project) if project else project_of(git))
+    if any("\ud800" <= character <= "\udfff" for character in str(root)):
+        raise Usage("the path of the repository is not UTF-8", hint="rename its folder")
+    no_commit = Usage(f"the repository {git} has no commits yet", hint="only committed files are indexed: commit first")
+    if not files.index_state() and not commit_of(git):
+        raise no_commit
+    with files.open_lock(on_wait):
+        branch, stamp = read_head(root, git)
+        if not stamp.commit:
+            raise no_commit
+        if follow and not branch:
+            raise Usage("HEAD is detached, so there is no branch to follow", hint="check out a branch first")
+        if follow is False or not files.index_state() or not files.followed_branch(str(root)):
+            _delete(files.follow)
+        if follow:
+            write_json(files.follow, [str(root), branch], durable=True)
+        return _index(git, files, branch, stamp, began_s, progress, rebuild=rebuild)
+
+
+def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = None) -> IndexReport | None:
+    """Update an existing index if its chosen branch is checked out and has moved, and renew its stamp in any case.
+
+    Args:
+        index_dir: Folder of the index files.
+        project: Name of the project.
+        watched: Folder of the repository and full name of the branch; by default the branch that the node follows.
+
+    Returns:
+        The report; None if the index stays as it is, as it does while the repository is gone.
+
+    Raises:
+        Usage: The index was removed.
+        Damaged, OurFault, StorageFull: The index, git or the disk failed.
+    """
+    began_s = time.monotonic()
+    files = ProjectFiles(index_dir, project)
+    with files.open_lock():
+        meta = read_meta(index_dir, project)
+        root = Path(meta.repository)
+        git = git_folder_of(root)
+        if git is None:
+            return None
+        branch, stamp = read_head(root, git)
+        chosen = watched or (meta.repository, files.followed_branch(meta.repository))
+        if branch and chosen == (meta.repository, branch) and stamp.commit not in ("", meta.commit):
+            return _index(git, files, branch, stamp, began_s, None, rebuild=False)
+        write_json(files.stamp, stamp)
+    return None
+
+
+def remove_index(index_dir: Path, project: str, on_wait: Callable[[], None] | None = None) -> None:
+    """Delete a project's index and all that was stored with it.
+
+    Raises:
+        Usage: The project has no index.
+        OurFault: A file cannot be deleted.
+    """
+    files = ProjectFiles(index_dir, project_name(project))
+    paths = (files.index, files.follow, files.stamp, files.ledger)
+    if not any(path.exists() for path in paths):
+        raise Usage(f"the project {project} has no index on this machine", hint="list the indexes: hivemesh query status")
+    with files.open_lock(on_wait):
+        for path in paths:
+            remove_leftovers(path)
+            _delete(path)
+
+
+def _delete(path: Path) -> None:
+    if path.exists():
+        path.unlink()
+        sync(path.parent)
+
+
+def _index(
+    git: Path, files: ProjectFiles, branch: str | None, stamp: Stamp, began_s: float, progress: Progress | None, *, rebuild: bool
+) -> IndexReport:
+    for path in (files.index, files.ledger):
+        remove_leftovers(path)
+    ledger, read = build_index(git, files, IndexMeta(files.project, stamp.commit, stamp.repository, 0), progress, rebuild=rebuild)
+    write_json(files.stamp, stamp)
     return IndexReport(
-        name, commit, len(entries), tally.indexed, spans, dict(sorted(tally.skipped.items())),
-        dict(sorted(tally.dropped.items())), round((time.monotonic() - began) * 1000), str(target),
+        files.project, stamp.commit, *ledger.counts(), round((time.monotonic() - began_s) * 1000), str(files.index), read,
+        stamp.repository, branch, files.followed_branch(stamp.repository),
     )  # fmt: skip
-
-
-@dataclass(slots=True)
-class _Tally:
-    indexed: int = 0
-    spans: int = 0
-    skipped: Counter[str] = field(default_factory=Counter)
-    dropped: Counter[str] = field(default_factory=Counter)
-
-
-def _files(entries: list[Entry], blobs: BlobReader, tally: _Tally, progress: Progress) -> Iterator[IndexedFile]:
-    """Yield the files to index, and count the others by reason."""
-    exclusions = _exclusions(entries, blobs)
-    reasons = [_reason_by_entry(entry, path_text_untrusted(entry.path), exclusions) for entry in entries]
-    contents = blobs.read_all(entry.sha for entry, reason in zip(entries, reasons, strict=True) if not reason)
-    for done, (entry, reason) in enumerate(zip(entries, reasons, strict=True), 1):
-        file = reason or _file(entry, next(contents), tally)
-        if isinstance(file, str):
-            tally.skipped[file] += 1
-        else:
-            tally.indexed += 1
-            yield file
-        progress(done, len(entries))
-
-
-def _exclusions(entries: list[Entry], blobs: BlobReader) -> ignore_files.Exclusions:
-    """Read the ignore and attributes files of the tree; one that cannot be read excludes its whole folder."""
-    files: dict[str, str] = {}
-    for entry in entries:
-        name = entry.path.rpartition(b"/")[2].decode(errors="replace")
-        path = path_text_untrusted(entry.path)
-        if path and name in (ignore_files.IGNORE_FILE, ignore_files.ATTRIBUTES_FILE) and entry.mode.startswith("100"):
-            data = blobs.read(entry.sha)
-            files[path] = "\n" * (ignore_files.PATTERNS_MAX + 1) if data is None else data.decode(errors="replace")
-    return ignore_files.Exclusions(files)
-
-
-def _file(entry: Entry, data: bytes | None, tally: _Tally) -> IndexedFile | str:
-    """Return a file with its spans, or the reason why its content is left out."""
-    path = entry.path.decode()
-    if data is None:
-        return "missing"
-    text = _text(data)
-    if isinstance(text, _NotText):
-        return text.reason
-    format_name = format_of(path)
-    spans = _extract(format_name, data, text)
-    if not spans:
-        return "unparsable" if spans is None else "no_text"
-    hidden = hidden_ranges(data) if format_name != "mdx" else sorted([*hidden_ranges(data), *markdown.mdx_hidden_ranges(data)])
-    return IndexedFile(path, entry.sha, data, _screened(data, text, spans, hidden, tally))
-
-
-def _reason_by_entry(entry: Entry, path: str | None, exclusions: ignore_files.Exclusions) -> str | None:
-    """Return the reason to leave out an entry that is known before its content is read, or None."""
-    kinds = {"120000": "symlink", "160000": "submodule", "100644": None, "100755": None}
-    checks: tuple[tuple[bool, str], ...] = (
-        (kinds.get(entry.mode, "kind") is not None, kinds.get(entry.mode) or "kind"),
-        (path is None, "path"),
-        (path is not None and is_denied(path), "denied"),
-        (path is not None and format_of(path) is None, "format"),
-        (entry.size is None or entry.size > FILE_BYTES_MAX, "too_large"),
-        (path is not None and has_secret(path), "secret"),
-    )
-    reason = next((word for holds, word in checks if holds), None)
-    return reason or (exclusions.reason(path) if path else None)
-
-
-@dataclass(frozen=True, slots=True)
-class _NotText:
-    reason: str
-
-
-def _text(data: bytes) -> str | _NotText:
-    """Decode a blob as text, or return the reason why it cannot be indexed."""
-    if data.startswith(b"version https://git-lfs"):
-        return _NotText("lfs")
-    if b"\0" in data[:BINARY_PROBE_BYTES]:
-        return _NotText("binary")
-    if max(map(len, data.replace(b"\r", b"\n").split(b"\n"))) > LINE_BYTES_MAX:
-        return _NotText("long_line")
-    try:
-        return data.decode()
-    except UnicodeDecodeError:
-        return _NotText("encoding")
-
-
-def _extract(format_name: str | None, data: bytes, text: str) -> list[Span] | None:
-    if format_name in ("markdown", "mdx"):
-        return markdown.extract_untrusted(data, text)
-    if format_name == "rst":
-        return rst.extract_untrusted(data, text)
-    return python.extract_untrusted(data, text)
-
-
-def _screened(data: bytes, text: str, spans: list[Span], hidden: list[Range], tally: _Tally) -> list[Span]:
-    """Remove spans with secrets, cut hidden text out of the others, and apply the limits."""
-    secrets = _in_bytes(text, secret_ranges(text))
-    clean = []
-    for span in spans:
-        if _touches(span, secrets) or has_secret("\n".join((*span.trail, span.heading))):
-            tally.dropped["secret"] += 1
-        else:
-            clean.append(span)
-    kept = list(without(data, clean, hidden))
-    room = min(FILE_SPANS_MAX, SPANS_MAX - tally.spans)
-    if len(kept) > room:
-        tally.dropped["limit"] += len(kept) - room
-        kept = kept[:room]
-    tally.spans += len(kept)
-    return kept
-
-
-def _in_bytes(text: str, ranges: list[Range]) -> list[Range]:
-    """Convert ranges of characters to ranges of bytes."""
-    if text.isascii():
-        return ranges
-    return [(len(text[:low].encode()), len(text[:high].encode())) for low, high in ranges]
-
-
-def _touches(span: Span, ranges: list[Range]) -> bool:
-    return any(low < span.end and span.start < high for low, high in ranges)

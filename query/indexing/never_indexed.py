@@ -1,4 +1,4 @@
-"""Path rules of the indexer: allowed file extensions, and names that are never indexed because they may hold secrets.
+"""Path rules of the indexer: names that are never indexed because they may hold secrets.
 
 Paths are normalised first (case, width, hidden characters, trailing dots), so that a look-alike of a denied name is
 denied too. Words such as ``secrets`` or ``token`` deny only data files; ``docs/secrets.md`` is documentation.
@@ -13,15 +13,12 @@ import unicodedata
 PATH_BYTES_MAX = 1_024
 """Bytes of a file's path; a file with a longer one is not indexed."""
 
-FORMATS = {".md": "markdown", ".markdown": "markdown", ".mdx": "mdx", ".py": "python", ".pyi": "python", ".rst": "rst"}
-"""File extensions that are indexed, and the extractor for each."""
-
-_DATA_EXTENSIONS = frozenset(("", ".json", ".yaml", ".yml", ".toml", ".ini", ".cfg", ".txt", ".csv", ".xml", ".properties"))
+_DATA_EXTENSIONS = frozenset(("", ".json", ".yaml", ".yml", ".toml", ".ini", ".cfg", ".txt", ".text", ".csv", ".xml", ".properties"))
 
 _FOLDERS = """
 .git .ssh .gnupg .aws .azure .gcloud .kube .docker .terraform .vagrant .password-store .claude .claudectl .codex .cursor
 .aider* .gemini .idea .vscode node_modules vendor third_party target dist build .venv __pycache__ .tox .cache secrets
-credentials private keys certs backups dumps .ipynb_checkpoints
+credentials private keys certs backups dumps .ipynb_checkpoints .secrets .specstory
 """
 _NAMES = """
 .env* *.env .envrc .netrc _netrc .npmrc .yarnrc* .pypirc pip.conf .git-credentials .htpasswd .pgpass .my.cnf .dockercfg
@@ -31,9 +28,15 @@ _NAMES = """
 *firebase-adminsdk* google-services.json client_secret*.json application_default_credentials.json *.sqlite* *.db *.db-*
 *.mdb *.dump *.sql.gz *.bak *.rdb *.har *.pcap* *.log *.jsonl *.session .*_history wp-config.php local_settings.py
 appsettings.*.json master.key *.yml.enc .sops.y*ml auth.json *.ipynb *.parquet *.pkl *.npz core.[0-9]* *.hprof
-.secrets.baseline transcript.md *-transcript.md
+.secrets.baseline transcript.md *-transcript.md claude.local.md agents.local.md
 """
-_DATA_NAMES = "secret* secrets* credential* token* cookies* *transcript*"
+_DATA_NAMES = """
+secret* secrets* credential* token* cookies* *transcript* *[-_.]secret.* *[-_.]secrets.* *[-_.]token.* *[-_.]credentials.* creds.*
+key.* keys.* *apikey* *api[-_]key* *private[-_]key* *access[-_]key* *license[-_]key* *recovery[-_]code* *backup[-_]code*
+mnemonic.* *seed[-_]phrase* wallet.* pass.* pw.* pwd.* passwd.* logins.* env.* *.env.* *.log.* *.pem.* *.key.*
+"""
+_DOCS_FOLDERS = frozenset(("doc", "docs"))
+"""Folders in whose subfolders a text file that is named after passwords is a page about them; elsewhere it counts as a list of them."""
 
 _HIDDEN = re.compile("[\u00ad\u034f\u061c\u115f\u1160\u17b4\u17b5\u180b-\u180f\u200b-\u200f\u202a-\u202e\u2060-\u206f\ufe00-\ufe0f\ufeff]")
 
@@ -62,14 +65,9 @@ def path_text_untrusted(raw: bytes) -> str | None:
         text = raw.decode()
     except UnicodeDecodeError:
         return None
-    if any(unicodedata.category(c) in ("Cc", "Zl", "Zp") for c in text):
+    if not text.isprintable() and any(unicodedata.category(c) in ("Cc", "Zl", "Zp") for c in text):
         return None
     return None if any(part in ("", ".", "..") for part in text.split("/")) else text
-
-
-def format_of(path: str) -> str | None:
-    """Return the extractor for a path, by its extension; None if this type of file is not indexed."""
-    return FORMATS.get(_extension(_folded(path.rsplit("/", 1)[-1])))
 
 
 def is_denied(path: str) -> bool:
@@ -86,7 +84,9 @@ def is_denied(path: str) -> bool:
         return True
     if _FOLDER_RULE.match(name) or _NAME_RULE.match(name):
         return True
-    return _extension(name) in _DATA_EXTENSIONS and bool(_DATA_RULE.match(name))
+    if _extension(name) not in _DATA_EXTENSIONS:
+        return False
+    return bool(_DATA_RULE.match(name)) or ("password" in name and _DOCS_FOLDERS.isdisjoint(parts[:-2]))
 
 
 def _folded(part: str) -> str:

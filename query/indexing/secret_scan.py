@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from query.search.spans import Range
 
@@ -129,6 +129,17 @@ def secret_ranges(text: str) -> list[Range]:
     found.extend(match.span() for match in _TYPED.finditer(text) if _is_chosen(match[2]))
     found.extend(match.span() for match in _LIKELY.finditer(text) if _is_chosen(match[2]) and _is_mixed(match[2]))
     found.extend(match.span() for match in _LITERAL.finditer(text) if " " not in match[2] and _is_chosen(match[2]))
+    return found
+
+
+def merged(ranges: Iterable[Range]) -> list[Range]:
+    """Sort ranges, and join those that overlap."""
+    found: list[Range] = []
+    for low, high in sorted(ranges):
+        if found and low <= found[-1][1]:
+            found[-1] = (found[-1][0], max(high, found[-1][1]))
+        else:
+            found.append((low, high))
     return found
 
 

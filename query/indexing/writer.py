@@ -1,18 +1,26 @@
-"""Schema of an index file, and how it is written."""
+"""Schema of an index file, and how it is written and updated.
+
+Row ids follow the order of the paths, with gaps for later files. So equal scores are ordered alike in an updated index
+and in a new one.
+"""
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from mesh.base.db import Connection
-from mesh.base.readonly_db import write_whole
-from query.search.index import FORMAT, TERMS_VERSION, TRAIL_MARK, IndexMeta
-from query.search.question import indexed, symbol_words
-from query.search.rank import prior
-from query.search.spans import LineTable, Span
+from mesh.base.readonly_db import change_whole, write_whole
+from query.indexing.encoding import blob_positions
+from query.search import terms
+from query.search.index import FORMAT, IndexMeta
+from query.search.quotes import TRAIL_MARK
+from query.search.spans import FILE_SPANS_MAX, LineTable, Span
+
+NUMBER_STEP = 8
+"""Distance between the numbers of neighbouring files in a new index."""
 
 _SCHEMA = """
 CREATE TABLE meta(name TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
@@ -21,26 +29,52 @@ CREATE TABLE span(
   id INTEGER PRIMARY KEY, blob INTEGER NOT NULL REFERENCES blob, kind TEXT NOT NULL, heading TEXT NOT NULL,
   trail TEXT NOT NULL, b0 INTEGER NOT NULL, b1 INTEGER NOT NULL, l0 INTEGER NOT NULL, l1 INTEGER NOT NULL,
   sha256 BLOB NOT NULL, prior REAL NOT NULL, text TEXT NOT NULL);
-CREATE VIRTUAL TABLE words USING fts5(heading, trail, path, symbol, body,
-  content='', detail=full, tokenize="porter unicode61 remove_diacritics 2");
+CREATE INDEX span_place ON span(blob, b0);
 """
 
 
-@dataclass(frozen=True, slots=True)
-class IndexedFile:
+class IndexedFile(NamedTuple):
     """One source file and the parts of it that may be quoted.
 
     Attributes:
         path: Path from the root of the repository.
         sha: Hex id of the file's git blob.
         data: Content of the blob.
-        spans: The quotable parts, as positions in the blob.
+        spans: The quotable parts, as positions in the UTF-8 form of the file.
+        encoding: Encoding of the blob.
+        number: Its number from :func:`number_files`; 0 puts it after the previous file of a new index.
     """
 
     path: str
     sha: str
     data: bytes
     spans: Sequence[Span]
+    encoding: str = "utf-8"
+    number: int = 0
+
+
+def number_files(paths: Iterable[str], kept: Mapping[str, int]) -> dict[str, int]:
+    """Number the files that must be written, so that the numbers of all files rise with their paths.
+
+    Args:
+        paths: All files, in order.
+        kept: Numbers of those that are in the index already.
+
+    Returns:
+        Numbers for the others, and for kept files that have to make room.
+    """
+    numbers: dict[str, int] = {}
+    last = 0
+    waiting: list[str] = []
+    for path in paths:
+        step = (kept.get(path, 0) - last) // (len(waiting) + 1)
+        if step < 1:
+            waiting.append(path)
+            continue
+        for place, other in enumerate(waiting, 1):
+            numbers[other] = last + step * place
+        last, waiting = kept[path], []
+    return numbers | {path: last + NUMBER_STEP * place for place, path in enumerate(waiting, 1)}
 
 
 def write_index(path: Path, meta: IndexMeta, files: Iterable[IndexedFile]) -> int:
@@ -52,42 +86,64 @@ def write_index(path: Path, meta: IndexMeta, files: Iterable[IndexedFile]) -> in
         files: Files in the order of their paths; iterated once, inside the transaction.
 
     Returns:
-        The number of spans written.
+        The number of spans in the index.
 
     Raises:
         StorageFull, OurFault: The file could not be written; the old one stays.
     """
-    return write_whole(path, _SCHEMA, lambda connection: _fill(connection, meta, files))
+    return write_whole(path, _SCHEMA + terms.SCHEMA, lambda connection: _fill(connection, meta, files, is_new=True))
 
 
-def _fill(connection: Connection, meta: IndexMeta, files: Iterable[IndexedFile]) -> int:
-    spans = 0
-    for number, file in enumerate(files, 1):
-        connection.execute("INSERT INTO blob VALUES(?, ?, ?)", (number, file.path, file.sha))
-        table = LineTable(file.data)
-        for span in file.spans:
-            spans += 1
-            _insert_span(connection, spans, number, file, span, table)
-    connection.execute("INSERT INTO words(words) VALUES('optimize')")
+def update_index(path: Path, meta: IndexMeta, removed: Collection[str], files: Iterable[IndexedFile]) -> int:
+    """Replace an index by one without any byte of the removed paths, and with further files; see :func:`write_index`."""
+
+    def change(connection: Connection) -> int:
+        for name in removed:
+            _remove_file(connection, name)
+        return _fill(connection, meta, files, is_new=False)
+
+    return change_whole(path, change)
+
+
+def _fill(connection: Connection, meta: IndexMeta, files: Iterable[IndexedFile], *, is_new: bool) -> int:
+    number = 0
+    for file in files:
+        number = file.number or number + NUMBER_STEP
+        _add_file(connection, number, file)
+    terms.finish(connection, is_new=is_new)
+    spans: int = connection.execute("SELECT count(*) FROM span").get
     values = {
         "format": str(FORMAT), "project": meta.project, "commit": meta.commit, "repository": meta.repository, "spans": str(spans),
-        "terms": str(TERMS_VERSION),
+        "terms": str(terms.TERMS_VERSION),
     }  # fmt: skip
-    connection.executemany("INSERT INTO meta VALUES(?, ?)", sorted(values.items()))
+    connection.executemany("INSERT OR REPLACE INTO meta VALUES(?, ?)", sorted(values.items()))
     return spans
 
 
-def _insert_span(connection: Connection, number: int, blob: int, file: IndexedFile, span: Span, table: LineTable) -> None:
-    raw = file.data[span.start : span.end]
-    text = raw.decode()
-    first, last = table.lines(span.start, span.end)
-    connection.execute(
-        "INSERT INTO span VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-        (number, blob, span.kind, span.heading, TRAIL_MARK.join(span.trail), span.start, span.end, first, last,
-         hashlib.sha256(raw).digest(), prior(file.path, span.kind, text), text),
-    )  # fmt: skip
-    symbol = "" if span.kind == "section" else symbol_words(span.heading)
-    connection.execute(
-        "INSERT INTO words(rowid, heading, trail, path, symbol, body) VALUES(?, ?, ?, ?, ?, ?)",
-        (number, indexed(span.heading), indexed(" ".join(span.trail)), indexed(file.path), indexed(symbol), indexed(text)),
-    )
+def _add_file(connection: Connection, number: int, file: IndexedFile) -> None:
+    connection.execute("INSERT INTO blob VALUES(?, ?, ?)", (number, file.path, file.sha))
+    data = file.data if file.encoding == "utf-8" else file.data.decode(file.encoding).encode()
+    table = LineTable(data)
+    positions = blob_positions(data, file.encoding, (position for span in file.spans for position in (span.start, span.end)))
+    for row, span in enumerate(file.spans, number * FILE_SPANS_MAX):
+        text, trail = data[span.start : span.end].decode(), TRAIL_MARK.join(span.trail)
+        start, end = positions[span.start], positions[span.end]
+        prior = terms.add_span(connection, row, _span_text(file.path, span.kind, span.heading, trail, start, text))
+        connection.execute(
+            "INSERT INTO span VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            (row, number, span.kind, span.heading, trail, start, end, *table.lines(span.start, span.end),
+             hashlib.sha256(file.data[start:end]).digest(), prior, text),
+        )  # fmt: skip
+
+
+def _remove_file(connection: Connection, path: str) -> None:
+    number = connection.execute("SELECT id FROM blob WHERE path = ?", (path,)).get
+    for row, *stored in list(connection.execute("SELECT id, kind, heading, trail, b0, text FROM span WHERE blob = ? ORDER BY id", (number,))):
+        terms.remove_span(connection, row, _span_text(path, *stored))
+    connection.execute("DELETE FROM span WHERE blob = ?", (number,))
+    connection.execute("DELETE FROM blob WHERE id = ?", (number,))
+
+
+def _span_text(path: str, kind: str, heading: str, trail: str, start: int, text: str) -> terms.SpanText:
+    """Describe a span by its stored columns, so that removing it names exactly the terms that adding it did."""
+    return terms.SpanText(path, kind, heading, tuple(trail.split(TRAIL_MARK)) if trail else (), start, text)

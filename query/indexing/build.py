@@ -1,0 +1,130 @@
+"""One indexing run: reads the files of a commit that the last run does not cover, and writes index and ledger."""
+
+from __future__ import annotations
+
+import hashlib
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
+from pathlib import Path
+
+from mesh.base.errors import Damaged, OurFault
+from query.indexing.git_source import FILE_BYTES_MAX, BlobReader, blob_sizes, list_tree, open_blobs
+from query.indexing.ledger import Ledger, Outcome
+from query.indexing.parser_pool import ParserPool
+from query.indexing.project_files import ProjectFiles, read_json, write_json
+from query.indexing.selection import excluded_files, rule_files
+from query.indexing.writer import IndexedFile, number_files, update_index, write_index
+from query.search.index import IndexMeta
+
+SPANS_MAX = 200_000
+"""Spans of one index; further ones are left out, and counted in the report."""
+
+Progress = Callable[[int, int], None]
+"""Callback that receives the number of files read and the number to read."""
+
+_PASSING = ("missing", "parser_crashed")
+"""Reasons that may not hold at the next run, although the blob is the same."""
+
+
+class _Overflow(Exception):
+    """An update reached SPANS_MAX. Only a new build cuts off the same spans every time."""
+
+
+def indexer_version() -> str:
+    """Return a digest of the code that decides what an index contains, so that no change of a rule can go unnoticed."""
+    digest = hashlib.sha256(sys.version.encode())
+    for package in ("indexing", "search"):
+        for path in sorted((Path(__file__).parents[1] / package).rglob("*.py")):
+            digest.update(path.read_bytes())
+    return digest.hexdigest()
+
+
+_VERSION = indexer_version()
+"""Taken at import: a process that outlives an upgrade still runs the old rules."""
+
+
+def read_ledger(files: ProjectFiles) -> Ledger | None:
+    """Read the ledger of a project; None if it is missing or damaged."""
+    try:
+        stored = Ledger(*read_json(files.ledger))
+        return stored._replace(excluded=dict(stored.excluded), read={path: Outcome._make(row) for path, row in stored.read.items()})
+    except (TypeError, ValueError, AttributeError):
+        return None
+
+
+def build_index(git: Path, files: ProjectFiles, meta: IndexMeta, progress: Progress | None, *, rebuild: bool) -> tuple[Ledger, int]:
+    """Bring an index to ``meta.commit``; the caller holds the project's lock.
+
+    The ledger is written last and names the index file's state. After a crash in between, or if anything else has
+    touched the file, the two disagree and the index is built anew.
+
+    Returns:
+        The new ledger, and the number of files that were read.
+    """
+
+    def attempt(*, reuse: bool) -> tuple[Ledger, int]:
+        with closing(ParserPool()) as pool, open_blobs(git) as blobs:
+            old = read_ledger(files) if reuse else None
+            if old and (old.version, old.index_state, old.repository) != (_VERSION, files.index_state(), meta.repository):
+                old = None
+            if old and sum(outcome.spans for outcome in old.read.values()) >= SPANS_MAX:
+                old = None
+            return _Run(git, blobs, meta, old).write(files, pool, progress)
+
+    if not rebuild:
+        with suppress(Damaged, _Overflow):
+            return attempt(reuse=True)
+    return attempt(reuse=False)
+
+
+class _Run:
+    """The difference between a commit and the ledger of an existing index, if there is one."""
+
+    def __init__(self, git: Path, blobs: BlobReader, meta: IndexMeta, old: Ledger | None) -> None:
+        self._blobs, self._meta, self._old = blobs, meta, old
+        entries = list_tree(git, meta.commit)
+        self._rules = rule_files(entries)
+        self._excluded = excluded_files(entries, self._rules, blobs, old)
+        self._shas = {path: sha for _, sha, path in entries if path not in self._excluded}
+        known = old.read if old else {}
+        self._read = {path: one for path, one in known.items() if self._shas.get(path) == one.sha and one.reason not in _PASSING}
+        changed = {path: sha for path, sha in self._shas.items() if path not in self._read}
+        sizes = blob_sizes(git, list(changed.values()))
+        for path, sha in changed.items():
+            if sha not in sizes or sizes[sha] > FILE_BYTES_MAX:
+                self._read[path] = Outcome(sha, "too_large" if sha in sizes else "missing")
+        kept = {path: one.number for path, one in self._read.items() if one.spans}
+        self._numbers = number_files(sorted(path for path in self._shas if path in kept or path not in self._read), kept)
+        self._removed = sorted(path for path, one in known.items() if one.spans and (path not in kept or path in self._numbers))
+
+    def write(self, files: ProjectFiles, pool: ParserPool, progress: Progress | None) -> tuple[Ledger, int]:
+        meta, added = self._meta, self._added(pool, progress)
+        if self._old is None:
+            write_index(files.index, meta, added)
+        elif self._numbers or self._removed or self._old.commit != meta.commit:
+            update_index(files.index, meta, self._removed, added)
+        ledger = Ledger(meta.repository, meta.commit, files.index_state(), _VERSION, self._rules, self._excluded, self._read)
+        write_json(files.ledger, ledger)
+        return ledger, len(self._numbers)
+
+    def _contents(self) -> Iterator[tuple[str, bytes]]:
+        for path, blob in zip(self._numbers, self._blobs.read_all(self._shas[path] for path in self._numbers), strict=True):
+            if blob is None:
+                raise OurFault(f"git cannot read the blob {self._shas[path]}", hint="check the repository: git fsck")
+            yield path, blob
+
+    def _added(self, pool: ParserPool, progress: Progress | None) -> Iterator[IndexedFile]:
+        """Yield the files to write, and record the outcome of each file that is read."""
+        room = SPANS_MAX - sum(one.spans for path, one in self._read.items() if path not in self._numbers)
+        for done, (path, blob, found) in enumerate(pool.screen_all(self._contents()), 1):
+            if self._old and len(found.spans) > room:
+                raise _Overflow
+            spans, sha, number = found.spans[:room], self._shas[path], self._numbers[path]
+            room -= len(spans)
+            over_limit = found.over_limit + len(found.spans) - len(spans)
+            self._read[path] = Outcome(sha, found.reason, number, len(spans), found.secret_lines, over_limit)
+            if spans:
+                yield IndexedFile(path, sha, blob, spans, found.encoding, number)
+            if progress:
+                progress(done, len(self._numbers))

@@ -1,0 +1,95 @@
+"""Files that belong to one project's index, and the lock for changing them. The node imports this module, so it stays light."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from mesh.base.db import sync
+from mesh.base.errors import OurFault
+from query.search.stale import file_states, stamp_path
+
+
+class ProjectFiles:
+    """Paths of a project's files. The outsiders' server can read ``index`` and ``stamp``; the others are in a folder beside theirs."""
+
+    def __init__(self, index_dir: Path, project: str) -> None:
+        self.index_dir, self.project = index_dir, project
+        self.index = index_dir / f"{project}.db"
+        self.stamp = stamp_path(index_dir, project)
+        self._private = index_dir.with_name(f"{index_dir.name}-private")
+        self.ledger = self._private / f"{project}.ledger"
+        self.follow = self._private / f"{project}.follow"
+
+    def index_state(self) -> str:
+        """Return a text that changes with the index file; empty if there is none."""
+        return file_states([self.index])[str(self.index)]
+
+    def followed_branch(self, repository: str) -> str | None:
+        """Return the full name of the branch whose commits the node indexes, if the owner chose one in this repository."""
+        match read_json(self.follow):
+            case [chosen, str(branch)] if chosen == repository:
+                return branch
+        return None
+
+    @contextmanager
+    def open_lock(self, on_wait: Callable[[], None] | None = None) -> Iterator[None]:
+        """Create the folders, and wait until no other process changes this index.
+
+        Raises:
+            OurFault: A file cannot be written, here or while the lock is held.
+        """
+        try:
+            for folder in (self.index_dir, self._private):
+                folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            with open(self._private / f"{self.project}.lock", "wb", opener=_private) as lock:
+                try:
+                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except BlockingIOError:
+                    if on_wait:
+                        on_wait()
+                    fcntl.flock(lock, fcntl.LOCK_EX)
+                yield
+        except OSError as error:
+            place = error.filename or self.index_dir
+            raise OurFault(f"{place} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk") from error
+
+
+def indexed_projects(index_dir: Path) -> list[str]:
+    """List the projects that have an index, in order."""
+    try:
+        return sorted(name.removesuffix(".db") for name in os.listdir(index_dir) if name.endswith(".db") and not name.startswith("."))
+    except OSError:
+        return []
+
+
+def read_json(path: Path) -> Any:
+    """Read a file of :func:`write_json`; None if it is missing or damaged."""
+    try:
+        return json.loads(path.read_bytes())
+    except (OSError, ValueError, RecursionError):
+        return None
+
+
+def write_json(path: Path, value: object, *, durable: bool = False) -> None:
+    """Replace a private file atomically; ``durable`` waits for the disk, which a file that can be made again does not need."""
+    aside = path.with_name(f".{path.name}.{os.getpid()}.new")
+    try:
+        with open(aside, "w", encoding="ascii", opener=_private) as file:
+            file.write(json.dumps(value, separators=(",", ":"), check_circular=False))
+        if durable:
+            sync(aside)
+        os.replace(aside, path)
+        if durable:
+            sync(path.parent)
+    finally:
+        aside.unlink(missing_ok=True)
+
+
+def _private(path: str, flags: int) -> int:
+    return os.open(path, flags, 0o600)

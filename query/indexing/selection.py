@@ -1,0 +1,83 @@
+"""Selection of the files to index by their tree entries: allowed by kind, then denied by path and by the repository's own rules."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from query.indexing.git_source import BlobReader, Entry
+from query.indexing.ledger import Ledger
+
+RULE_BYTES_MAX = 2 << 20
+"""Bytes of all ignore and attributes files of a tree; each further one excludes its whole folder."""
+
+_RULE_FILES = (".queryignore", ".gitattributes")
+_KINDS = {"120000": "symlink", "160000": "submodule", "100644": "", "100755": ""}
+
+
+def rule_files(entries: Sequence[Entry]) -> dict[str, str]:
+    """Return mode and blob id of each ignore and attributes file of a tree."""
+    named = (entry for entry in entries if entry.path.endswith(_RULE_FILES))
+    return {path: f"{mode} {sha}" for mode, sha, path in named if path.rpartition("/")[2] in _RULE_FILES}
+
+
+def excluded_files(entries: Sequence[Entry], rules: Mapping[str, str], blobs: BlobReader, old: Ledger | None) -> dict[str, str]:
+    """Return the reason for each file that is left out whatever it contains.
+
+    Args:
+        entries: The tree.
+        rules: Its :func:`rule_files`.
+        blobs: Reader for those.
+        old: Ledger of an earlier run; its verdicts on paths hold while the rules are the same.
+    """
+    denied, allowed = (old.excluded, old.read) if old and old.rule_files == rules else ({}, {})
+    excluded: dict[str, str] = {}
+    seen: set[str] = set()
+    unknown = []
+    for mode, _, path in entries:
+        # A crafted tree can have one path twice; no citation could name either file.
+        if reason := "path" if path in seen else _KINDS.get(mode, "kind"):
+            excluded[path] = reason
+        elif denied.get(path, "kind") not in ("kind", "symlink", "submodule", "path", "bad_ignore_file"):
+            excluded[path] = denied[path]
+        elif path not in allowed:
+            unknown.append(path)
+        seen.add(path)
+    return _by_path(unknown, rules, blobs) | excluded if unknown else excluded
+
+
+def _by_path(paths: Sequence[str], rules: Mapping[str, str], blobs: BlobReader) -> dict[str, str]:
+    # Compiling the rules takes longer than the rest of an update without new paths.
+    from query.indexing.extract.formats import format_of
+    from query.indexing.ignore_files import Exclusions
+    from query.indexing.never_indexed import is_denied, path_text_untrusted
+    from query.indexing.secret_scan import has_secret
+
+    exclusions = Exclusions(_rule_texts(rules, blobs))
+
+    def reason_of(path: str) -> str | None:
+        if path_text_untrusted(path.encode(errors="surrogateescape")) is None:
+            return "path"
+        if is_denied(path):
+            return "denied"
+        if format_of(path) is None:
+            return "format"
+        return "secret" if has_secret(path) else exclusions.reason(path)
+
+    return {path: reason for path in paths if (reason := reason_of(path))}
+
+
+def _rule_texts(rules: Mapping[str, str], blobs: BlobReader) -> dict[str, str | None]:
+    """Read the ignore and attributes files; None for one that cannot be read. Git ignores attributes files that are links."""
+    from query.indexing.encoding import decode_untrusted
+
+    texts: dict[str, str | None] = {}
+    room = RULE_BYTES_MAX
+    for path, entry in rules.items():
+        mode, sha = entry.split()
+        if mode.startswith("100") and room > 0 and (data := blobs.read(sha)) is not None:
+            room -= len(data)
+            decoded = decode_untrusted(data)
+            texts[path] = decoded[0] if decoded else data.decode(errors="replace")
+        elif mode.startswith("100") or path.endswith(_RULE_FILES[0]):
+            texts[path] = None
+    return texts
