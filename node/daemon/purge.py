@@ -28,7 +28,8 @@ _FOLDERS_OF_NODE = {
     "identity": r"(node|owner|root|next)\.(key|part)",
     "tasks": FOLDER_PATTERN,
     "repos": r"[a-z2-7]{26}",
-    "index": rf".+{_DATABASE}",
+    "index": rf".+({_DATABASE}|\.head(\.\d+\.new)?)",
+    "index-private": r".+\.(ledger|follow|lock)(\.\d+\.new)?",
 }
 
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.base.names import project_name
-from query.indexing.head import read_head
+from query.indexing.head import check_stale
 from query.search.answer import envelope
 from query.search.index import Index, IndexMeta, NoIndex, index_path
 from query.search.question import BadQuestion, question_untrusted
@@ -50,7 +50,7 @@ def ask_local(
         raise Usage(f"the project {name} has no index on this machine", hint=error.hint) from None
     try:
         quotes = index.search(asked)
-        stale = _is_stale(index.meta)
+        stale = check_stale(index_dir, index.meta)
         if (stale or not index.meta.is_current) and on_stale is not None:
             on_stale(_rebuild_command(index.meta))
         return envelope(index.meta, quotes, began, stale=stale, budget=None)
@@ -62,11 +62,3 @@ def _rebuild_command(meta: IndexMeta) -> str:
     """Return the command that rebuilds an index; it contains ``PATH`` if the repository is gone."""
     path = shlex.quote(meta.repository) if Path(meta.repository).is_dir() else "PATH"
     return f"hivemesh query index {path} --project {meta.project}"
-
-
-def _is_stale(meta: IndexMeta) -> bool | None:
-    try:
-        head = read_head(Path(meta.repository))
-    except OSError:
-        return True
-    return None if head is None else head != meta.commit

@@ -40,7 +40,7 @@ def indexer_version() -> str:
     return digest.hexdigest()
 
 
-_VERSION = indexer_version()
+VERSION = indexer_version()
 """Taken at import: a process that outlives an upgrade still runs the old rules."""
 
 
@@ -66,7 +66,7 @@ def build_index(git: Path, files: ProjectFiles, meta: IndexMeta, progress: Progr
     def attempt(*, reuse: bool) -> tuple[Ledger, int]:
         with closing(ParserPool()) as pool, open_blobs(git) as blobs:
             old = read_ledger(files) if reuse else None
-            if old and (old.version, old.index_state, old.repository) != (_VERSION, files.index_state(), meta.repository):
+            if old and (old.version, old.index_state, old.repository) != (VERSION, files.index_state(), meta.repository):
                 old = None
             if old and sum(outcome.spans for outcome in old.read.values()) >= SPANS_MAX:
                 old = None
@@ -104,7 +104,7 @@ class _Run:
             write_index(files.index, meta, added)
         elif self._numbers or self._removed or self._old.commit != meta.commit:
             update_index(files.index, meta, self._removed, added)
-        ledger = Ledger(meta.repository, meta.commit, files.index_state(), _VERSION, self._rules, self._excluded, self._read)
+        ledger = Ledger(meta.repository, meta.commit, files.index_state(), VERSION, self._rules, self._excluded, self._read)
         write_json(files.ledger, ledger)
         return ledger, len(self._numbers)
 

@@ -72,8 +72,16 @@ def read_meta(index_dir: Path, project: str) -> IndexMeta:
         raise Usage(f"the project {project} has no index on this machine", hint=error.hint) from None
 
 
-def renew_stamps(index_dir: Path) -> None:
-    """Renew the outdated stamps of all readable indexes."""
+def readable_indexes(index_dir: Path) -> list[IndexMeta]:
+    """Describe all indexes that can be read."""
+    found = []
     for project in indexed_projects(index_dir):
         with suppress(MeshError):
-            check_stale(index_dir, read_meta(index_dir, project))
+            found.append(read_meta(index_dir, project))
+    return found
+
+
+def renew_stamps(index_dir: Path) -> None:
+    """Renew all outdated stamps."""
+    for meta in readable_indexes(index_dir):
+        check_stale(index_dir, meta)

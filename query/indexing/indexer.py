@@ -5,6 +5,7 @@ Every file is counted once in the report, as indexed or with the reason why it w
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -12,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.db import sync
-from mesh.base.errors import Usage
+from mesh.base.errors import MeshError, Usage
 from mesh.base.names import project_name
 from mesh.base.readonly_db import remove_leftovers
 from query.indexing.build import Progress, build_index
@@ -64,7 +65,7 @@ class IndexReport:
 
 def index_repository(
     path: Path, project: str | None, index_dir: Path, progress: Progress | None = None, *, rebuild: bool = False,
-    follow: bool | None = None, on_wait: Callable[[], None] | None = None,
+    follow: bool = False, on_wait: Callable[[], None] | None = None,
 ) -> IndexReport:  # fmt: skip
     """Index the committed files of a repository.
 
@@ -75,7 +76,7 @@ def index_repository(
         index_dir: Folder of the index files; created with mode 0700 if it does not exist.
         progress: Called after each file that is read.
         rebuild: Reuse nothing of an existing index.
-        follow: True lets the node index each commit of the current branch, False ends that, None changes nothing.
+        follow: Let the node index each commit of the current branch from now on.
         on_wait: Called if another process is changing this index, before waiting for it.
 
     Returns:
@@ -99,7 +100,7 @@ def index_repository(
             raise no_commit
         if follow and not branch:
             raise Usage("HEAD is detached, so there is no branch to follow", hint="check out a branch first")
-        if follow is False or not files.index_state() or not files.followed_branch(str(root)):
+        if not files.index_state() or not files.followed_branch(str(root)):
             _delete(files.follow)
         if follow:
             write_json(files.follow, [str(root), branch], durable=True)
@@ -137,6 +138,23 @@ def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = No
     return None
 
 
+def catch_up_main(index_dir: str, project: str) -> str | None:
+    """Run :func:`catch_up` as the node's child process, at low priority; returns the argument of ``sys.exit``."""
+    os.nice(5)
+    try:
+        catch_up(Path(index_dir), project)
+    except MeshError as error:
+        return error.message
+    return None
+
+
+def stop_following(index_dir: Path, project: str, on_wait: Callable[[], None] | None = None) -> None:
+    """End the node's updates of an index; raises as :func:`remove_index` does."""
+    files = _existing(index_dir, project)
+    with files.open_lock(on_wait):
+        _delete(files.follow)
+
+
 def remove_index(index_dir: Path, project: str, on_wait: Callable[[], None] | None = None) -> None:
     """Delete a project's index and all that was stored with it.
 
@@ -144,14 +162,18 @@ def remove_index(index_dir: Path, project: str, on_wait: Callable[[], None] | No
         Usage: The project has no index.
         OurFault: A file cannot be deleted.
     """
-    files = ProjectFiles(index_dir, project_name(project))
-    paths = (files.index, files.follow, files.stamp, files.ledger)
-    if not any(path.exists() for path in paths):
-        raise Usage(f"the project {project} has no index on this machine", hint="list the indexes: hivemesh query status")
+    files = _existing(index_dir, project)
     with files.open_lock(on_wait):
-        for path in paths:
+        for path in (files.index, files.follow, files.stamp, files.ledger):
             remove_leftovers(path)
             _delete(path)
+
+
+def _existing(index_dir: Path, project: str) -> ProjectFiles:
+    files = ProjectFiles(index_dir, project_name(project))
+    if not files.index_state() and not os.path.exists(files.ledger):
+        raise Usage(f"the project {project} has no index on this machine", hint="list the indexes: hivemesh query status")
+    return files
 
 
 def _delete(path: Path) -> None:

@@ -19,6 +19,7 @@ REASONS = {
     "path": "the path is not valid text",
     "denied": "the path is on the list of those that are never indexed",
     "format": "not a supported format",
+    "test": "test code",
     "secret": "contains a secret",
     "ignored": ".queryignore, or query-ignore in .gitattributes",
     "generated": "linguist-generated in .gitattributes",

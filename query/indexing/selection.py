@@ -47,6 +47,7 @@ def excluded_files(entries: Sequence[Entry], rules: Mapping[str, str], blobs: Bl
 
 def _by_path(paths: Sequence[str], rules: Mapping[str, str], blobs: BlobReader) -> dict[str, str]:
     # Compiling the rules takes longer than the rest of an update without new paths.
+    from query.indexing.extract.code.languages import is_test_code
     from query.indexing.extract.formats import format_of
     from query.indexing.ignore_files import Exclusions
     from query.indexing.never_indexed import is_denied, path_text_untrusted
@@ -61,6 +62,8 @@ def _by_path(paths: Sequence[str], rules: Mapping[str, str], blobs: BlobReader) 
             return "denied"
         if format_of(path) is None:
             return "format"
+        if is_test_code(path):
+            return "test"
         return "secret" if has_secret(path) else exclusions.reason(path)
 
     return {path: reason for path in paths if (reason := reason_of(path))}

@@ -3,68 +3,178 @@
 from __future__ import annotations
 
 import argparse
-import dataclasses
 import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import TYPE_CHECKING
 
+from mesh.base.errors import OurFault, Usage
 from node.cli.console import Console, counted, shown
 from node.home.lock import make_home
 
+if TYPE_CHECKING:
+    from query.indexing.indexer import IndexReport
+
 PROGRESS_S = 0.2
 """Seconds between two updates of the progress that ``query index`` shows."""
-
-_LEFT_OUT = {
-    "denied": "the name is that of a file with secrets", "format": "not a supported format", "kind": "not a regular file", "path": "the path is not valid text",
-    "lfs": "stored in Git LFS", "secret": "contains a secret", "no_text": "nothing to quote", "export_ignored": "export-ignore in .gitattributes",
-    "encoding": "not UTF-8",
-}  # fmt: skip
-"""Plainer words for the reasons why files and quotes are not in an index."""
+LOGGED_PROGRESS_S = 10.0
+"""The same without a terminal, where each update is a line."""
+WATCH_S = 0.5
+"""Seconds between two looks of ``--watch`` at HEAD."""
+RETRY_S = 30.0
+"""Seconds after which ``--watch`` tries a failed update again."""
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``query index`` and its arguments."""
     index = inner.add_parser("index", help="index the committed files of a repository")
-    index.add_argument("path", metavar="PATH", nargs="?", default=".", help="a git repository; default: the current directory")
+    index.add_argument("path", metavar="PATH", nargs="?", help="a git repository; default: the current directory")
     index.add_argument("--project", metavar="NAME", help="name of the project; default: that of the repository")
+    index.add_argument("--rebuild", action="store_true", help="read every file again, not only the changed ones")
+    mode = index.add_mutually_exclusive_group()
+    mode.add_argument("--watch", action="store_true", help="then index each commit of the current branch, until stopped")
+    mode.add_argument("--follow", action="store_true", help="then let the node index each commit of the current branch")
+    mode.add_argument("--no-follow", action="store_true", help="end --follow, and leave the index as it is")
+    mode.add_argument("--remove", action="store_true", help="delete the index of the project")
     index.set_defaults(act=_index)
+
+
+def branch_name(ref: str) -> str:
+    """Format the full name of a branch for people."""
+    return shown(ref.removeprefix("refs/heads/"))
 
 
 def _index(arguments: argparse.Namespace, console: Console) -> int:
     from query.indexing.indexer import index_repository
 
+    def on_wait() -> None:
+        console.note("waiting for another process that indexes this project")
+
+    if arguments.remove or arguments.no_follow:
+        return _withdraw(arguments, console, on_wait)
     make_home(console.home)
     with _progress(console) as progress:
-        report = index_repository(Path(arguments.path), arguments.project, console.home.index_dir, progress)
-    if console.as_json:
-        console.json(dataclasses.asdict(report) | {"path": str(report.path)})
-        return 0
-    console.line(f"{shown(report.project)}: {counted(report.spans, 'quote')} from {counted(report.files_indexed, 'file')} at {shown(report.commit)[:12]}")
-    for left_out, of in ((report.skipped, "file"), (report.spans_dropped, "quote")):
-        for reason, count in sorted(left_out.items()):
-            console.note(f"  {counted(count, of)} left out: {_LEFT_OUT.get(reason, shown(reason).replace('_', ' '))}")
+        report = index_repository(
+            Path(arguments.path or "."), arguments.project, console.home.index_dir, progress, rebuild=arguments.rebuild,
+            follow=arguments.follow, on_wait=on_wait,
+        )  # fmt: skip
+    _show(console, report)
+    if not console.as_json:
+        _show_notes(console, report)
+    if arguments.watch:
+        _watch(console, report)
     return 0
+
+
+def _withdraw(arguments: argparse.Namespace, console: Console, on_wait: Callable[[], None]) -> int:
+    from query.indexing.indexer import remove_index, stop_following
+
+    if arguments.rebuild:
+        raise Usage("--rebuild goes with neither --remove nor --no-follow", hint="hivemesh query index --help")
+    project = _indexed_project(arguments.path or ".", console.home.index_dir) if arguments.project is None else arguments.project
+    (remove_index if arguments.remove else stop_following)(console.home.index_dir, project, on_wait)
+    if console.as_json:
+        console.json({"project": project, "removed": arguments.remove, "follows": None})
+    else:
+        console.line(f"removed the index of {project}" if arguments.remove else f"the node no longer updates the index of {project}")
+    return 0
+
+
+def _indexed_project(word: str, index_dir: Path) -> str:
+    """Return the project that a word names, or the only one that was indexed from the repository at that path."""
+    from query.indexing.git_source import locate
+    from query.indexing.head import readable_indexes
+    from query.indexing.project_files import indexed_projects
+
+    if word in indexed_projects(index_dir):
+        return word
+    hint = "name the project with --project; list them: hivemesh query status"
+    try:
+        root = str(locate(Path(word))[0])
+    except Usage:
+        raise Usage(f"{word} is neither an indexed project nor a repository", hint=hint) from None
+    projects = [meta.project for meta in readable_indexes(index_dir) if meta.repository == root]
+    if len(projects) != 1:
+        raise Usage(f"{root} has {'several indexes' if projects else 'no index'}", hint=hint)
+    return projects[0]
+
+
+def _show(console: Console, report: IndexReport) -> None:
+    if console.as_json:
+        console.json(report.as_json())
+    else:
+        console.line(f"{report.project}: {counted(report.spans, 'quote')} from {counted(report.files_indexed, 'file')} at {report.commit[:12]}")
+        console.flush()
+
+
+def _show_notes(console: Console, report: IndexReport) -> None:
+    from query.indexing.ledger import REASONS
+
+    for left_out, noun in ((report.skipped, "file"), (report.spans_dropped, "quote")):
+        for reason, count in left_out.items():
+            console.note(f"  {counted(count, noun)} left out: {REASONS[reason]}")
+    if report.skipped or report.spans_dropped:
+        console.note(f"  list them: hivemesh query status {report.project}")
+    if report.follows:
+        console.note(f"while the node runs, it indexes each commit of {branch_name(report.follows)}, pushed or not")
+
+
+def _watch(console: Console, first: IndexReport) -> None:
+    """Index each commit of the branch of the first run, until interrupted or until the index is removed."""
+    from query.indexing.head import check_stale, read_meta
+    from query.indexing.indexer import catch_up
+    from query.search.stale import file_states, read_stamp
+
+    if first.branch is None:
+        raise Usage("HEAD is detached, so there is no branch to watch", hint="check out a branch first")
+    folder, branch = console.home.index_dir, branch_name(first.branch)
+    console.note(f"indexing each commit of {branch}, pushed or not; stop with Ctrl-C")
+    handled, was_paused = None, False
+    while True:
+        stamp = read_stamp(folder, first.project)
+        state = file_states([first.path, *(stamp.files if stamp else ())])
+        if state == handled:
+            time.sleep(WATCH_S)
+            continue
+        try:
+            report = catch_up(folder, first.project, (first.repository, first.branch))
+        except OurFault as error:
+            console.warn(f"{shown(error.message)}; trying again in {RETRY_S:.0f} s")
+            time.sleep(RETRY_S)
+            continue
+        is_paused = not report and bool(check_stale(folder, read_meta(folder, first.project))) and file_states(state) == state
+        if report:
+            _show(console, report)
+        elif is_paused and not was_paused:
+            console.note(f"paused: {branch} is not checked out in {shown(first.repository)}")
+        handled, was_paused = state, is_paused
 
 
 @contextmanager
 def _progress(console: Console) -> Iterator[Callable[[int, int], None] | None]:
-    """Show on a terminal how many files are indexed, because a large repository takes minutes."""
-    if console.quiet or console.as_json or not sys.stderr.isatty():
+    """Show how many files are indexed, because a large repository takes minutes."""
+    if console.quiet or console.as_json:
         yield None
         return
-    next_s = 0.0
+    on_terminal = sys.stderr.isatty()
+    next_s = 0.0 if on_terminal else time.monotonic() + LOGGED_PROGRESS_S
 
     def show(done: int, total: int) -> None:
         nonlocal next_s
-        if time.monotonic() >= next_s:
-            next_s = time.monotonic() + PROGRESS_S
+        if time.monotonic() < next_s:
+            return
+        next_s = time.monotonic() + (PROGRESS_S if on_terminal else LOGGED_PROGRESS_S)
+        if on_terminal:
             sys.stderr.write(f"\rindexing: {done} of {total} files\x1b[K")
             sys.stderr.flush()
+        else:
+            console.note(f"indexing: {done} of {total} files")
 
     try:
         yield show
     finally:
-        sys.stderr.write("\r\x1b[K")
-        sys.stderr.flush()
+        if on_terminal:
+            sys.stderr.write("\r\x1b[K")
+            sys.stderr.flush()

@@ -1,0 +1,90 @@
+"""``query status``: shows the indexes, and what was left out of one and why."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shlex
+from typing import Any
+
+from mesh.base.errors import Damaged, OurFault
+from mesh.base.names import project_name
+from node.cli.console import Console, counted, shown
+from node.cli.query.index import branch_name
+
+FILES_SHOWN = 5
+"""Files that are named for each reason without ``--all``."""
+
+
+def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Declare ``query status`` and its arguments."""
+    status = inner.add_parser("status", help="show the indexes, and what was left out and why")
+    status.add_argument("project", metavar="PROJECT", nargs="?", help="name the files that were left out of this project")
+    status.add_argument("--all", action="store_true", help=f"name every file that was left out, not {FILES_SHOWN} for each reason")
+    status.set_defaults(act=_status)
+
+
+def _status(arguments: argparse.Namespace, console: Console) -> int:
+    from query.indexing.project_files import indexed_projects
+    from query.indexing.status import index_status
+
+    folder = console.home.index_dir
+    if arguments.project is not None:
+        rows = [index_status(folder, project_name(arguments.project), with_files=True)]
+    else:
+        rows = []
+        for project in indexed_projects(folder):
+            try:
+                rows.append(index_status(folder, project, with_files=arguments.all))
+            except (Damaged, OurFault) as error:
+                rows.append({"project": project, "problem": error.message})
+    if console.as_json:
+        console.json(rows[0] if arguments.project else rows)
+        return 0
+    for place, row in enumerate(rows):
+        if place:
+            console.line()
+        _show(console, row, None if arguments.all else FILES_SHOWN)
+    console.flush()
+    if not rows:
+        console.note("no project has an index; create one: hivemesh query index PATH")
+    elif not arguments.project and not arguments.all:
+        console.note("name the files that were left out: hivemesh query status PROJECT")
+    return 0
+
+
+def _show(console: Console, row: dict[str, Any], files_max: int | None) -> None:
+    from node.cli.table import local_time
+
+    project, exists = shown(row["project"]), os.path.isdir(row.get("repository", ""))
+    again = console.advice(f"hivemesh query index {shown(shlex.quote(row['repository'])) if exists else 'PATH'} --project {project}")
+    if "problem" in row:
+        console.text(f"{project}: {shown(row['problem'])}")
+        console.line(f"  repair:     {again}")
+        return
+    of_files = "" if row["files_total"] is None else f" from {row['files_indexed']} of {counted(row['files_total'], 'file')}"
+    states = {False: "current", True: "stale: HEAD is another commit", None: "unknown: git cannot read the repository"}
+    state = (states[row["stale"]] if exists else "stale: the repository is gone") + ("; built by another version" if row["outdated"] else "")
+    console.line(f"{project}: {counted(row['spans'], 'quote')}{of_files} at {shown(row['commit'])[:12]}")
+    console.line(f"  repository: {shown(row['repository'])}")
+    console.line(f"  indexed:    {local_time(row['indexed_at'])}")
+    console.text(f"  state:      {state}", indent=14)
+    if row["follows"]:
+        console.text(f"  follows:    {branch_name(row['follows'])}, while it is checked out and the node runs", indent=14)
+    if row["stale"] or row["outdated"]:
+        console.line(f"  update:     {again}")
+    _show_left_out(console, row, files_max)
+
+
+def _show_left_out(console: Console, row: dict[str, Any], files_max: int | None) -> None:
+    from query.indexing.ledger import REASONS
+
+    for counts, noun in ((row["skipped"], "file"), (row["spans_dropped"], "quote")):
+        for reason, count in (counts or {}).items():
+            console.text(f"  {counted(count, noun)} left out: {REASONS.get(reason, shown(reason))}", indent=6)
+            files = [one for one in row.get("left_out", ()) if one["reason"] == reason and ("spans" in one) == (noun == "quote")]
+            for one in files[:files_max]:
+                lines = ",".join(map(str, one.get("lines", ())))
+                console.line(f"    {shown(one['path'])}{':' if lines else ''}{lines}")
+            if files_max and len(files) > files_max:
+                console.line(f"    and {len(files) - files_max} more (--all)")
