@@ -24,8 +24,11 @@ STATEMENTS_MAX = 30_000
 """Declarations of one file; a file with more is not indexed."""
 
 _VISIBLE = re.compile(rb"[^\s;]")
-_LABEL = rb"\b(public|private|protected|signals|Q_SIGNALS)(?:\s++(?:slots|Q_SLOTS))?\s*+:(?!:)"
-_ACCESS = re.compile(_LABEL)
+_ACCESS = re.compile(rb"\b(?:(public|signals|Q_SIGNALS)|private|protected|[A-Z][A-Z_]++)(?:\s++(?:slots|Q_SLOTS))?\s*+:(?!:)")
+_CONDITION = re.compile(rb"#[ \t]*(?:if|el)")
+_DELETED = re.compile(rb"=\s*+delete\b")
+_SEMICOLON = re.compile(rb"\s*+;")
+_CODE = re.compile(rb"=\s*+\[|\{(?!\})")
 _MARK = re.compile(rb"[(){;,\[\]<>]|::?|->|==?|!=|operator\s*+(?:[-+*/%^&|~!=<>,]{1,3})|try\b|p(?:ublic|rivate|rotected)(?: \w++)?\s*+:(?!:)")
 _MACRO_LINE = re.compile(rb"(?:%b(?:[ \t]*+%b)?)" % (MACRO, ARGUMENTS))
 _APART = re.compile(rb"[ \t\r]*+(?:/|\n\s*?[\n/#]|\n\s*+(?:namespace|template|typedef|class|using)\b)")
@@ -94,7 +97,8 @@ class Header:
             if not visible:
                 return
             if label := _ACCESS.match(self._code, start, end):
-                is_public, at = label[1] not in (b"private", b"protected"), label.end()
+                # ``#ifdef TESTING`` before ``public:`` opens private members to tests only.
+                is_public, at = bool(label[1]) and (is_public or not _CONDITION.search(self._source, at, start)), label.end()
             elif scope.kind != b"enum" and (macro := _MACRO_LINE.match(self._code, start, end)) and _APART.match(self._source, macro.end()):
                 at = macro.end()
             else:
@@ -128,7 +132,7 @@ class Header:
         if cut - start > 4 * SPAN_BYTES_MAX or len(head := b" ".join(self._code[start:cut].split())) > SPAN_BYTES_MAX:
             return
         doc = self._above(start)
-        if doc and hides(self._source, doc):
+        if (doc and hides(self._source, doc)) or _DELETED.match(self._code, cut):
             return
         if statement.brace is not None and (members := self._container(statement, statement.brace, head, doc, scope)) is not None:
             yield from members
@@ -154,21 +158,21 @@ class Header:
     def _container(self, statement: _Statement, brace: int, head: bytes, doc: Range | None, scope: _Scope) -> Iterator[Symbol] | None:
         """List a namespace or type with its members; None if the braces are those of something else."""
         plain = _DECORATION.sub(b" ", head)
-        for _ in range(NESTING_MAX):
+        for _ in range(min(NESTING_MAX, plain.count(b"<"))):
             plain = _ANGLES.sub(b" ", plain)
         if found := _NAMESPACE.fullmatch(plain.strip()):
             name = () if found[1] is None else tuple(found[1].decode().split("::"))
-            if any(map(_PRIVATE_NAMESPACE.fullmatch, name)):
+            if any(map(_PRIVATE_NAMESPACE.fullmatch, name)) or not (name or head.endswith(b'"')):
                 return iter(())
             return self._members(brace + 1, statement.end - 1, _Scope((*scope.name, *name), b"", scope.depth + 1))
         found = _TYPE.fullmatch(plain.strip())
-        if not found or head.endswith(b")") or self._code[statement.cut] not in b":{":
+        if not found or head.endswith((b")", b" const", b" noexcept", b" override")) or self._code[statement.cut] not in b":{":
             return None
         words = [word for word in found[2].split() if word not in (b"class", b"struct")]
         if not all(re.fullmatch(MACRO, word) for word in words[:-1]):
             return None
         alias = _ALIAS.match(self._code, statement.end)
-        if not alias and not re.compile(rb"\s*+;").match(self._code, statement.end):
+        if not alias and not _SEMICOLON.match(self._code, statement.end):
             return None
         name = tuple(word.decode() for word in ([alias[1]] if alias and (b"typedef" in head or not words) else words[-1:]))
         if not self.IS_HEADER or any(part.startswith("__") for part in name):
@@ -179,7 +183,7 @@ class Header:
 
     def _signature(self, start: int, end: int) -> Range:
         """Return the range of a signature, up to the first lambda, braced value or preprocessor line in it."""
-        if code := re.compile(rb"=\s*+\[|\{(?!\})").search(self._code, start, end):
+        if code := _CODE.search(self._code, start, end):
             end = code.start()
         end = next((low for low, _ in self._within(start, end) if self._source.startswith(b"#", low)), end)
         end = start + len(self._code[start:end].rstrip())

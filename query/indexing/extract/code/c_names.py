@@ -14,6 +14,8 @@ MACRO = rb"\b(?:_*+[A-Z][A-Z0-9_]++|__\w++|_?[A-Z][a-z]++_?[A-Z]{3}[A-Z0-9_]*+)\
 _MACRO_WORD = re.compile(MACRO + rb"(?!\s*+(?:\((?!\s*\*)|::|<))")
 _MACRO_USE = re.compile(rb"%b(?!::|<)(?:\s*+(?!\(\s*\*)%b)?" % (MACRO, ARGUMENTS))
 _PROTOTYPE_MACRO = re.compile(rb"\b(?:OF|Z_ARG|__P|PARAMS)\s*+\((%b)\)" % ARGUMENTS)
+_WRAPPED = re.compile(rb"[\w *]{0,60}?%b ?\((?:[^(),]*+,){0,2}[ *]*+([a-z]\w*+) ?, ?\([A-Za-z]" % MACRO)
+"""A prototype inside a macro, as in ``EXPORT(int, name, (int a))``."""
 _PARAMETERS = re.compile(rb"(?!\(\s*+[\w\s]*\*\s*\w+\s*\)\s*\(|\(\w+\)\s*\()%b" % ARGUMENTS)
 _DECLARATIONS = ("declaration", "field_declaration", "type_definition", "alias_declaration", "function_definition", "concept_definition")
 _NAMES = ("identifier", "field_identifier", "type_identifier", "destructor_name", "operator_name", "primitive_type")
@@ -34,7 +36,7 @@ def declared(parser: BoundedParser, head: bytes, owner: str) -> tuple[str, bool]
     """
     if _NEVER.match(head):
         return None
-    for grammar, reading in dict.fromkeys(_readings(head)):
+    for grammar, reading in _readings(head):
         text = b"struct S{%b;};" % reading if owner else reading + b";"
         root = parser.parse(grammar, text)
         if root.has_error or not root.child_count:
@@ -47,6 +49,8 @@ def declared(parser: BoundedParser, head: bytes, owner: str) -> tuple[str, bool]
 
 def _readings(head: bytes) -> Iterator[tuple[str, bytes]]:
     """List ways to read a declaration: without macros, as written, and with a type in place of a macro that wraps it."""
+    if wrapped := _WRAPPED.match(head):
+        yield "cpp", b"int %b()" % wrapped[1]
     head = _PROTOTYPE_MACRO.sub(rb"\1", head)
     plain = _PARAMETERS.sub(b"()", _MACRO_USE.sub(b" ", head))
     yield "cpp", plain
@@ -69,7 +73,7 @@ def _name(node: Node, text: bytes, owner: str) -> tuple[str, bool] | None:
     while part and part.type.endswith("declarator") and part.named_child_count:
         is_signature = is_signature or part.type == "function_declarator"
         part = part.child_by_field_name("declarator") or part.named_children[0 if part.type == "attributed_declarator" else -1]
-    if part is None:
+    if part is None or (part.type == "primitive_type" and not text.endswith(b"_t", 0, part.end_byte)):
         return None
     name = text[part.start_byte : part.end_byte].decode(errors="ignore")
     if part.type == "operator_cast":

@@ -6,7 +6,7 @@ import itertools
 import re
 from collections.abc import Iterator
 
-from query.search.spans import Outline, Range, gather, heading_text
+from query.search.spans import SPAN_BYTES_GOAL, SPAN_BYTES_MAX, Outline, Range, gather, heading_text
 
 _LINE = re.compile(rb"[ \t]*+(?://[/!]?|/\*[*!]?|\*(?=\s)|#:|[rR]?\"\"\")?([^\n]*)\n?")
 _TITLE = re.compile(rb" ?(#{1,6}) +(\S.*)|\s*+<[hH]([1-6])[^>]{0,200}>(.{1,400}?)</[hH].*")
@@ -53,14 +53,24 @@ def sections(data: bytes, whole: Range, *, titled: bool) -> Iterator[tuple[tuple
     for start, title in _paragraphs(data, whole):
         if title and titled:
             if has_text:
-                yield from ((titles, piece) for piece in gather(data, itertools.pairwise([*edges, start])))
+                yield from ((titles, piece) for piece in _pieces(data, [*edges, start]))
             outline.enter(title[0], heading_text(_TAG.sub("", title[1].decode(errors="ignore"))))
             titles, edges, has_text = (*outline.trail, outline.heading), [start], False
         else:
             if has_text:
                 edges.append(start)
             has_text = title is None
-    yield from ((titles, piece) for piece in gather(data, itertools.pairwise([*edges, whole[1]])))
+    yield from ((titles, piece) for piece in _pieces(data, [*edges, whole[1]]))
+
+
+def _pieces(data: bytes, edges: list[int]) -> Iterator[Range]:
+    """Join paragraphs to pieces; a short rest goes to the piece before it, and none ends with an empty comment line."""
+    pieces = list(gather(data, itertools.pairwise(edges)))
+    if len(pieces) > 1 and pieces[-1][1] - pieces[-1][0] < SPAN_BYTES_GOAL // 4 and pieces[-1][1] - pieces[-2][0] <= SPAN_BYTES_MAX:
+        pieces[-2:] = [(pieces[-2][0], pieces[-1][1])]
+    for start, end in pieces:
+        text, _, last = data[start:end].rpartition(b"\n")
+        yield start, start + len(text.rstrip()) if last.strip() in (b"//", b"///", b"//!", b"*", b"#:") else end
 
 
 def _paragraphs(data: bytes, whole: Range) -> Iterator[tuple[int, tuple[int, bytes] | None]]:

@@ -42,7 +42,7 @@ class Go(Reader):
             first = next(filter(None, (self._member(spec, place) for spec in children_of(group, *_SPECS))), None)
             if first and (opening := children_of(group, "(")):
                 return Declaration(first.name, opening[0].end_byte, [group], Bare.DROPPED, prefix=())
-            return first
+            return first and replace(first, bare=Bare.QUOTED)
         return self._member(node, place) if node.type in (*_SPECS, "field_declaration", "method_elem", "type_elem") else None
 
     def _member(self, node: Node, place: Place) -> Declaration | None:
@@ -51,10 +51,11 @@ class Go(Reader):
         names = names or [self.text(kind or node).partition("[")[0].rpartition(".")[2]]
         if not all(name[:1].isupper() for name in names):
             return None
-        bare = Bare.QUOTED if node.type in _SPECS else Bare.LISTED
+        bare = Bare.QUOTED if node.type in ("type_spec", "type_alias") else Bare.LISTED
         if kind and kind.type in ("struct_type", "interface_type") and kind.end_byte - kind.children[0].end_byte > len("{}"):
             return Declaration((names[0],), kind.children[0].end_byte, children_of(kind, "field_declaration_list") or [kind], bare)
         beside = place.following
         if beside and (not self.DOC.match(self.source, beside.start_byte) or self.source[node.end_byte : beside.start_byte].strip(b" \t")):
             beside = None
-        return Declaration((names[0],), end_before(node, "="), (), bare, doc=beside.byte_range if beside else None)
+        end = node.end_byte if node.type == "type_alias" else end_before(node, "=")
+        return Declaration((names[0],), end, (), bare, doc=beside.byte_range if beside else None)

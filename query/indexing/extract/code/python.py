@@ -10,7 +10,6 @@ from collections.abc import Iterator
 
 from tree_sitter import Node
 
-from query.indexing.extract.code.comments import is_noise
 from query.indexing.extract.code.reader import Declaration, Place, Reader, children_of, end_before
 from query.indexing.extract.code.symbols import Bare, Name
 from query.search.spans import Range
@@ -18,6 +17,7 @@ from query.search.spans import Range
 _BRANCHES = ("if_statement", "try_statement", "with_statement")
 _CLAUSES = ("elif_clause", "else_clause", "except_clause", "finally_clause")
 _PLAIN_STRING = re.compile(rb"[rRuU]?['\"]")
+_LICENCE = re.compile(rb"\W*+(?:Copyright\b|SPDX-|Licensed (?:under|to)|(?:The )?MIT License)")
 _TEST_CLASS = re.compile(rb"class (?:Test|[^:]{0,200}Test(?:s|Case)?\b)")
 _TEST_METHOD = re.compile(rb"def test")
 
@@ -34,7 +34,7 @@ class Python(Reader):
 
     def overview(self, nodes: list[Node], owner: Node) -> Iterator[tuple[Name, Range]]:
         """List the module's docstring, unless it begins with a licence notice."""
-        if owner == self.root and (doc := self._docstring(owner)) and not is_noise(self.source, (doc[0], min(doc[1], doc[0] + 40)) ):
+        if owner == self.root and (doc := self._docstring(owner)) and not _LICENCE.match(self.source, *doc):
             yield (), doc
 
     def is_harmless(self, damaged: Node) -> bool:

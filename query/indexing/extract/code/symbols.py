@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import enum
+import itertools
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from query.indexing.extract.code.comments import sections
 from query.search.spans import FILE_SPANS_MAX, HEADING_CHARS_MAX, SPAN_BYTES_GOAL, SPAN_BYTES_MAX, TRAIL_MAX, Range, Span, cut, heading_text
@@ -32,7 +33,7 @@ class Bare(enum.Enum):
     QUOTED = enum.auto()
     """Its signature is a span."""
     LISTED = enum.auto()
-    """It extends the span of its type if it directly follows that span: fields and enum members."""
+    """It shares a span with its type, or with the like members, directly before it: fields and enum members."""
     DROPPED = enum.auto()
 
 
@@ -58,25 +59,32 @@ def spans_of(data: bytes, symbols: Iterable[Symbol], separator: str) -> list[Spa
     spans: list[Span] = []
     owner: Name | None = None
     for symbol in symbols:
-        if symbol.doc or symbol.bare is Bare.QUOTED:
-            spans.extend(_spans(data, symbol, separator))
-            owner = symbol.name
-        elif symbol.bare is Bare.LISTED and symbol.head and spans and owner == symbol.name[:-1]:
-            spans[-1] = _extended(data, spans[-1], symbol.head)
+        is_listed = symbol.bare is Bare.LISTED and not symbol.doc
+        if is_listed and symbol.head and spans and owner == symbol.name[:-1] and (end := _extension(data, spans[-1], symbol.head)):
+            heading, trail = _heading(owner, separator) if owner else (spans[-1].heading, ())
+            spans[-1] = Span(spans[-1].kind, heading, trail, spans[-1].start, end)
+        elif symbol.doc or symbol.bare is not Bare.DROPPED:
+            spans.extend(itertools.islice(_spans(data, symbol, separator), SPANS_READ_MAX))
+            owner = symbol.name[:-1] if is_listed else symbol.name
         if len(spans) > SPANS_READ_MAX:
             break
     return sorted(spans[:SPANS_READ_MAX], key=lambda span: span.start)
 
 
-def _extended(data: bytes, span: Span, member: Range) -> Span:
+def _extension(data: bytes, span: Span, member: Range) -> int | None:
+    """Return the end of a span that takes in the member after it; None if other text is between, or the span is full."""
     closing = _CLOSING.match(data, member[1])
     end = closing.end() if closing else member[1]
-    return replace(span, end=end) if end - span.start <= SPAN_BYTES_MAX and _PUNCTUATION.fullmatch(data, span.end, member[0]) else span
+    return end if end - span.start <= SPAN_BYTES_MAX and _PUNCTUATION.fullmatch(data, span.end, member[0]) else None
+
+
+def _heading(name: Name, separator: str) -> tuple[str, Name]:
+    parts = [part[:HEADING_CHARS_MAX] if part.isascii() and part.isidentifier() else heading_text(part) for part in name[-NESTING_MAX:]]
+    return separator.join(parts)[:HEADING_CHARS_MAX], tuple(parts[:-1])[-TRAIL_MAX:]
 
 
 def _spans(data: bytes, symbol: Symbol, separator: str) -> Iterator[Span]:
-    name = [part if len(part) < 80 and part.isascii() and part.isidentifier() else heading_text(part) for part in symbol.name[-NESTING_MAX:]]
-    heading, trail = separator.join(name)[:HEADING_CHARS_MAX], tuple(name[:-1])[-TRAIL_MAX:]
+    heading, trail = _heading(symbol.name, separator)
     head, doc = symbol.head, symbol.doc
     whole = doc
     if head and doc:
@@ -87,7 +95,7 @@ def _spans(data: bytes, symbol: Symbol, separator: str) -> Iterator[Span]:
         yield from (Span("signature", heading, trail, *piece) for piece in cut(data, *head))
     if not doc or not whole:
         return
-    if whole[1] - whole[0] <= SPAN_BYTES_GOAL // (1 if symbol.head else 4):
+    if whole[1] - whole[0] <= (SPAN_BYTES_GOAL if symbol.head else SPAN_BYTES_GOAL // 4):
         yield from (Span("docstring", heading, trail, *piece) for piece in cut(data, *whole))
         return
     for titles, piece in sections(data, whole, titled=symbol.head is None):
