@@ -79,9 +79,9 @@ class Callers:
             return project_of_sessions(sessions, agent.session, shared=bool(agent.server))
         if agent.folder:
             return read_place(agent.folder).project
-        return self._task_project(agent.task) if agent.task else None
+        return self.task_project(agent.task) if agent.task else None
 
-    def _task_project(self, text: str) -> str | None:
+    def task_project(self, text: str) -> str | None:
         """Return the project of a task that runs here; another person's has none, because its requester chooses the name."""
         try:
             task = self.find_task(text)

@@ -15,7 +15,7 @@ ENDED_MS_MIN = 12 * 3_600_000
 HIGH_CONTEXT_PCT = 80
 FOCUSES = ("attention", "over-budget", "high-context", "unknown", "conflict")
 
-_PUBLIC = frozenset({"node", "name", "session", "agent", "project", "status", "since", "age_s", "stale", "overdue"})
+_PUBLIC = frozenset({"node", "name", "session", "agent", "project", "status", "since", "age_s", "stale", "overdue", "shared_by", "see"})
 _SEARCHED = ("name", "session", "agent", "project", "title", "cwd", "branch", "model", "waiting_for", "doing", "last_words")
 _ALARMING = frozenset({"needs_you", "stuck", "limited", "died", "retrying", "api_error", "unguarded"})
 """Words of status and health that ask for attention."""

@@ -101,7 +101,7 @@ def _values(command: str, action: argparse.Action, rest: Sequence[str], home: Ho
         from query.search.index import FILE_SUFFIX
 
         indexed = [(path.stem, "indexed") for path in home.index_dir.glob(f"*{FILE_SUFFIX}")]
-        return [*indexed, *_from_node(home, "fleet", lambda row: (row["project"] or "", ""), {"all": True})]
+        return [*indexed, *_from_node(home, "fleet", lambda row: (row["project"] or "", ""), _OWN)]
     if action.metavar == "NODE":
         anywhere = [("any", "the least busy machine")] if command in ("run", "delegate") and not action.option_strings else []
         return [*_from_node(home, "peers", lambda row: (row["name"], row["state"])), *anywhere]
@@ -122,14 +122,16 @@ def _from_node(home: Home, operation: str, read: Callable[[Any], Suggestion], ar
         return []
 
 
+_OWN = {"all": True, "own": True}
 _TASKS = ("tasks", lambda row: (row["task"][:12], f"{row['state']}: {' '.join(row['argv']) or row['prompt']}"))
 _INBOX = ("inbox", lambda row: (row["id"][:12], f"{row['what']}"))
 _SOURCES: dict[str, tuple[str, Callable[[Any], Suggestion]] | tuple[str, Callable[[Any], Suggestion], Mapping[str, object]]] = {
     "answer": _INBOX,
     "allow": _INBOX,
     "deny": _INBOX,
-    "session": ("fleet", lambda row: (row["session"], f"{row['project']}: {row['title'] or row['status']}"), {"all": True}),
+    "session": ("fleet", lambda row: (row["session"], f"{row['project']}: {row['title'] or row['status']}"), _OWN),
     "invite": ("invite.list", lambda row: (row["id"][:12], row["owner"])),
+    "PERSON": ("peers", lambda row: ("" if row["mine"] else row["owner"], "")),
     "LESSON": ("hive.lessons", lambda row: (row["lesson"][:12], f"{row['tool']}({row['pattern']})")),
     "GRANT": ("access.list", lambda row: (row["grant"], f"{row['project']} {row['label']}")),
 }

@@ -45,6 +45,10 @@ PRIVILEGED = frozenset(
         "answer",
         "access.grant",
         "access.revoke",
+        "access.rotate",
+        "access.audit.accept",
+        "share",
+        "unshare",
         "config.set",
         "config.reload",
         "doctor.accept_restore",
@@ -76,6 +80,7 @@ UNCHECKED = frozenset({"status", "peers"})
 TYPED = {
     "invite.answer": "invite --approve",
     "join.open": "join",
+    "access.audit.accept": "access audit --accept",
     "session.say": "say to a session",
     "session.say.list": "say list",
     "session.say.drop": "say drop",

@@ -19,6 +19,7 @@ EVENTS = (
     *("gate.decided", "rule.added", "rule.removed"),
     *("inbox.asked", "inbox.answered", "inbox.expired"),
     *("say.queued", "say.handed", "say.delivered", "say.dropped"),
+    *("share.added", "share.removed", "share.asked"),
     *(f"task.{state}" for state in _TASK_STATES),
 )
 TEXT_BYTES_MAX = 1_024

@@ -1,7 +1,7 @@
 """The closed table of channel purposes, with who may open a channel for each.
 
 It is applied before a handler sees a channel, so a handler that forgets to ask whose machine it is gives nothing away.
-Handlers may ask for more, as the policy does for tasks. A purpose without a row is refused.
+Handlers may ask for more, as the policy does for tasks and the table of shares for projects. A purpose without a row is refused.
 """
 
 from __future__ import annotations
@@ -39,6 +39,7 @@ PURPOSES = {
     100: Purpose("session turns"),
     102: Purpose("session prompt"),
     110: Purpose("session message", role="member"),
+    122: Purpose("shared project", own_only=False),
 }
 
 

@@ -1,4 +1,4 @@
-"""``fleet``: lists the agent sessions on the user's machines."""
+"""``fleet``: lists the agent sessions on the user's machines, and those that other people share."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def show_fleet(console: Console, args: Mapping[str, object]) -> int:
 
 
 def _sessions(console: Console, args: Mapping[str, object]) -> list[FleetRow]:
-    found: Any = call(console.home, "fleet", args)
+    found: Any = call(console.home, "fleet", args, on_event=console.show_event)
     if args.keys() & {"search", "focus"} and any("status_source" not in row for row in found):
         hint = "restart the node: hivemesh down, then hivemesh up -d"
         raise Refused("the running node does not support --search and --focus", reason="version", hint=hint)
@@ -115,7 +115,7 @@ def _draw(args: Mapping[str, object], console: Console, found: list[FleetRow]) -
 
 def answer_hints(console: Console, found: list[FleetRow]) -> dict[str, str]:
     """Return the way to answer each session that needs the user, by its id."""
-    waiting = [row for row in found if row["status"] == "needs_you" and not row["stale"]]
+    waiting = [row for row in found if row["status"] == "needs_you" and not row["stale"] and "shared_by" not in row]
     inbox: Any = call(console.home, "inbox") if waiting else []
     return {row["session"]: console.advice(shown(_answer_hint(row, inbox))) for row in waiting}
 
@@ -158,7 +158,7 @@ def _watch_formatted(console: Console, args: Mapping[str, object], template: str
 
 def _cut(found: list[FleetRow]) -> list[str]:
     """Return the machines of which only the newest ended sessions are known here."""
-    ended = [machine(row) for row in found if row["status"] == "ended"]
+    ended = [machine(row) for row in found if row["status"] == "ended" and "shared_by" not in row]
     return sorted({name for name in ended if ended.count(name) == ENDED_PUBLISHED_MAX})
 
 

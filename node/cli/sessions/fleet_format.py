@@ -12,7 +12,7 @@ from node.cli.console import shown
 NUMBERS = ("tokens", "cost_usd", "context_pct", "errors", "subagents", "age_s")
 FIELDS = (
     "node", "name", "session", "agent", "project", "title", "cwd", "branch", "model", "status", "status_source", "since",
-    "waiting_for", "doing", "last_words", "last_active", "health", "task", "stale", *NUMBERS,
+    "waiting_for", "doing", "last_words", "last_active", "health", "task", "stale", "shared_by", *NUMBERS,
 )  # fmt: skip
 
 _LITERALS = {"{{": "{", "}}": "}", "\\t": "\t", "\\n": "\n", "\\\\": "\\"}

@@ -33,7 +33,7 @@ FleetRow = Mapping[str, Any]
 def pipe_lines(rows: Sequence[FleetRow], now_s: float) -> list[str]:
     """Format the sessions with one uncut line for each."""
     ids = {row["session"] for row in rows}
-    cells = (_cells(row, ids, now_s) | {"": (_flags(row) + _news(row, now_s)).strip()} for row in in_order(rows))
+    cells = (_cells(row, ids, now_s) | {"": (_origin(row) + _flags(row) + _news(row, now_s)).strip()} for row in in_order(rows))
     return table_lines(_PIPE, [[found[head] for head in _PIPE] for found in cells])
 
 
@@ -54,28 +54,31 @@ def screen_lines(rows: Sequence[FleetRow], hints: Mapping[str, str], now_s: floa
     head, *table = table_lines(heads, [[found[one.head] for one in heads] for found in cells], columns=columns, colour=colour)
     lines = [painted(head, _DIM, colour)]
     for at, (row, line) in enumerate(zip(rows, table, strict=True)):
-        if at and row["status"] != rows[at - 1]["status"]:
+        if "shared_by" in row:
+            if not at or row["shared_by"] != rows[at - 1].get("shared_by"):
+                lines += ["", painted(cut(shown(f"shared by {row['shared_by']}:"), columns), _DIM, colour)]
+        elif at and row["status"] != rows[at - 1]["status"]:
             lines.append("")
         lines += [line, *_details(row, now_s, columns, colour)]
-        if row["session"] in hints:
+        if row["session"] in hints and "shared_by" not in row:
             lines += [painted(part, _BOLD, colour) for part in wrapped(_INDENT + hints[row["session"]], columns)]
         lines += [painted(cut(_INDENT + part, columns), _DIM, colour) for part in _running_subagents(row)]
     return lines
 
 
 def totals_line(rows: Sequence[FleetRow]) -> str:
-    """Count the sessions by status."""
-    counts = Counter(row["status"] for row in rows)
-    return ", ".join(f"{counts[status]} {status}" for status in STATUSES if counts[status])
+    """Count the user's sessions by status, and those of other people together."""
+    counts = Counter("shared" if "shared_by" in row else row["status"] for row in rows)
+    return ", ".join(f"{counts[status]} {status}" for status in (*STATUSES, "shared") if counts[status])
 
 
 def in_order(rows: Sequence[FleetRow]) -> list[FleetRow]:
-    """Sort by status, then who has needed the user longest, or the newest first; activity does not move a row."""
+    """Sort by person and status, then who has needed the user longest, or the newest first; activity does not move a row."""
 
-    def place(row: FleetRow) -> tuple[int, bool, float]:
+    def place(row: FleetRow) -> tuple[str, int, bool, float]:
         since_s = _seconds(row.get("since")) or 0
         rank = STATUSES.index(row["status"] if row["status"] in STATUSES else "unknown")
-        return rank, row["stale"], since_s if row["status"] == "needs_you" else -since_s
+        return row.get("shared_by", ""), rank, row["stale"], since_s if row["status"] == "needs_you" else -since_s
 
     return sorted(rows, key=place)
 
@@ -122,6 +125,10 @@ def _details(row: FleetRow, now_s: float, columns: int, colour: bool) -> Iterato
     elif text:
         text, end = cut(text, columns), len(_INDENT + flags)
         yield painted(text[:end], _RED, colour) + painted(text[end:], _DIM, colour)
+
+
+def _origin(row: FleetRow) -> str:
+    return f"[shared by {row['shared_by']}] " if "shared_by" in row else ""
 
 
 def _flags(row: FleetRow) -> str:

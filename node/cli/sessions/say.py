@@ -6,7 +6,7 @@ import time
 from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms
-from mesh.base.errors import Usage
+from mesh.base.errors import Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, age, shown
 from node.cli.table import Column, print_table
@@ -21,9 +21,13 @@ def find_session(console: Console, prefix: str) -> dict[str, Any] | None:
 
     Raises:
         Usage: Several sessions match, or the session is that of a task.
+        Refused: The session is another person's.
     """
     fleet: Any = call(console.home, "fleet", {"all": True})
     rows = [row for row in fleet if prefix and row["session"].startswith(prefix)]
+    if rows and all("shared_by" in row for row in rows):
+        raise Refused(f"this session is {rows[0]['shared_by']}'s, and a share gives no right to send it messages", reason="shared")
+    rows = [row for row in rows if "shared_by" not in row]
     rows = [row for row in rows if row["session"] == prefix] or rows
     if len({row["session"] for row in rows}) > 1:
         names = ", ".join(f"{row['session']} on {row['name']}" for row in rows[:5])

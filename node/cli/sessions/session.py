@@ -45,6 +45,8 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
     for head, text in [*_fields(found), ("to do", answer_hints(console, [state] if state else []).get(found["session"]))]:
         if text:
             console.text(f"{head:<9}  {shown(text)}", indent=11)
+    if "shared_by" in state:
+        return 0
     console.line()
     console.flush()
     try:
@@ -76,6 +78,8 @@ def _fields(found: Mapping[str, Any]) -> Iterator[tuple[str, str | None]]:
     yield "title", state.get("title")
     if state.get("node"):
         yield "machine", machine(state)
+    if "shared_by" in state:
+        yield "shared by", f"{state['shared_by']}, at the level {state['see']}; the conversation is never shared"
     yield "agent", ", ".join(str(part) for part in (found["agent"], state.get("model")) if part)
     yield "project", ", branch ".join(str(part) for part in (state.get("project"), state.get("branch")) if part)
     yield "directory", state.get("cwd")

@@ -30,6 +30,10 @@ CANDIDATES_MAX = 5
 """Sessions that an error message lists if an id is ambiguous."""
 
 
+class NoSuchSession(Usage):
+    """No session has an id with the given start."""
+
+
 @dataclass(frozen=True, slots=True)
 class SessionDetail:
     """A session's data from the database."""
@@ -61,7 +65,7 @@ def pick(connection: Connection, prefix: str, listed: Iterable[str] = ()) -> sto
         return next((row for row in rows if row.session == prefix or len(names) == 1), None)
     shown = one_line(prefix, 40)
     if not names:
-        raise Usage(f"no session has an id that starts with {shown!r}", hint="list them: hivemesh fleet --all")
+        raise NoSuchSession(f"no session has an id that starts with {shown!r}", hint="list them: hivemesh fleet --all")
     some = ", ".join(list(names)[:CANDIDATES_MAX])
     raise Usage(f"several sessions have an id that starts with {shown!r}: {some}", hint="give more characters of the id")
 

@@ -15,8 +15,8 @@ from node.messages.purposes import PURPOSES, refusal
 from tests.fakes.overlays import founder, open_machine, until
 from tests.process.nodes import ROOT
 
-FOR_OTHER_PEOPLE = {20, 32, 64, 65, 66, 67, 92, 94, 97}
-"""Circuits, new keys, and tasks, about which the worker's policy decides."""
+FOR_OTHER_PEOPLE = {20, 32, 64, 65, 66, 67, 92, 94, 97, 122}
+"""Circuits, new keys, tasks, about which the worker's policy decides, and projects, about which the shares do."""
 ROLES_NEEDED = {34: "admin", 110: "member"}
 
 
