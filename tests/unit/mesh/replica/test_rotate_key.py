@@ -192,9 +192,10 @@ async def test_an_ended_certificate_is_no_hindrance_and_the_new_one_lives_a_whol
     monkeypatch.setattr("node.daemon.credentials.read_clock", clock)
     async with open_machine(tmp_path / "one", founder(), clock=clock) as one:
         goods = await one.invited("other")
+        # Before they are linked: a machine that has seen its peer's clock does not believe a jump of its own.
+        clock.shift_ms += (LIFE_S + 60 * 86_400) * 1000
         async with open_machine(tmp_path / "other", goods, clock=clock) as other:
             await until(lambda: one.linked(other) and other.linked(one))
-            clock.shift_ms += (LIFE_S + 60 * 86_400) * 1000
             assert other.replica.me.state == "expired"
             new = await let_in(one, other)
             certified = rotating(other, clock).certificate_of(new)
