@@ -76,6 +76,7 @@ from node.control.caller import CallerGuard
 from node.control.server import VerbHandler, open_control_socket, run_control
 from node.daemon.credentials import HandshakeFactory
 from node.daemon.databases import open_kept, open_rebuilt
+from node.daemon.index_updates import IndexUpdates
 from node.daemon.last_look import LastLook
 from node.daemon.reachability import Reachability
 from node.daemon.restore import RestoreRecovery
@@ -335,7 +336,8 @@ async def open_node(
             recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(_signed_until, replica, boot, started), access.apply)
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
-            warnings = _joined(partial(live.warnings, replica.member), *(part.warnings for part in (recovery, access, pairing, rotation, journal, sessions)))
+            indexes = IndexUpdates(home.index_dir)
+            warnings = _joined(partial(live.warnings, replica.member), *(part.warnings for part in (recovery, access, pairing, rotation, journal, sessions, indexes)))
             machines = MachineHandlers(
                 identity, replica, overlay, database, discovery, gatehouse.knows_tag, boot, started, VERSION, reach.addresses,
                 reach.listening, warnings, live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica),
@@ -347,7 +349,7 @@ async def open_node(
             membership = MemberHandlers(
                 identity, replica, keyring, overlay, database, runs, read_clock, busy(runs), move, over.set,
             )  # fmt: skip
-            for run in (machines.forgotten.run, recovery.run, access.run_revocations, membership.run_fleet_epochs, membership.run_renewals):
+            for run in (machines.forgotten.run, recovery.run, access.run_revocations, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
                 nursery.start_soon(run)
             itself = NodeHandlers(home, machines, sessions.watcher, runs.refresh_sandbox, partial(live.reload, overlay.speak), ending.set)
             verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)

@@ -19,7 +19,7 @@ from query.access.token import SCOPE_QUERY, open_untrusted
 from query.indexing.extract import markdown, python, rst
 from query.indexing.ignore_files import ATTRIBUTES_FILE, IGNORE_FILE, Exclusions, parse_pattern_untrusted
 from query.indexing.indexer import index_repository
-from query.indexing.never_indexed import format_of, is_denied, path_text_untrusted
+from query.indexing.never_indexed import is_denied, path_text_untrusted
 from query.indexing.secret_scan import secret_ranges
 from query.search.question import LIMIT_MAX, TERMS_MAX, Question, parse_untrusted, question_untrusted
 from query.search.spans import SPAN_BYTES_MAX, hidden_ranges, without
@@ -78,7 +78,6 @@ def take_path(data: bytes) -> None:
         assert path.encode() == data
         assert ".." not in path.split("/")
         assert is_denied(path) in (True, False)
-        assert format_of(path) in (None, "markdown", "python", "rst")
 
 
 def take_patterns(data: bytes) -> None:

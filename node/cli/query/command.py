@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import argparse
 
-from node.cli.query import ask, index, serve
+from node.cli.query import ask, index, serve, status, verify
 
-SUBCOMMANDS = (index, ask, serve)
+SUBCOMMANDS = (index, status, ask, verify, serve)
 """Modules of the subcommands, in the order of the help."""
 
 
