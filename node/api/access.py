@@ -1,4 +1,4 @@
-"""Handlers of ``access``: create, list and revoke outsiders' grants, and replicate them.
+"""Handlers of ``access``: create, list, rotate and revoke outsiders' grants, and replicate them.
 
 The grants database of the machine that answers the outsider decides. Grants are replicated, so that the owner's other
 machines can list and revoke them; a received revocation is applied regardless of clocks.
@@ -7,72 +7,135 @@ machines can list and revoke them; a received revocation is applied regardless o
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass
+import os
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
 from typing import Any
 
 import trio
 
-from mesh.base.clock import Now, parse_duration_s, read_clock, rfc3339
+from mesh.base.clock import Now, parse_duration_s, read_clock, rfc3339, version_ms
 from mesh.base.codec import Malformed, decode_untrusted, encode
-from mesh.base.errors import MeshError, Refused
-from mesh.base.names import GrantId, NodeId, base32
+from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.names import GrantId, NodeId, base32, project_name
 from mesh.base.ports import Entry
 from mesh.records.kinds import GRANT, GRANT_REVOCATION, Role
 from mesh.records.schemas import ABOUT_BYTES_MAX, AboutBody
 from mesh.replica.replica import Replica
 from node.control.call import Call
+from node.home.paths import Home
 from query.access.grant_store import Register
-from query.access.grants import GrantName, find_grant
+from query.access.grants import GrantName, GrantRow, find_grant
 from query.access.messages import (
     CONTENT_BYTES_MAX,
-    LABEL_BYTES_MAX,
+    KIND_AUDIT_HEAD,
     PER_DAY_MAX,
     RATE_PER_MIN_MAX,
+    Ending,
     GrantBody,
     RevocationBody,
+    RotationBody,
+    ending_from_untrusted,
 )
-from query.access.token import PER_DAY_DEFAULT, RATE_PER_MIN_DEFAULT
+from query.access.revocation_file import FILE_NAME, merge_revocation_file
+from query.access.token import DAY_MS, SCOPE_QUERY, expiry_from
+from query.server.client_commands import URL_DEFAULT, client_commands, url_from, with_address
 
-SERVE_AT = "http://127.0.0.1:8787"
+TEXT_BYTES_MAX = 512
+"""Bytes of a text argument; a longer one is a usage error."""
 RETRY_S = 10.0
 """Seconds until a revocation that could not be stored is tried again."""
 LOST_SHOWN_MAX = 5
 """Lost grants that the warning in `status` names."""
 PUBLISH_S = 60.0
-"""Longest time until grants that could not be published are published again."""
+"""Longest time until grants that could not be published are published again, and until the audit log's head is."""
 
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class AccessHandlers:
-    """Handlers of ``access``."""
+    """Handlers of ``access``.
+
+    Attributes:
+        home: Has the indexes, the server's address and the revocation file; None for a register that is outside any home.
+    """
 
     replica: Replica
     register: Register
+    home: Home | None = None
 
     async def grant(self, call: Call) -> object:
         """Create a grant; returns its token."""
-        scopes = call.texts("scopes", count_max=4) or ["query"]
-        if any("docs" in scope for scope in scopes):
-            raise Refused("the scope docs does not exist yet", reason="not_yet", hint="use --scope query")
+        now = read_clock()
+        named, expires, url = (call.optional_text(name, bytes_max=TEXT_BYTES_MAX) for name in ("parent", "expires", "url"))
+        parent = None if named is None else self._own_grant(named, now)
+        project = project_name((call.optional_text("child_project") or parent.project) if parent else call.text("project"))
+        life_s, until_ms = (None, None) if expires is None else expiry_from(expires)
+        await self._require_index(call, project)
         row, token = self.register.grant(
-            call.text("project", bytes_max=128),
-            scopes,
+            project,
+            call.texts("scopes", count_max=4) or (parent.scopes if parent and SCOPE_QUERY not in parent.scopes else [SCOPE_QUERY]),
             label=call.optional_text("label", bytes_max=256) or "",
-            life_s=parse_duration_s(call.optional_text("expires", bytes_max=16) or "30d"),
-            rate_per_min=call.optional_integer("rate_per_min", low=1, high=RATE_PER_MIN_MAX) or RATE_PER_MIN_DEFAULT,
-            per_day=call.optional_integer("per_day", low=1, high=PER_DAY_MAX) or PER_DAY_DEFAULT,
-            serve_at=SERVE_AT,
-            now=read_clock(),
+            life_s=life_s,
+            until_ms=until_ms,
+            rate_per_min=call.optional_integer("rate_per_min", low=1, high=RATE_PER_MIN_MAX),
+            per_day=call.optional_integer("per_day", low=1, high=PER_DAY_MAX),
+            parent=parent.grant if parent else None,
+            serve_at=url_from(url) if url is not None else parent.serve_at if parent else URL_DEFAULT,
+            now=now,
         )
         await self._publish_now()
-        return row.granted_json(token)
+        return self._issued(self._addressed([row])[0], token)
+
+    async def _require_index(self, call: Call, project: str) -> None:
+        """Refuse a project without an index, since every question about it gets status 404; only warn a caller who insists."""
+        if self.home is None or os.path.isfile(self.home.index_dir / f"{project}.db"):  # noqa: ASYNC240 - one stat in the home
+            return
+        import difflib
+
+        close = difflib.get_close_matches(project, [path.stem for path in self.home.index_dir.glob("*.db")], 1)
+        message = f"{project} has no index on this machine" + (f"; did you mean {close[0]}?" if close else "")
+        if not call.flag("no_index"):
+            raise Refused(message, reason="no_index", hint=f"add --no-index, or create it: hivemesh query index PATH --project {project}")
+        await call.event({"kind": "warning", "text": f"questions get status 404 for now, because {message}"})
+
+    async def rotate(self, call: Call) -> object:
+        """Give a grant of this machine a new token; returns what ``grant`` does."""
+        now, overlap, url = read_clock(), call.text("overlap"), call.optional_text("url", bytes_max=TEXT_BYTES_MAX)
+        overlap_s = 0 if overlap in ("0", "0s", "0m", "0h", "0d") else parse_duration_s(overlap)
+        url = None if url is None else url_from(url)
+        row, token = self.register.rotate(self._own_grant(call.text("grant", bytes_max=TEXT_BYTES_MAX), now).grant, overlap_s, now)
+        await self._publish_now()
+        return self._issued(replace(row, serve_at=url) if url else self._addressed([row])[0], token)
+
+    def _issued(self, row: GrantRow, token: str) -> dict[str, Any]:
+        return row.granted_json(token) | client_commands(row, token, self.home.grants_db.parent if self.home else None)
+
+    def _addressed(self, rows: Iterable[GrantRow]) -> list[GrantRow]:
+        return with_address(rows, self.home.grants_db.parent if self.home else None)
+
+    def _find(self, name: str, now: Now) -> GrantRow | tuple[Entry, GrantBody]:
+        """Find a grant by its label or id: one of the register, or the record of another."""
+        remote = {body.grant: (entry, body) for entry, body in self._replicated_grants(now)}
+        revoked = self._revoked()
+        names = (GrantName(GrantId(id), body.label, id not in revoked and body.expires_s * 1000 > now.wall_ms) for id, (_, body) in remote.items())
+        grant = find_grant(name, [*self.register.names(now), *names])
+        return next((row for row in self.register.list() if row.grant == grant), None) or remote[grant]
+
+    def _own_grant(self, name: str, now: Now) -> GrantRow:
+        found = self._find(name, now)
+        if isinstance(found, GrantRow):
+            return found
+        if node := self._replicated(*found, now)["node"]:
+            raise Usage(f"this grant is served by {node}", hint="run the command on that machine")
+        raise Usage("this grant was lost when a backup was restored", hint="create a new one: hivemesh access grant PROJECT")
 
     async def list_grants(self, call: Call) -> object:
         """List the grants of this machine and of the owner's other machines."""
         now = read_clock()
-        here = [{**row.as_json(now.wall_ms), "node": None} for row in self.register.list()]
+        wall_ms = self.register.believed_ms(now)
+        here = [{**row.as_json(wall_ms), "node": None} for row in self._addressed(self.register.list())]
         return [*here, *(self._replicated(entry, body, now) for entry, body in self._replicated_grants(now))]
 
     def _replicated_grants(self, now: Now) -> list[tuple[Entry, GrantBody]]:
@@ -118,6 +181,9 @@ class AccessHandlers:
             "rate_per_min": body.rate_per_min,
             "per_day": body.per_day,
             "serve_at": None,
+            "parent": base32(body.parent) or None,
+            "rotated_at": None,
+            "overlap_ends_at": None,
             "state": state,
             "created_at": None,
             "revoked_at": None,
@@ -129,33 +195,44 @@ class AccessHandlers:
 
     def _revoked(self) -> set[bytes]:
         """Return the ids of grants that a record in the mesh revokes."""
-        found: set[bytes] = set()
+        return {end.grant for _, _, end in self._endings() if isinstance(end, RevocationBody)}
+
+    def _endings(self) -> Iterator[tuple[Entry, NodeId, Ending]]:
+        """List the revocations and rotations in the mesh, each with the machine that serves its grant."""
         for entry in self.replica.entries(GRANT_REVOCATION):
             try:
                 about = decode_untrusted(AboutBody, entry.body, bytes_max=512)
-                found.add(decode_untrusted(RevocationBody, about.content, bytes_max=CONTENT_BYTES_MAX).grant)
             except Malformed:
                 continue
-        return found
+            if end := ending_from_untrusted(about.content):
+                yield entry, NodeId(about.node), end
+
+    def _own_rotations(self) -> list[RotationBody]:
+        """List the rotations that this machine has published; one by another machine could bring an old secret back."""
+        return [end for entry, _, end in self._endings() if isinstance(end, RotationBody) and self._is_mine(entry)]
 
     async def revoke(self, call: Call) -> object:
         """Revoke a grant of this machine or of another machine of its owner, by label or id."""
         now = read_clock()
-        remote = {body.grant: (entry, body) for entry, body in self._replicated_grants(now)}
-        revoked = self._revoked()
-        names = (GrantName(GrantId(id), body.label, id not in revoked and body.expires_s * 1000 > now.wall_ms) for id, (_, body) in remote.items())
-        grant = find_grant(call.text("grant", bytes_max=LABEL_BYTES_MAX), [*self.register.names(now), *names])
-        if grant in remote:
-            entry, body = remote[grant]
-            content = encode(RevocationBody(grant))
-            await self.replica.publish(GRANT_REVOCATION, grant, encode(AboutBody(body.serve_at, content)))
+        found = self._find(call.text("grant", bytes_max=TEXT_BYTES_MAX), now)
+        if not isinstance(found, GrantRow):
+            entry, body = found
+            await self.replica.publish(GRANT_REVOCATION, body.grant, encode(AboutBody(body.serve_at, encode(RevocationBody(body.grant)))))
             return self._replicated(entry, body, now)
-        row = self.register.revoke(base32(grant), now)
+        row = self.register.revoke(base32(found.grant), now)
         await self._publish_now()
-        return row.as_json(now.wall_ms)
+        return self._addressed([row])[0].as_json(now.wall_ms)
+
+    def _merge_file(self) -> None:
+        try:
+            if self.home is not None:
+                merge_revocation_file(self.register, self.home.mark_file.with_name(FILE_NAME), read_clock())
+        except MeshError as fault:
+            log.warning("%s", fault.message)
 
     async def _publish_now(self) -> None:
         """Publish new grants and revocations; on failure they still apply on this machine, and are published later."""
+        self._merge_file()
         if not self.replica.may(Role.MEMBER):
             return  # A viewer may not publish records; its grants work on this machine only.
         try:
@@ -164,7 +241,7 @@ class AccessHandlers:
             log.warning("grants were not published: %s", fault.message)
 
     async def publish(self) -> None:
-        """Publish the grants and revocations that have no record in the mesh yet."""
+        """Publish the grants, revocations and rotations that have no record in the mesh yet."""
         granted, revoked = self.register.unpublished()
         me, now_ms = self.replica.me.node, read_clock().wall_ms
         # Grants that were published in an earlier mesh of this machine have no record in the present one.
@@ -178,31 +255,53 @@ class AccessHandlers:
             await self.replica.publish(GRANT, row.grant, encode(AboutBody(me, content)))
         for end in revoked:
             await self.replica.publish(GRANT_REVOCATION, end.grant, encode(AboutBody(me, encode(end))))
+        published = set(self._own_rotations())
+        for row in self.register.list():
+            # After a restore the mesh may have a later rotation, which must not be overwritten.
+            last = row.rotation
+            if last and row.state(now_ms) == "active" and not any(one.grant == row.grant and one.rotated_ms >= last.rotated_ms for one in published):
+                await self.replica.publish(GRANT_REVOCATION, row.grant + b"rotation", encode(AboutBody(me, encode(last))))
         await self.register.mark_published([row.grant for row in granted], [end.grant for end in revoked])
 
     async def run_revocations(self) -> None:
-        """Apply received revocations of this machine's grants, until cancelled."""
-        changes = self.replica.changes({GRANT_REVOCATION})
+        """Apply received revocations of this machine's grants and anchor the audit log in the mesh, until cancelled."""
+        changes = self.replica.changes({GRANT_REVOCATION, KIND_AUDIT_HEAD})
+        # The first head waits, so that after a restore the one that other machines have kept can come back.
+        head_due_s = trio.current_time() + PUBLISH_S
         while True:
-            await self._publish_now()
             pause_s = PUBLISH_S
             try:
                 await self.apply()
+                if is_due := trio.current_time() >= head_due_s:
+                    head_due_s = trio.current_time() + PUBLISH_S
+                await self.anchor_audit(is_due=is_due)
             except MeshError as fault:
-                log.error("revocations could not be applied: %s", fault.message)
+                log.error("revocations could not be applied, or the audit log not anchored: %s", fault.message)
                 pause_s = RETRY_S
+            await self._publish_now()
             with trio.move_on_after(pause_s):
                 await changes.receive()
 
+    async def anchor_audit(self, *, is_due: bool) -> None:
+        """Check the audit log against the head in this machine's signed record, which the server cannot write, and renew the record.
+
+        Args:
+            is_due: Publish a new head even if the log has not been cut.
+        """
+        now, before = read_clock(), self.register.audit_head()
+        kept = next((entry for entry in self.replica.entries(KIND_AUDIT_HEAD) if self._is_mine(entry)), None)
+        if kept and kept.body == (before or "").encode() and now.wall_ms - version_ms(kept.version) < DAY_MS:
+            return
+        is_cut = kept is not None and self.register.require_head(kept.body, "the mesh", now) is False
+        if (is_due or is_cut) and (head := self.register.audit_head()):
+            await self.replica.publish(KIND_AUDIT_HEAD, b"", head.encode())
+
     async def apply(self) -> None:
-        """Apply the mesh's revocations of this machine's grants, also its own ones that are missing in a restored database."""
+        """Apply the mesh's revocations of this machine's grants, and its own revocations and rotations that a restored database lacks."""
         me = self.replica.me.node
+        self._merge_file()
+        self.register.apply_endings(self._own_rotations(), read_clock())
         known = {row.grant for row in self.register.list() if row.revoked_ms is not None}
-        for entry in self.replica.entries(GRANT_REVOCATION):
-            try:
-                about = decode_untrusted(AboutBody, entry.body, bytes_max=512)
-                body = decode_untrusted(RevocationBody, about.content, bytes_max=CONTENT_BYTES_MAX)
-            except Malformed:
-                continue
-            if self.replica.members_now.is_same_machine(NodeId(about.node), me) and body.grant not in known:
-                await self.register.apply_remote_revocation(body, read_clock())
+        for _, node, end in self._endings():
+            if isinstance(end, RevocationBody) and self.replica.members_now.is_same_machine(node, me) and end.grant not in known:
+                await self.register.apply_remote_revocation(end, read_clock())

@@ -7,114 +7,122 @@ hashes of the secrets and of the audit log; without it nobody can test guessed s
 
 from __future__ import annotations
 
+import logging
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from mesh.base.clock import Now
-from mesh.base.crypto import Entropy, derive, digest, same
-from mesh.base.db import Connection, Database
-from mesh.base.errors import Refused, Usage
-from mesh.base.names import GRANT_ID_BYTES, GrantId, project_name
-from query.access import audit
+from mesh.base.clock import Now, read_clock
+from mesh.base.crypto import Entropy, derive, digest
+from mesh.base.db import Connection, Database, sync
+from mesh.base.errors import MeshError, OurFault, Refused, Usage
+from mesh.base.names import GrantId, base32, project_name
+from query.access import audit, audit_log, tables
 from query.access import token as grants
-from query.access.grants import AccessAttempt, Denied, GrantName, GrantRow, Permit, find_grant
+from query.access.grants import AccessAttempt, Denied, GrantName, GrantRow, Permit, check_child, find_grant
 from query.access.hash_key import open_pepper
-from query.access.messages import REASON_BYTES_MAX, RevocationBody
-from query.access.token import Budget, Wait
+from query.access.messages import REASON_BYTES_MAX, Ending, RevocationBody, RotationBody
+from query.access.meter import Meter
+from query.access.token import Budget, Token
+
+if TYPE_CHECKING:
+    import trio
+
+T = TypeVar("T")
 
 GRANTS_MAX = 256
 """Active grants at one time; a further one is refused until one is revoked or expires."""
 FOREIGN_REVOCATIONS_MAX = 16_384
 """Revocations on record for grants that this register does not contain; a further one is refused."""
-AUDIT_ROWS_MAX = 100_000
-"""Rows kept in the audit log; beyond it the oldest are deleted."""
-DENIED_PER_MIN = 60
-"""Denied attempts per minute, from one address or with one grant, that are written to the audit log; the others are
-only counted."""
-DENIED_SOURCES_MAX = 1_024
-"""Addresses and grants whose denied attempts are counted separately; beyond it the least recent is dropped."""
+PARENTS_MAX = 3
+"""Grants above a derived grant; a longer chain is refused."""
+ANSWERS_WAITING_MAX = 64
+"""Summaries of answers that wait in memory; then they are written at once."""
+UPKEEP_S = 1.0
+"""Seconds after a request until a server has recorded its answer and synchronised the database with the disk."""
 KEEP_EXPIRED_MS = 400 * grants.DAY_MS
 """Time that an expired grant stays in the register, in milliseconds."""
 
-_SCHEMA = (
-    """
-    CREATE TABLE permission(
-      id BLOB PRIMARY KEY, hash BLOB NOT NULL, project TEXT NOT NULL, scopes TEXT NOT NULL, label TEXT NOT NULL,
-      created_ms INTEGER NOT NULL, expires_ms INTEGER NOT NULL, rate INTEGER NOT NULL, budget INTEGER NOT NULL,
-      serve_at TEXT, day INTEGER NOT NULL DEFAULT 0, used INTEGER NOT NULL DEFAULT 0, due_us INTEGER NOT NULL DEFAULT 0,
-      uses INTEGER NOT NULL DEFAULT 0, last_ms INTEGER, published INTEGER NOT NULL DEFAULT 0) WITHOUT ROWID;
-    CREATE TABLE revocation(
-      id BLOB PRIMARY KEY, at_ms INTEGER NOT NULL, reason TEXT NOT NULL, published INTEGER NOT NULL) WITHOUT ROWID;
-    CREATE TABLE audit(
-      number INTEGER PRIMARY KEY, at_ms INTEGER NOT NULL, grant_id BLOB NOT NULL, project TEXT NOT NULL,
-      operation TEXT NOT NULL, outcome TEXT NOT NULL, reason TEXT NOT NULL, question TEXT NOT NULL, remote BLOB NOT NULL,
-      quiet INTEGER NOT NULL, before BLOB NOT NULL, link BLOB NOT NULL);
-    CREATE TABLE clock(one INTEGER PRIMARY KEY CHECK(one = 1), newest_ms INTEGER NOT NULL);
-    INSERT INTO clock VALUES(1, 0);
-    """,
-    "ALTER TABLE clock ADD COLUMN held INTEGER NOT NULL DEFAULT 0;",
-)
-_COLUMNS = (
-    "permission.id, hash, project, scopes, label, created_ms, expires_ms, rate, budget, serve_at, day, used, due_us, uses, last_ms,"
-    " revocation.at_ms, revocation.reason"
-)
-_ROWS = f"SELECT {_COLUMNS} FROM permission LEFT JOIN revocation ON revocation.id = permission.id"
+_LOG = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class _Batch:
+    """Requests that are decided in one transaction, and its result."""
+
+    attempts: list[tuple[AccessAttempt, Now]] = field(default_factory=list)
+    decided: list[Permit | Denied] | MeshError | None = None
 
 
 class Register:
     """Database of the grants of one installation.
 
     Args:
-        path: ``grants.db``, in an existing folder. ``grants.pepper`` is created beside it the first time.
+        path: ``grants.db``, in an existing folder. ``grants.pepper`` and ``grants.head`` are created beside it the first time.
         entropy: Source of random bytes.
+        serving: Commits do not wait for the disk. They survive a kill at once, and a power cut after :meth:`run_upkeep`.
 
     Raises:
         Damaged: The database is damaged, or it contains grants and the pepper file is missing or too short.
         OurFault: One of the files cannot be read or written.
     """
 
-    def __init__(self, path: Path, entropy: Entropy = os.urandom) -> None:
-        self._database = Database(path, _SCHEMA)
+    def __init__(self, path: Path, entropy: Entropy = os.urandom, *, serving: bool = False) -> None:
+        if serving:
+            Register(path, entropy).close()  # Only a durable database is copied before a migration.
+        with ExitStack() as stack:
+            self._database = Database(path, tables.SCHEMA, durable=not serving)
+            stack.callback(self._database.close)
+            self._pepper = open_pepper(path.with_suffix(".pepper"), entropy, may_make=not self.list())
+            self._audit_key = derive(self._pepper, "audit")
+            self._log = audit_log.AuditLog(path.with_suffix(".head"), self._audit_key)
+            stack.callback(self._log.close)
+            if not self._database.read(audit_log.is_anchored):
+                self._database.write_now(self._log.start_anchoring)
+            self._files = stack.pop_all()
         self._entropy = entropy
-        try:
-            used = bool(self._database.reader.execute("SELECT EXISTS(SELECT 1 FROM permission)").get)
-            self._pepper = open_pepper(path.with_suffix(".pepper"), entropy, may_make=not used)
-        except BaseException:
-            self._database.close()
-            raise
-        self._audit_key = derive(self._pepper, "audit")
-        self._remote_key = derive(self._pepper, "remote")
-        self._decoy = derive(self._pepper, "decoy")
-        self._denials: dict[bytes, Budget] = {}
-        self._denials_unwritten = 0
+        self._cursor_key = derive(self._pepper, "cursor")
+        self._meter = Meter(self._pepper, self._log)
+        self._batch = _Batch()
+        self._answers: list[audit.Answer] = []
+        self._used: trio.Event | None = None
 
     def close(self) -> None:
         """Close the database; using the register afterwards is a programming error."""
-        self._database.close()
+        self._write_answers()
+        self._files.close()
+
+    def _write(self, now: Now, work: Callable[[Connection], T]) -> T:
+        """Run a transaction that may append to the audit log, and anchor the log's new head; blocks."""
+
+        def logged(connection: Connection) -> tuple[T, audit.Head]:
+            self._log.begin(connection, now.wall_ms)
+            return work(connection), self._log.finish(connection)
+
+        result, head = self._database.write_now(logged)
+        self._log.anchor(head)
+        return result
 
     def grant(
-        self,
-        project: str,
-        scopes: Sequence[str],
-        *,
-        label: str = "",
-        life_s: int,
-        rate_per_min: int = grants.RATE_PER_MIN_DEFAULT,
-        per_day: int = grants.PER_DAY_DEFAULT,
-        serve_at: str | None = None,
-        now: Now,
-    ) -> tuple[GrantRow, str]:
+        self, project: str, scopes: Sequence[str], *, label: str = "", life_s: int | None = None, until_ms: int | None = None,
+        rate_per_min: int | None = None, per_day: int | None = None, parent: GrantId | None = None, serve_at: str | None = None, now: Now,
+    ) -> tuple[GrantRow, str]:  # fmt: skip
         """Create a grant that lets one outsider ask about one project. It is on disk when this returns; blocks.
+
+        A limit that is None gets its default, or the parent's limit if that is lower.
 
         Args:
             project: Name of the project; there is no value for all projects.
             scopes: ``query`` or ``docs``, at least one.
             label: The owner's name for the grant, at most 80 bytes.
             life_s: Seconds until it expires, from one minute to 366 days.
+            until_ms: Time when it expires, in place of ``life_s``.
             rate_per_min: Questions allowed per minute.
             per_day: Questions allowed per UTC day.
+            parent: A grant that is charged for this one's questions too, and whose end is this one's end.
             serve_at: Address of the server, to be shown to the outsider.
             now: The current time.
 
@@ -122,38 +130,83 @@ class Register:
             The grant and its token, which is not stored anywhere.
 
         Raises:
-            Usage: An argument is out of range.
-            Refused: GRANTS_MAX grants are active.
+            Usage: An argument is out of range, or allows more than the parent.
+            Refused: GRANTS_MAX grants are active, or the parent is not active or has PARENTS_MAX parents.
         """
-        project = project_name(project)
+        project, label, token = project_name(project), grants.label_from(label), grants.mint(self._entropy)
         chosen = tuple(sorted({grants.scope_from(scope) for scope in scopes}))
         if not chosen:
             raise Usage("a grant needs a scope", hint="--scope query")
-        grants.check_limits(life_s, rate_per_min, per_day)
-        token = grants.mint(self._entropy)
-        label = grants.label_from(label)
 
         def work(connection: Connection) -> GrantRow:
-            wall_ms = _tick(connection, now.wall_ms)
-            _forget_expired(connection, wall_ms)
-            if _count_in_force(connection, wall_ms) >= GRANTS_MAX:
+            wall_ms = _tick(connection, now)
+            above = _active(connection, parent, wall_ms) if parent else None
+            given_ms = until_ms if life_s is None else wall_ms + life_s * 1000
+            expires_ms = _limit(given_ms, wall_ms + grants.LIFE_S_DEFAULT * 1000, above.expires_ms if above else None)
+            budget = Budget(
+                _limit(rate_per_min, grants.RATE_PER_MIN_DEFAULT, above.budget.rate_per_min if above else None),
+                _limit(per_day, grants.PER_DAY_DEFAULT, above.budget.per_day if above else None),
+            )
+            grants.check_limits((expires_ms - wall_ms) // 1000, budget.rate_per_min, budget.per_day)
+            hashed = grants.secret_hash(self._pepper, token.secret)
+            row = GrantRow(token.grant, hashed, project, chosen, label, wall_ms, expires_ms, serve_at, budget, 0, None, None, "", parent)
+            if above:
+                check_child(row, above)
+                if len(tables.budgets_of(connection, above.grant)) > PARENTS_MAX:
+                    raise Refused(f"a grant can have at most {PARENTS_MAX} grants above it", reason="limit", hint="choose a higher parent")
+            tables.delete_expired(connection, wall_ms - KEEP_EXPIRED_MS)
+            if tables.count_active(connection, wall_ms) >= GRANTS_MAX:
                 raise Refused(f"{GRANTS_MAX} grants are active already", reason="limit", hint="revoke one: hivemesh access revoke ID")
-            row = GrantRow(
-                token.grant, grants.secret_hash(self._pepper, token.secret), project, chosen, label, wall_ms,
-                wall_ms + life_s * 1000, serve_at, Budget(rate_per_min, per_day), 0, None, None, "",
-            )  # fmt: skip
-            _insert(connection, row)
-            self._write_row(connection, wall_ms, token.grant, project, "grant", "done")
+            tables.insert_grant(connection, row)
+            self._log.append(connection, wall_ms, token.grant, project, "grant")
             return row
 
-        return self._database.write_now(work), token.text()
+        return self._write(now, work), token.text()
+
+    def rotate(self, grant: GrantId, overlap_s: int, now: Now) -> tuple[GrantRow, str]:
+        """Give a grant a new secret; its id, limits and use stay. It is on disk when this returns; blocks.
+
+        Args:
+            grant: The grant.
+            overlap_s: Seconds that the present secret stays valid; one from before an earlier rotation ends at once.
+            now: The current time.
+
+        Returns:
+            The grant and its new token.
+
+        Raises:
+            Usage: The overlap is too long.
+            Refused: The grant is not active.
+        """
+        if not 0 <= overlap_s <= grants.OVERLAP_S_MAX:
+            raise Usage("the old token can stay valid for at most 24 hours", hint="for example --overlap 1h")
+        token = Token(grant, grants.mint(self._entropy).secret)
+
+        def work(connection: Connection) -> GrantRow:
+            wall_ms = _tick(connection, now)
+            row = _active(connection, grant, wall_ms)
+            rotated_ms = max(wall_ms, row.rotation.rotated_ms + 1 if row.rotation else 1)
+            ends_ms = overlap_s and min(wall_ms + overlap_s * 1000, row.expires_ms)
+            body = RotationBody(grant, rotated_ms, grants.secret_hash(self._pepper, token.secret), row.hash, ends_ms)
+            self._rotate(connection, body, now)
+            return replace(row, hash=body.hash, rotation=body)
+
+        return self._write(now, work), token.text()
+
+    def _rotate(self, connection: Connection, body: RotationBody, now: Now) -> None:
+        if project := tables.store_rotation(connection, body):
+            self._log.append(connection, _tick(connection, now), body.grant, project, "rotate")
+
+    def believed_ms(self, now: Now) -> int:
+        """Return the time by which grants expire; see :func:`query.access.token.believed_ms`."""
+        return grants.believed_ms(now.wall_ms, self._database.read(tables.newest_ms))
 
     def list(self) -> Sequence[GrantRow]:
         """List all grants, including expired and revoked ones, newest first."""
-        return [_row(values) for values in self._database.reader.execute(f"{_ROWS} ORDER BY created_ms DESC, permission.id")]
+        return self._database.read(tables.all_grants)
 
     def revoke(self, name: str, now: Now, reason: str = "") -> GrantRow:
-        """Revoke a grant. It is on disk when this returns; a running server refuses the grant from the next request on.
+        """Revoke a grant and those derived from it, durably; a running server refuses them from the next request on.
 
         Args:
             name: The grant's label, or the start of its id.
@@ -167,7 +220,7 @@ class Register:
             Usage: No grant, or more than one, has this label or id.
         """
         grant = find_grant(name, self.names(now))
-        self._database.write_now(lambda connection: self._revoke(connection, grant, reason, now, published=False))
+        self._write(now, lambda connection: self._revoke(connection, grant, reason, now, published=False))
         return next(row for row in self.list() if row.grant == grant)
 
     def names(self, now: Now) -> Sequence[GrantName]:
@@ -189,23 +242,44 @@ class Register:
 
         If cancelled: it is applied completely or not at all.
         """
-        grant = GrantId(body.grant)
-        return await self._database.write(
-            lambda connection: self._revoke(connection, grant, body.reason, now, published=True)
-        )
+        import trio
 
-    def _revoke(self, connection: Connection, grant: GrantId, reason: str, now: Now, *, published: bool) -> bool:
-        wall_ms = _tick(connection, now.wall_ms)
-        held = _select_one(connection, grant)
-        if held is None and _count_foreign(connection) >= FOREIGN_REVOCATIONS_MAX:
+        await trio.lowlevel.checkpoint()
+        return self._write(now, lambda connection: self._revoke(connection, body.grant, body.reason, now, published=True))
+
+    def _revoke(self, connection: Connection, grant: bytes, reason: str, now: Now, *, published: bool) -> bool:
+        wall_ms = _tick(connection, now)
+        held = tables.one_grant(connection, grant)
+        if held is None and tables.count_foreign(connection) >= FOREIGN_REVOCATIONS_MAX:
             raise Refused("there are too many revocations of unknown grants", reason="limit", hint="see: hivemesh doctor")
         short = reason.encode()[:REASON_BYTES_MAX].decode(errors="ignore")
-        new = bool(
-            connection.execute("INSERT OR IGNORE INTO revocation VALUES(?, ?, ?, ?) RETURNING 1", (grant, wall_ms, short, published)).get
-        )
-        if new:
-            self._write_row(connection, wall_ms, grant, held.project if held else "", "revoke", "done")
-        return new
+        if not tables.insert_revocation(connection, grant, wall_ms, short, published=published):
+            return False
+        self._log.append(connection, wall_ms, grant, held.project if held else "", "revoke", text=audit.escaped(short))
+        for child in tables.children_of(connection, grant):
+            self._revoke(connection, child, "its parent was revoked", now, published=False)
+        return True
+
+    def endings(self) -> dict[Ending, int]:
+        """List the revocation and the last rotation of each grant, with the grant's expiry in milliseconds."""
+        rows = self.list()
+        found: dict[Ending, int] = {RevocationBody(row.grant): row.expires_ms for row in rows if row.revoked_ms is not None}
+        return found | {row.rotation: row.expires_ms for row in rows if row.rotation}
+
+    def apply_endings(self, endings: Iterable[Ending], now: Now) -> None:
+        """Apply those of this machine's own revocations and rotations that a restored database lacks; blocks."""
+        rotated_ms: dict[bytes, int] = {row.grant: row.rotation.rotated_ms if row.rotation else 0 for row in self.list() if row.revoked_ms is None}
+        missing = [end for end in endings if end.grant in rotated_ms and (isinstance(end, RevocationBody) or end.rotated_ms > rotated_ms[end.grant])]
+
+        def work(connection: Connection) -> None:
+            for end in missing:
+                if isinstance(end, RotationBody):
+                    self._rotate(connection, end, now)
+                else:
+                    self._revoke(connection, end.grant, end.reason, now, published=False)
+
+        if missing:
+            self._write(now, work)
 
     async def hold(self, on: bool) -> None:
         """Suspend all grants, or end the suspension; running servers follow from the next question on.
@@ -215,32 +289,24 @@ class Register:
 
         If cancelled: the change is made or not.
         """
-        await self._database.write(lambda connection: connection.execute("UPDATE clock SET held = ?", (int(on),)).fetchall())
+        await self._database.write(lambda connection: tables.store_held(connection, on))
 
     def unpublished(self) -> tuple[Sequence[GrantRow], Sequence[RevocationBody]]:
         """List the grants and revocations of this machine that are not published in the mesh yet."""
-        reader = self._database.reader
-        rows = [_row(values) for values in reader.execute(f"{_ROWS} WHERE permission.published = 0")]
-        ends = reader.execute("SELECT id, reason FROM revocation WHERE published = 0")
-        return rows, [RevocationBody(grant, reason) for grant, reason in ends]
+        return self._database.read(tables.unpublished)
 
     async def mark_published(self, granted: Sequence[bytes], revoked: Sequence[bytes]) -> None:
         """Mark grants and revocations as published, once their records are in the mesh's store.
 
         If cancelled: all are marked or none; publishing one twice is harmless.
         """
-
-        def work(connection: Connection) -> None:
-            connection.executemany("UPDATE permission SET published = 1 WHERE id = ?", [(grant,) for grant in granted])
-            connection.executemany("UPDATE revocation SET published = 1 WHERE id = ?", [(grant,) for grant in revoked])
-
-        await self._database.write(work)
+        await self._database.write(lambda connection: tables.mark_published(connection, granted, revoked))
 
     async def authorise_and_charge_untrusted(self, attempt: AccessAttempt, now: Now) -> Permit | Denied:
         """Decide about one question, count it and write the audit row, in one transaction.
 
-        An unknown id is compared with a decoy hash, and every refusal runs the same statements. So neither the
-        response nor its timing shows an outsider whether a token is unknown or revoked.
+        Requests that arrive together share the transaction. It runs in the event loop: every request needs it anyway, and
+        a thread would cost more than the statements.
 
         Args:
             attempt: The outsider's request.
@@ -254,145 +320,112 @@ class Register:
 
         If cancelled: the question may have been counted, without an answer.
         """
-        return await self._database.write(lambda connection: self._authorise(connection, attempt, now))
+        import trio
 
-    def _authorise(self, connection: Connection, attempt: AccessAttempt, now: Now) -> Permit | Denied:
-        token = attempt.token
-        grant = token.grant if token else GrantId(bytes(GRANT_ID_BYTES))
-        row = _select_one(connection, grant)
-        wall_ms = grants.believed_ms(now.wall_ms, _newest_ms(connection))
-        proven = same(row.hash if row else self._decoy, grants.secret_hash(self._pepper, token.secret if token else ""))
-        reason = attempt.refusal or grants.fault(
-            known=row is not None and token is not None,
-            proven=proven,
-            revoked=row is not None and row.revoked_ms is not None,
-            expired=row is not None and wall_ms >= row.expires_ms,
-            granted=(row.project, row.scopes) if row else ("", ()),
-            wanted=(attempt.project, attempt.scope),
-        )
-        if not reason and connection.execute("SELECT held FROM clock").get:
-            reason = "held"
-        remote = digest(attempt.remote.encode(), size=8, key=self._remote_key)
-        if reason or row is None:
-            self._write_denial(connection, wall_ms, grant if proven else b"", attempt, reason or "unknown", remote)
-            return Denied(reason or "unknown")
-        after = row.budget if attempt.is_free else grants.charge(row.budget, wall_ms)
-        if isinstance(after, Wait):
-            self._write_denial(connection, wall_ms, grant, attempt, after.reason, remote)
-            return Denied(after.reason, after.retry_after_s)
-        _tick(connection, now.wall_ms)
-        connection.execute(
-            "UPDATE permission SET day = ?, used = ?, due_us = ?, uses = uses + 1, last_ms = ? WHERE id = ?",
-            (after.day, after.used, after.due_us, wall_ms, grant),
-        )
-        self._write_row(connection, wall_ms, grant, row.project, attempt.operation, "done", question=attempt.question, remote=remote)
-        return Permit(grant, after, row.project, row.scopes, row.expires_ms)
+        batch, place = self._batch, len(self._batch.attempts)
+        batch.attempts.append((attempt, now))
+        await trio.lowlevel.cancel_shielded_checkpoint()
+        if batch is self._batch:
+            self._batch = _Batch()
+            try:
+                batch.decided = self._write(now, lambda connection: [self._meter.decide(connection, one, at.wall_ms) for one, at in batch.attempts])
+            except MeshError as error:
+                batch.decided = error
+            self._wake_upkeep()
+        if not isinstance(batch.decided, list):
+            raise batch.decided or OurFault("the request could not be counted")
+        await trio.lowlevel.checkpoint_if_cancelled()
+        return batch.decided[place]
 
-    def _write_denial(self, connection: Connection, wall_ms: int, grant: bytes, attempt: AccessAttempt, reason: str, remote: bytes) -> None:
-        """Write a denied attempt to the audit log; only count it if its address or grant is denied too often."""
-        source = grant or remote
-        before = self._denials.pop(source, Budget(DENIED_PER_MIN, 1 << 60))
-        after = grants.charge(before, wall_ms)
-        self._denials[source] = before if isinstance(after, Wait) else after
-        if len(self._denials) > DENIED_SOURCES_MAX:
-            del self._denials[next(iter(self._denials))]
-        if isinstance(after, Wait):
-            self._denials_unwritten += 1
+    def predict(self, holder: Token | GrantId, project: str | None, scope: str | None, now: Now) -> Denied | None:
+        """Tell how a request with a token, or with a grant's current token, would be refused; nothing is charged or logged."""
+        return self._database.read(lambda connection: self._meter.predict(connection, holder, project, scope, now.wall_ms))
+
+    def note_answer(self, permit: Permit, commit: str, span_ids: Sequence[str], took_ms: float) -> None:
+        """Keep the summary of an answer for the audit log, which gets it within UPKEEP_S."""
+        self._answers.append(audit.Answer(permit.number, took_ms, commit, span_ids))
+        self._wake_upkeep()
+        if len(self._answers) >= ANSWERS_WAITING_MAX:
+            self._write_answers()
+
+    def _write_answers(self) -> None:
+        if not self._answers:
             return
-        project = (attempt.project or "")[:64]
-        self._write_row(connection, wall_ms, grant, project, attempt.operation, "denied", reason=reason, question=attempt.question, remote=remote)
+        text, self._answers, now = audit.answers_text(self._answers), [], read_clock()
+        try:
+            self._write(now, lambda connection: self._log.append(connection, now.wall_ms, b"", "", audit.ANSWERS, text=text))
+        except MeshError as error:
+            _LOG.warning("the audit log lacks the quotes of some answers: %s", error.message)
 
-    def _write_row(
-        self, connection: Connection, wall_ms: int, grant: bytes, project: str, operation: str, outcome: str,
-        *, reason: str = "", question: str = "", remote: bytes = b"",
-    ) -> None:  # fmt: skip
-        """Append a row to the audit log, in the caller's transaction."""
-        last = list(connection.execute("SELECT number, link FROM audit ORDER BY number DESC LIMIT 1"))
-        number, before = last[0] if last else (0, audit.FIRST_LINK)
-        quiet, self._denials_unwritten = self._denials_unwritten, 0
-        row = audit.Row(number + 1, wall_ms, grant, project, operation, outcome, reason, audit.escaped(question), remote, quiet)
-        values = (
-            row.number, row.at_ms, row.grant, row.project, row.operation, row.outcome, row.reason, row.question, row.remote,
-            row.quiet, before, audit.link(self._audit_key, before, row),
-        )  # fmt: skip
-        connection.execute("INSERT INTO audit VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", values)
-        connection.execute("DELETE FROM audit WHERE number <= ?", (row.number - AUDIT_ROWS_MAX,))
+    def _wake_upkeep(self) -> None:
+        if self._used is not None:
+            self._used.set()
+
+    async def run_upkeep(self) -> None:
+        """Record answers and bring commits to the disk shortly after requests, until cancelled; an idle server is not woken."""
+        import trio
+
+        self._used = trio.Event()
+        while True:
+            await self._used.wait()
+            await trio.sleep(UPKEEP_S)
+            self._used = trio.Event()
+            self._write_answers()
+            try:
+                await trio.to_thread.run_sync(sync, Path(f"{self._database.path}-wal"))
+            except OSError as error:
+                _LOG.warning("the grants database cannot be synchronised with the disk: %s", error.strerror)
 
     def cursor_mac(self, *parts: bytes) -> bytes:
         """Return 16 bytes that authenticate the parts of a cursor; the same in all processes of this installation."""
-        return digest(*parts, size=16, key=derive(self._pepper, "cursor"))
+        return digest(*parts, size=16, key=self._cursor_key)
 
-    def audit_rows(self, limit: int) -> Sequence[audit.Row]:
-        """List the newest rows of the audit log, newest first.
+    def audit_rows(self, limit: int, grant: bytes | None = None) -> Sequence[audit.Row]:
+        """List at most ``limit`` requests and changes, of one grant or of all, newest first."""
+        return self._database.read(lambda connection: audit_log.newest_rows(connection, limit, grant))
 
-        Args:
-            limit: Maximum number of rows.
-        """
-        return [row for row, _, _ in _audit(self._database.reader, "ORDER BY number DESC LIMIT ?", (limit,))]
+    def audit_json(self, limit: int, grant: bytes | None = None) -> Sequence[dict[str, Any]]:
+        """List the rows of :meth:`audit_rows` with their labels and answers, oldest first."""
+        rows = {row.number: row for row in reversed(self.audit_rows(limit, grant))}
+        labels: dict[bytes, str] = {row.grant: row.label for row in self.list()}
+        answers = self._database.read(
+            lambda connection: {one.number: one for one in audit_log.answers_after(connection, min(rows, default=0)) if one.number in rows}
+        )
+        return [row.as_json(labels.get(row.grant), answers.get(number)) for number, row in rows.items()]
 
-    def audit_break(self) -> int | None:
-        """Verify the whole audit log; returns the number of the first row that does not match, or None."""
-        rows = list(_audit(self._database.reader, "ORDER BY number", ()))
-        before = rows[0][1] if rows else audit.FIRST_LINK
-        return audit.first_break(self._audit_key, before, ((row, stated) for row, _, stated in rows))
+    def audit_head(self) -> str | None:
+        """Return the head of the audit log as text, to be kept elsewhere; None while the log is empty."""
+        head = self._database.read(audit_log.last_head)
+        return audit.head_text(self._audit_key, head) if head.number else None
 
+    def require_head(self, text: bytes, source: str, now: Now) -> bool | None:
+        """Return whether the audit log has a head that ``source`` has kept, and record a cut if not; None for no head of this log."""
+        head = audit.head_from_untrusted(self._audit_key, text)
+        return None if head is None else self._write(now, lambda connection: self._log.require(connection, head, source, now.wall_ms))
 
-def _row(values: Sequence[Any]) -> GrantRow:
-    grant, hashed, project, scopes, label, created, expires, rate, budget, serve_at, day, used, due, uses, last, revoked, reason = values
-    return GrantRow(
-        GrantId(grant), hashed, project, tuple(scopes.split()), label, created, expires, serve_at,
-        Budget(rate, budget, day, used, due), uses, last, revoked, reason or "",
-    )  # fmt: skip
+    def verify_audit(self, now: Now) -> audit.Verdict:
+        """Compare the audit log with its anchor file, and check every row."""
+        self._write(now, lambda _: None)
+        return self._database.read(lambda connection: audit_log.verify(connection, self._audit_key))
 
-
-def _select_one(connection: Connection, grant: bytes) -> GrantRow | None:
-    rows = list(connection.execute(f"{_ROWS} WHERE permission.id = ?", (grant,)))
-    return _row(rows[0]) if rows else None
-
-
-def _insert(connection: Connection, row: GrantRow) -> None:
-    connection.execute(
-        "INSERT INTO permission(id, hash, project, scopes, label, created_ms, expires_ms, rate, budget, serve_at)"
-        " VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-        (row.grant, row.hash, row.project, " ".join(row.scopes), row.label, row.created_ms, row.expires_ms,
-         row.budget.rate_per_min, row.budget.per_day, row.serve_at),
-    )  # fmt: skip
+    def accept_cuts(self, now: Now) -> None:
+        """Record that the owner knows of the cuts so far, so that they no longer fail a check."""
+        self._write(now, lambda connection: self._log.append(connection, now.wall_ms, b"", "", audit.ACCEPT))
 
 
-def _newest_ms(connection: Connection) -> int:
-    value = connection.execute("SELECT newest_ms FROM clock").get
-    assert isinstance(value, int)
-    return value
-
-
-def _tick(connection: Connection, wall_ms: int) -> int:
+def _tick(connection: Connection, now: Now) -> int:
     """Store the latest time seen, and return the time to use; see :func:`query.access.token.believed_ms`."""
-    newest_ms = _newest_ms(connection)
-    if wall_ms > newest_ms:
-        connection.execute("UPDATE clock SET newest_ms = ?", (wall_ms,))
-    return grants.believed_ms(wall_ms, newest_ms)
+    tables.raise_clock(connection, now.wall_ms)
+    return grants.believed_ms(now.wall_ms, tables.newest_ms(connection))
 
 
-def _count_in_force(connection: Connection, wall_ms: int) -> int:
-    value = connection.execute(
-        "SELECT count(*) FROM permission WHERE expires_ms > ? AND id NOT IN (SELECT id FROM revocation)", (wall_ms,)
-    ).get
-    assert isinstance(value, int)
-    return value
+def _limit(given: int | None, default: int, of_parent: int | None) -> int:
+    return min(default, of_parent or default) if given is None else given
 
 
-def _count_foreign(connection: Connection) -> int:
-    value = connection.execute("SELECT count(*) FROM revocation WHERE id NOT IN (SELECT id FROM permission)").get
-    assert isinstance(value, int)
-    return value
-
-
-def _forget_expired(connection: Connection, wall_ms: int) -> None:
-    """Delete grants that expired more than KEEP_EXPIRED_MS ago; their tokens are refused as unknown from then on."""
-    connection.execute("DELETE FROM permission WHERE expires_ms < ?", (wall_ms - KEEP_EXPIRED_MS,))
-
-
-def _audit(connection: Connection, tail: str, values: tuple[int, ...]) -> Iterator[tuple[audit.Row, bytes, bytes]]:
-    statement = f"SELECT number, at_ms, grant_id, project, operation, outcome, reason, question, remote, quiet, before, link FROM audit {tail}"
-    for *fields, before, stated in connection.execute(statement, values):
-        yield audit.Row(*fields), before, stated
+def _active(connection: Connection, grant: GrantId, wall_ms: int) -> GrantRow:
+    row = tables.one_grant(connection, grant)
+    state = row.state(wall_ms) if row else "unknown"
+    if row is None or state != "active":
+        raise Refused(f"the grant {base32(grant)} is {state}", reason=state, hint="create a new one: hivemesh access grant PROJECT")
+    return row

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import unicodedata
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -9,8 +10,8 @@ from typing import Any, NamedTuple
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Usage
 from mesh.base.names import GrantId, base32
-from query.access.messages import GrantBody
-from query.access.token import DAY_MS, Budget, Token
+from query.access.messages import GrantBody, RotationBody
+from query.access.token import DAY_MS, Budget, Token, on_day, without_secrets
 
 PREFIX_CHARS_MIN = 4
 """Characters of a grant's id that a command needs to find it; fewer are a usage error."""
@@ -34,7 +35,8 @@ def find_grant(text: str, known: Iterable[GrantName]) -> GrantId:
     Raises:
         Usage: No grant has this id or label, or several have it.
     """
-    prefix, label = text.replace("-", "").strip().lower(), text.strip().casefold()
+    text = without_secrets(text)
+    prefix, label = text.replace("-", "").strip().lower().removeprefix("gr_"), unicodedata.normalize("NFC", text).strip().casefold()
     names = list(known)
     by_id = [name for name in names if len(prefix) >= PREFIX_CHARS_MIN and base32(name.grant).startswith(prefix)]
     by_label = [name for name in names if label and name.label.casefold() == label]
@@ -58,6 +60,8 @@ class GrantRow:
         hash: Keyed hash of the token's secret.
         serve_at: Address of the server for outsiders, as stated by the owner.
         revoked_ms: Time of the revocation, or None.
+        parent: The grant that it was derived from, or None.
+        rotation: The last rotation, or None.
     """
 
     grant: GrantId
@@ -73,6 +77,8 @@ class GrantRow:
     last_ms: int | None
     revoked_ms: int | None
     revoked_reason: str
+    parent: GrantId | None = None
+    rotation: RotationBody | None = None
 
     def state(self, wall_ms: int) -> str:
         """Return ``active``, ``expired`` or ``revoked``."""
@@ -82,13 +88,12 @@ class GrantRow:
 
     def as_json(self, wall_ms: int) -> dict[str, Any]:
         """Return the fields that ``access list --json`` prints; the token and its hash are not among them."""
-        day = wall_ms // DAY_MS
         return {
             **self._public(),
             "state": self.state(wall_ms),
             "created_at": rfc3339(self.created_ms),
             "revoked_at": rfc3339(self.revoked_ms),
-            "used_today": self.budget.used if self.budget.day == day else 0,
+            "used_today": on_day(self.budget, wall_ms).used,
             "uses": self.uses,
             "last_used_at": rfc3339(self.last_ms),
         }
@@ -107,6 +112,9 @@ class GrantRow:
             "rate_per_min": self.budget.rate_per_min,
             "per_day": self.budget.per_day,
             "serve_at": self.serve_at,
+            "parent": base32(self.parent) if self.parent else None,
+            "rotated_at": self.rotation and rfc3339(self.rotation.rotated_ms),
+            "overlap_ends_at": self.rotation and rfc3339(self.rotation.overlap_ends_ms or self.rotation.rotated_ms),
         }
 
     def body(self, serve_at: bytes) -> GrantBody:
@@ -117,8 +125,26 @@ class GrantRow:
         """
         return GrantBody(
             self.grant, self.hash, self.project, self.scopes, self.expires_ms // 1000, self.budget.rate_per_min,
-            self.budget.per_day, serve_at, self.label,
+            self.budget.per_day, serve_at, self.label, self.parent or b"",
         )  # fmt: skip
+
+
+def check_child(child: GrantRow, parent: GrantRow) -> None:
+    """Check that a derived grant allows nothing that its parent does not.
+
+    Raises:
+        Usage: It allows more; the message names the parent's limit.
+    """
+    limits = (
+        (child.project != parent.project, f"is for the project {parent.project}"),
+        (not set(child.scopes) <= set(parent.scopes), f"has only the scope {', '.join(parent.scopes)}"),
+        (child.expires_ms > parent.expires_ms, f"expires at {rfc3339(parent.expires_ms)}"),
+        (child.budget.rate_per_min > parent.budget.rate_per_min, f"allows {parent.budget.rate_per_min} questions a minute"),
+        (child.budget.per_day > parent.budget.per_day, f"allows {parent.budget.per_day} questions a day"),
+    )
+    for is_exceeded, limit in limits:
+        if is_exceeded:
+            raise Usage(f"a grant cannot allow more than its parent, which {limit}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,10 +165,11 @@ class Permit:
 
     def as_json(self) -> dict[str, Any]:
         """Return the remaining budget as shown in the answer to a question."""
+        left = self.budget.per_day - self.budget.used
         return {
             "per_day": self.budget.per_day,
             "used": self.budget.used,
-            "remaining": self.budget.per_day - self.budget.used,
+            "remaining": left if self.budget.parents_left is None else min(left, self.budget.parents_left),
             "rate_per_min": self.budget.rate_per_min,
             "resets_at": rfc3339((self.budget.day + 1) * DAY_MS),
         }
@@ -169,7 +196,7 @@ class AccessAttempt:
     Attributes:
         token: The parsed token, or None if the header contained no valid one.
         project: The requested project; None for that of the grant.
-        scope: The scope that the request needs; None if any will do.
+        scope: The scope that the request needs; None or empty if any will do.
         question: The question, for the audit log.
         remote: The client's address; only its keyed hash is stored in the audit log.
         operation: Name of the operation, for the audit log.

@@ -1,20 +1,22 @@
 """Grants and revocations as records of the mesh, so that the owner's other machines can list and revoke grants.
 
 The mesh decides who may publish such a record about which machine, and stores its content as bytes; the record kinds
-are 6 and 7 (docs/PROTOCOL.md, section 3). Only the machine that a grant names answers questions for it, from its own
+are 6, 7 and 56 (docs/PROTOCOL.md, section 3). Only the machine that a grant names answers questions for it, from its own
 register.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Size
+from mesh.base.codec import LATER, Count, Malformed, Range, Size, decode_untrusted
 from mesh.base.names import GRANT_ID_BYTES, PROJECT_BYTES_MAX
 
 KIND_GRANT = 6
 KIND_REVOCATION = 7
+KIND_AUDIT_HEAD = 56
 
 LABEL_BYTES_MAX = 80
 """Bytes of a grant's label; a longer one is refused."""
@@ -48,6 +50,7 @@ class GrantBody:
         per_day: Questions allowed per UTC day.
         serve_at: Id of the machine that answers the questions.
         label: The owner's name for the grant.
+        parent: Id of the grant that it was derived from, or empty.
     """
 
     grant: Annotated[bytes, Size(GRANT_ID_BYTES, GRANT_ID_BYTES)]
@@ -59,6 +62,7 @@ class GrantBody:
     per_day: Annotated[int, Range(1, PER_DAY_MAX)]
     serve_at: Annotated[bytes, Size(16, 16)]
     label: Annotated[str, Size(0, LABEL_BYTES_MAX)]
+    parent: Annotated[bytes, Size(0, GRANT_ID_BYTES)] = field(default=b"", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,3 +76,36 @@ class RevocationBody:
 
     grant: Annotated[bytes, Size(GRANT_ID_BYTES, GRANT_ID_BYTES)]
     reason: Annotated[str, Size(0, REASON_BYTES_MAX)] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class RotationBody:
+    """Record that revokes the earlier secrets of a grant; it has the record kind of a revocation.
+
+    Its second field is a number, so versions without rotation cannot mistake it for the revocation of the grant.
+
+    Attributes:
+        rotated_ms: Time of the rotation; of two rotations the later one applies.
+        hash: Keyed hash of the new secret.
+        previous_hash: Keyed hash of the secret before it.
+        overlap_ends_ms: Time until which the previous secret is accepted too; 0 for not at all.
+    """
+
+    grant: Annotated[bytes, Size(GRANT_ID_BYTES, GRANT_ID_BYTES)]
+    rotated_ms: Annotated[int, Range(1, EXPIRES_S_MAX * 1000)]
+    hash: Annotated[bytes, Size(32, 32)]
+    previous_hash: Annotated[bytes, Size(32, 32)]
+    overlap_ends_ms: Annotated[int, Range(0, EXPIRES_S_MAX * 1000)]
+
+
+Ending = RevocationBody | RotationBody
+"""A record that ends a token."""
+
+
+def ending_from_untrusted(content: bytes) -> Ending | None:
+    """Decode a revocation or a rotation; None for anything else."""
+    with suppress(Malformed):
+        return decode_untrusted(RevocationBody, content, bytes_max=CONTENT_BYTES_MAX)
+    with suppress(Malformed):
+        return decode_untrusted(RotationBody, content, bytes_max=CONTENT_BYTES_MAX)
+    return None

@@ -9,8 +9,10 @@ from __future__ import annotations
 import re
 import unicodedata
 import zlib
-from dataclasses import dataclass, replace
+from collections.abc import Sequence
+from dataclasses import dataclass
 
+from mesh.base.clock import parse_duration_s, parse_rfc3339_ms
 from mesh.base.crypto import Entropy, digest
 from mesh.base.errors import Usage
 from mesh.base.names import GRANT_ID_BYTES, GrantId, base32, unbase32
@@ -24,6 +26,10 @@ LIFE_S_MIN = 60
 """Shortest lifetime of a grant, in seconds; a shorter ``--expires`` is a usage error."""
 LIFE_S_MAX = 366 * 86_400
 """Longest lifetime of a grant, in seconds; a longer ``--expires`` is a usage error, and no grant is permanent."""
+LIFE_S_DEFAULT = 30 * 86_400
+"""Lifetime of a grant if ``--expires`` is not given, in seconds."""
+OVERLAP_S_MAX = 86_400
+"""Longest time that a rotated token stays valid, in seconds; a longer ``--overlap`` is a usage error."""
 RATE_PER_MIN_DEFAULT = 20
 """Questions allowed per minute if ``--rate`` is not given."""
 PER_DAY_DEFAULT = 500
@@ -37,6 +43,8 @@ SCOPE_DOCS = "project.docs"
 _SCOPES = {"query": SCOPE_QUERY, "docs": SCOPE_DOCS, SCOPE_QUERY: SCOPE_QUERY, SCOPE_DOCS: SCOPE_DOCS}
 
 _TOKEN = re.compile(r"hmq_([a-z2-7]{16})_([0-9A-Za-z]{43})_([0-9A-Za-z]{6})\Z", re.ASCII)
+_SECRET = re.compile(r"(hmq(?:_|%5f)[a-z2-7]{16}(?:_|%5f))[\w%]+", re.ASCII | re.IGNORECASE)
+_RFC3339 = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d{1,9})?)?(Z|[+-]\d\d:\d\d)", re.ASCII)
 _BASE62 = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 
 
@@ -101,6 +109,17 @@ def open_untrusted(header: str | None) -> Token | None:
     return Token(GrantId(unbase32(found[1])), found[2])
 
 
+def find_untrusted(data: bytes) -> Token | None:
+    """Find the first token in pasted or saved text, such as a header or a whole command, in UTF-8 or UTF-16."""
+    found = _SECRET.search(data.replace(b"\0", b"").decode("latin-1"))
+    return open_untrusted(f"Bearer {found[0]}") if found else None
+
+
+def without_secrets(text: str) -> str:
+    """Blank the secret of every token in a text, also of one that is cut short."""
+    return _SECRET.sub(r"\1***", text)
+
+
 def secret_hash(pepper: bytes, secret: str) -> bytes:
     """Hash a token's secret for storage. A fast hash suffices, because 256 random bits cannot be guessed.
 
@@ -135,6 +154,21 @@ def label_from(text: str) -> str:
     return kept
 
 
+def expiry_from(text: str) -> tuple[int | None, int | None]:
+    """Parse ``--expires``; returns a lifetime in seconds and None, or None and a time in milliseconds since 1970.
+
+    Raises:
+        Usage: The text is neither a duration nor an RFC 3339 time with a zone.
+    """
+    if _RFC3339.fullmatch(text.upper()) and (until_ms := parse_rfc3339_ms(text.upper())) is not None:
+        return None, until_ms
+    try:
+        return parse_duration_s(text), None
+    except Usage:
+        hint = "every grant expires: write 90m, 12h, 30d, 2w or 2030-01-31T18:00:00Z"
+        raise Usage(f"{text[:40]!r} is not a duration or a time with its zone", hint=hint) from None
+
+
 def check_limits(life_s: int, rate_per_min: int, per_day: int) -> None:
     """Validate the lifetime and budget of a new grant.
 
@@ -159,6 +193,7 @@ class Budget:
         day: The day that ``used`` refers to, in days since 1970.
         used: Questions answered on that day.
         due_us: Time when the rate limit is fully available again, in microseconds since 1970.
+        parents_left: Questions that the grant's parents have left on that day; None without a parent.
     """
 
     rate_per_min: int
@@ -166,6 +201,7 @@ class Budget:
     day: int = 0
     used: int = 0
     due_us: int = 0
+    parents_left: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,7 +209,7 @@ class Wait:
     """Result for a valid grant that is over its rate limit or daily budget.
 
     Attributes:
-        reason: ``rate`` or ``budget``.
+        reason: ``rate``, ``budget``, ``parent_rate`` or ``parent_budget``.
         retry_after_s: Seconds to wait, at least 1.
     """
 
@@ -198,11 +234,23 @@ def charge(budget: Budget, wall_ms: int) -> Budget | Wait:
     early_us = due_us - 60_000_000 - now_us
     if early_us > 0:
         return Wait("rate", max(1, -(-early_us // 1_000_000)))
+    today = on_day(budget, wall_ms)
+    if today.used >= budget.per_day:
+        return Wait("budget", max(1, -(-((today.day + 1) * DAY_MS - wall_ms) // 1000)))
+    return Budget(budget.rate_per_min, budget.per_day, today.day, today.used + 1, due_us)
+
+
+def on_day(budget: Budget, wall_ms: int) -> Budget:
+    """Return a budget as of a time. Its day never goes back, or requests that overtake each other at midnight would refill it."""
     day = wall_ms // DAY_MS
-    used = budget.used if budget.day == day else 0
-    if used >= budget.per_day:
-        return Wait("budget", max(1, -(-((day + 1) * DAY_MS - wall_ms) // 1000)))
-    return replace(budget, day=day, used=used + 1, due_us=due_us)
+    return budget if day <= budget.day else Budget(budget.rate_per_min, budget.per_day, day, 0, budget.due_us)
+
+
+def charge_all(budgets: Sequence[Budget], wall_ms: int) -> list[Budget] | Wait:
+    """Count one question against the budget of a grant, which is first, and those of its parents; or return the longest wait."""
+    after = [charge(budget, wall_ms) for budget in budgets]
+    waits = [Wait(f"parent_{one.reason}", one.retry_after_s) if at else one for at, one in enumerate(after) if isinstance(one, Wait)]
+    return max(waits, key=lambda wait: wait.retry_after_s) if waits else [one for one in after if isinstance(one, Budget)]
 
 
 def believed_ms(wall_ms: int, newest_ms: int) -> int:
@@ -216,8 +264,9 @@ def believed_ms(wall_ms: int, newest_ms: int) -> int:
 
 
 def fault(
-    *, known: bool, proven: bool, revoked: bool, expired: bool, granted: tuple[str, tuple[str, ...]], wanted: tuple[str | None, str | None]
-) -> str | None:
+    *, known: bool, proven: bool, revoked: bool, expired: bool, rotated: bool = False, held: bool = False,
+    granted: tuple[str, tuple[str, ...]], wanted: tuple[str | None, str | None],
+) -> str | None:  # fmt: skip
     """Check whether a grant allows a request; the reason is for the owner's audit log and is never sent to the outsider.
 
     Args:
@@ -225,8 +274,10 @@ def fault(
         proven: The secret is correct.
         revoked: The grant was revoked.
         expired: The grant has expired.
+        rotated: The secret was replaced, and the overlap is over.
+        held: All grants are suspended.
         granted: Project and scopes of the grant.
-        wanted: Requested project and scope; both must match exactly.
+        wanted: Requested project and scope; each must match exactly, unless it is None.
 
     Returns:
         Code of the reason for a refusal, or None if the request is allowed.
@@ -236,7 +287,9 @@ def fault(
         (not proven, "bad_secret"),
         (revoked, "revoked"),
         (expired, "expired"),
+        (rotated, "rotated"),
+        (held, "held"),
         (wanted[0] not in (None, granted[0]), "project"),
         (wanted[1] not in (None, *granted[1]), "scope"),
     )
-    return next((word for holds, word in checks if holds), None)
+    return next(iter([word for holds, word in checks if holds]), None)

@@ -83,7 +83,7 @@ def test_a_node_from_its_first_start_to_its_end(machine):
     assert machine.json("fleet") == []
     assert machine.json("hive", "lessons") == []
     assert machine.json("access", "list") == []
-    granted = machine("access", "grant", "nosuch")
+    granted = machine("access", "grant", "nosuch", "--no-index")
     assert "nosuch has no index on this machine" in granted.err
     assert "curl http://127.0.0.1:8787/v1/projects/nosuch/ask" in granted.err
     assert granted.out.strip() not in granted.err
@@ -99,7 +99,7 @@ def test_a_node_from_its_first_start_to_its_end(machine):
     machine("down")
     assert machine.pid is None
     machine("status", code=3)
-    assert "only while the node runs" in machine("access", "list", code=3).err
+    assert "only while the node runs" in machine("access", "grant", "nosuch", code=3).err
     machine(*UP)
     again = machine.json("status")
     assert again["node"]["fingerprint"] == status["node"]["fingerprint"]

@@ -150,7 +150,7 @@ def test_agents_e_check_10_purge_leaves_nothing_of_a_node_that_was_used(node: No
         other.run("run", "mini", "--", "touch", "made", cwd=repository(other))
         other.run("mesh", "promote", "mini", "--yes")
         node.run("query", "index", str(shop))
-        node.run("access", "grant", "shop", "--label", "partner")
+        node.run("access", "grant", "shop", "--no-index", "--label", "partner")
         hook = (session := Session(node, shop)).prompt(command="make")
         until("a notice was sent", (node.home / "notices.json").exists)
         node.run("say", session.id, "hello")

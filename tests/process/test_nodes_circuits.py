@@ -103,7 +103,7 @@ def test_runs_and_knowledge_go_through_and_nothing_stays_between(line: Line) -> 
 def test_a_grant_is_revoked_from_the_other_end(line: Line) -> None:
     folder = repository(line.tower, "docs")
     line.tower.ask("query", "index", str(folder), "--project", "docs")
-    grant = line.tower.ask("access", "grant", "docs", "--label", "carol", "--expires", "1h")["grant"]
+    grant = line.tower.ask("access", "grant", "docs", "--no-index", "--label", "carol", "--expires", "1h")["grant"]
     until("the laptop knows it", lambda: [g for g in line.laptop.ask("access", "list") if g["grant"] == grant])
     line.laptop.ask("access", "revoke", grant)
     until("it is revoked there", lambda: {g["state"] for g in line.tower.ask("access", "list")} == {"revoked"})

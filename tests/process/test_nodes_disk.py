@@ -66,10 +66,10 @@ def test_a_full_disk_is_said_loses_nothing_and_is_over_when_there_is_room(networ
         until("linked", lambda: node.sees(friend) and friend.sees(node))
         folder = repository(node)
         git(node, folder, "status")
-        granted = node.ask("access", "grant", "shop", "--expires", "1h")["grant"]
+        granted = node.ask("access", "grant", "shop", "--no-index", "--expires", "1h")["grant"]
         ballast = fill(node)
         refused = 0
-        for words in (("invite",), ("access", "grant", "shop"), ("config", "set", "name", "other"), ("run", "friend", "--", "true"), ("access", "revoke", granted)):
+        for words in (("invite",), ("access", "grant", "shop", "--no-index"), ("config", "set", "name", "other"), ("run", "friend", "--", "true"), ("access", "revoke", granted)):
             ran = node.run("--json", *words, code=None)
             found = json.loads(ran.out.splitlines()[-1])
             if ran.code:
@@ -88,7 +88,7 @@ def test_a_full_disk_is_said_loses_nothing_and_is_over_when_there_is_room(networ
         assert {grant["grant"]: grant["state"] for grant in node.ask("access", "list")}.items() >= listed.items()
         until("linked again", lambda: node.sees(friend) and friend.sees(node))
         node.ask("invite")
-        node.ask("access", "grant", "shop", "--expires", "1h")
+        node.ask("access", "grant", "shop", "--no-index", "--expires", "1h")
         assert friend.run("run", "small", "--", "echo", "again").out == "again\n"
         ballast = fill(node)
         on_disk(node, "rm", str(ballast))

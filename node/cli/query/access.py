@@ -1,104 +1,214 @@
-"""``access``: creates, lists and revokes tokens with which outsiders can ask questions about a project."""
+"""``access``: creates, lists, rotates and revokes tokens with which outsiders can ask questions about a project."""
 
 from __future__ import annotations
 
 import argparse
-import difflib
+import os
+import shlex
 import sys
 from typing import Any
 
-from mesh.base.clock import parse_duration_s
+from mesh.base.clock import read_clock
 from mesh.base.errors import NotRunning, Usage
-from mesh.base.names import project_name
+from mesh.base.names import GrantId, base32, project_name, unbase32
 from node.cli import client
 from node.cli.console import Console, shown
+from node.cli.query import access_audit, access_explain
+from node.cli.query.local_grants import grant_name, has_grants, open_grants
 from node.cli.table import Column, local_time, print_table
 
-HEADS = (Column("GRANT"), Column("PROJECT"), Column("SCOPES", 4), Column("LABEL", 2, 10), Column("EXPIRES", 3), Column("STATE", 1))
+HEADS = (
+    Column("GRANT"), Column("PROJECT"), Column("SCOPES", 4), Column("LABEL", 2, 10), Column("EXPIRES", 3), Column("STATE", 1),
+    Column("USES", 5), Column("LAST USE", 6),
+)  # fmt: skip
+_GRANT = "its label, the start of its id, or - for its token on stdin"
+_URL = "address at which the outsider reaches the server; default: that of `query serve`"
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``access``."""
-    inner = parser.add_subparsers(metavar="grant|list|revoke", required=True)
+    inner = parser.add_subparsers(required=True)
     grant = inner.add_parser("grant", help="create a token for questions about one project")
-    grant.add_argument("project", metavar="PROJECT", help="name of an indexed project")
-    grant.add_argument("--scope", choices=("query",), default="query", help="what the token allows; `query` is the only scope for now")
-    grant.add_argument("--expires", metavar="30d", default="30d", help="how long it is valid")
-    grant.add_argument("--label", metavar="L", default="", help="a note, such as who gets the token")
-    grant.add_argument("--rate", metavar="N", type=int, help="questions a minute")
-    grant.add_argument("--per-day", metavar="N", type=int, help="questions a day")
+    grant.add_argument("project", metavar="PROJECT", nargs="?", help="name of an indexed project; default: that of --parent")
+    grant.add_argument("--scope", metavar="query|docs", action="append", default=[], help="ask questions (default), read whole documents, or both: query,docs")
+    grant.add_argument("--expires", metavar="30d", help="how long it is valid, or until when: 2030-01-31T18:00:00Z")
+    grant.add_argument("--label", metavar="L", default="", help="a name for the grant, such as who gets the token")
+    grant.add_argument("--rate", metavar="N", type=int, help="questions a minute; default: 20")
+    grant.add_argument("--per-day", metavar="N", type=int, help="questions a day; default: 500")
+    grant.add_argument("--parent", metavar="GRANT", help="share the limits of this grant, and end with it")
+    grant.add_argument("--url", metavar="URL", help=_URL)
+    grant.add_argument("--no-index", action="store_true", help="create it although the project has no index yet")
     grant.set_defaults(act=_grant)
     inner.add_parser("list", help="list the grants of all your machines").set_defaults(act=_list)
-    revoke = inner.add_parser("revoke", help="end a grant for good")
-    revoke.add_argument("grant", metavar="GRANT", help="label of the grant, or the start of its id")
-    revoke.set_defaults(act=_revoke)
-
-
-def _call(console: Console, operation: str, arguments: dict[str, object] | None = None) -> Any:
-    """Call the node, which stores the grants and shares them with the user's other machines."""
-    try:
-        return client.call(console.home, operation, arguments)
-    except NotRunning as error:
-        raise NotRunning(f"grants can be listed and changed only while the node runs; {error.message}", hint=error.hint) from None
+    show = inner.add_parser("show", help="show the limits and the use of a grant")
+    access_audit.add_to(inner)
+    access_explain.add_to(inner)
+    rotate = inner.add_parser("rotate", help="replace the token of a grant")
+    rotate.add_argument("--overlap", metavar="1h", default="1h", help="how long the old token stays valid: 0 to 24h")
+    rotate.add_argument("--url", metavar="URL", help=_URL)
+    revoke = inner.add_parser("revoke", help="end a grant for good, and those derived from it")
+    for command, act in ((show, _show), (rotate, _rotate), (revoke, _revoke)):
+        command.add_argument("grant", metavar="GRANT", help=_GRANT)
+        command.set_defaults(act=act)
+    inner.metavar = "|".join(inner.choices)
 
 
 def _grant(arguments: argparse.Namespace, console: Console) -> int:
     from query.access.messages import LABEL_BYTES_MAX, PER_DAY_MAX, RATE_PER_MIN_MAX
+    from query.access.token import expiry_from, scope_from
 
-    args: dict[str, object] = {
-        "project": project_name(arguments.project),
-        "scopes": [arguments.scope],
-        "expires": arguments.expires,
-        "label": arguments.label,
-    }
-    parse_duration_s(arguments.expires)
+    if arguments.project is None and arguments.parent is None:
+        raise Usage("the project is missing", hint="hivemesh access grant PROJECT")
+    project = None if arguments.project is None else project_name(arguments.project)
+    scopes = {scope_from(name) for given in arguments.scope for name in given.replace(",", " ").split() or [given]}
+    if arguments.expires is not None:
+        expiry_from(arguments.expires)
     if len(arguments.label.encode(errors="surrogatepass")) > LABEL_BYTES_MAX:
         raise Usage(f"a label has at most {LABEL_BYTES_MAX} bytes")
-    for option, key, most in (("rate", "rate_per_min", RATE_PER_MIN_MAX), ("per_day", "per_day", PER_DAY_MAX)):
-        value = getattr(arguments, option)
+    for option, value, most in (("--rate", arguments.rate, RATE_PER_MIN_MAX), ("--per-day", arguments.per_day, PER_DAY_MAX)):
         if value is not None and not 1 <= value <= most:
-            raise Usage(f"--{option.replace('_', '-')} must be from 1 to {most}")
-        if value is not None:
-            args[key] = value
-    found = _call(console, "access.grant", args)
-    _warn_without_index(console, found["project"])
+            raise Usage(f"{option} must be from 1 to {most}")
+    given = {
+        # Without "project", a running node from before --parent refuses; else it would create an independent grant.
+        **({"project": project} if arguments.parent is None else {"parent": grant_name(console, arguments.parent), "child_project": project}),
+        "scopes": sorted(scope.removeprefix("project.") for scope in scopes),
+        "expires": arguments.expires,
+        "label": arguments.label,
+        "rate_per_min": arguments.rate,
+        "per_day": arguments.per_day,
+        "url": arguments.url,
+        "no_index": arguments.no_index or console.yes or None,
+    }
+    return _issue(console, "access.grant", given)
+
+
+def _rotate(arguments: argparse.Namespace, console: Console) -> int:
+    return _issue(console, "access.rotate", {"grant": grant_name(console, arguments.grant), "overlap": arguments.overlap, "url": arguments.url})
+
+
+def _issue(console: Console, operation: str, given: dict[str, Any]) -> int:
+    """Have the node create a token, and print it with the commands that use it."""
+    try:
+        found = client.call(console.home, operation, {key: value for key, value in given.items() if value is not None}, on_event=console.show_event)
+    except NotRunning as error:
+        raise NotRunning(f"tokens can be created only while the node runs; {error.message}", hint=error.hint) from None
     if console.as_json:
         console.json(found)
         return 0
     console.line(shown(found["token"]))
+    console.flush()
     console.note(f"grant {shown(found['grant'])}: {shown(found['project'])}, until {local_time(found['expires_at'])}; the token is shown only now")
-    console.note("anyone who has the token can ask while `hivemesh query serve` runs here:")
-    token = shown(found["token"]) if console.on_terminal and sys.stderr.isatty() else "$TOKEN"
-    request = f"""curl {shown(found["serve_at"])}/v1/projects/{shown(found["project"])}/ask -H "Authorization: Bearer {token}" """
-    console.note(request + """-H "Content-Type: application/json" -d '{"question": "how do I get started?"}'""", quotes=True)
+    if ends_at := found.get("overlap_ends_at"):
+        console.note("the old token has ended" if ends_at == found["rotated_at"] else f"the old token is valid until {local_time(ends_at)}")
+    if "curl" in found:  # A running node of an older version sends no commands.
+        _print_commands(console, found)
     return 0
 
 
-def _warn_without_index(console: Console, project: str) -> None:
-    """Warn if a project has no index on this machine, because each question about it gets a 404 then."""
-    from query.search.index import FILE_SUFFIX, index_path
+def _print_commands(console: Console, found: dict[str, Any]) -> None:
+    token, where = (found["token"], "") if _may_repeat_token() else ("$TOKEN", ", with the token in $TOKEN")
+    console.note(f"anyone who has the token can ask while `hivemesh query serve` runs here{where}:")
+    for line in (found["curl"], found["mcp"], f"in a browser: {found['page']}"):
+        console.note(shown(line.replace(found["token"], token)), quotes=True)
+    if found["certificate"]:
+        console.note("the certificate is self-signed; send it along, because Claude Code needs it:")
+        console.note(shown(f"export NODE_EXTRA_CA_CERTS={shlex.quote(found['certificate'])}"), quotes=True)
 
-    if index_path(console.home.index_dir, project).is_file():
-        return
-    close = difflib.get_close_matches(project, [path.stem for path in console.home.index_dir.glob(f"*{FILE_SUFFIX}")], 1)
-    console.warn(f"{project} has no index on this machine, so all questions about it get status 404" + (f"; did you mean {shown(close[0])}?" if close else ""))
-    console.warn(f"create it: hivemesh query index PATH --project {project}")
+
+def _may_repeat_token() -> bool:
+    """Return whether stderr goes where the token went; in a script that captures the token, stderr is often a log."""
+    try:
+        return os.path.sameopenfile(sys.stdout.fileno(), sys.stderr.fileno())
+    except (OSError, ValueError):
+        return False
+
+
+def _all_grants(console: Console) -> Any:
+    """List the grants that the node knows; without a node, those of this machine."""
+    try:
+        return client.call(console.home, "access.list")
+    except NotRunning:
+        if not has_grants(console):
+            raise
+    from query.server.client_commands import with_address
+
+    console.note("the node does not run, so the grants of your other machines are not known")
+    with open_grants(console) as grants:
+        wall_ms = grants.believed_ms(read_clock())
+        return [row.as_json(wall_ms) | {"node": None} for row in with_address(grants.list(), console.home.grants_db.parent)]
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    found = _call(console, "access.list")
+    found = _all_grants(console)
     if console.as_json:
         console.json(found)
         return 0
-    rows = [(row["grant"], row["project"], row["scopes"], row["label"], local_time(row["expires_at"]), row.get("state")) for row in found]
+    rows = [
+        (row["grant"], row["project"], row["scopes"], row["label"], local_time(row["expires_at"]), row.get("state"), row.get("uses"),
+         local_time(row.get("last_used_at")))
+        for row in found
+    ]  # fmt: skip
     print_table(console, HEADS, rows, empty="no grants yet; create one: hivemesh access grant PROJECT")
     return 0
 
 
+def _show(arguments: argparse.Namespace, console: Console) -> int:
+    from query.access.grants import GrantName, find_grant
+
+    name = grant_name(console, arguments.grant)
+    rows = {row["grant"]: row for row in _all_grants(console)}
+    grant = base32(find_grant(name, (GrantName(GrantId(unbase32(key)), row["label"], row["state"] == "active") for key, row in rows.items())))
+    found = rows[grant] | {"children": [key for key, row in rows.items() if row.get("parent") == grant]}
+    if console.as_json:
+        console.json(found)
+        return 0
+    names = {key: f"{key} ({row['label']})" if row["label"] else key for key, row in rows.items()}
+    use = f"{found['used_today']} today, {found['uses']} in all, last {local_time(found['last_used_at'])}"
+    facts = {
+        "grant": names[grant],
+        "state": found["state"] + (f" since {local_time(found['revoked_at'])}" if found["revoked_at"] else ""),
+        "project": found["project"],
+        "scopes": ", ".join(found["scopes"]),
+        "served at": found["node"] or found["serve_at"],
+        "created": found["created_at"] and local_time(found["created_at"]),
+        "expires": local_time(found["expires_at"]),
+        "rotated": found.get("rotated_at") and f"{local_time(found['rotated_at'])}; old token until {local_time(found['overlap_ends_at'])}",
+        "limits": f"{found['rate_per_min']} a minute, {found['per_day']} a day",
+        "used": "never" if found["uses"] == 0 else found["uses"] and use,
+        "parent": names.get(found.get("parent"), found.get("parent")),
+        "children": ", ".join(names[key] for key in found["children"]),
+    }
+    for head, text in facts.items():
+        if text:
+            console.text(f"{head:<11}{shown(text)}", indent=11)
+    return 0
+
+
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:
-    found = _call(console, "access.revoke", {"grant": arguments.grant})
+    name = grant_name(console, arguments.grant)
+    try:
+        found = client.call(console.home, "access.revoke", {"grant": name})
+    except NotRunning:
+        if not has_grants(console):
+            raise
+        found = _revoke_here(console, name)
     if console.as_json:
         console.json(found)
     else:
         console.line(f"revoked {shown(found['grant'])}")
     return 0
+
+
+def _revoke_here(console: Console, name: str) -> dict[str, Any]:
+    """Revoke a grant of this machine while no node runs; the server runs without one."""
+    from node.control.caller import refuse_agents_here
+
+    refuse_agents_here("access.revoke", console.home, creates=False)
+    now = read_clock()
+    with open_grants(console) as grants:
+        try:
+            row = grants.revoke(name, now)
+        except Usage as error:
+            raise Usage(f"on this machine, {error.message}", hint=f"{error.hint}; for another machine's grant, first: hivemesh up -d") from None
+    console.note("the token has ended; your other machines learn it when the node runs again")
+    return row.as_json(now.wall_ms)

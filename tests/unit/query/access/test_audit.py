@@ -1,9 +1,9 @@
-from dataclasses import replace
+from dataclasses import astuple, replace
 
 from hypothesis import given
 from hypothesis import strategies as st
 
-from query.access.audit import FIRST_LINK, QUESTION_BYTES_MAX, Row, escaped, first_break, link
+from query.access.audit import FIRST_LINK, QUESTION_BYTES_MAX, Row, escaped, link, verify
 
 KEY = bytes(range(32))
 
@@ -16,6 +16,11 @@ def chain(count: int) -> list[tuple[Row, bytes]]:
         before = link(KEY, before, row)
         rows.append((row, before))
     return rows
+
+
+def first_break(key: bytes, before: bytes, rows: list[tuple[Row, bytes]]) -> int | None:
+    links = [before, *(stated for _, stated in rows)]
+    return verify(key, [(*astuple(row), links[at], stated) for at, (row, stated) in enumerate(rows)], len(rows)).broken_at
 
 
 def test_an_unchanged_chain_is_valid():

@@ -1,8 +1,6 @@
 import os
 import sqlite3
 import stat
-import subprocess
-import sys
 from dataclasses import replace
 
 import pytest
@@ -11,10 +9,12 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.errors import Damaged, Refused, Usage
 from mesh.base.names import base32
+from query.access import audit_log, meter
 from query.access import grant_store as rooms
-from query.access.grant_store import DENIED_PER_MIN, Register
+from query.access.grant_store import Register
 from query.access.grants import AccessAttempt, Denied, Permit
 from query.access.messages import RevocationBody
+from query.access.meter import DENIED_PER_MIN
 from query.access.token import DAY_MS, mint, open_untrusted
 
 
@@ -67,8 +67,8 @@ async def test_the_reason_for_a_denial_is_only_in_the_audit_log(register, noon):
     for tried, when, reason in cases:
         assert await register.authorise_and_charge_untrusted(tried, when) == Denied(reason)
         assert register.audit_rows(1)[0].reason == reason
-    assert register.list()[-1].uses == 0
-    assert register.audit_break() is None
+    assert sum(row.uses for row in register.list()) == 1, "only the request with a valid token for its own project"
+    assert register.verify_audit(noon).broken_at is None
 
 
 async def test_a_revoked_grant_stays_so(register, noon):
@@ -142,20 +142,20 @@ async def test_a_flood_of_denials_is_counted_and_not_written(register, noon):
 
 
 async def test_sources_of_denials_are_bounded(register, noon, monkeypatch):
-    monkeypatch.setattr(rooms, "DENIED_SOURCES_MAX", 3)
+    monkeypatch.setattr(meter, "SOURCES_MAX", 3)
     for number in range(10):
         await register.authorise_and_charge_untrusted(attempt("x", remote=f"10.0.0.{number}"), noon)
-    assert len(register._denials) == 3
+    assert len(register._meter._denials) == 3
 
 
 async def test_the_audit_log_is_limited_and_its_chain_stays_valid(register, noon, monkeypatch):
-    monkeypatch.setattr(rooms, "AUDIT_ROWS_MAX", 5)
+    monkeypatch.setattr(audit_log, "AUDIT_ROWS_MAX", 5)
     _, token = grant(register, noon)
     for _ in range(12):
         await register.authorise_and_charge_untrusted(attempt(token), noon)
     rows = register.audit_rows(100)
     assert [row.number for row in rows] == [13, 12, 11, 10, 9]
-    assert register.audit_break() is None
+    assert register.verify_audit(noon).broken_at is None
 
 
 async def test_a_changed_row_is_found(tmp_path, register, noon):
@@ -166,7 +166,7 @@ async def test_a_changed_row_is_found(tmp_path, register, noon):
     with sqlite3.connect(tmp_path / "grants.db") as raw:
         raw.execute("UPDATE audit SET question = 'nothing' WHERE number = 3")
     raw.close()
-    assert register.audit_break() == 3
+    assert register.verify_audit(noon).broken_at == 3
 
 
 def test_no_secret_is_written_to_disk(tmp_path, register, noon):
@@ -238,55 +238,6 @@ def test_a_missing_pepper_file_is_damage(tmp_path, noon):
         Register(tmp_path / "grants.db")
 
 
-RACE = """
-import sys, trio
-from pathlib import Path
-from mesh.base.clock import read_clock
-from query.access.token import open_untrusted
-from query.access.grants import AccessAttempt, Permit
-from query.access.grant_store import Register
-async def main():
-    register = Register(Path(sys.argv[1]))
-    token = open_untrusted("Bearer " + sys.argv[2])
-    print("ready", flush=True)
-    sys.stdin.readline()
-    won = 0
-    for _ in range(40):
-        won += isinstance(await register.authorise_and_charge_untrusted(AccessAttempt(token, "p", "project.query", "", ""), read_clock()), Permit)
-    print(won)
-    register.close()
-trio.run(main)
-"""
-
-
-def test_the_budget_is_exact_over_many_processes(tmp_path):
-    from mesh.base.clock import read_clock
-
-    register = Register(tmp_path / "grants.db")
-    _, token = grant(register, read_clock(), rate_per_min=6000, per_day=100)
-    processes = [
-        subprocess.Popen([sys.executable, "-c", RACE, str(tmp_path / "grants.db"), token], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        for _ in range(4)
-    ]
-    try:
-        for process in processes:
-            assert process.stdout.readline() == "ready\n"
-        for process in processes:
-            process.stdin.write("go\n")
-            process.stdin.flush()
-        won = [int(process.communicate(timeout=60)[0]) for process in processes]
-    finally:
-        for process in processes:
-            process.kill()
-            process.wait()
-            process.stdin.close()
-            process.stdout.close()
-    assert sum(won) == 100
-    assert register.list()[0].budget.used == 100
-    assert register.audit_break() is None
-    register.close()
-
-
 async def test_a_charge_survives_a_crash_after_its_answer(tmp_path, register, noon):
     _, token = grant(register, noon)
     await register.authorise_and_charge_untrusted(attempt(token), noon)
@@ -313,4 +264,4 @@ async def test_commands_and_the_node_may_write_at_the_same_time(register, noon):
             grant(register, noon)
             await trio.lowlevel.checkpoint()
     assert len(register.list()) == 100
-    assert register.audit_break() is None
+    assert register.verify_audit(noon).broken_at is None

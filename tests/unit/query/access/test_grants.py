@@ -20,7 +20,8 @@ def row(**changes) -> GrantRow:
 
 def test_a_new_grant_is_shown_in_exactly_these_fields():
     shown = row().granted_json("hmq_token")
-    assert list(shown) == ["grant", "token", "project", "scopes", "label", "expires_at", "rate_per_min", "per_day", "serve_at"]
+    later = ["parent", "rotated_at", "overlap_ends_at"]
+    assert list(shown) == ["grant", "token", "project", "scopes", "label", "expires_at", "rate_per_min", "per_day", "serve_at", *later]
     assert shown["expires_at"] == "1970-01-11T00:00:00.000Z"
 
 

@@ -1,0 +1,95 @@
+"""Direct use of this machine's grants database by commands, which works with and without a running node."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from typing import TYPE_CHECKING
+
+from mesh.base.clock import read_clock
+from mesh.base.errors import MeshError, Usage
+from mesh.base.names import base32
+from node.cli.console import Console, shown
+
+if TYPE_CHECKING:
+    from query.access.grant_store import Register
+    from query.access.token import Token
+
+TOKEN_BYTES_MAX = 1_024
+"""Bytes read from stdin for a token; the rest is ignored."""
+
+
+def has_grants(console: Console) -> bool:
+    """Return whether the home has a grants database; an empty file is a damaged one, which opening would hide from the node."""
+    try:
+        return console.home.grants_db.stat().st_size > 0
+    except OSError:
+        return False
+
+
+@contextmanager
+def open_grants(console: Console) -> Iterator[Register]:
+    """Open the database, and merge it with the revocation file before and after the block.
+
+    Raises:
+        Usage: There is no database.
+    """
+    from query.access.grant_store import Register
+
+    if not has_grants(console):
+        raise Usage("this machine has no grants", hint="create one: hivemesh access grant PROJECT")
+    with closing(Register(console.home.grants_db)) as register:
+        _merge(console, register)
+        before = register.endings()
+        yield register
+        if register.endings() != before:
+            _merge(console, register)
+
+
+def apply_revocation_file(console: Console) -> None:
+    """End the tokens that a restored database would revive, before a server uses it."""
+    if has_grants(console):
+        with open_grants(console):
+            pass
+
+
+def _merge(console: Console, register: Register) -> None:
+    from query.access.revocation_file import FILE_NAME, merge_revocation_file
+
+    try:
+        merge_revocation_file(register, console.home.mark_file.with_name(FILE_NAME), read_clock())
+    except MeshError as error:
+        console.warn(f"warning: {shown(error.message)}")
+
+
+def read_token(console: Console, argument: str) -> Token | None:
+    """Return the token that an argument GRANT stands for, where ``-`` reads it from stdin; None for a label or an id.
+
+    Raises:
+        Usage: The text is no complete token.
+    """
+    import getpass
+
+    from query.access.token import find_untrusted, without_secrets
+
+    if argument != "-":
+        if without_secrets(argument) == argument:
+            return None
+        console.warn("warning: other users can see a token in a command line; give - in its place, and the token on stdin")
+        data = argument.encode(errors="replace")
+    else:
+        try:
+            data = getpass.getpass("token: ").encode(errors="replace") if sys.stdin.isatty() else sys.stdin.buffer.read(TOKEN_BYTES_MAX)
+        except (EOFError, OSError, UnicodeError):
+            data = b""
+    token = find_untrusted(data)
+    if token is None:
+        raise Usage("this is not a complete token: it is missing, cut short or mistyped", hint="a token has 71 characters and begins with hmq_")
+    return token
+
+
+def grant_name(console: Console, argument: str) -> str:
+    """Return the label or id that an argument GRANT stands for; of a token only the id goes further."""
+    token = read_token(console, argument)
+    return base32(token.grant) if token else argument

@@ -1,0 +1,143 @@
+"""Meter: decides about a request, charges its grant and that grant's parents, and writes the audit row.
+
+All refusals that an outsider must not tell apart run the same statements and hash the same amount of data.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from mesh.base.crypto import derive, digest, same
+from mesh.base.db import Connection
+from mesh.base.names import GRANT_ID_BYTES, GrantId
+from query.access import audit, tables
+from query.access.audit_log import AuditLog
+from query.access.grants import AccessAttempt, Denied, Permit
+from query.access.token import (
+    SECRET_CHARS,
+    Budget,
+    Token,
+    Wait,
+    believed_ms,
+    charge,
+    charge_all,
+    fault,
+    on_day,
+    secret_hash,
+)
+
+DENIED_PER_MIN = 60
+"""Refused requests per minute, from one address or with one valid token, that are written to the audit log; the others are only counted."""
+FREE_PER_MIN = 120
+"""Free requests per minute, grant and server process, unless the grant's rate is higher; further ones get status 429."""
+SOURCES_MAX = 1_024
+"""Addresses and grants whose refused or free requests are counted separately; beyond it the least recent is dropped."""
+
+_NO_TOKEN = Token(GrantId(bytes(GRANT_ID_BYTES)), "0" * SECRET_CHARS)
+
+
+class Meter:
+    """Access check of one process.
+
+    Args:
+        pepper: Key of the hashes of secrets.
+        log: The audit log.
+    """
+
+    def __init__(self, pepper: bytes, log: AuditLog) -> None:
+        self._pepper = pepper
+        self._log = log
+        self._remote_key = derive(pepper, "remote")
+        self._decoy = derive(pepper, "decoy")
+        self._denials: dict[bytes, Budget] = {}
+        self._free: dict[bytes, Budget] = {}
+
+    def decide(self, connection: Connection, attempt: AccessAttempt, clock_ms: int) -> Permit | Denied:
+        """Decide about one request, in the caller's transaction."""
+        token = attempt.token or _NO_TOKEN
+        terms = tables.terms_of(connection, token.grant, self._decoy)
+        wall_ms = believed_ms(clock_ms, terms.newest_ms)
+        reason = _fault(terms, secret_hash(self._pepper, token.secret), attempt.project, attempt.scope, wall_ms)
+        grant = b"" if reason in ("unknown", "bad_secret") else token.grant
+        reason = attempt.refusal or reason
+        remote = digest(attempt.remote.encode(errors="replace"), size=8, key=self._remote_key)
+        if reason and reason != "scope":
+            # An end that was enforced once must hold when the clock is set back.
+            tables.raise_clock(connection, clock_ms if reason in ("expired", "rotated") else 0)
+            self._write_denial(connection, wall_ms, grant, attempt, reason, remote, source=remote)
+            return Denied(reason)
+        if clock_ms > terms.newest_ms:
+            tables.raise_clock(connection, clock_ms)
+        after = self._charge(connection, token.grant, wall_ms, is_free=attempt.is_free)
+        if isinstance(after, Wait) and not reason:
+            denied = Denied(after.reason, after.retry_after_s)
+        elif isinstance(after, Wait) or reason:
+            denied = Denied("scope")
+        else:
+            text = audit.escaped(attempt.question)
+            number = self._log.append(connection, wall_ms, grant, terms.project, attempt.operation, text=text, remote=remote)
+            return Permit(token.grant, after, terms.project, tuple(terms.scopes.split()), terms.expires_ms, number)
+        self._write_denial(connection, wall_ms, grant, attempt, denied.reason, remote, source=grant)
+        return denied
+
+    def predict(self, connection: Connection, holder: Token | GrantId, project: str | None, scope: str | None, clock_ms: int) -> Denied | None:
+        """Tell how a request would be refused, and change nothing; an id stands for the grant's current token."""
+        grant = holder.grant if isinstance(holder, Token) else holder
+        terms = tables.terms_of(connection, grant, self._decoy)
+        wall_ms = believed_ms(clock_ms, terms.newest_ms)
+        hashed = secret_hash(self._pepper, holder.secret) if isinstance(holder, Token) else terms.hash
+        if reason := _fault(terms, hashed, project, scope, wall_ms):
+            return Denied(reason)
+        after = charge_all(list(tables.budgets_of(connection, grant).values()), wall_ms)
+        return Denied(after.reason, after.retry_after_s) if isinstance(after, Wait) else None
+
+    def _charge(self, connection: Connection, grant: GrantId, wall_ms: int, *, is_free: bool) -> Budget | Wait:
+        """Charge a grant and its parents, or none of them; returns the grant's budget, less what its parents lack."""
+        budgets = tables.budgets_of(connection, grant)
+        after: list[Budget] | Wait
+        if is_free:
+            wait = _throttle(self._free, grant, max(FREE_PER_MIN, budgets[grant].rate_per_min), wall_ms)
+            after = wait or [on_day(budget, wall_ms) for budget in budgets.values()]
+        else:
+            after = charge_all(list(budgets.values()), wall_ms)
+        if isinstance(after, Wait):
+            return after
+        if not is_free:
+            for charged, budget in zip(budgets, after, strict=True):
+                tables.store_use(connection, charged, budget, wall_ms)
+        own = after[0]
+        return replace(own, parents_left=min(one.per_day - one.used for one in after[1:])) if after[1:] else own
+
+    def _write_denial(
+        self, connection: Connection, wall_ms: int, grant: bytes, attempt: AccessAttempt, reason: str, remote: bytes, *, source: bytes
+    ) -> None:
+        """Write a refused request to the audit log; only count it if its source is refused too often."""
+        if _throttle(self._denials, source, DENIED_PER_MIN, wall_ms):
+            self._log.unwritten += 1
+            return
+        project, text = audit.escaped(attempt.project or "", 64), audit.escaped(attempt.question)
+        self._log.append(connection, wall_ms, grant, project, attempt.operation, reason=reason, text=text, remote=remote)
+
+
+def _fault(terms: tables.Terms, hashed: bytes, project: str | None, scope: str | None, wall_ms: int) -> str | None:
+    is_current, is_previous = same(terms.hash, hashed), same(terms.previous_hash, hashed)
+    return fault(
+        known=bool(terms.project),
+        proven=is_current or is_previous,
+        revoked=bool(terms.is_revoked),
+        expired=wall_ms >= terms.expires_ms,
+        rotated=not is_current and (not terms.overlap_ends_ms or max(wall_ms, terms.newest_ms) >= terms.overlap_ends_ms),
+        held=bool(terms.is_held),
+        granted=(terms.project, tuple(terms.scopes.split())),
+        wanted=(project, scope or None),
+    )
+
+
+def _throttle(buckets: dict[bytes, Budget], source: bytes, per_min: int, wall_ms: int) -> Wait | None:
+    """Count an event of one source in memory; returns the time to wait if it has too many."""
+    before = buckets.pop(source, None) or Budget(per_min, 1 << 60)
+    after = charge(before, wall_ms)
+    buckets[source] = before if isinstance(after, Wait) else after
+    if len(buckets) > SOURCES_MAX:
+        del buckets[next(iter(buckets))]
+    return after if isinstance(after, Wait) else None

@@ -1,0 +1,1 @@
+"""Model Context Protocol (MCP) for the index of one project: a pure core, and its transports stdio and HTTP."""
