@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import bisect
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from mesh.base.printable import one_line
@@ -16,7 +16,9 @@ from mesh.base.printable import one_line
 SPAN_BYTES_MAX = 2_400
 """Bytes of one span; a longer part of a file is split at line ends."""
 SPAN_BYTES_GOAL = 1_200
-"""Bytes that a span should have; shorter paragraphs are joined until they reach it."""
+"""Bytes up to which paragraphs are joined; a longer one is split at sentences. An example may extend a span beyond it."""
+FRAGMENT_BYTES = 200
+"""Bytes below which text says too little alone, and is joined to its neighbour even beyond SPAN_BYTES_GOAL."""
 FILE_SPANS_MAX = 2_000
 """Spans of one file; the rest of the file is left out, and counted in the report."""
 TRAIL_MAX = 6
@@ -27,8 +29,20 @@ HEADING_CHARS_MAX = 200
 Range = tuple[int, int]
 """Start and end of a part of a file in bytes; the end is exclusive."""
 
-_COMMENT_OPEN = re.compile(rb"<!--")
-_DATA_ADDRESS = re.compile(rb"data:[a-z0-9.+/-]{1,64}(?:;[a-z0-9=-]{1,32}){0,3};base64,[A-Za-z0-9+/=_-]+", re.IGNORECASE)
+_DATA_ADDRESS = re.compile(rb"data:[a-z0-9.+/-]{0,64}(?:;[a-z0-9=-]{1,32}){0,3};base64,[a-z0-9+/=_%-]+|data:image/[a-z0-9.+;=-]{1,64},[^\r\n\")]+")
+_CODE_BEFORE = re.compile(rb"(?:[^`]*+`++[^`]++`++)*+[^`]*+(?<![\w\\])`++(?!\s)[^`]*+")
+_CODE_AFTER = re.compile(rb"[^`\r\n]{0,200}+`")
+_STOP = (
+    r"(?:[.!?](?<!\b[A-Za-z]\.)(?<!\s\d\.)(?<!\b(?:vs|cf|Mr|Dr)\.)(?<!\.\.)[\"')*_]{0,3}+(?=\s)"
+    r"|(?:。|！|？|．|｡|।|؟|۔|።|။|។)(?:」|』|）|”){0,3}+)"
+).encode()
+"""End of a sentence; the full stop of an abbreviation or of a list number is none."""
+_SENTENCE = re.compile(_STOP + rb"| (?<=\xe0[\xb8-\xbb]. )(?=\xe0[\xb8-\xbb])")
+"""End of a sentence, which in Thai and Lao is a blank."""
+_LINE = re.compile(rb"[\r\n]")
+_CLAUSE = re.compile(r"\s|、|，|；".encode())
+_PROSE_EDGES = (re.compile(_STOP + rb" {0,3}[\r\n]"), _SENTENCE, _LINE, _CLAUSE)
+_CODE_EDGES = (re.compile(rb"\n[ \t\r]*+\n"), _LINE, _SENTENCE, _CLAUSE)
 _JOINED = "\u0600-\u06ff\u0900-\u0dff\u2600-\u27bf\ufe0f\U0001f1e6-\U0001faff"
 _JOINER = re.compile(f"(?<=[{_JOINED}])([\u200c\u200d])(?=[{_JOINED}])")
 """Invisible character that joins emoji, or shapes the letters beside it, as in Persian and Hindi."""
@@ -40,8 +54,8 @@ class Span:
     """One quotable part of a file.
 
     Attributes:
-        kind: ``section``, ``docstring`` or ``signature``.
-        heading: The nearest heading, or the symbol's qualified name.
+        kind: ``section``, ``docstring``, ``signature`` or ``fact`` (of a manifest).
+        heading: The nearest heading, the symbol's qualified name, or the name of the fact in plain words.
         trail: The headings above that one, outermost first, at most TRAIL_MAX.
         start: Position of the first byte.
         end: Position after the last byte.
@@ -79,14 +93,51 @@ def hidden_ranges(data: bytes) -> list[Range]:
     Returns:
         Ranges in order; an unclosed comment extends to the end of the file.
     """
-    found: list[Range] = []
+    found = data_urls(data)
     at = 0
-    while opening := _COMMENT_OPEN.search(data, at):
-        close = data.find(b"-->", opening.end())
-        at = len(data) if close < 0 else close + 3
-        found.append((opening.start(), at))
-    found.extend(match.span() for match in _DATA_ADDRESS.finditer(data))
+    while (start := data.find(b"<!--", at)) >= 0:
+        at = start + 4
+        if not is_inline_code(data, start):
+            close = data.find(b"-->", at)
+            at = len(data) if close < 0 else close + 3
+            found.append((start, at))
     return sorted(found)
+
+
+def data_urls(data: bytes) -> list[Range]:
+    """Find the files that are embedded in a text as ``data:`` URLs."""
+    return [found.span() for found in _DATA_ADDRESS.finditer(data.lower())]
+
+
+def is_inline_code(data: bytes, at: int) -> bool:
+    """Return whether a position is clearly between backticks on one line, where readers see markup as text."""
+    if not _CODE_AFTER.match(data, at):
+        return False
+    before = data[max(0, at - 400) : at + 1].splitlines()[-1]
+    return bool(_CODE_BEFORE.fullmatch(before))
+
+
+def merged(ranges: Iterable[Range]) -> list[Range]:
+    """Sort ranges, and join those that touch or overlap."""
+    joined: list[Range] = []
+    for low, high in sorted(ranges):
+        if joined and low <= joined[-1][1]:
+            joined[-1] = (joined[-1][0], max(high, joined[-1][1]))
+        else:
+            joined.append((low, high))
+    return joined
+
+
+def outside(start: int, end: int, hidden: Sequence[Range]) -> Iterator[Range]:
+    """Yield the pieces of a range that lie outside of other ranges, which come from :func:`merged`."""
+    at = max(0, bisect.bisect_left(hidden, (start, start)) - 1)
+    while at < len(hidden) and hidden[at][0] < end:
+        if hidden[at][0] > start:
+            yield start, hidden[at][0]
+        start = max(start, hidden[at][1])
+        at += 1
+    if start < end:
+        yield start, end
 
 
 def trimmed(data: bytes, start: int, end: int) -> Range | None:
@@ -106,27 +157,18 @@ def without(data: bytes, spans: Iterable[Span], hidden: Sequence[Range]) -> Iter
     Args:
         data: Content of the file.
         spans: Spans in any order.
-        hidden: Sorted ranges; they may overlap each other.
+        hidden: Ranges in any order; they may overlap each other.
     """
+    hidden = merged(hidden)
     for span in spans:
-        at = span.start
-        pieces: list[Range] = []
-        for low, high in hidden:
-            if high <= at or low >= span.end:
-                continue
-            if low > at:
-                pieces.append((at, low))
-            at = max(at, high)
-        if at < span.end:
-            pieces.append((at, span.end))
-        for piece in pieces:
+        for piece in outside(span.start, span.end, hidden):
             kept = trimmed(data, *piece)
             if kept:
                 yield replace(span, start=kept[0], end=kept[1])
 
 
 def cut(data: bytes, start: int, end: int) -> Iterator[Range]:
-    """Split a range into pieces of at most SPAN_BYTES_MAX, at line ends if possible.
+    """Split a range into pieces of at most SPAN_BYTES_MAX, at blank lines, line ends or sentences if possible.
 
     Args:
         data: Content of the file.
@@ -136,47 +178,78 @@ def cut(data: bytes, start: int, end: int) -> Iterator[Range]:
     Yields:
         Ranges in order that contain a word; none begins or ends inside a UTF-8 character.
     """
-    while end - start > SPAN_BYTES_MAX:
-        edge = data.rfind(b"\n", start, start + SPAN_BYTES_MAX) + 1
-        if edge <= start:
-            edge = start + SPAN_BYTES_MAX
-            while edge > start + 1 and data[edge] & 0xC0 == 0x80:
-                edge -= 1
-        kept = trimmed(data, start, edge)
-        if kept:
+    for piece in _split(data, start, end, SPAN_BYTES_MAX, _CODE_EDGES):
+        if kept := trimmed(data, *piece):
             yield kept
-        start = edge
-    kept = trimmed(data, start, end)
-    if kept:
-        yield kept
 
 
-def gather(data: bytes, blocks: Iterable[Range]) -> Iterator[Range]:
-    """Join neighbouring blocks into ranges of about SPAN_BYTES_GOAL, and split blocks that are too long.
+def gather(data: bytes, blocks: Iterable[Range], examples: Container[int] = ()) -> Iterator[Range]:
+    """Join neighbouring blocks into ranges of about SPAN_BYTES_GOAL, and split long paragraphs at sentences.
 
     Args:
         data: Content of the file.
-        blocks: Ranges in order that do not overlap; text between two of them belongs to the first.
+        blocks: Ranges in order that do not overlap; text between two of them is included if they are joined.
+        examples: Starts of the blocks that are code. They stay with the sentence before them, as does any block after
+            a colon.
 
     Yields:
         Ranges of at most SPAN_BYTES_MAX.
     """
-    start = last = end = -1
-    for low, high in blocks:
-        if start < 0:
-            start = low
-        elif high - start > SPAN_BYTES_MAX or (end - start >= SPAN_BYTES_GOAL and not _announces(data, end)):
-            moved = _announces(data, end) and last - start >= SPAN_BYTES_GOAL // 4
-            yield from cut(data, start, last if moved else end)
-            start = last if moved else low
-        last, end = low, high
-    if start >= 0:
-        yield from cut(data, start, end)
+    groups: list[Range] = []
+    for low, high in _units(data, blocks, examples):
+        if groups and high - groups[-1][0] <= (SPAN_BYTES_MAX if low - groups[-1][0] < FRAGMENT_BYTES else SPAN_BYTES_GOAL):
+            low = groups.pop()[0]
+        groups.append((low, high))
+    if len(groups) > 1 and groups[-1][1] - groups[-1][0] < FRAGMENT_BYTES and groups[-1][1] - groups[-2][0] <= SPAN_BYTES_MAX:
+        groups[-2:] = [(groups[-2][0], groups[-1][1])]
+    for group in groups:
+        yield from cut(data, *group)
+
+
+def _units(data: bytes, blocks: Iterable[Range], examples: Container[int]) -> list[Range]:
+    """List the ranges that should not be split: a paragraph or some of its sentences, with the block that it announces."""
+    units: list[Range] = []
+    paragraph: Range | None = None
+    for start, end in blocks:
+        is_code = start in examples
+        pieces = [(start, end)] if is_code else list(_split(data, start, end, SPAN_BYTES_GOAL, _PROSE_EDGES))
+        last = pieces[-1]
+        if paragraph and (is_code or _announces(data, paragraph[1])):
+            low, high = units.pop()[0], pieces[0][1]
+            if high - low > SPAN_BYTES_MAX:
+                sentence = _last_edge(data, paragraph[0], paragraph[1] - 8, (_SENTENCE,)) or paragraph[0]
+                if sentence - low >= FRAGMENT_BYTES:
+                    units.append((low, sentence))
+                    low = sentence
+            pieces[0] = (low, high)
+        units += pieces
+        paragraph = None if is_code else last
+    return units
+
+
+def _split(data: bytes, start: int, end: int, bytes_max: int, edges: Sequence[re.Pattern[bytes]]) -> Iterator[Range]:
+    """Split a range at the best kind of edge that leaves no tiny piece, else between two characters."""
+    while end - start > bytes_max:
+        limit = min(start + bytes_max, end - FRAGMENT_BYTES)
+        edge = _last_edge(data, start + bytes_max // 3, limit, edges) or limit
+        while edge > limit - 3 and data[edge] & 0xC0 == 0x80:
+            edge -= 1
+        yield start, edge
+        start = edge
+    yield start, end
+
+
+def _last_edge(data: bytes, start: int, end: int, edges: Sequence[re.Pattern[bytes]]) -> int | None:
+    """Return the end of the last match of the first pattern that occurs in a range."""
+    for pattern in edges:
+        if found := list(pattern.finditer(data, start, end)):
+            return found[-1].end()
+    return None
 
 
 def _announces(data: bytes, end: int) -> bool:
     """Return whether the text before a position ends with a colon, and so belongs to what follows, such as an example."""
-    text = data[max(0, end - 100) : end].rstrip()
+    text = data[max(0, end - 100) : end].rstrip(b" \t\r\n*_")
     return text.endswith((b":", "\uff1a".encode())) and not text.endswith(b":::")
 
 
@@ -215,4 +288,9 @@ class Outline:
     @property
     def trail(self) -> tuple[str, ...]:
         """The headings above the nearest one, outermost first."""
-        return tuple(heading for _, heading in self._open[:-1])[-TRAIL_MAX:]
+        return tuple(heading for _, heading in self._open[-TRAIL_MAX - 1 : -1])
+
+    @property
+    def levels(self) -> list[tuple[int, str]]:
+        """Level and text of the nearest headings, outermost first."""
+        return self._open[-TRAIL_MAX:]

@@ -1,1 +1,1 @@
-"""Extractors that split source files into quotable parts: Markdown, reStructuredText and Python."""
+"""Extractors that split files into quotable parts: documents, manifests and source code."""

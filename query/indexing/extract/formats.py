@@ -1,31 +1,131 @@
-"""File formats that are indexed, and the dispatch to their extractors."""
+"""File formats that are indexed, and the dispatch to their extractors.
+
+An extractor is imported when its first file is read, so that an update of one page loads no parser for code.
+"""
 
 from __future__ import annotations
 
+import re
+
+from query.indexing.extract.code import languages
 from query.search.spans import Span, hidden_ranges, without
 
-EXTRACTOR_VERSION = 1
+EXTRACTOR_VERSION = 2
 """Version of the extractors' output; raise it when a file gives other spans, so that stored ones are not reused."""
 
-_EXTENSIONS = {"md": "markdown", "markdown": "markdown", "mdx": "mdx", "py": "python", "pyi": "python", "rst": "rst"}
+_DOCUMENTS = {
+    "md": "markdown", "markdown": "markdown", "mdown": "markdown", "mkd": "markdown", "mdx": "mdx",
+    "rst": "rst", "adoc": "asciidoc", "asciidoc": "asciidoc",
+}  # fmt: skip
+_PACKAGES = {"pyproject.toml": "pyproject", "package.json": "npm", "cargo.toml": "cargo", "go.mod": "gomod"}
+_TASKS = {"makefile": "make", "gnumakefile": "make", "justfile": "just", ".justfile": "just"}
+_CI = re.compile(
+    r"(?:(?P<github>\.github/workflows/[^/]+)|(?P<forgejo>\.(?:forgejo|gitea)/workflows/[^/]+)|(?P<gitlab>.*\.gitlab-ci|\.gitlab/ci/.+)"
+    r"|(?P<circleci>\.circleci/config)|(?P<azure>\.?azure-pipelines)|(?P<travis>\.travis))\.ya?ml"
+)
+_WELL_KNOWN = re.compile(
+    r"(?:(?P<license>(?i:(?:mit-|un)?licen[sc]e|copying))|(?i:readme|changelog)|Changes|INSTALL|NEWS|CHANGES|HISTORY|NOTICE|COPYRIGHT"
+    r"|AUTHORS|CONTRIBUTING|HACKING|BUILDING|UPGRADING|FAQ|USAGE|SECURITY|PATENTS|RELEASE[-_]?NOTES)"
+    r"(?i:[-_.](?:mit|bsd|apache|l?gpl|lesser|psf|unix|linux|macos|windows|win32|debian|dev|en|ja|zh|ko|th|de|fr|ru|pt|cn|tw)\d?|[-.]\d{1,4}){0,4}"
+    r"(?i:\.txt)?"
+)
+_DATA_TEXT = re.compile(
+    r"(?:^|/)(?:_*(?:tests?|test[-_]?data|fixtures?|snapshots?)_*|data|datasets?|corpus|corpora|golden|logs?|requirements|[^/]*\.(?:egg|dist)-info)/"
+    r"|(?:^|[/_.-])(?:requirements?|constraints|words|wordlists?|stopwords|vocab|dict|dictionary|passwords?|output|expected)(?:[-_.][^/]*)?\.txt\Z"
+)
+"""Paths of text files that hold data, unless they are in a folder of documentation."""
+_TOOL_TEXT = re.compile(r"(?:cmakelists|cmakecache|conanfile|meson_options|robots|llms-full|(?:.*[-_])?requirements(?:[-_].*)?)\.txt")
+_DOCS_FOLDER = re.compile(r"(?:^|/)(?:docs?|documentation|manual)/")
+_MANIFESTS = frozenset((*_PACKAGES.values(), *_TASKS.values(), *_CI.groupindex))
+_PROSE = frozenset((*_DOCUMENTS.values(), "text"))
 
 
 def format_of(path: str) -> str | None:
-    """Return the name of a file's format; None if files of this type are not indexed."""
-    stem, _, extension = path.rpartition("/")[2].lower().rpartition(".")
-    return _EXTENSIONS.get(extension) if stem else None
+    """Return the name of a file's format or programming language; None if files of this type are not indexed."""
+    folded = path.lower()
+    name = folded.rpartition("/")[2]
+    stem, _, extension = name.rpartition(".")
+    if known := _PACKAGES.get(name) or _TASKS.get(name) or (stem and _DOCUMENTS.get(extension)):
+        return known
+    if extension in ("yml", "yaml"):
+        return found.lastgroup if (found := _CI.fullmatch(folded)) else None
+    if _WELL_KNOWN.fullmatch(path.rpartition("/")[2]):
+        return "text"
+    if stem and extension == "txt":
+        is_data = _TOOL_TEXT.fullmatch(name) or (_DATA_TEXT.search(folded) and not _DOCS_FOLDER.search(folded))
+        return None if is_data else "text"
+    return languages.language_of(path)
 
 
 def allows_long_lines(path: str) -> bool:
     """Return whether a very long line is normal in a file, and no sign of generated code."""
-    return format_of(path) != "python"
+    name = format_of(path)
+    return name in _PROSE or name in _MANIFESTS
 
 
 def extract_untrusted(path: str, data: bytes, text: str) -> list[Span] | None:
-    """Extract the quotable parts of a file, without comments and other hidden text; None if it cannot be parsed."""
-    from query.indexing.extract import markdown, python, rst
+    """Extract the quotable parts of a file, without comments and other text that its readers do not see.
 
+    Args:
+        path: Path of the file from the root of the repository.
+        data: Content of the file, at most 1 MiB, UTF-8.
+        text: The same content, decoded.
+
+    Returns:
+        The spans, which may be more than FILE_SPANS_MAX; None if the file cannot be parsed.
+    """
     name = format_of(path)
-    spans = (python if name == "python" else rst if name == "rst" else markdown).extract_untrusted(data, text)
-    hidden = sorted([*hidden_ranges(data), *(markdown.mdx_hidden_ranges(data) if name == "mdx" else ())])
-    return None if spans is None else list(without(data, spans, hidden))
+    if name is None:
+        return []
+    if name in _PROSE:
+        return _text(path, data) if name == "text" else _document(name, data)
+    spans = _manifest(name, data) if name in _MANIFESTS else languages.extract_untrusted(name, data, text)
+    return spans and _without_hidden(data, spans)
+
+
+def _document(name: str, data: bytes) -> list[Span]:
+    if name == "rst":
+        from query.indexing.extract import rst
+
+        return rst.extract_untrusted(data)
+    if name == "asciidoc":
+        from query.indexing.extract import asciidoc
+
+        return asciidoc.extract_untrusted(data)
+    from query.indexing.extract import markdown
+
+    return markdown.extract_untrusted(data, is_mdx=name == "mdx")
+
+
+def _text(path: str, data: bytes) -> list[Span]:
+    """Extract a file whose name does not tell its markup; scripts and data give no spans."""
+    from query.indexing.extract import plain_text
+    from query.indexing.extract.manifests.facts import LICENSE
+
+    known = _WELL_KNOWN.fullmatch(path.rpartition("/")[2])
+    if data.startswith((b"#!", b"\xef\xbb\xbf#!")):
+        return []
+    if known and known["license"]:
+        return plain_text.extract_untrusted(data, LICENSE)
+    markup = plain_text.markup_of(data)
+    if not (known or markup in ("rst", "asciidoc") or plain_text.is_prose(data)):
+        return []
+    return _document(markup, data) if markup else plain_text.extract_untrusted(data)
+
+
+def _manifest(name: str, data: bytes) -> list[Span] | None:
+    from query.indexing.extract.manifests import ci_jobs, packages, targets
+
+    if name in _TASKS.values():
+        return targets.extract_untrusted(name, data)
+    return packages.extract_untrusted(name, data) if name in _PACKAGES.values() else ci_jobs.extract_untrusted(name, data)
+
+
+def _without_hidden(data: bytes, spans: list[Span]) -> list[Span]:
+    """Cut HTML comments and ``data:`` URLs out of spans. A ``<!--`` in the code between the spans opens no comment."""
+    if not hidden_ranges(data):
+        return spans
+    quoted = bytearray(b"\n" * len(data))
+    for span in spans:
+        quoted[span.start : span.end] = data[span.start : span.end]
+    return list(without(data, spans, hidden_ranges(bytes(quoted))))

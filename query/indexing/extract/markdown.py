@@ -1,113 +1,97 @@
-"""Markdown and MDX extractor: sections with their headings, split between blocks.
+"""Markdown and MDX extractor: sections with their headings, found by a line scanner in linear time.
 
-Only the block parser runs. Inline text is not parsed, because that is where hostile input makes Markdown parsers slow,
-and the quoted text is copied from the file anyway.
+Quoting needs only the borders of blocks. A CommonMark parser would also miss the headings and examples inside the HTML
+and components of documentation sites.
 """
 
 from __future__ import annotations
 
 import html
 import re
-from collections.abc import Iterator
 
-from markdown_it import MarkdownIt
-from markdown_it.token import Token
+from query.indexing.extract.markdown_hidden import layout_of
+from query.indexing.extract.sections import Sections, view_of
+from query.search.spans import Span, heading_text
 
-from query.search.spans import Outline, Range, Span, gather, heading_text
-
-_LINE_END = re.compile(rb"\r\n?|\n")
-_FRONT_MATTER = re.compile(rb"\A(?:\xef\xbb\xbf)?---[ \t]*(?:\r\n?|\n)(?:[^\r\n]{0,4000}(?:\r\n?|\n)){0,200}?---[ \t]*(?:\r\n?|\n|\Z)")
-_WIDE_HEADING = re.compile(r"^( {0,3}#{1,6})\u00a0", re.MULTILINE)
-"""Heading with a no-break space after its marks, which is easily typed on a Mac."""
-_LABEL = re.compile(r"\([^()\n]{1,200}\)=\s*\Z")
-"""Target of links in MyST, ``(name)=``, on the line before a heading."""
-_MDX_HIDDEN = re.compile(
-    rb"^[ \t]*(?P<fence>```+|~~~+).*?(?:^[ \t]*(?P=fence)|\Z)"
-    rb"|(?P<hidden>\{/\*.*?(?:\*/\}|\Z)|(?:\A|(?<=\n\n)|(?<=\n\r\n)|(?<=---\n)|(?<=---\r\n))(?:import|export)[ \t{].*?(?:\n\r?\n|\Z))",
-    re.MULTILINE | re.DOTALL,
-)
-"""Code block, which is skipped, or a comment, import or export of an MDX file."""
-_HTML_HEADING = re.compile(r"<h([1-6])(?:\s[^>]{0,400})?>(.{1,2000}?)</h\1\s*>", re.IGNORECASE | re.DOTALL)
-_TAG = re.compile(r"<[^>]{0,400}>")
-_LINK = re.compile(r"!?\[([^\]]{0,300})\]\([^)]{0,600}\)")
-_ANCHOR = re.compile(r"\{#[\w:.-]{1,100}\}\s*\Z")
-_MARKS = re.compile(r"[*`]+|(?<!\w)_+|_+(?!\w)")
+_ATX = re.compile(rb" {0,3}(#{1,6})(?:[ \t]|\xe3\x80\x80|$)(.*)", re.MULTILINE)
+_SETEXT = re.compile(rb" {0,3}(?![-*+] |\d{1,9}[.)] .*\n-[ \n]|[>|]|</|[-=]{3}|:::)(\S.*+)\n {0,3}(?:(=++)|-++)[ \t]*+$", re.MULTILINE)
+_HTML_HEADING = re.compile(rb"[ \t]*+(?:<(?!h[1-6])[^<>\n]{1,400}+>[ \t]*+){0,3}<h([1-6])(?:\s[^<>]{0,400}+)?>((?:[^<]{1,2000}+|<(?!/?h[1-6])){1,60}+)</h\1\s*+>", re.I)
+_BOLD_RELEASE = re.compile(rb"\*\*(?:[Vv]ersion |v)?\d{1,4}\.\d{1,4}\.\d[^*\n]{0,40}\*\*[-\d ()/.:]{0,20}$", re.MULTILINE)
+_BLOCK_END = re.compile(rb"\n(?=[ \t]*+(?:\n|#{1,6}\s|[-*+] |\d{1,9}[.)] |\||<[hH][1-6]|<tr|<li|[ >]*+(?:```|~~~))|.++\n(?:={3,}+|-{3,}+)[ \t]*+\n)")
+_INDENTED_CODE = re.compile(rb"(?: {4}|\t)[ \t]*+(?![-*+] |\d{1,9}[.)] |<)")
+_CAPTION = re.compile(rb"\s*+(?::{3,}+ ?[\w{][^\n]{0,60}|(?:!!!|\?\?\?\+?|===|/{3,4}) [^\n]{1,80})\s*+")
+_TAG = r"</?[A-Za-z][\w.-]{0,40}+(?:\s[^<>]{0,2000}+)?/?>"
+_MARKUP_ONLY = re.compile(rb"(?:" + _TAG.encode() + rb"|!\[[^\[\]]{0,40}+\]\([^()]*+\)|&\w{2,6};|\{[:#][^{}\n]*+\}|[\s:/*_=>-])*+")
+_CODE = re.compile(r"`++([^`]++)`++|\\([!-/:-@\[-`{-~])")
+_LINK = re.compile(r"\[([^\[\]]*+)\](?:\([^()]*+\)|\[[^\[\]]*+\])|^ *+\[([^\[\]]++)\]")
+_IMAGE = re.compile(r"!\[([^\[\]]*+)\](?:\([^()]*+\)|\[[^\[\]]*+\])|<img\s[^<>]{0,600}?alt=\"([^\"<>]*+)\"[^<>]*+>")
+_DECORATION = re.compile(r"(?!(?<=\w)<[A-Z]\w{0,40}>)" + _TAG + r"|\{:? ?[#.][\w-][^{}]*+\}\s*+\Z|\s#++\s*+\Z|\{[a-z:]{2,20}\}(?=\x00)")
+_MARKS = re.compile(r"[*`]++|~~|(?<!\w)_++|(?<!_)_++(?!\w)")
 
 
-def extract_untrusted(data: bytes, text: str) -> list[Span]:
+def extract_untrusted(data: bytes, *, is_mdx: bool = False) -> list[Span]:
     """Extract the sections of a Markdown file.
 
     Args:
         data: Content of the file, at most 1 MiB, UTF-8.
-        text: The same content, decoded.
+        is_mdx: The file may contain JavaScript.
 
     Returns:
-        Spans of kind ``section`` in the file's order; text before the first heading has an empty heading. Headings
-        without text below them are left out, unless the file contains nothing else.
+        Spans of kind ``section`` in the file's order. The title in the front matter is the outermost heading.
     """
-    offsets, source = _lines(data, text)
-    parser = MarkdownIt("commonmark").enable("table")
-    parser.core.ruler.enableOnly(["normalize", "block"])
-    found = list(_sections(data, offsets, parser.parse(source)))
-    return [span for has_body, span in found if has_body] or [span for _, span in found]
+    view = view_of(data)
+    layout = layout_of(view, is_mdx=is_mdx)
+    sections = Sections(view, layout.hidden, plain_heading(layout.title))
+    end = 0
+    while (start := sections.next_line(end)) is not None:
+        if start in layout.fences:
+            end = layout.fences[start]
+            sections.add(start, end, is_example=True)
+        else:
+            end = _heading(sections, start) or _block(sections, start)
+    return sections.finish()
 
 
-def mdx_hidden_ranges(data: bytes) -> list[Range]:
-    """Find the parts of an MDX file that its readers do not see: comments, imports and exports outside of code blocks."""
-    return [found.span("hidden") for found in _MDX_HIDDEN.finditer(data) if found["hidden"]]
+def _heading(sections: Sections, start: int) -> int | None:
+    """Enter the heading that starts at a position, if there is one, and return its end."""
+    view = sections.view
+    if found := _ATX.match(view, start):
+        level, raw = len(found[1]), found[2]
+    elif found := _HTML_HEADING.match(view, start):
+        level, raw = int(found[1]), found[2]
+    elif found := _SETEXT.match(view, start):
+        level, raw = 1 if found[2] else 2, found[1]
+    elif found := _BOLD_RELEASE.match(view, start):
+        level, raw = 7, found[0]
+    else:
+        return None
+    sections.enter(level, plain_heading(raw.decode()), start, found.end())
+    return found.end()
 
 
-def _lines(data: bytes, text: str) -> tuple[list[int], str]:
-    """Return the byte offset of each line as the parser counts them, and the text to parse.
-
-    Front matter is replaced by empty lines, because its closing ``---`` would turn its last line into a heading.
-    """
-    front = _FRONT_MATTER.match(data)
-    if front:
-        head = front.group()
-        text = "\n" * len(_LINE_END.findall(head)) + data[len(head) :].decode()
-    offsets = [0, *(found.end() for found in _LINE_END.finditer(data)), len(data)]
-    return offsets, _WIDE_HEADING.sub(r"\1 ", text.removeprefix("\ufeff"))
-
-
-def _sections(data: bytes, offsets: list[int], tokens: list[Token]) -> Iterator[tuple[bool, Span]]:
-    """Yield the spans of each section, and whether the section has text below its heading."""
-    outline = Outline()
-    blocks: list[Range] = []
-    has_body = False
-    for at, token in enumerate(tokens):
-        if token.level or not token.map or token.nesting < 0:
-            continue
-        block = (offsets[token.map[0]], offsets[min(token.map[1], len(offsets) - 1)])
-        found = _heading_of(tokens, at)
-        if found:
-            yield from ((has_body, span) for span in _spans(data, outline, blocks))
-            outline.enter(*found)
-            blocks, has_body = [block], False
-        elif token.type != "paragraph_open" or not _LABEL.match(tokens[at + 1].content):
-            blocks.append(block)
-            has_body = True
-    yield from ((has_body, span) for span in _spans(data, outline, blocks))
-
-
-def _heading_of(tokens: list[Token], at: int) -> tuple[int, str] | None:
-    """Return a heading's level and text, for Markdown and HTML headings."""
-    token = tokens[at]
-    if token.type == "heading_open":
-        return int(token.tag[1]), plain_heading(tokens[at + 1].content)
-    if token.type == "html_block" and (found := _HTML_HEADING.search(token.content)):
-        heading = plain_heading(found[2])
-        return (int(found[1]), heading) if heading else None
-    return None
-
-
-def _spans(data: bytes, outline: Outline, blocks: list[Range]) -> Iterator[Span]:
-    for start, end in gather(data, blocks):
-        yield Span("section", outline.heading, outline.trail, start, end)
+def _block(sections: Sections, start: int) -> int:
+    """Add the paragraph, list item or table row that starts at a position, and return its end."""
+    view = sections.view
+    found = _BLOCK_END.search(view, start)
+    end = found.end() if found else len(view)
+    if _CAPTION.fullmatch(view, start, end):
+        sections.lead(start, end)
+    elif view.startswith(b"    ", start) and view[max(0, start - 8) : start].rstrip().endswith(b":"):
+        sections.add(start, end, is_example=True)
+    elif not _MARKUP_ONLY.fullmatch(view, start, end):
+        sections.add(start, end, is_example=bool(_INDENTED_CODE.match(view, start)))
+    return end
 
 
 def plain_heading(raw: str) -> str:
-    """Remove Markdown and HTML markup from a heading, for display and search."""
-    text = _LINK.sub(r"\1", raw[:2_000])
-    text = _ANCHOR.sub("", _TAG.sub("", text))
-    return heading_text(html.unescape(_MARKS.sub("", text)))
+    """Remove Markdown and HTML markup from a heading, for display and search. Code keeps its characters."""
+    raw = raw[:2_000].replace("\0", " ")
+    literals = (found[1] or found[2] for found in _CODE.finditer(raw))
+    marked = _CODE.sub("\0", raw)
+    text = _words(_IMAGE.sub("", marked)).strip() or _words(_IMAGE.sub(lambda image: image[1] or image[2] or "", marked))
+    first, *rest = html.unescape(text).split("\0")
+    return heading_text(first + "".join(next(literals, "") + part for part in rest))
+
+
+def _words(text: str) -> str:
+    return _MARKS.sub("", _DECORATION.sub("", _LINK.sub(lambda link: link[1] or link[2] or "", text)))

@@ -3,7 +3,7 @@ from query.indexing.extract.markdown import extract_untrusted, plain_heading
 
 def sections(text: str) -> list[tuple[str, tuple[str, ...], str]]:
     data = text.encode()
-    return [(span.heading, span.trail, data[span.start : span.end].decode()) for span in extract_untrusted(data, text)]
+    return [(span.heading, span.trail, data[span.start : span.end].decode()) for span in extract_untrusted(data)]
 
 
 def test_sections_know_their_headings():
@@ -48,14 +48,14 @@ def test_a_hash_inside_a_fence_is_no_heading():
 
 
 def test_front_matter_is_left_out():
-    found = sections("---\ntitle: hidden\n---\n# One\n\nwords\n")
+    found = sections("---\nauthor: hidden\n---\n# One\n\nwords\n")
     assert found == [("One", (), "# One\n\nwords")]
 
 
 def test_offsets_hold_with_carriage_returns_and_wide_letters():
     text = "# Öl\r\n\r\nwörter\rmehr\r\n\r\n## Zwei\r\n\r\nende hier\r\n"
     assert sections(text) == [("Öl", (), "# Öl\r\n\r\nwörter\rmehr"), ("Zwei", ("Öl",), "## Zwei\r\n\r\nende hier")]
-    old_mac = "\ufeff---\rtitle: hidden\r---\r" + text.replace("\r\n", "\r")
+    old_mac = "\ufeff---\rauthor: hidden\r---\r" + text.replace("\r\n", "\r")
     assert [found[:2] for found in sections(old_mac)] == [("Öl", ()), ("Zwei", ("Öl",))]
 
 

@@ -3,7 +3,7 @@ from query.indexing.extract.rst import extract_untrusted, plain_title
 
 def sections(text: str) -> list[tuple[str, tuple[str, ...], str]]:
     data = text.encode()
-    return [(span.heading, span.trail, data[span.start : span.end].decode()) for span in extract_untrusted(data, text)]
+    return [(span.heading, span.trail, data[span.start : span.end].decode()) for span in extract_untrusted(data)]
 
 
 def test_titles_rank_by_first_appearance():
