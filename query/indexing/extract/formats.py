@@ -105,9 +105,9 @@ def _text(path: str, data: bytes) -> list[Span]:
     known = _WELL_KNOWN.fullmatch(path.rpartition("/")[2])
     if data.startswith((b"#!", b"\xef\xbb\xbf#!")):
         return []
-    if known and known["license"]:
-        return plain_text.extract_untrusted(data, LICENSE)
     markup = plain_text.markup_of(data)
+    if known and known["license"] and not markup:
+        return plain_text.extract_untrusted(data, LICENSE)
     if not (known or markup in ("rst", "asciidoc") or plain_text.is_prose(data)):
         return []
     return _document(markup, data) if markup else plain_text.extract_untrusted(data)

@@ -76,7 +76,7 @@ def _block(sections: Sections, start: int) -> int:
     end = found.end() if found else len(view)
     if _CAPTION.fullmatch(view, start, end):
         sections.lead(start, end)
-    elif view.startswith(b"    ", start) and view[max(0, start - 8) : start].rstrip().endswith(b":"):
+    elif view.startswith((b"    <", b"\t<"), start) and view[max(0, start - 8) : start].rstrip().endswith((b":", b".")):
         sections.add(start, end, is_example=True)
     elif not _MARKUP_ONLY.fullmatch(view, start, end):
         sections.add(start, end, is_example=bool(_INDENTED_CODE.match(view, start)))

@@ -21,8 +21,8 @@ _TITLE = re.compile(rb"""^title[ \t]*+[:=][ \t]*+(?:[>|]-?[ \t]*+)?(?:\n[ \t]++)
 _OPENING = re.compile(
     rb"\n(?P<margin>[ \t>]*+(?:(?:[-*+]|\d{1,9}[.)])[ \t]++)?)(?:"
     rb"(?P<fence>`{3,}+(?![^`\n]*+`)|~{3,}+)"
-    rb"|(?P<remark>\[[^\]\n]{0,999}+\]:[ \t]*+(?:#|<>)(?![\w-]))"
-    rb"|(?P<definition>\[(?!\^)[^\]\n]{1,999}+\]:\s++\S++(?:\s++(?:\"[^\"]{0,999}+\"|'[^']{0,999}+'|\([^()]{0,999}+\)))?(?=[ \t]*+\n)))"
+    rb"|(?P<definition>\[(?!\^)[^\]\n]{1,999}+\]:\s++\S++(?:\s++(?:\"[^\"]{0,999}+\"|'[^']{0,999}+'|\([^()]{0,999}+\)))?(?=[ \t]*+\n))"
+    rb"|(?P<remark>\[[^\]\n]{0,999}+\]:[ \t]*+(?:#|<>)(?![\w-])))"
     rb"|\n(?P<line>%|\([^()\n]{1,200}+\)=[ \t]*+\n|\[\[?_?(?:TOC|toc)_?\]\]?[ \t]*+\n)"
     rb"|\n(?P<module>(?:import|export)[ \t{])"
     rb"|<(?P<html>!--)|<(?P<script>(?i:script|style)(?=[\s>]))"
@@ -34,7 +34,7 @@ _CLOSING = {
     "jsx": re.compile(rb"\*/\s*+-?\}\}?"),
     "liquid": re.compile(rb"\{%-? ?endcomment ?-?%\}"),
     "jinja": re.compile(rb"#\}"),
-    "remark": re.compile(rb"[)\"'](?=[ \t]*+\n)|(?=\n[ \t]*+\n)"),
+    "remark": re.compile(rb"(?=\n[ \t]*+\n)"),
     "module": re.compile(rb"(?=\n[ \t]*+\n(?![\s})\]]))"),
 }
 _IMPORT = re.compile(rb"import\s[^'\"`]{0,400}?\bfrom ['\"]")
@@ -43,8 +43,7 @@ _HIDDEN_DIRECTIVES = (b"toctree", b"contents", b"comment", b"todo", b"raw", b"in
 _RST_COMMENT = re.compile(rb"^[ \t]*+\.\.(?=\s)(?! [\w:-]{1,80}::).*+(?:\n++[ \t].*+)*+", re.MULTILINE)
 _TARGET = rb"(?:\([^()\n]{0,999}+\)|\[[^\[\]\n]{0,200}+\])"
 _IMAGE = rb"!\[[^\[\]]{0,200}+\]" + _TARGET + b"?"
-_BADGE = rb"(?:\[" + _IMAGE + rb"\]" + _TARGET + rb"|(?=!\[[^)\n]{0,200}(?:shields\.io|badge))" + _IMAGE + b")"
-_BADGES = re.compile(_BADGE)
+_BADGES = re.compile(rb"\[" + _IMAGE + rb"\]" + _TARGET + rb"|(?=!\[[^)\n]{0,200}(?:shields\.io|badge))" + _IMAGE)
 _LINK_LIST = re.compile(rb"(?:\n[ \t]*+(?:[-*+]|\d{1,3}\.)[ \t]++[*_]{0,2}\[.{1,300}?(?:\n[^\[\n]{1,200}?)?\]\(#[^)\n]*+\)[*_ \t]*+(?=\n|\Z)){2,}+")
 _ANNOUNCEMENT = re.compile(rb"(?:\w+ ){4}\S+:\s*\Z")
 
@@ -89,17 +88,19 @@ class _Lexer:
         self._view, self._layout, self._is_mdx = view, layout, is_mdx
         self._padded = b"\n" + view + b"\n"
         self._fence_end = 0
+        self._hidden_until: dict[str | None, int] = {}
         self._unclosed: set[str] = set()
 
     def run(self, at: int) -> None:
+        """Search on inside all hidden text but HTML comments, since a comment of another kind may reach beyond its end."""
         while found := _OPENING.search(self._padded, at):
+            at = found.start() + 1
             if found.lastgroup == "fence":
                 at = self._fence(found)
-            elif hidden := self._hidden(found):
+            elif found.start() >= self._hidden_until.get(found.lastgroup, 0) and (hidden := self._hidden(found)):
                 self._layout.hidden.append(hidden)
-                at = max(hidden[1], found.start() + 1)
-            else:
-                at = found.end()
+                self._hidden_until[found.lastgroup] = hidden[1]
+                at = hidden[1] if found.lastgroup == "html" else at
 
     def _hidden(self, found: re.Match[bytes]) -> Range | None:
         view, kind = self._view, found.lastgroup or ""
@@ -110,6 +111,8 @@ class _Lexer:
             return start, line_end(view, start)
         if kind == "module" and not self._is_module(start):
             return None
+        if kind == "script" and view.endswith((b"    ", b"\t"), 0, start):
+            return None  # an indented example
         if kind in self._unclosed or is_inline_code(self._padded, start + 1):
             return None
         if closing := _CLOSING[kind].search(view, found.end() - 1):
@@ -127,7 +130,7 @@ class _Lexer:
     def _fence(self, found: re.Match[bytes]) -> int:
         """Record a code block, and return where the search goes on: after it, or inside if it may hold comments."""
         start = found.start()
-        if start < self._fence_end:
+        if start < max([self._fence_end, *self._hidden_until.values()]):
             return found.end()
         end, is_closed = _fence_end(self._view, start, found["margin"], found["fence"])
         self._fence_end = self._layout.fences[start] = end

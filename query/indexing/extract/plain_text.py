@@ -27,7 +27,9 @@ _RELEASE = re.compile(
     re.IGNORECASE,
 )
 _NUMBERED = re.compile(r"(\d{1,2}(?:\.\d{1,2}){0,3})\.? [^\W\da-z](?:[^.,:;]{0,60}|\S*+(?: \S++){0,3}(?<=\.))")
-_LABEL = re.compile(r"[A-Z][\w/+'-]*+(?: [\w/+'&-]++){0,4}|[^.]{8,80}[?？]|[■◆【].{1,40}")
+_CLAUSE = re.compile(rb"[ \t]*+(\d{1,2}\. [A-Z][\w ]{1,50}+)\. ")
+"""Title at the start of a numbered paragraph, as licences have them."""
+_LABEL = re.compile(r"(?!END OF)[A-Z][\w/+'-]*+(?: [\w/+'&-]++){0,4}|[^.]{8,80}[?？]|[■◆【].{1,40}")
 _BLOCK_END = re.compile(rb"\n(?=[ \t\f]*+(?:\n|[-*+o] |\d{1,3}[.)] )|(?:[Vv]ersion |v)?\d{1,4}\.\d)")
 _LOOSE_LEVEL = 100
 """Outline level of headings without an underline, below all that have one."""
@@ -71,9 +73,11 @@ def extract_untrusted(data: bytes, title: str = "") -> list[Span]:
         end = line_end(view, start)
         level = _guessed_level(view, start, end)
         if level > guessed and sections.next_line(end) is not None:
-            sections.enter(_LOOSE_LEVEL + level, heading_text(view[start:end].decode()).strip("*: "), start, end)
+            sections.enter(_LOOSE_LEVEL + level, heading_text(view[start:end].decode()).strip("*:. "), start, end)
             guessed = level
         else:
+            if title and (clause := _CLAUSE.match(view, start)):
+                sections.enter(_LOOSE_LEVEL + 3, heading_text(clause[1].decode()), start, start)
             found = _BLOCK_END.search(view, start)
             end, guessed = found.end() if found else len(view), 0
             sections.add(start, end, is_example=view.startswith((b"\t", b"    ", b"$ ", b"  $ "), start) and b". " not in view[start:end])
@@ -89,6 +93,6 @@ def _guessed_level(view: bytes, start: int, end: int) -> int:
         return 1
     if is_alone and (numbered := _NUMBERED.fullmatch(words)):
         return 3 + numbered[1].count(".")
-    if words.isupper() and len(words) <= 64 and re.fullmatch(r"[A-Z][A-Z ,&/'-]{2,}:?", words) and (is_alone or not below.isupper()):
+    if words.isupper() and len(words) <= 64 and re.fullmatch(r"(?!END OF)[A-Z][A-Z ,&/'-]{2,}:?", words) and (is_alone or not below.isupper()):
         return 2
     return 2 if is_flush and is_alone and _LABEL.fullmatch(words) else 0

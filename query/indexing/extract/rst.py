@@ -16,11 +16,11 @@ _OVERLINED = re.compile(rb"(" + _PUNCTUATION + rb")\1{2,}+[ \t]*+\n[ \t]*+(\S.*+
 _UNDERLINED = re.compile(rb"(\S.*+)\n((" + _PUNCTUATION + rb")\3*+)[ \t]*+$", re.MULTILINE)
 _HIDDEN = re.compile(
     rb"\n([ \t]*+(?:(?:[-*+]|[\d#]{1,3}\.) ++){0,3})\.\.(?=\s)[ \t]*+(?:"
-    rb"(?:toctree|contents|index|meta|raw|todo|comment|testsetup|testcleanup)::|_[^\n]{1,200}:[ \t]*+\n(?![ \t]++\S)"
+    rb"(?:toctree|contents|index|meta|raw|todo|comment|testsetup|testcleanup)::"
     rb"|image::\s++\S{0,200}(?:shields\.io|badge)"
     rb"|(?![\w:.+-]{1,80} ?::\s|_[^\n]{1,200}:\s|\[[\w#*.-]{1,80}\]\s))"
 )
-"""Start of a comment, label, substitution or badge, or of a directive that shows no text of its own."""
+"""Start of a comment, substitution or badge, or of a directive that shows no text of its own."""
 _DIRECTIVE = re.compile(rb"[ \t]*+\.\.[ \t]++(?:[a-z]{1,8}:)?([\w:-]{1,80}?) ?::(?!\S)(.*+)\n?(?:[ \t]++:[\w-]{1,40}:(?!\S).*+\n?)*+")
 _OBJECT = re.compile(
     rb"(?:auto)?(?:function|(?:class|static)?method|class|exception|attribute|data|decorator|module|(?:cmd)?option|setting|property"
@@ -28,10 +28,10 @@ _OBJECT = re.compile(
 )
 _CODE = re.compile(rb"code|code-block|sourcecode|console|doctest|testcode|testoutput|parsed-literal|math|prompt|ipython")
 _NOTE = re.compile(rb"note|warning|tip|hint|important|caution|danger|attention|error|seealso|deprecated|version\w+")
-_SILENT = re.compile(rb"auto\w+|(?:current)?module|highlight|image|figure|(?:literal)?include|rst-class|default-\w+|\w+author")
+_SILENT = re.compile(rb"(?:current)?module|highlight|image|figure|include|rst-class|default-\w+|\w+author")
 _BLOCK_END = re.compile(rb"\n(?=[ \t]*+(?:\n|\.\. |[-*+] |[\d#]{1,3}\. |\+[-=])|\S.*+\n(?:={3,}+|-{3,}+|~{3,}+)[ \t]*+\n)")
 _MARKUP_ONLY = re.compile(rb"(?:\|[\w-][\w -]{0,60}+\|_{0,2}|:(?:orphan|tocdepth|nosearch|hide-toc):.*+|[\s=*~_|-])*+")
-_TARGETS = re.compile(rb"(?:\s*+(?:\.\. _|__ ).*+(?:\n[ \t]++http.*+)?)++")
+_TARGET = re.compile(rb"[ \t]*+(?:\.\. _|__ ).*+(?:\n[ \t]++http.*+)?")
 _BULLET = re.compile(rb"[ \t]*+(?:(?:[-*+]|[\d#]{1,3}\.) ++)?")
 _INLINE = re.compile(r"``([^`]++)``|(?::[a-z:+-]{1,40}:)?`[~!]?\.?([^`<]++)(?:<[^`]*+)?`_{0,2}|\\(.)|[`*|]++|(?<=[^\W_])_(?!\S)")
 _OBJECT_LEVEL = 100
@@ -56,9 +56,7 @@ def comment_ranges(view: bytes) -> list[Range]:
     ranges = []
     padded, at = b"\n" + view + b"\n", 0
     while found := _HIDDEN.search(padded, at):
-        at = line_end(view, found.start())
-        if not found[0].endswith(b"\n"):
-            at = indented_end(view, at, len(found[1].expandtabs()))
+        at = indented_end(view, line_end(view, found.start()), len(found[1].expandtabs()))
         ranges.append((found.start(), at))
     return ranges
 
@@ -95,7 +93,7 @@ class _Scanner:
         while (start := self._sections.next_line(end)) is not None:
             while self._objects and self._indent(start) <= self._objects[-1]:
                 self._sections.leave(_OBJECT_LEVEL + self._objects.pop())
-            end = self._title(start) or self._directive(start) or self._targets(start) or self._paragraph(start)
+            end = self._title(start) or self._directive(start) or self._target(start) or self._paragraph(start)
         return self._sections.finish()
 
     def _indent(self, start: int) -> int:
@@ -121,6 +119,8 @@ class _Scanner:
             self._sections.enter(_OBJECT_LEVEL + indent, _object_name(argument.decode()), start, end)
         elif name == b"literalinclude":
             self._sections.add(start, end, is_example=True)
+        elif name.startswith(b"auto"):
+            self._sections.extend(end)
         elif _SILENT.fullmatch(name):
             return end
         elif (argument and _NOTE.fullmatch(name)) or b"(" in argument:
@@ -129,11 +129,12 @@ class _Scanner:
             self._sections.lead(start, end)
         return end
 
-    def _targets(self, start: int) -> int | None:
-        """Keep a few addresses of links with the text that uses them; a long list of them is left out."""
-        if not (found := _TARGETS.match(self._view, start)):
+    def _target(self, start: int) -> int | None:
+        """Keep the address of a link with the text that uses it. A label belongs to no text."""
+        if not (found := _TARGET.match(self._view, start)):
             return None
-        self._sections.extend(found.end())
+        if not found[0].rstrip().endswith(b":"):
+            self._sections.extend(found.end())
         return found.end()
 
     def _paragraph(self, start: int) -> int:

@@ -81,6 +81,7 @@ class Sections:
         self._spans: list[Span] = []
         self._headings: list[Span] = []
         self._blocks: list[Range] = []
+        self._added = (0, 0)
         self._examples: set[int] = set()
         self._lead: Range | None = None
 
@@ -123,13 +124,14 @@ class Sections:
             self._lead = None
             if self._blocks and not self._joins(self._blocks[-1], low):
                 self._flush()
-            self._blocks.append((low, high))
+            self._added = (low, high)
+            self._blocks.append(self._added)
             if is_example:
                 self._examples.add(low)
 
     def extend(self, end: int) -> None:
-        """Extend the last block over a short trailer, which is never quoted alone."""
-        if self._blocks and not self._lead and self._joins(self._blocks[-1], end):
+        """Extend the last block over markup that is never quoted alone, by MARKUP_BYTES_MAX in all."""
+        if self._blocks and not self._lead and self._joins(self._added, end):
             self._blocks[-1] = (self._blocks[-1][0], end)
 
     def finish(self) -> list[Span]:

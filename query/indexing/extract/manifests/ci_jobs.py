@@ -19,7 +19,7 @@ _SERVICES = {
     "travis": ("Travis", "(?!)", "(?:jobs|matrix)/include/name"),
 }
 """Name of each service, and patterns for the keys that are a job's name and for those whose value is one."""
-_EXPRESSION = re.compile(r"\$\{\{[^{}]*+\}\}")
+_EXPRESSION = re.compile(r" ?\(\$\{\{[^{}]*+\}\}\)| ?\$\{\{[^{}]*+\}\}")
 _BLANK = re.compile(rb"\s{1,200}+")
 
 
