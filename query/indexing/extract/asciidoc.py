@@ -12,11 +12,11 @@ _UNDERLINED = re.compile(rb"([\w\x80-\xff`'\"].*+)\n(([-=~^+])\3++)[ \t]*+$", re
 _UNDERLINES = b"=-~^+"
 _DELIMITER = re.compile(rb"(-{4,}+|\.{4,}+|/{4,}+|\+{4,}+)[ \t]*+$|(```)[^`\n]*+$", re.MULTILINE)
 _COMMENT_STYLE = re.compile(rb"\[comment[\],#.%].*+\n(?:(?:\[.*+|\.\w.*+|[ \t]*+)\n)*+(?:(--|[-=*_.+]{4,}+)[ \t]*+$)?", re.MULTILINE)
-_HIDDEN_LINE = re.compile(rb"//.*+|:!?\w[\w-]*+!?:(?!\S)(?:.*\\ ?\n)*+.*+|toc::\[.*+|image::?\S{0,200}(?:shields\.io|badge).*+")
+_HIDDEN_LINE = re.compile(rb"//.*+|:!?\w[\w-]*+!?:(?!\S)(?:.*\\[ \t]*+\n)*+.*+|toc::\[.*+|image::?\S{0,200}(?:shields\.io|badge).*+")
 _BLANK_LINE = re.compile(rb"\n[ \t]*+\n")
 _MARKUP = re.compile(rb"(?:\[[\[#].*\]|(?:ifn?def|ifeval|endif|include|image)::.*\]|\*++ xref:[^\[\n]++\[\]|[-=*_+'<]++)[ \t]*+$", re.MULTILINE)
 _CAPTION = re.compile(rb"(?:\[.*\]|\.[^\s.].*+)[ \t]*+$", re.MULTILINE)
-_BLOCK_END = re.compile(rb"\n(?=[ \t]*+(?:\n|[-*.]{1,5} |\d{1,3}\. |\|)|={1,6} |[-.]{4}|```|\[.*\] ?\n|\+ ?\n)")
+_BLOCK_END = re.compile(rb"\n(?=[ \t]*+(?:\n|[-*.]{1,5} |\d{1,3}\. |\|)|={1,6} |[-.]{4}|```|\[.*\] *+\n|\+ *+\n)")
 _INLINE = re.compile(r"`\+?([^`]+?)\+?`|\[\[[^\[\]]*+\]\]|\b(?:link|xref|https?):[^\s\[]{1,200}+\[([^\[\]]*+)\]|\s=++\s*+\Z|\*++|\b_|_\b")
 
 

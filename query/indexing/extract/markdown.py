@@ -11,7 +11,7 @@ import re
 
 from query.indexing.extract.markdown_hidden import layout_of
 from query.indexing.extract.sections import Sections, view_of
-from query.search.spans import Span, heading_text
+from query.search.spans import Span, cut, heading_text
 
 _ATX = re.compile(rb" {0,3}(#{1,6})(?:[ \t]|\xe3\x80\x80|$)(.*)", re.MULTILINE)
 _SETEXT = re.compile(rb" {0,3}(?![-*+] |\d{1,9}[.)] .*\n-[ \n]|[>|]|</|[-=]{3}|:::)(\S.*+)\n {0,3}(?:(=++)|-++)[ \t]*+$", re.MULTILINE)
@@ -22,7 +22,7 @@ _INDENTED_CODE = re.compile(rb"(?: {4}|\t)[ \t]*+(?![-*+] |\d{1,9}[.)] |<)")
 _CAPTION = re.compile(rb"\s*+(?::{3,}+ ?[\w{][^\n]{0,60}|(?:!!!|\?\?\?\+?|===|/{3,4}) [^\n]{1,80})\s*+")
 _TAG = r"</?[A-Za-z][\w.-]{0,40}+(?:\s[^<>]{0,2000}+)?/?>"
 _MARKUP_ONLY = re.compile(rb"(?:" + _TAG.encode() + rb"|!\[[^\[\]]{0,40}+\]\([^()]*+\)|&\w{2,6};|\{[:#][^{}\n]*+\}|[\s:/*_=>-])*+")
-_CODE = re.compile(r"`++([^`]++)`++|\\([!-/:-@\[-`{-~])")
+_CODE = re.compile(r"(?<!`)`++([^`]++)`++|\\([!-/:-@\[-`{-~])")
 _LINK = re.compile(r"\[([^\[\]]*+)\](?:\([^()]*+\)|\[[^\[\]]*+\])|^ *+\[([^\[\]]++)\]")
 _IMAGE = re.compile(r"!\[([^\[\]]*+)\](?:\([^()]*+\)|\[[^\[\]]*+\])|<img\s[^<>]{0,600}?alt=\"([^\"<>]*+)\"[^<>]*+>")
 _DECORATION = re.compile(r"(?!(?<=\w)<[A-Z]\w{0,40}>)" + _TAG + r"|\{:? ?[#.][\w-][^{}]*+\}\s*+\Z|\s#++\s*+\Z|\{[a-z:]{2,20}\}(?=\x00)")
@@ -41,7 +41,8 @@ def extract_untrusted(data: bytes, *, is_mdx: bool = False) -> list[Span]:
     """
     view = view_of(data)
     layout = layout_of(view, is_mdx=is_mdx)
-    sections = Sections(view, layout.hidden, plain_heading(layout.title))
+    title = plain_heading(layout.title)
+    sections = Sections(view, layout.hidden, title)
     end = 0
     while (start := sections.next_line(end)) is not None:
         if start in layout.fences:
@@ -49,7 +50,7 @@ def extract_untrusted(data: bytes, *, is_mdx: bool = False) -> list[Span]:
             sections.add(start, end, is_example=True)
         else:
             end = _heading(sections, start) or _block(sections, start)
-    return sections.finish()
+    return sections.finish() or [Span("section", title, (), *piece) for piece in cut(view, *layout.title_range)]
 
 
 def _heading(sections: Sections, start: int) -> int | None:

@@ -17,7 +17,11 @@ _FRONT_MATTER = re.compile(
     rb"|\+\+\+[ \t]*+\n.*?^\+\+\+)[ \t]*+$",
     re.MULTILINE | re.DOTALL,
 )
-_TITLE = re.compile(rb"""^title[ \t]*+[:=][ \t]*+(?:[>|]-?[ \t]*+)?(?:\n[ \t]++)?(?:"((?:[^"\\\n]|\\.)*+)"|'((?:[^'\n]|'')*+)'|((?:(?!(?<=\s)#).)*+))""", re.M | re.I)
+_TITLE = re.compile(
+    rb"^title[ \t]*+[:=][ \t]*+(?:[>|]-?[ \t]*+)?(?:\n[ \t]++)?"
+    rb"""(?:"((?:[^"\\\n]|\\.)*+)"|'((?:[^'\n]|'')*+)'|((?:(?!(?<=\s)#).)*+))""",
+    re.MULTILINE | re.IGNORECASE,
+)
 _OPENING = re.compile(
     rb"\n(?P<margin>[ \t>]*+(?:(?:[-*+]|\d{1,9}[.)])[ \t]++)?)(?:"
     rb"(?P<fence>`{3,}+(?![^`\n]*+`)|~{3,}+)"
@@ -37,6 +41,8 @@ _CLOSING = {
     "remark": re.compile(rb"(?=\n[ \t]*+\n)"),
     "module": re.compile(rb"(?=\n[ \t]*+\n(?![\s})\]]))"),
 }
+_BEFORE_SCRIPT = re.compile(rb"[\n>] {0,3}\Z")
+"""Text before a ``<script>`` that runs; any other is named in a sentence, or stands in an indented example."""
 _IMPORT = re.compile(rb"import\s[^'\"`]{0,400}?\bfrom ['\"]")
 _DIRECTIVE = re.compile(rb"[ \t]*+(?:\{(?!code|r\b|python)([a-z-]++)\}|mdx-code-block)")
 _HIDDEN_DIRECTIVES = (b"toctree", b"contents", b"comment", b"todo", b"raw", b"include")
@@ -54,11 +60,13 @@ class Layout:
 
     Attributes:
         title: Title from the front matter, with its markup.
+        title_range: Position of that title.
         hidden: Ranges that are never quoted.
         fences: End of each fenced code block, by the start of its first line.
     """
 
     title: str = ""
+    title_range: Range = (0, 0)
     hidden: list[Range] = field(default_factory=list)
     fences: dict[int, int] = field(default_factory=dict)
 
@@ -70,8 +78,9 @@ def layout_of(view: bytes, *, is_mdx: bool) -> Layout:
     if front := _FRONT_MATTER.match(view):
         at = front.end()
         layout.hidden.append((0, at))
-        if title := _TITLE.search(front[0]):
-            layout.title = title[title.lastindex or 0].decode().replace("''", "'").replace('\\"', '"').partition("<!--")[0]
+        if (title := _TITLE.search(front[0])) and b"<!--" not in title[0]:
+            layout.title_range = title.span(title.lastindex or 0)
+            layout.title = title[title.lastindex or 0].decode().replace("''", "'").replace('\\"', '"')
     _Lexer(view, layout, is_mdx=is_mdx).run(at)
     layout.hidden += _navigation(blanked(view, layout.fences.items()))
     return layout
@@ -111,8 +120,8 @@ class _Lexer:
             return start, line_end(view, start)
         if kind == "module" and not self._is_module(start):
             return None
-        if kind == "script" and view.endswith((b"    ", b"\t"), 0, start):
-            return None  # an indented example
+        if kind == "script" and not _BEFORE_SCRIPT.search(self._padded, max(0, start - 4), start + 1):
+            return None
         if kind in self._unclosed or is_inline_code(self._padded, start + 1):
             return None
         if closing := _CLOSING[kind].search(view, found.end() - 1):
@@ -158,7 +167,7 @@ def _fence_end(view: bytes, start: int, margin: bytes, fence: bytes) -> tuple[in
 
 def _leaves_item(line: bytes, column: int) -> bool:
     """Return whether a line ends an indented code block; below four columns the block need not be in a list."""
-    return not line[:1].isspace() if column > 3 else line.startswith((b"<!--", b"## ", b"### "))
+    return not line[:1].isspace() if column > 3 else not line[:1].isspace() and (b"<!--" in line or line.startswith(b"##"))
 
 
 def _navigation(view: bytes) -> list[Range]:

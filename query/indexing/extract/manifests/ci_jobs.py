@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from query.indexing.extract.manifests.facts import fact
+from query.indexing.extract.manifests.facts import FACT_DEPTH_MAX, fact
 from query.indexing.extract.manifests.members import Member, members_of
 from query.indexing.extract.sections import view_of
 from query.search.spans import FILE_SPANS_MAX, Span
@@ -39,7 +39,7 @@ def extract_untrusted(format_name: str, data: bytes) -> list[Span] | None:
         return None
     service, as_key, as_value = _SERVICES[format_name]
     jobs: dict[str, Member] = {}
-    for member in members:
+    for member in (member for member in members if len(member.path) <= FACT_DEPTH_MAX):
         keys = "/".join(key.replace("/", " ") for key in member.path)
         if member.start == member.end or "<<" in member.path or not re.fullmatch(as_key if member.value is None else as_value, keys):
             continue

@@ -6,6 +6,8 @@ import re
 
 from query.search.spans import Span, cut, heading_text
 
+FACT_DEPTH_MAX = 7
+"""Keys that lead to a fact; deeper members are not looked at."""
 LICENSE = "license (licence)"
 
 _PURPOSES = {

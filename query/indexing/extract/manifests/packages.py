@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from query.indexing.extract.manifests.facts import LICENSE, fact, task_heading
+from query.indexing.extract.manifests.facts import FACT_DEPTH_MAX, LICENSE, fact, task_heading
 from query.indexing.extract.manifests.members import Member, members_of
 from query.indexing.extract.sections import view_of
 from query.search.spans import FILE_SPANS_MAX, Span
@@ -77,7 +77,7 @@ def extract_untrusted(format_name: str, data: bytes) -> list[Span] | None:
     view = view_of(data)
     if format_name == "gomod":
         lines = {found[found.lastindex or 0]: found.span() for found in _GO_LINE.finditer(view)}
-        return [span for word, line in lines.items() for span in fact(view, _GO_HEADINGS[word], (), *line)]
+        return [span for word, line in sorted(lines.items(), key=lambda item: item[1]) for span in fact(view, _GO_HEADINGS[word], (), *line)]
     members = members_of("json" if format_name == "npm" else "toml", view)
     if members is None:
         return None
@@ -114,7 +114,7 @@ def _headings(format_name: str, member: Member) -> tuple[str, ...]:
         return ()
     if format_name == "pyproject" and member.path in (("project", "classifiers"), ("tool", "poetry", "classifiers")):
         return tuple(heading for start, heading in _CLASSIFIERS.items() if " ".join(member.value.split()).startswith(start, 1))
-    if member.path[-1].startswith(("//", "#")):
+    if len(member.path) > FACT_DEPTH_MAX or member.path[-1].startswith(("//", "#")):
         return ()
     keys = "/".join(key.replace("/", " ") for key in member.path)
     for pattern, heading in _RULES[format_name]:

@@ -1,0 +1,46 @@
+"""Doors of the extractors for documents and manifests."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from hypothesis import strategies as st
+
+from query.indexing.extract import formats
+from query.search.spans import SPAN_BYTES_MAX
+from tests.fuzz.doors import Door
+from tests.unit.query.indexing.extract.samples import SAMPLES
+
+
+def take_file(paths: tuple[str, ...], data: bytes) -> None:
+    """Any file gives bounded spans of whole characters, in order."""
+    text = data.decode(errors="replace")
+    data = text.encode()
+    for path in paths:
+        at = 0
+        for span in formats.extract_untrusted(path, data, text) or []:
+            assert at <= span.start < span.end <= min(len(data), span.start + SPAN_BYTES_MAX)
+            data[span.start : span.end].decode()
+            assert "\n" not in span.heading + "".join(span.trail)
+            at = span.end
+
+
+def door(*paths: str, sample: str = "") -> Door:
+    sound = tuple(SAMPLES[sample or path].encode() for path in paths)
+    lines = st.sampled_from(b"".join(sound).splitlines(keepends=True))
+    return Door(partial(take_file, paths), sound, near=st.lists(lines, max_size=30).map(b"".join), rounds=30)
+
+
+DOCUMENT_DOORS = {
+    f"query.indexing.extract.{module}.extract_untrusted": found
+    for module, found in {
+        "formats": door("docs/guide.txt"),
+        "markdown": door("guide.md", "guide.mdx"),
+        "rst": door("guide.rst", sample="docs/guide.txt"),
+        "asciidoc": door("guide.adoc"),
+        "plain_text": door("NEWS", "LICENSE"),
+        "manifests.packages": door("pyproject.toml", "package.json", "go.mod"),
+        "manifests.targets": door("Makefile", "justfile"),
+        "manifests.ci_jobs": door(".github/workflows/ci.yml", ".gitlab-ci.yml"),
+    }.items()
+}

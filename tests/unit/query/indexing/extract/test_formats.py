@@ -1,0 +1,144 @@
+import time
+
+import pytest
+
+from query.indexing.extract.formats import allows_long_lines, extract_untrusted, format_of
+from query.search.spans import FILE_SPANS_MAX, SPAN_BYTES_GOAL, SPAN_BYTES_MAX
+from tests.unit.query.indexing.extract.samples import SAMPLES, quotes
+
+
+def test_formats_by_path():
+    texts = "README readme.TXT INSTALL NEWS LICENSE-MIT COPYING.LESSER README.ja docs/topics/auth/passwords.txt manual.txt"
+    others = (
+        "CMakeLists.txt docs/requirements.txt requirements/dev.txt tests/a.txt data/a.txt stop_words.txt passwords.txt robots.txt bin/install "
+        "INSTALL.sh README.html package-lock.json config.yml .github/dependabot.yml go.sum .md a.asc"
+    )
+    assert [path for path in texts.split() if format_of(path) != "text"] == []
+    assert [path for path in others.split() if format_of(path)] == []
+    assert [format_of(path) for path in ("A.MD", "license.py", "a/Justfile")] == ["markdown", "python", "just"]
+    assert allows_long_lines("package.json")
+    assert not allows_long_lines("bundle.js")
+
+
+@pytest.mark.parametrize("path", SAMPLES)
+def test_hidden_text_is_never_quoted_however_the_file_is_saved(path):
+    def words(text):
+        return [(heading, quote.split()) for heading, quote in quotes(path, text)]
+
+    text = SAMPLES[path]
+    assert words(text)
+    assert "CANARY" not in repr(words(text))
+    for saved in ("\ufeff" + text, text.replace("\n", "\r\n"), text.replace("\n", "\r"), text.rstrip(), text.replace("\n", "  \n"), "\n" + text):
+        assert words(saved) == words(text)
+
+
+def test_comments_that_readers_see_are_quoted():
+    assert [heading for heading, _ in quotes("guide.md")] == ["Kettle: a guide", "Kettle: a guide > Install", "Kettle: a guide > Use"]
+    assert "```html\n<!-- shown to readers -->\n```" in quotes("guide.md")[2][1]
+    assert quotes("guide.mdx") == [("Batching", "Switch it off:\n```js\nimport { httpLink } from 'links';\n```")]
+    assert quotes("a.md", "# \\<script setup>\n\nWords.\n\n```\n</script>\n```")[0][0] == "<script setup>"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a `wrapped\ncode` <!-- CANARY --> `more`",
+        "```\nnever closed\n<!-- CANARY -->",
+        "> ```\n> code\n\n<!-- CANARY -->\n\n```\ncode\n```",
+        "- ```\n  code\n\ntext <!-- CANARY -->\n\n```\ncode\n```",
+        "    ```\n\ntext <!-- CANARY -->\n\n```\ncode\n```",
+        "+++\nowner = 'CANARY'\n+++\nwords",
+        "words\n\n[comment]: <> (CANARY (nested))",
+        "```{eval-rst}\n.. CANARY\n```",
+    ],
+)
+def test_odd_markdown_reveals_no_comment(text):
+    assert "CANARY" not in repr(quotes("a.md", text))
+
+
+def test_an_opening_of_a_comment_in_code_hides_no_docstring():
+    found = repr(quotes("a.py", 'def one():\n    return "<!--"\n\ndef two():\n    """Boils. <!-- CANARY -->"""\n'))
+    assert "Boils" in found
+    assert "CANARY" not in found
+
+
+def test_asciidoc():
+    assert quotes("guide.adoc") == [
+        ("Kettle", "The kettle boils water."),
+        ("Kettle > Use boil_now", "== Use `boil_now`\n\nCall it.\n\n[source,c]\n----\n// shown to readers\n== no title\n----"),
+        ("Kettle > Old style", "Still read."),
+        ("Kettle > Two words", "Two words\n---------\nRead too."),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("path", "text", "headings"),
+    [
+        ("docs/guide.txt", None, ["Kettle", "Kettle > 設定", "Kettle > 設定 > boil"]),
+        ("NEWS", None, ["Version 1.10.0 (2024-05-01)", "1.1.0", "Noteworthy changes in release 1.0 (2020-01-01)"]),
+        ("INSTALL", None, ["REQUIREMENTS", "Building"]),
+        ("LICENSE", None, ["license (licence) > MIT License"]),
+        ("README", "# Kettle\n\nBoils.\n", ["Kettle"]),
+        ("ja.txt", "この節は東京都の設定について説明します。\n", [""]),
+        ("th.txt", "ระบบนี้ทำงานได้ดีมาก\n", [""]),
+        ("a.rst", "Closed on Mondays\n=================\n", ["Closed on Mondays"]),
+        ("a.adoc", "= Closed on Mondays\n", ["Closed on Mondays"]),
+        ("a.md", "---\ntitle: Closed on Mondays\nowner: x\n---\n", ["Closed on Mondays"]),
+        ("a.md", "---\ntitle: Same\n---\n# Same\nwords\n## `__init__` and Vec<T> ##\nwords", ["Same", "Same > __init__ and Vec<T>"]),
+        ("a.md", "# [1.1.0](u)\nwords\n### [1.0.1] - 2020\n### Bug Fixes\nwords\n### 1.0.0\nwords", ["1.1.0", "1.0.1 - 2020 > Bug Fixes", "1.0.0"]),
+    ],
+)
+def test_headings(path, text, headings):
+    assert [heading for heading, _ in quotes(path, text)] == headings
+
+
+@pytest.mark.parametrize(
+    "line", ["apple", "東京", "1,Ann Lee,lives in the city", "7\tthe cat sat down", "2024-01-01 10:00 user has logged in", "a==1.0", "#!/bin/sh", "k = a b c"]
+)
+def test_data_in_a_text_file_is_not_quoted(line):
+    assert quotes("things.txt", f"{line}\n" * 30) == []
+
+
+@pytest.mark.parametrize("path", ["a.md", "a.rst", "a.adoc", "README"])
+@pytest.mark.parametrize("sentence", ["Use e.g. version 1.2 of\nthe kettle. ", "この節は、設定について説明します。", "ระบบนี้ทำงานได้ดีมาก "])
+def test_long_paragraphs_are_cut_at_sentences(path, sentence):
+    found = [quote for _, quote in quotes(path, sentence * 100)]
+    assert sum(quote.count(sentence.strip()) for quote in found) == 100
+    assert max(len(quote.encode()) for quote in found) <= SPAN_BYTES_GOAL
+
+
+@pytest.mark.parametrize(("path", "form"), [("a.md", ".\n\n```\n{}```"), ("a.rst", "::\n\n{}"), ("a.adoc", ".\n\n[source]\n----\n{}----")])
+def test_an_example_stays_with_its_sentence(path, form):
+    for sentences in range(0, 130, 7):
+        for lines in (1, 90, 400):
+            found = quotes(path, "The kettle is hot. " * sentences + "Call it so" + form.format("    boil --water\n\n" * lines))
+            assert next(quote for _, quote in found if "Call it so" in quote).count("boil") >= min(lines, 90)
+
+
+def test_attack_30_extraction_stops_at_the_limit_of_spans():
+    assert len(quotes("a.md", "# aa\nbb\n" * 20_000)) <= FILE_SPANS_MAX + 2
+
+
+FLOODS = {
+    "a.mdx": ["#\n", "# a\n", "> ", "- ", "[", "![", "`", "```\n", "aa<!---->", "`<!--` ", "{# ", "<h1>", "\n", " ", "\x1b", "[a]: b\n", "import a\n", "aa:\n\n"],
+    "a.rst": ["a\n=\n", "..\n", ".. _a: b\n", "a::\n\n", "|a", " ", ".. class:: a\n b\n", "="],
+    "a.adoc": ["= a\n", "----\n", "[comment]\n", ":a: \\\n", "[", "```a\n"],
+    "README": ["AAA\n\n", "1.1\n", "a ", "\x0c", "ก "],
+    "package.json": ['{"a":', "/*"],
+    "pyproject.toml": ["a.", "a=1\n", '"'],
+    "Makefile": ["a ", "a:\n", "#\n", "\\\n"],
+    "justfile": ["a '", "[\n", "'''"],
+    ".gitlab-ci.yml": ["- ", "a:\n", 'a: \\"\n', "[", "&a "],
+}
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(("path", "unit"), [(path, unit) for path, units in FLOODS.items() for unit in units])
+def test_attack_30_floods_take_linear_time(path, unit):
+    def cpu_s(size):
+        text = unit * (size // len(unit.encode()))
+        began = time.process_time()
+        assert all(span.end - span.start <= SPAN_BYTES_MAX for span in extract_untrusted(path, text.encode(), text) or [])
+        return time.process_time() - began
+
+    assert cpu_s(1 << 20) < 1 + 5 * 32 * cpu_s(1 << 15)
