@@ -4,21 +4,25 @@ from __future__ import annotations
 
 import shlex
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.base.names import project_name
 from query.indexing.head import check_stale
-from query.search.answer import envelope
-from query.search.index import Index, IndexMeta, NoIndex, index_path
+from query.search.answer import answer
+from query.search.evaluation import Case, Judged, judge
+from query.search.index import FILE_SUFFIX, Index, IndexMeta, NoIndex, index_path
 from query.search.question import BadQuestion, question_untrusted
 
+OnStale = Callable[[str], None] | None
+"""Receives a note if an index should be built again. The note has the path of the repository, which is for the owner
+only and therefore not part of an answer."""
 
-def ask_local(
-    index_dir: Path, project: str, question: str, limit: int, *, on_stale: Callable[[str], None] | None = None
-) -> dict[str, Any]:
+
+def ask_local(index_dir: Path, project: str, question: str, limit: int, *, on_stale: OnStale = None) -> dict[str, Any]:
     """Answer the owner's question from a project's index. Blocks; for commands.
 
     Args:
@@ -26,9 +30,7 @@ def ask_local(
         project: Name of the project.
         question: The question, at most 8 KiB.
         limit: Number of answers, 1 to 20.
-        on_stale: Called if the index should be rebuilt, because HEAD has moved or an older version built it, with the
-            command that does it. The command contains the path of the repository, which is for the owner only and
-            therefore not part of the answer.
+        on_stale: See ``OnStale``.
 
     Returns:
         The answer as ``query ask --json`` prints it. ``stale`` is true if HEAD has moved since indexing or the
@@ -43,22 +45,54 @@ def ask_local(
         asked = question_untrusted(question, limit)
     except BadQuestion as error:
         raise Usage(error.message, hint=error.hint) from None
+    with closing(_index_of(index_dir, project)) as index:
+        return answer(index, asked, began_s=began, stale=_check(index_dir, index.meta, on_stale))
+
+
+def judge_local(index_dir: Path, cases: Sequence[Case], project: str | None, *, on_stale: OnStale = None) -> list[Judged]:
+    """Ask questions with known answers, each of its own project. Blocks.
+
+    Args:
+        index_dir: Folder of the index files.
+        cases: The questions.
+        project: Project of the questions that name none; those that name another one are left out.
+        on_stale: See ``OnStale``.
+
+    Raises:
+        Usage: A project is unclear or has no index, or no question is left.
+    """
+    indexed = [path.stem for path in index_dir.glob(f"*{FILE_SUFFIX}")]
+    default = project or (indexed[0] if len(indexed) == 1 else None)
+    groups: dict[str, list[Case]] = {}
+    for case in cases:
+        name = case.project or default
+        if name is None:
+            raise Usage("the questions do not say which project they are about", hint="add --project NAME")
+        if project in (None, name):
+            groups.setdefault(name, []).append(case._replace(project=name))
+    if not groups:
+        raise Usage("every question names another project as its corpus", hint="leave out --project")
+    judged = []
+    for name, group in groups.items():
+        with closing(_index_of(index_dir, name)) as index:
+            _check(index_dir, index.meta, on_stale)
+            judged += judge(group, {"lexical": index})
+    return judged
+
+
+def _index_of(index_dir: Path, project: str) -> Index:
     name = project_name(project)
     try:
-        index = Index(index_path(index_dir, name))
+        return Index(index_path(index_dir, name))
     except NoIndex as error:
         raise Usage(f"the project {name} has no index on this machine", hint=error.hint) from None
-    try:
-        quotes = index.search(asked)
-        stale = check_stale(index_dir, index.meta)
-        if (stale or not index.meta.is_current) and on_stale is not None:
-            on_stale(_rebuild_command(index.meta))
-        return envelope(index.meta, quotes, began, stale=stale, budget=None)
-    finally:
-        index.close()
 
 
-def _rebuild_command(meta: IndexMeta) -> str:
-    """Return the command that rebuilds an index; it contains ``PATH`` if the repository is gone."""
-    path = shlex.quote(meta.repository) if Path(meta.repository).is_dir() else "PATH"
-    return f"hivemesh query index {path} --project {meta.project}"
+def _check(index_dir: Path, meta: IndexMeta, on_stale: OnStale) -> bool | None:
+    """Return whether an index is stale, and report the command that updates it; it has ``PATH`` if the repository is gone."""
+    stale = check_stale(index_dir, meta)
+    if on_stale is not None and (stale or not meta.is_current):
+        path = shlex.quote(meta.repository) if Path(meta.repository).is_dir() else "PATH"
+        reason = f"of commit {meta.commit[:12]}, but HEAD has changed" if stale else "from an older version, which finds less"
+        on_stale(f"the index is {reason}. To update it: hivemesh query index {path} --project {meta.project}")
+    return stale

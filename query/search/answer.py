@@ -58,7 +58,7 @@ def answer(
             body["next_cursor"] = cursor_of(question.offset + max(len(answers), 1))
         if len(json.dumps(body)) + _LATE_BYTES <= bytes_max or not (answers or topics):
             break
-        if len(answers) == 1 and first is not None and len(first.text) > 1:
+        if len(answers) == 1 and first is not None and _can_shorten(first):
             first = _shortened(first)
             answers[0] = cited(index.meta, first) | {"id": answers[0]["id"], "truncated": True}
         else:
@@ -69,6 +69,11 @@ def answer(
 def topic_of(quote: Quote) -> dict[str, Any]:
     """Return the JSON form of a span that is only pointed to."""
     return {"id": quote.id, "heading": quote.heading, "path": quote.path, "line": quote.lines[0]}
+
+
+def _can_shorten(quote: Quote) -> bool:
+    """Return whether a shorter text can be cited: only in a UTF-8 file do the cited bytes follow from the text."""
+    return len(quote.text) > 1 and hashlib.sha256(quote.text.encode()).hexdigest() == quote.sha256
 
 
 def _shortened(quote: Quote) -> Quote:

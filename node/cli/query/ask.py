@@ -13,32 +13,25 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     ask.add_argument("project", metavar="PROJECT", help="name of an indexed project")
     ask.add_argument("question", metavar='"Q"', help="the question, in quotes")
     ask.add_argument("--limit", metavar="N", type=int, default=5, help="number of quotes, at most 20; default: 5")
+    ask.add_argument("--full", action="store_true", help="on a terminal, print every quote whole and not only the first")
     ask.add_argument("--node", metavar="NODE", help="ask the index on this machine: yours, or that of a person who shares the project")
     ask.set_defaults(act=_ask)
 
 
 def _ask(arguments: argparse.Namespace, console: Console) -> int:
     from node.cli.query.ask_node import ask_node
+    from node.cli.query.quotes import print_answer
     from query.indexing.ask_local import ask_local
 
-    again: list[str] = []
+    notes: list[str] = []
     if arguments.node is not None:
         found = ask_node(arguments, console)
     else:
-        found = ask_local(console.home.index_dir, arguments.project, arguments.question, arguments.limit, on_stale=again.append)
+        found = ask_local(console.home.index_dir, arguments.project, arguments.question, arguments.limit, on_stale=notes.append)
     if console.as_json:
         console.json(found)
         return 0
-    for answer in found["answers"]:
-        cited = answer["citation"]
-        console.line(f"{shown(cited['path'])}:{cited['lines'][0]}-{cited['lines'][1]}  {shown(answer['heading'] or '')}".rstrip())
-        for text in str(answer["text"]).splitlines():
-            console.line(f"    {shown(text)}".rstrip())
-        console.line()
-    if not found["answers"]:
-        console.note("the index has no answer to this question")
-    if found["stale"] and again:
-        console.note(f"the index is of commit {shown(found['index_commit'])[:12]}, but HEAD has changed. To update it: {shown(' '.join(again))}")
-    elif again:
-        console.note(f"the index is from an older version, which rarely finds Chinese, Japanese, Korean or Thai text. To update it: {shown(' '.join(again))}")
+    print_answer(console, found, whole=arguments.full)
+    for note in notes:
+        console.note(shown(note))
     return 0
