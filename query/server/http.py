@@ -7,6 +7,7 @@ apart. There are no CORS headers and no cookies.
 
 from __future__ import annotations
 
+import json
 import logging
 import re
 import time
@@ -24,6 +25,7 @@ from werkzeug.exceptions import HTTPException
 from query.access.grants import Permit
 from query.search.question import BadQuestion
 from query.server import page
+from query.server.mcp.http import answer_untrusted
 from query.server.openapi import llms_text, openapi_document
 from query.server.page_form import FormReader
 from query.server.refusals import RefusalLog
@@ -59,6 +61,9 @@ def make_app(service: QueryService, refusals: RefusalLog) -> QuartTrio:
     add("GET", "/llms.txt", views.llms)
     add("GET", "/p/{project}", views.sign_in)
     add("POST", "/p/{project}", views.page)
+    add("POST", "/mcp", views.mcp)
+    add("GET", "/mcp", views.mcp_session)
+    add("DELETE", "/mcp", views.mcp_session)
     app.register_error_handler(HTTPException, views.failed)
     return app
 
@@ -84,6 +89,18 @@ class _Views:
         if not isinstance(outcome, Answered):
             return self._respond(outcome)
         return _response(200, llms_text(outcome.body, outcome.scopes), "text/plain; charset=utf-8")
+
+    async def mcp(self) -> Response:
+        body, headers = await _body(), {name.lower(): value for name, value in request.headers.items()}
+        reply = await answer_untrusted(self._service, _client(body), headers, body)
+        if not isinstance(reply, tuple):
+            return self._respond(reply)
+        return _response(reply[0], b"" if reply[1] is None else _json(reply[1]), "application/json")
+
+    async def mcp_session(self) -> Response:
+        """Tell a client with a valid token that there are no streams or sessions; it would take a 404 for a lost session."""
+        permit = await self._service.admit_untrusted(_client(), None, "mcp")
+        return _problem(405, "MCP is served by POST only", {"allow": "POST"}) if isinstance(permit, Permit) else self._respond(permit)
 
     async def sign_in(self, project: str) -> Response:
         return await self._refuse() if _client().refusal else _html(200, page.SIGN_IN)
@@ -115,7 +132,7 @@ class _Views:
 
     def _respond(self, outcome: Outcome) -> Response:
         if isinstance(outcome, Answered):
-            return _response(200, msgspec.json.encode(outcome.body), "application/json")
+            return _response(200, _json(outcome.body), "application/json")
         if isinstance(outcome, TryLater):
             return _problem(429, _wait_text(outcome), {"retry-after": str(outcome.retry_after_s)})
         if isinstance(outcome, InvalidQuestion):
@@ -171,7 +188,15 @@ def _wait_text(outcome: TryLater) -> str:
 def _problem(status: int, detail: str, headers: dict[str, str] | None = None) -> Response:
     """Create an error response as in RFC 9457."""
     problem = {"type": "about:blank", "title": HTTPStatus(status).phrase, "status": status, "detail": detail}
-    return _response(status, msgspec.json.encode(problem), "application/problem+json", headers)
+    return _response(status, _json(problem), "application/problem+json", headers)
+
+
+def _json(value: dict[str, Any]) -> bytes:
+    try:
+        return msgspec.json.encode(value)
+    except UnicodeEncodeError:
+        # A lone surrogate, which a reply may repeat from its request, can only be written as an escape.
+        return json.dumps(value).encode()
 
 
 def _html(status: int, text: str, headers: dict[str, str] | None = None) -> Response:

@@ -49,16 +49,16 @@ def run_serve(index_dir: Path, grants_path: Path, options: EndpointOptions, *, o
         index_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
         raise OurFault(f"the folder {index_dir} cannot be created: {error.strerror}", hint="check its parent folder's permissions") from error
-    with open_endpoint(options, grants_path.parent) as endpoint, closing(Register(grants_path)) as meter:
+    with open_endpoint(options, grants_path.parent) as endpoint, closing(Register(grants_path, serving=True)) as register:
         write_address(grants_path.parent, endpoint.public)
         files = [grants_path.with_name(grants_path.name + ending) for ending in ("", "-wal", "-shm")]
         for warning in filter(None, [*endpoint.warnings, lock_up([index_dir], files)]):
             print(f"hivemesh: {warning}", file=sys.stderr)
-        with closing(QueryService(meter, index_dir, read_clock)) as service:
-            trio.run(_serve, endpoint, service, on_ready)
+        with closing(QueryService(register, index_dir, read_clock)) as service:
+            trio.run(_serve, endpoint, register, service, on_ready)
 
 
-async def _serve(endpoint: Endpoint, service: QueryService, on_ready: Callable[[Endpoint], None]) -> None:
+async def _serve(endpoint: Endpoint, register: Register, service: QueryService, on_ready: Callable[[Endpoint], None]) -> None:
     """Accept connections until a signal arrives, then let running requests finish."""
     refusals = RefusalLog()
     server = Connections(make_app(service, refusals), endpoint.hosts, refusals, endpoint.tls)
@@ -66,6 +66,7 @@ async def _serve(endpoint: Endpoint, service: QueryService, on_ready: Callable[[
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with trio.open_nursery() as connections, trio.open_nursery() as accepting:
             accepting.start_soon(partial(trio.serve_listeners, server.handle, [listener], handler_nursery=connections))
+            accepting.start_soon(register.run_upkeep)
             on_ready(endpoint)
             async for _ in signals:
                 break

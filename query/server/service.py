@@ -95,14 +95,14 @@ class QueryService:
     """Answers outsiders' requests.
 
     Args:
-        meter: The grants database.
+        register: The grants database.
         index_dir: Folder of the index files; a replaced file is used from the next request on.
         clock: Reads the time.
         reranker: Second stage of each search, if any.
     """
 
-    def __init__(self, meter: Register, index_dir: Path, clock: Callable[[], Now], reranker: Reranker | None = None) -> None:
-        self._meter = meter
+    def __init__(self, register: Register, index_dir: Path, clock: Callable[[], Now], reranker: Reranker | None = None) -> None:
+        self._register = register
         self._indexes = Indexes(index_dir, reranker)
         self._clock = clock
         self._slots = trio.CapacityLimiter(SEARCHES_MAX)
@@ -150,24 +150,28 @@ class QueryService:
             if operation.read is None:
                 operation.check(arguments)
                 return Answered(describe_grant(permit), permit.scopes)
-            caller = Caller(bytes_max, permit, self._meter.cursor_mac, began_s)
+            caller = Caller(bytes_max, permit, self._register.cursor_mac, began_s)
             body = await self._read(permit.grant, partial(self._indexes.run_untrusted, permit.project, name, arguments, caller))
         except (BadQuestion, ReadTooLong) as error:
             return InvalidQuestion(error.message)
         except MeshError as error:
             return NotFound(None if isinstance(error, NotIndexed) else error, is_proven=True)
-        return TryLater(1) if body is None else Answered(body, permit.scopes)
+        if body is None:
+            return TryLater(1)
+        quotes = [body["span"]] if name == "span" else body["spans"] if name == "doc" else body.get("answers", ())
+        self._register.note_answer(permit, body["index_commit"], [quote["id"] for quote in quotes], (time.monotonic() - began_s) * 1000)
+        return Answered(body, permit.scopes)
 
     async def _authorise(self, attempt: AccessAttempt) -> Permit | NotFound | TryLater:
         try:
-            verdict = await self._meter.authorise_and_charge_untrusted(attempt, self._clock())
+            verdict = await self._register.authorise_and_charge_untrusted(attempt, self._clock())
         except MeshError as error:
             return NotFound(error)
         if isinstance(verdict, Permit):
             return verdict
         if verdict.retry_after_s is None:
             return NotFound(reason=attempt.refusal or (verdict.reason if attempt.token else "no_token"))
-        period = "today" if verdict.reason == "budget" else "this minute"
+        period = "today" if verdict.reason.endswith("budget") else "this minute"
         return TryLater(verdict.retry_after_s, f"this token has used up its requests for {period}")
 
     async def _read(self, grant: bytes, work: Callable[[], Result]) -> Result | None:

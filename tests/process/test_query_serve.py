@@ -335,7 +335,7 @@ def test_charges_survive_a_kill(tmp_path, repository):
         server.process.kill()
         server.process.wait()
         assert server.register.list()[0].budget.used == 5
-        assert server.register.audit_break() is None
+        assert server.register.verify_audit(read_clock()).broken_at is None
 
 
 def test_a_taken_port_is_said_so(tmp_path, server):

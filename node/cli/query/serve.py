@@ -30,20 +30,24 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def _serve(arguments: argparse.Namespace, console: Console) -> int:
+    from node.cli.query.local_grants import apply_revocation_file
     from node.config.file import read_keys
     from node.config.setting import check_value
     from node.config.settings import setting_of
+    from query.indexing.head import renew_stamps
     from query.server.endpoint import EndpointOptions
     from query.server.serve import run_serve
 
     make_home(console.home)
     refuse_restored(console.home.mark_file, console.home.grants_db)
+    apply_revocation_file(console)
     setting = setting_of("query.allowed_hosts")
     hosts = check_value(setting, read_keys(console.home.config_file).get(setting.key, setting.default))
     assert isinstance(hosts, list)
     options = EndpointOptions(
         arguments.listen, arguments.host_name, [*hosts, *arguments.allowed_host], arguments.tls, arguments.tls_cert, arguments.tls_key
     )
+    renew_stamps(console.home.index_dir)
     run_serve(console.home.index_dir, console.home.grants_db, options, on_ready=lambda endpoint: _show_address(console, endpoint))
     return 0
 

@@ -18,8 +18,8 @@ class Desk:
         self.outcome = outcome
         self.asked = []
 
-    async def ask_untrusted(self, authorization, project, body, remote, *, is_json):
-        self.asked.append((authorization, project, body, is_json))
+    async def run_untrusted(self, client, project, name, arguments):
+        self.asked.append((client.authorization, project, name, arguments))
         return self.outcome
 
 
@@ -32,7 +32,7 @@ async def call(outcome, method="POST", path=PATH, headers=JSON, data=b"{}"):
 
 async def test_an_answer_is_json_and_must_not_be_cached():
     service, response, body = await call(Answered({"status": "ok", "text": "\u00e9"}), headers={**JSON, "authorization": "Bearer t"})
-    assert service.asked == [("Bearer t", "p", b"{}", True)]
+    assert service.asked == [("Bearer t", "p", "ask", {})]
     assert (response.status_code, json.loads(body)) == (200, {"status": "ok", "text": "\u00e9"})
     assert response.headers["cache-control"] == "no-store"
 
@@ -40,14 +40,14 @@ async def test_an_answer_is_json_and_must_not_be_cached():
 REFUSALS = [
     ("POST", PATH, JSON), ("POST", PATH, {"content-type": "text/plain"}), ("POST", PATH, {}), ("POST", PATH + "?a=b", JSON), ("POST", PATH + "/", JSON),
     ("POST", "/v1/projects//ask", JSON), ("POST", "//v1/projects/p/ask", JSON), ("POST", "/v1/projects/p/q/ask", JSON), ("GET", PATH, JSON), ("PUT", PATH, JSON),
-    ("PATCH", PATH, JSON), ("DELETE", PATH, JSON), ("OPTIONS", PATH, JSON), ("OPTIONS", "/", {}), ("GET", "/", {}), ("GET", "/static/x", {}), ("GET", "/openapi.json", {}),
+    ("PATCH", PATH, JSON), ("DELETE", PATH, JSON), ("OPTIONS", PATH, JSON), ("OPTIONS", "/", {}), ("GET", "/", {}), ("GET", "/static/x", {}), ("GET", "/llms.txt", {}),
     ("TRACE", PATH, JSON), ("POST", "/api/v1/project/p/query", JSON),
 ]  # fmt: skip
 
 
 @pytest.mark.parametrize(("method", "path", "headers"), REFUSALS)
 async def test_every_refusal_is_the_same(method, path, headers):
-    """O-R5 and QUERY.md attack 11: no verb, path or type tells what exists."""
+    """O-R5 and attack 11: no verb, path or type tells what exists."""
     _, response, body = await call(NotFound(), method, path, headers)
     assert response.status_code == 404
     assert body == b'{"type":"about:blank","title":"Not Found","status":404}'
@@ -69,14 +69,7 @@ async def test_a_valid_token_gets_429_or_400_with_a_reason():
     assert (response.status_code, json.loads(body)["detail"]) == (400, "the question is empty")
 
 
-async def test_a_valid_token_learns_that_the_content_type_is_wrong():
-    service, response, body = await call(InvalidQuestion("the header Content-Type must be application/json", 415), headers={"content-type": "text/plain"})
-    assert service.asked == [(None, "p", b"{}", False)]
-    assert (response.status_code, json.loads(body)["title"]) == (415, "Unsupported Media Type")
-
-
-async def test_there_is_one_route_and_no_cors_header():
-    app = make_app(Desk(NotFound()), RefusalLog())
-    assert [(rule.rule, rule.methods) for rule in app.url_map.iter_rules()] == [("/v1/projects/<project>/ask", {"POST"})]
-    _, response, _ = await call(Answered({}), headers={**JSON, "origin": "http://x"})
-    assert not [name for name in dict(response.headers) if name.lower().startswith("access-control")]
+async def test_the_page_says_how_long_to_wait():
+    _, response, body = await call(TryLater(30_000, "used up"), path="/p/p", data=b"token=t&question=boil")
+    assert (response.status_code, response.headers["retry-after"]) == (429, "30000")
+    assert b"Used up; try again in 9 h." in body

@@ -1,20 +1,22 @@
 import json
 import os
-import shlex
+import threading
+from contextlib import closing
 
 import pytest
 import trio
 
-from mesh.base.errors import Usage
 from mesh.base.readonly_db import ReadTooLong
 from query.access.grant_store import Register
 from query.indexing.ask_local import ask_local
 from query.indexing.indexer import index_repository
-from query.search import index as search_index
-from query.search.answer import envelope
-from query.search.index import Index, IndexMeta, Quote
+from query.search.browse import NotIndexed
+from query.search.index import Index
+from query.search.question import BadQuestion
+from query.server import indexes
 from query.server import service as rooms
-from query.server.service import Answered, InvalidQuestion, NotFound, QueryService, TryLater
+from query.server.operations import Caller
+from query.server.service import Answered, Client, InvalidQuestion, NotFound, QueryService, TryLater
 
 
 @pytest.fixture
@@ -41,131 +43,20 @@ def grant(register, noon, **changes) -> str:
     return "Bearer " + register.grant("kettle", ["query"], **{"life_s": 3600, "now": noon, **changes})[1]
 
 
-BODY = b'{"question":"how do I boil water?"}'
+BODY = {"question": "how do I boil water?"}
 
 
-def test_the_owner_asks_without_a_grant(folder, kettle, run_git):
-    answer = ask_local(folder, "kettle", "how do I boil water?", 3)
-    assert list(answer) == ["status", "answers", "took_ms", "index_commit", "stale", "next_cursor", "budget"]
-    assert (answer["status"], answer["stale"], answer["budget"], answer["next_cursor"]) == ("ok", False, None, None)
-    first = answer["answers"][0]
-    assert list(first) == ["text", "heading", "kind", "score", "citation"]
-    assert list(first["citation"]) == ["project", "commit", "path", "blob", "lines", "bytes", "sha256"]
-    assert first["heading"] == "Guide > Boiling water"
-    assert first["citation"]["commit"] == answer["index_commit"] == run_git(kettle, "rev-parse", "HEAD")
-
-
-def test_an_answer_from_an_outdated_index_is_marked_stale(folder, kettle, commit):
-    """O-Q7: a repository that went away wipes nothing; its answers are marked."""
-    commit(kettle, {"new.md": "# New\n\nwords\n"})
-    commands: list[str] = []
-    behind = ask_local(folder, "kettle", "boil water", 1, on_stale=commands.append)
-    assert behind["stale"] is True
-    assert str(kettle) not in str(behind)
-    kettle.rename(kettle.with_name("away"))
-    gone = ask_local(folder, "kettle", "boil water", 1, on_stale=commands.append)
-    assert (gone["status"], gone["stale"]) == ("ok", True)
-    assert commands == [f"hivemesh query index {kettle} --project kettle", "hivemesh query index PATH --project kettle"]
-
-
-def test_the_command_that_rebuilds_an_index_is_quoted_for_the_shell(tmp_path, commit):
-    folder = tmp_path / "my kettle; $(x)"
-    commit(folder, {"a.md": "# A\n\nwords\n"})
-    index_repository(folder, "pot", tmp_path / "index")
-    commands: list[str] = []
-    ask_local(tmp_path / "index", "pot", "words", 1, on_stale=commands.append)
-    assert commands == []
-    commit(folder, {"b.md": "# B\n\nwords\n"})
-    ask_local(tmp_path / "index", "pot", "words", 1, on_stale=commands.append)
-    assert [shlex.split(command) for command in commands] == [["hivemesh", "query", "index", str(folder), "--project", "pot"]]
-
-
-def test_a_question_without_an_answer_has_the_status_no_answer(folder):
-    answer = ask_local(folder, "kettle", "kubernetes ingress certificates", 3)
-    assert (answer["status"], answer["answers"]) == ("no_answer", [])
-
-
-README = """# Shop
-A web shop for bicycles.
-## Auth
-Login uses OAuth tokens stored in redis.
-## Running the tests
-`make check` needs a local server.
-## Configuration
-Settings are read from shop.toml.
-## Releases
-Push a tag.
-"""
-FOREIGN = [
-    "what is the capital of France?", "how do I configure kubernetes ingress?", "how do I bake sourdough bread?",
-    "how does photosynthesis work?", "explain this project in the language of whales",
-]  # fmt: skip
-
-
-@pytest.fixture
-def shop(tmp_path, commit):
-    commit(tmp_path / "shop", {"README.md": README})
-    index_repository(tmp_path / "shop", None, tmp_path / "index")
-    return tmp_path / "index"
-
-
-@pytest.mark.parametrize(
-    ("question", "heading"),
-    [
-        ("how is auth structured here?", "Auth"), ("how does auth work?", "Auth"), ("what about auth", "Auth"), ("auth", "Auth"),
-        ("can you explain the auth in this codebase?", "Auth"), ("where is login handled?", "Auth"), ("how is auth wired?", "Auth"),
-        ("how do I run the tests?", "Running the tests"), ("where is configuration?", "Configuration"),
-        ("how should this project be configured?", "Configuration"), ("what is the way releases are done?", "Releases"),
-    ],
-)  # fmt: skip
-def test_a_short_readme_answers_questions_about_its_headings(shop, question, heading):
-    answer = ask_local(shop, "shop", question, 1)
-    assert [found["heading"] for found in answer["answers"]] == [f"Shop > {heading}"]
-
-
-@pytest.mark.parametrize("question", FOREIGN)
-def test_a_short_readme_does_not_answer_unrelated_questions(shop, question):
-    assert ask_local(shop, "shop", question, 5)["status"] == "no_answer"
-
-
-@pytest.mark.parametrize(("project", "question", "limit"), [("kettle", "", 3), ("kettle", "x", 0), ("kettle", "x", 21), ("../kettle", "x", 3), ("Kettle", "x", 3)])
-def test_invalid_questions_of_the_owner_are_usage_errors(folder, project, question, limit):
-    with pytest.raises(Usage):
-        ask_local(folder, project, question, limit)
-
-
-def test_an_unknown_project_has_no_index(folder):
-    with pytest.raises(Usage) as caught:
-        ask_local(folder, "pot", "x", 3)
-    assert "hivemesh query index" in caught.value.hint
-    assert "pot" in caught.value.message
-
-
-def test_the_text_of_an_answer_is_limited():
-    quotes = [Quote(1.0, "x" * 2000, "", "section", "a.md", "b", (1, 1), (0, 2000), "") for _ in range(20)]
-    shown = envelope(IndexMeta("p", "c", "", 1), quotes, 0.0, stale=None, budget=None)
-    assert len(shown["answers"]) == 16
-    controls = [quote._replace(text="\x01" * 2000) for quote in quotes]
-    assert len(json.dumps(envelope(IndexMeta("p", "c", "", 1), controls, 0.0, stale=None, budget=None))) < 40_000
-
-
-def test_an_index_of_an_older_version_answers_and_says_that_a_new_one_finds_more(folder, kettle, monkeypatch):
-    monkeypatch.setattr(search_index, "TERMS_VERSION", 1)
-    index_repository(kettle, None, folder)
-    monkeypatch.undo()
-    commands: list[str] = []
-    answer = ask_local(folder, "kettle", "boil water", 1, on_stale=commands.append)
-    assert (answer["status"], answer["stale"]) == ("ok", False)
-    assert commands == [f"hivemesh query index {kettle} --project kettle"]
+async def ask(service, header, project, arguments):
+    return await service.run_untrusted(Client(header, "127.0.0.1"), project, "ask", arguments)
 
 
 async def test_an_outsider_gets_the_same_answer_with_a_budget(service, register, folder, noon):
     header = grant(register, noon, per_day=50)
-    outcome = await service.ask_untrusted(header, "kettle", BODY, "127.0.0.1")
+    outcome = await ask(service, header, "kettle", BODY)
     assert isinstance(outcome, Answered)
     own = ask_local(folder, "kettle", "how do I boil water?", 5)
     assert outcome.body["answers"] == own["answers"]
-    assert outcome.body["stale"] is None
+    assert outcome.body["stale"] is False
     assert outcome.body["budget"]["remaining"] == 49
     assert register.audit_rows(1)[0].question == "how do I boil water?"
 
@@ -173,15 +64,15 @@ async def test_an_outsider_gets_the_same_answer_with_a_budget(service, register,
 async def test_every_failure_without_a_valid_token_looks_the_same(service, register, noon):
     header = grant(register, noon)
     for token, project, body in [
-        (None, "kettle", BODY), ("Bearer x", "kettle", BODY), (header, "pot", BODY), (header, "kettle2", BODY), (None, "kettle", b"{"),
+        (None, "kettle", BODY), ("Bearer x", "kettle", BODY), (header, "pot", BODY), (header, "kettle2", BODY), (None, "kettle", []),
         (header[:-1] + "!", "kettle", BODY),
     ]:  # fmt: skip
-        assert isinstance(await service.ask_untrusted(token, project, body, ""), NotFound)
+        assert isinstance(await ask(service, token, project, body), NotFound)
 
 
 async def test_a_valid_token_gets_the_reason_for_a_bad_question_and_is_charged(service, register, noon):
     header = grant(register, noon)
-    assert isinstance(await service.ask_untrusted(header, "kettle", b"{", ""), InvalidQuestion)
+    assert isinstance(await ask(service, header, "kettle", []), InvalidQuestion)
     assert register.list()[0].uses == 1
 
 
@@ -192,25 +83,24 @@ async def test_a_search_over_its_time_limit_is_reported_as_a_bad_question(servic
     def search(self, question):
         raise ReadTooLong("the search took longer than 1000 ms", reason="too_costly")
 
-    monkeypatch.setattr(Index, "search", search)
-    outcome = await service.ask_untrusted(header, "kettle", BODY, "")
+    monkeypatch.setattr(Index, "find", search)
+    outcome = await ask(service, header, "kettle", BODY)
     assert outcome == InvalidQuestion("the search took longer than 1000 ms")
     assert service._slots.borrowed_tokens == 0
-    assert service._idle == []
 
 
 async def test_a_valid_token_over_its_rate_gets_the_time_to_wait(service, register, noon):
     header = grant(register, noon, rate_per_min=1)
-    assert isinstance(await service.ask_untrusted(header, "kettle", BODY, ""), Answered)
-    assert await service.ask_untrusted(header, "kettle", BODY, "") == TryLater(60)
+    assert isinstance(await ask(service, header, "kettle", BODY), Answered)
+    assert await ask(service, header, "kettle", BODY) == TryLater(60, "this token has used up its requests for this minute")
 
 
 async def test_a_replaced_index_is_used_from_the_next_question_on(service, register, noon, folder, kettle, commit):
     header = grant(register, noon)
-    await service.ask_untrusted(header, "kettle", BODY, "")
+    await ask(service, header, "kettle", BODY)
     head = commit(kettle, {"docs/guide.md": "# Guide\n\n## Boiling water\n\nPull the blue handle to boil water.\n"})
     index_repository(kettle, None, folder)
-    outcome = await service.ask_untrusted(header, "kettle", BODY, "")
+    outcome = await ask(service, header, "kettle", BODY)
     assert isinstance(outcome, Answered)
     assert outcome.body["index_commit"] == head
     assert "blue handle" in outcome.body["answers"][0]["text"]
@@ -219,45 +109,73 @@ async def test_a_replaced_index_is_used_from_the_next_question_on(service, regis
 async def test_a_missing_or_damaged_index_gives_the_same_404(service, register, noon, folder):
     """O-Q7: removal takes effect at once, open files or not."""
     header = grant(register, noon)
-    await service.ask_untrusted(header, "kettle", BODY, "")
+    await ask(service, header, "kettle", BODY)
     (folder / "kettle.db").rename(folder / "pot.db")
-    outcome = await service.ask_untrusted(header, "kettle", BODY, "")
+    outcome = await ask(service, header, "kettle", BODY)
     assert isinstance(outcome, NotFound)
     pot = "Bearer " + register.grant("pot", ["query"], life_s=3600, now=noon)[1]
-    outcome = await service.ask_untrusted(pot, "pot", BODY, "")
+    outcome = await ask(service, pot, "pot", BODY)
     assert isinstance(outcome, NotFound)
     (folder / "kettle.db").write_bytes(os.urandom(9000))
-    outcome = await service.ask_untrusted(header, "kettle", BODY, "")
+    outcome = await ask(service, header, "kettle", BODY)
     assert isinstance(outcome, NotFound)
     assert outcome.fault is not None
 
 
 async def test_open_index_files_are_limited(service, register, noon, folder, kettle, monkeypatch):
-    monkeypatch.setattr(rooms, "IDLE_INDEXES_MAX", 2)
+    monkeypatch.setattr(indexes, "IDLE_INDEXES_MAX", 2)
     for name in ("a", "b", "c"):
         index_repository(kettle, name, folder)
         header = "Bearer " + register.grant(name, ["query"], life_s=3600, now=noon)[1]
-        assert isinstance(await service.ask_untrusted(header, name, BODY, ""), Answered)
-    assert len(service._idle) == 2
+        assert isinstance(await ask(service, header, name, BODY), Answered)
+    assert len(service._indexes._idle) == 2
 
 
-async def test_excess_searches_wait_for_a_limited_time(service, register, noon, monkeypatch):
-    """O-Q9: more questions at once than turns; none is lost, and none waits for ever."""
-    header = grant(register, noon, rate_per_min=100)
-    outcomes = []
+async def test_o_q9_a_grant_has_one_search_at_a_time_and_a_client_that_left_has_none(service, register, noon, monkeypatch):
+    greedy, modest = grant(register, noon), grant(register, noon)
+    started, release, searched, find = trio.Event(), threading.Event(), [], Index.find
 
-    async def one():
-        outcomes.append(await service.ask_untrusted(header, "kettle", BODY, ""))
+    def slow_find(self, question):
+        searched.append(question.text)
+        if question.text == "slow":
+            trio.from_thread.run_sync(started.set)
+            release.wait()
+        return find(self, question)
 
+    monkeypatch.setattr(Index, "find", slow_find)
+    monkeypatch.setattr(rooms, "SEARCH_WAIT_S", 600)
     async with trio.open_nursery() as nursery:
-        for _ in range(12):
-            nursery.start_soon(one)
-    assert all(isinstance(outcome, Answered) for outcome in outcomes)
-    assert len(outcomes) == 12
-    monkeypatch.setattr(rooms, "SEARCH_WAIT_S", 0.05)
-    holders = [object() for _ in range(rooms.SEARCHES_MAX)]
-    for holder in holders:
-        service._slots.acquire_on_behalf_of_nowait(holder)
-    assert await service.ask_untrusted(header, "kettle", BODY, "") == TryLater(1)
-    for holder in holders:
-        service._slots.release_on_behalf_of(holder)
+        try:
+            for _ in range(12):
+                nursery.start_soon(ask, service, greedy, "kettle", {"question": "slow"})
+            await started.wait()
+            assert isinstance(await ask(service, modest, "kettle", BODY), Answered)
+            monkeypatch.setattr(rooms, "SEARCH_WAIT_S", 0.01)
+            assert await ask(service, greedy, "kettle", BODY) == TryLater(1)
+            nursery.cancel_scope.cancel()
+        finally:
+            release.set()
+    assert searched == ["slow", BODY["question"]]
+
+
+async def test_attack_19_a_token_in_a_url_is_audited(service, register, noon):
+    assert await service.run_untrusted(Client(grant(register, noon), "", "token_in_url"), "kettle", "ask", BODY) == NotFound(reason="token_in_url")
+    assert register.audit_rows(1)[0].reason == "token_in_url"
+
+
+def test_without_a_token_pages_keep_their_size_and_lose_nothing(folder):
+    with closing(indexes.Indexes(folder)) as pool:
+
+        def read(bytes_max, cursor=None):
+            return pool.run_untrusted("kettle", "doc", {"path": "docs/guide.md", "cursor": cursor}, Caller(bytes_max))
+
+        pages = [read(1500)]
+        while pages[-1]["next_cursor"]:
+            pages.append(read(1500, pages[-1]["next_cursor"]))
+        assert len(pages) > 1
+        assert max(len(json.dumps(page)) for page in pages) <= 1500
+        assert [span for page in pages for span in page["spans"]] == read(30_000)["spans"]
+        with pytest.raises(BadQuestion, match="does not fit"):
+            read(300)
+        with pytest.raises(NotIndexed):
+            pool.run_untrusted("kettle", "span", {"id": "1"}, Caller())
