@@ -14,7 +14,7 @@ from typing import Any
 
 import trio
 
-from mesh.base.clock import Now, parse_duration_s, read_clock, rfc3339, version_ms
+from mesh.base.clock import Now, parse_duration_s, read_clock, rfc3339
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import GrantId, NodeId, base32, project_name
@@ -28,7 +28,6 @@ from query.access.grant_store import Register
 from query.access.grants import GrantName, GrantRow, find_grant
 from query.access.messages import (
     CONTENT_BYTES_MAX,
-    KIND_AUDIT_HEAD,
     PER_DAY_MAX,
     RATE_PER_MIN_MAX,
     Ending,
@@ -38,7 +37,7 @@ from query.access.messages import (
     ending_from_untrusted,
 )
 from query.access.revocation_file import FILE_NAME, merge_revocation_file
-from query.access.token import DAY_MS, SCOPE_QUERY, expiry_from
+from query.access.token import SCOPE_QUERY, expiry_from
 from query.server.client_commands import URL_DEFAULT, client_commands, url_from, with_address
 
 TEXT_BYTES_MAX = 512
@@ -48,7 +47,7 @@ RETRY_S = 10.0
 LOST_SHOWN_MAX = 5
 """Lost grants that the warning in `status` names."""
 PUBLISH_S = 60.0
-"""Longest time until grants that could not be published are published again, and until the audit log's head is."""
+"""Longest time until grants that could not be published are published again."""
 
 log = logging.getLogger(__name__)
 
@@ -264,37 +263,18 @@ class AccessHandlers:
         await self.register.mark_published([row.grant for row in granted], [end.grant for end in revoked])
 
     async def run_revocations(self) -> None:
-        """Apply received revocations of this machine's grants and anchor the audit log in the mesh, until cancelled."""
-        changes = self.replica.changes({GRANT_REVOCATION, KIND_AUDIT_HEAD})
-        # The first head waits, so that after a restore the one that other machines have kept can come back.
-        head_due_s = trio.current_time() + PUBLISH_S
+        """Apply received revocations of this machine's grants, until cancelled."""
+        changes = self.replica.changes({GRANT_REVOCATION})
         while True:
             pause_s = PUBLISH_S
             try:
                 await self.apply()
-                if is_due := trio.current_time() >= head_due_s:
-                    head_due_s = trio.current_time() + PUBLISH_S
-                await self.anchor_audit(is_due=is_due)
             except MeshError as fault:
-                log.error("revocations could not be applied, or the audit log not anchored: %s", fault.message)
+                log.error("revocations could not be applied: %s", fault.message)
                 pause_s = RETRY_S
             await self._publish_now()
             with trio.move_on_after(pause_s):
                 await changes.receive()
-
-    async def anchor_audit(self, *, is_due: bool) -> None:
-        """Check the audit log against the head in this machine's signed record, which the server cannot write, and renew the record.
-
-        Args:
-            is_due: Publish a new head even if the log has not been cut.
-        """
-        now, before = read_clock(), self.register.audit_head()
-        kept = next((entry for entry in self.replica.entries(KIND_AUDIT_HEAD) if self._is_mine(entry)), None)
-        if kept and kept.body == (before or "").encode() and now.wall_ms - version_ms(kept.version) < DAY_MS:
-            return
-        is_cut = kept is not None and self.register.require_head(kept.body, "the mesh", now) is False
-        if (is_due or is_cut) and (head := self.register.audit_head()):
-            await self.replica.publish(KIND_AUDIT_HEAD, b"", head.encode())
 
     async def apply(self) -> None:
         """Apply the mesh's revocations of this machine's grants, and its own revocations and rotations that a restored database lacks."""
