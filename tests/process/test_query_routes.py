@@ -117,7 +117,7 @@ def detail(response, status: int = 400) -> str:
 
 
 def foreign_opens(server) -> list[str]:
-    allowed = [path.resolve() for path in (server.home / "index", ROOT / "query", ROOT / "mesh", Path(sys.prefix), Path(sys.base_prefix))]
+    allowed = [path.resolve() for path in (server.home / "index", server.home / "grants.db-wal", ROOT / "query", ROOT / "mesh", Path(sys.prefix), Path(sys.base_prefix))]
     allowed += [Path(sys.pycache_prefix).resolve()] if sys.pycache_prefix else []
     events = set((server.home / "opened").read_text().splitlines())
     named = [event for event in events if not re.fullmatch(r"open \d+", event) and event != f"os.listdir {ROOT}"]
@@ -335,7 +335,7 @@ def test_attack_22_26_the_page_escapes_all_text_and_its_ticket_ends_with_the_gra
     assert server.exchange(request("", "/p/kettle", urlencode({"ticket": ticket}).encode())) == REFUSAL
 
 
-def test_the_server_opens_only_indexes_and_modules(server, send, token):
+def test_the_server_opens_only_indexes_grants_and_modules(server, send, token):
     for row in TABLE:
         send(row, token)
     assert "index/kettle.db" in (server.home / "opened").read_text()
