@@ -11,7 +11,7 @@ from tree_sitter import Language, Node, Parser
 
 from query.indexing.extract.code.symbols import Unparsable
 
-STEPS_MAX = 15_000
+STEPS_MAX = 6_000
 """Progress reports of the parser for one file, each after 100 operations; bounds the memory of the tree."""
 READS_MAX = 40_000
 """Chunks that the lexer may fetch for one file; bounds input that makes it scan the same text again and again."""

@@ -11,9 +11,16 @@ from collections.abc import Iterator
 from tree_sitter import Node
 
 from query.indexing.extract.code.reader import Declaration, Place, Reader, children_of, end_before
-from query.indexing.extract.code.symbols import Bare, Name
+from query.indexing.extract.code.symbols import Bare, Name, Unparsable
 from query.search.spans import Range
 
+INDENTATIONS_MAX = 250
+"""Different indentations in one file; a file with more is not indexed.
+
+The scanner of tree-sitter-python 0.25 overruns its buffer, and ends the process, from 384 nested blocks on.
+"""
+
+_INDENTATION = re.compile(rb"\n[ \t\f\r]*+(?:\\\r?\n[ \t\f\r]*+)*+")
 _BRANCHES = ("if_statement", "try_statement", "with_statement")
 _CLAUSES = ("elif_clause", "else_clause", "except_clause", "finally_clause")
 _PLAIN_STRING = re.compile(rb"[rRuU]?['\"]")
@@ -31,6 +38,11 @@ class Python(Reader):
     CODE = frozenset({"lambda", "list_comprehension", "set_comprehension", "dictionary_comprehension", "generator_expression"})
     CODE_HINT = re.compile(rb"lambda|for\b")
     INDENTED = True
+
+    def __init__(self, source: bytes) -> None:
+        if source.count(b"\n") > INDENTATIONS_MAX and len(set(_INDENTATION.findall(source))) > INDENTATIONS_MAX:
+            raise Unparsable
+        super().__init__(source)
 
     def overview(self, nodes: list[Node], owner: Node) -> Iterator[tuple[Name, Range]]:
         """List the module's docstring, unless it begins with a licence notice."""
