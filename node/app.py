@@ -67,6 +67,7 @@ from node.api.results import EditGate
 from node.api.rules import RuleHandlers
 from node.api.say import open_say
 from node.api.sessions import SessionHandlers
+from node.api.share import ShareHandlers
 from node.api.tasks import TaskHandlers, busy
 from node.config.addresses import Endpoint
 from node.config.file import Value
@@ -94,6 +95,8 @@ from node.sessions.service import run_sessions
 from node.sessions.sharing.publisher import SessionPublisher
 from node.sessions.transcripts import store as sessions_store
 from node.sessions.watcher import Watcher
+from node.share.client import ShareClient
+from node.share.table import ShareTable
 from node.system.port_owner import port_taken
 from node.tasks.api import Tasks, open_tasks
 from node.tasks.inbox.notify import Notifier
@@ -278,6 +281,7 @@ class _Base:
     overlay: Overlay
     sealer: FleetSealer
     addressed: AddressedSealer
+    shares: ShareTable
 
 
 @asynccontextmanager
@@ -317,7 +321,7 @@ async def open_node(
         place = LocalPresence(live.name, f"hivemesh {VERSION}", boot, reach.addresses, reach.loopback, partial(_load, stores.tasks, live))
         overlay = Overlay(replica, database, place, gatehouse.initiator, read_clock, secrets.token_bytes, links, gatehouse.responder, live.relays, keyring, refusal)
         doors = ListenerHandlers(gatehouse.responder, pairing.is_open, pairing.serve, lambda: reach.host_names, gatehouse.leaving_notice)
-        base = _Base(home, live, stores, identity, replica, overlay, sealer, addressed)
+        base = _Base(home, live, stores, identity, replica, overlay, sealer, addressed, ShareTable(database, replica, sealer, lambda: keeper.restored))
         async with (
             open_journal(stores.journal, read_clock) as journal,
             _maybe_discovery(settings, reach, gatehouse, replica) as discovery,
@@ -333,7 +337,7 @@ async def open_node(
             nursery.start_soon(reach.run_look, overlay.network_changed)
             nursery.start_soon(_run_ending, ending, over)
             access = AccessHandlers(replica, stores.grants)
-            recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(_signed_until, replica, boot, started), access.apply)
+            recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(_signed_until, replica, boot, started), partial(_resume, access, base.shares))
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
             indexes = IndexUpdates(home.index_dir)
@@ -356,6 +360,12 @@ async def open_node(
             yield Inside({**verbs, **sessions.verbs}, sessions.callers, partial(_facts, machines), over)
             overlay.close_nowait("the node is stopping")
             nursery.cancel_scope.cancel()
+
+
+async def _resume(access: AccessHandlers, shares: ShareTable) -> None:
+    """Prepare grants and shares for the end of the suspension after a restore."""
+    await access.apply()
+    await shares.suspend()
 
 
 def _joined(*sources: Callable[[], Sequence[str]]) -> Callable[[], tuple[str, ...]]:
@@ -453,12 +463,14 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
     ):
         nursery.start_soon(run_sessions, watcher, hooks, journal, base.home, read_clock)
         last_look = LastLook(base.stores.mesh, replica, base.sealer)
-        fleet = FleetHandlers(replica, watcher, base.sealer, read_clock, last_look, runs.agent_sessions, lambda: base.live.current.rules)
+        shared = ShareClient(replica, overlay, base.shares.sharing_people)
+        fleet = FleetHandlers(replica, watcher, base.sealer, read_clock, last_look, shared, runs.agent_sessions, lambda: base.live.current.rules)
         shown = SessionHandlers(fleet, Conversations(base.stores.sessions, watcher, redact), overlay, say.delivery)
         hooks.observe(shown.conversations.hook_rows.observe)
         callers = Callers(watcher, replica, runs.task)
+        sharing = ShareHandlers(replica, overlay, base.shares, fleet, journal, base.home.index_dir, callers.task_project)
         knowledge = HiveHandlers(curator, watcher, trio.Lock())
-        for run in (shown.run, callers.run, partial(last_look.run, watcher.list_since)):
+        for run in (shown.run, callers.run, sharing.run, partial(last_look.run, watcher.list_since)):
             nursery.start_soon(run)
         nursery.start_soon(SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
         nursery.start_soon(knowledge.run_learning, watcher.changes())
@@ -476,10 +488,11 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **TaskHandlers(replica, runs, notices, watcher.listed, EditGate(base.home.gate_dir, watcher, journal)).by_name(),
             **inbox.by_name(),
             **EventHandlers(journal, replica).by_name(),
+            **sharing.by_name(),
             **say.by_name(),
             **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
-        yield _Sessions(watcher, callers, verbs, _joined(rules_file.warnings, sender.warnings))
+        yield _Sessions(watcher, callers, verbs, _joined(rules_file.warnings, sender.warnings, sharing.warnings))
         nursery.cancel_scope.cancel()
 
 

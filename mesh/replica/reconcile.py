@@ -228,11 +228,18 @@ class Reconciler:
         self._comparison: _Comparison | None = None
         self._awaited: set[bytes] = set()
         self._in_sync: set[Category] = set()
+        self._grants_compared = False
+        self._grants_awaited: set[bytes] = set()
 
     @property
     def control_settled(self) -> bool:
         """True if the control records are in sync, as far as this side can know."""
         return Category.CONTROL in self._in_sync and not self._awaited
+
+    @property
+    def grants_settled(self) -> bool:
+        """True if grants and revocations were compared on this link, and the missing ones have arrived."""
+        return self._grants_compared and not self._grants_awaited
 
     # Digests ---------------------------------------------------------------------------------------------------
 
@@ -272,6 +279,7 @@ class Reconciler:
         assert isinstance(own, Digests)
         differing = [category for category, mine, theirs in zip(CATEGORIES, own.lanes, message.lanes, strict=False) if mine != theirs]
         self._in_sync = set(CATEGORIES[: len(message.lanes)]).difference(differing)
+        self._grants_compared |= Category.GRANTS in self._in_sync and self._is_open(Category.GRANTS)
         # A store may change between the two digests, so the other side answers every category once that the leading side compares.
         self._differing = differing if self._leads else list(CATEGORIES)
         self._comparison = None
@@ -301,6 +309,7 @@ class Reconciler:
     def _finish(self, category: Category) -> None:
         """End the comparison of a category, which is now in sync."""
         self._in_sync.add(category)
+        self._grants_compared |= category is Category.GRANTS
         self._comparison = None
 
     # Rounds ----------------------------------------------------------------------------------------------------
@@ -411,10 +420,13 @@ class Reconciler:
         """Note that the peer has records which are missing here and are now requested. Until those of the control category arrive, it does not count as in sync."""
         if category is Category.CONTROL and len(self._awaited) < OFFERED_MAX:
             self._awaited.update(names)
+        elif category is Category.GRANTS and len(self._grants_awaited) < OFFERED_MAX:
+            self._grants_awaited.update(names)
 
     def on_arrived(self, name: bytes) -> None:
         """Note that a missing record has arrived, from this peer or another one."""
         self._awaited.discard(name)
+        self._grants_awaited.discard(name)
 
     def on_wanted(self, names: Iterable[bytes]) -> None:
         """Forget refusals of records that the peer requests: it no longer has them, so they must not count as present."""
@@ -430,3 +442,5 @@ class Reconciler:
     def give_up_waiting(self) -> None:
         """Stop waiting for requested records that did not arrive; the next comparison requests them again."""
         self._awaited.clear()
+        self._grants_compared = self.grants_settled
+        self._grants_awaited.clear()

@@ -221,6 +221,11 @@ class PeerSync:
         """The reason why only control records are synced on this link now; empty if all are."""
         return self._reduced() or ("" if self._caught_up else "the machines are still syncing the list of members")
 
+    @property
+    def has_grants(self) -> bool:
+        """True if the peer's grants and revocations are here; ``level`` covers the control records only."""
+        return self._reconciler.grants_settled
+
     def _is_open(self, category: Category) -> bool:
         return category is Category.CONTROL or not self.reduced
 

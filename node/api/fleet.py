@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from itertools import chain
 
 import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import Usage
-from mesh.base.names import base32
+from mesh.base.names import NodeId, base32
+from mesh.base.ports import Member
 from mesh.records.kinds import PRESENCE, SESSION
 from mesh.records.sealing import FleetSealer
 from mesh.replica.replica import Replica
@@ -21,6 +23,7 @@ from node.gate.rules.grammar import parse_rule_untrusted
 from node.sessions.sharing.session_records import fleet_rows, remote_bodies_untrusted
 from node.sessions.status.summary import SessionState
 from node.sessions.watcher import Watcher
+from node.share.client import ShareClient
 
 WATCH_S_MIN = 0.1
 """Shortest time between two events of ``fleet --watch``."""
@@ -29,8 +32,8 @@ WATCH_S_MAX = 5.0
 
 
 def row_for(call: Call, row: FleetRow) -> FleetRow:
-    """Return as much of a row as the caller may read."""
-    return row if call.may_read(row["project"]) else names_and_status(row)
+    """Return as much of a row as the caller may read; no session of another person is of an agent's own project."""
+    return row if call.may_read(None if "shared_by" in row else row["project"]) else names_and_status(row)
 
 
 @dataclass(slots=True)
@@ -38,6 +41,7 @@ class FleetHandlers:
     """Handlers of ``fleet``.
 
     Attributes:
+        shared: Fetches the sessions that other people share.
         at_work: Lists the agents that run tasks here.
         rules: Returns the lines of the setting ``rules``.
     """
@@ -47,6 +51,7 @@ class FleetHandlers:
     sealer: FleetSealer
     read_clock: Callable[[], Now]
     last_look: LastLook
+    shared: ShareClient
     at_work: Callable[[], list[SessionState]] = list
     rules: Callable[[], Iterable[str]] = tuple
 
@@ -60,13 +65,29 @@ class FleetHandlers:
         return [*self.watcher.listed(), *self.at_work()]
 
     async def fleet(self, call: Call) -> object:
-        """List the sessions, once or after each change."""
-        wanted = self._filter(call)
-        if not call.flag("watch"):
-            return self._select(call, wanted)
-        with self.replica.changes({SESSION, PRESENCE}) as changes:
+        """List the sessions, once or after each change; with ``own``, without those that other people share."""
+        wanted, own = self._filter(call), call.flag("own")
+
+        def is_asked(machine: Member) -> bool:
+            return not own and wanted.node in (None, base32(machine.node))
+
+        if call.flag("watch"):
+            try:
+                await self._watch(call, wanted, is_asked)
+            except ExceptionGroup as group:
+                raise group.exceptions[0] from None  # The control socket expects plain errors, such as a closed connection.
+        shared, silent = await self.shared.sessions(is_asked)
+        if silent:
+            names = ", ".join(machine.name for machine in silent)
+            await call.event({"kind": "note", "text": f"no answer from {names}; sessions that are shared from there are missing"})
+        return self._select(call, wanted, shared)
+
+    async def _watch(self, call: Call, wanted: FleetFilter, is_asked: Callable[[Member], bool]) -> None:
+        lists: dict[NodeId, list[FleetRow]] = {}
+        async with trio.open_nursery() as nursery, self.replica.changes({SESSION, PRESENCE}) as changes:
+            nursery.start_soon(self.shared.run_watch, lists, is_asked, lambda: self.replica.wake({SESSION}))
             while True:
-                await call.event({"kind": "fleet", "fleet": self._select(call, wanted)})
+                await call.event({"kind": "fleet", "fleet": self._select(call, wanted, chain(*lists.values()))})
                 await trio.sleep(WATCH_S_MIN)
                 with trio.move_on_after(WATCH_S_MAX):
                     await changes.receive()
@@ -76,10 +97,10 @@ class FleetHandlers:
         await self.last_look.record()
         return {}
 
-    def _select(self, call: Call, wanted: FleetFilter) -> list[FleetRow]:
+    def _select(self, call: Call, wanted: FleetFilter, shared: Iterable[FleetRow]) -> list[FleetRow]:
         """Filter only what the caller may read, so that a filter reveals nothing else."""
         now_ms = self.read_clock().wall_ms
-        readable = (row_for(call, row) for row in self.rows())
+        readable = (row_for(call, row) for row in (*self.rows(), *shared))
         return [row for row in readable if wanted.selects(row, now_ms)]
 
     def _filter(self, call: Call) -> FleetFilter:

@@ -36,6 +36,7 @@ from node.messages.sessions import (
 )
 from node.say.delivery import Delivery
 from node.sessions.conversations import Conversations
+from node.sessions.show.detail import NoSuchSession
 from node.sessions.show.turns import turns_json
 from node.sessions.status.summary import SessionBody, body_untrusted, encode_body, fleet_row
 
@@ -87,8 +88,13 @@ class SessionHandlers:
         await run_answers(self.channels.incoming(range(PURPOSE_SESSION, PURPOSE_SESSION + 1)), self._answer)
 
     async def show(self, call: Call) -> object:
-        """Describe a session: this machine's in full, another machine's as it was published."""
-        target = self._readable(call)
+        """Describe a session: this machine's in full, another machine's as it was published, another person's as it is shared."""
+        try:
+            target = self._readable(call)
+        except NoSuchSession:
+            if (row := await self._shared_row(call)) is None:
+                raise
+            return {"session": row["session"], "agent": row["agent"], "state": row, "recent": None}
         found = await self.conversations.describe(target.agent, target.session) if self._is_here(target) else {}
         return {**found, "session": target.session, "agent": target.agent, "state": target.row}
 
@@ -100,7 +106,12 @@ class SessionHandlers:
 
     async def turns(self, call: Call) -> object:
         """Return the last turns of a session, or of one of its sub-agents."""
-        target = self._readable(call)
+        try:
+            target = self._readable(call)
+        except NoSuchSession:
+            if (row := await self._shared_row(call)) is None:
+                raise
+            raise Refused(f"this session is {row['shared_by']}'s, and a share includes no conversations", reason="shared") from None
         if target.row and target.row["task"]:
             raise Usage("the turns of a delegated agent are the output of its task", hint=f"hivemesh logs {target.row['task'][:12]}")
         subagent = encodable(call.optional_text("subagent", bytes_max=NAME_BYTES_MAX) or "")
@@ -154,6 +165,17 @@ class SessionHandlers:
             return None, ""
         row = fleet_row(body_untrusted(states[0].body), node=key[0], node_name=target.machine.name, heard_ms=0, stale=False, now_ms=0)
         return row, "it has not taken up your message yet" if states[0].message_pending and row["status"] == "your_turn" else ""
+
+    async def _shared_row(self, call: Call) -> FleetRow | None:
+        """Find a session that another person shares. Its id is their choice, so it never competes with the user's own."""
+        prefix = call.text("session")
+        rows = [row for row in (await self.fleet.shared.sessions())[0] if prefix and row["session"].startswith(prefix)]
+        rows = [row for row in rows if row["session"] == prefix] or rows
+        if rows:
+            call.check_read(None, "another person's session")
+        if len({row["session"] for row in rows}) > 1:
+            raise Usage(f"several shared sessions have an id that starts with {prefix[:40]!r}", hint="give more characters of the id")
+        return min(rows, key=lambda row: row["status"] == "ended", default=None)
 
     def _readable(self, call: Call) -> _Target:
         target = self._find(call)

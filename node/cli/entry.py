@@ -64,6 +64,8 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "hive": ("node.hive", "show and delete lessons: what you allowed and denied in sessions"),
     "access": ("query.access", "create, list and revoke tokens for outsiders"),
     "query": ("query.command", "index a project, search it, and answer outsiders"),
+    "share": ("query.share", "let another person see a project's sessions and ask its index"),
+    "unshare": ("query.share", "stop sharing a project"),
     "hook": ("agents.hook", "handle one event of an agent; its hooks call this"),
     "demo": ("node.demo", "show the product in a minute, with three nodes on this machine"),
     "completion": ("completion", "print a completion script for a shell"),

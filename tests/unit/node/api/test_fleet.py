@@ -14,6 +14,7 @@ from mesh.base.errors import Unreachable
 from mesh.replica.kind_watchers import KindWatchers
 from node.api.fleet import FleetHandlers
 from node.api.key_rotation import KeyRotationHandlers
+from node.share.client import ShareClient
 
 
 async def gone(kind: object) -> None:
@@ -25,7 +26,8 @@ CALL: Any = SimpleNamespace(flag=lambda name: True, optional_text=lambda *a, **k
 
 
 def watching_fleet(replica: Any) -> Awaitable[object]:
-    return FleetHandlers(replica, SimpleNamespace(listed=list), Any, read_clock, SimpleNamespace(at_ms=int)).fleet(CALL)  # type: ignore[arg-type]
+    shared = ShareClient(replica, Any, set)  # type: ignore[arg-type]
+    return FleetHandlers(replica, SimpleNamespace(listed=list), Any, read_clock, SimpleNamespace(at_ms=int), shared).fleet(CALL)  # type: ignore[arg-type]
 
 
 def waiting_for_a_key(replica: Any) -> Awaitable[object]:
