@@ -75,6 +75,7 @@ from node.config.live import LiveSettings, machine_name
 from node.config.settings import Settings, load_settings
 from node.control.caller import CallerGuard
 from node.control.server import VerbHandler, open_control_socket, run_control
+from node.daemon.audit_anchor import AuditAnchor
 from node.daemon.credentials import HandshakeFactory
 from node.daemon.databases import open_kept, open_rebuilt
 from node.daemon.index_updates import IndexUpdates
@@ -336,7 +337,7 @@ async def open_node(
             nursery.start_soon(_run_sightings, discovery, gatehouse, overlay)
             nursery.start_soon(reach.run_look, overlay.network_changed)
             nursery.start_soon(_run_ending, ending, over)
-            access = AccessHandlers(replica, stores.grants)
+            access = AccessHandlers(replica, stores.grants, home)
             recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(_signed_until, replica, boot, started), partial(_resume, access, base.shares))
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
@@ -353,6 +354,7 @@ async def open_node(
             membership = MemberHandlers(
                 identity, replica, keyring, overlay, database, runs, read_clock, busy(runs), move, over.set,
             )  # fmt: skip
+            nursery.start_soon(AuditAnchor(replica, stores.grants, sealer).run)
             for run in (machines.forgotten.run, recovery.run, access.run_revocations, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
                 nursery.start_soon(run)
             itself = NodeHandlers(home, machines, sessions.watcher, runs.refresh_sandbox, partial(live.reload, overlay.speak), ending.set)
@@ -541,6 +543,7 @@ def _verbs(
         "connect": machines.connect,
         "access.grant": access.grant,
         "access.list": access.list_grants,
+        "access.rotate": access.rotate,
         "access.revoke": access.revoke,
         "config.set": itself.config_set,
         "config.reload": itself.config_reload,

@@ -114,6 +114,7 @@ LESSON = 48
 ACCEPTANCE = 49
 FORGOTTEN = 50
 LAST_LOOK = 51
+AUDIT_HEAD = 56
 
 _TABLE = (
     KindRule(CERTIFICATE, "certificate", Category.CONTROL, {Role.ADMIN: _ANYONE}, True, None, 4096, 1024),
@@ -146,6 +147,7 @@ _TABLE = (
     # The rules of an unknown kind: versions without this kind must compute the same category and lifetime.
     KindRule(FORGOTTEN, "forgotten", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
     KindRule(LAST_LOOK, "last look", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
+    KindRule(AUDIT_HEAD, "audit head", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
 )
 
 KINDS: dict[int, KindRule] = {rule.number: rule for rule in _TABLE}

@@ -144,4 +144,5 @@ BODIES: dict[int, BodyCheck] = {
     kinds.ACCEPTANCE: _sealed,
     kinds.FORGOTTEN: _forgotten,
     kinds.LAST_LOOK: _sealed,
+    kinds.AUDIT_HEAD: _sealed,
 }

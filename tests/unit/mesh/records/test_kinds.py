@@ -52,18 +52,19 @@ ALLOWED: dict[str, set[tuple[Role, Subject]]] = {
     "lesson": {(M, SELF)},
     "acceptance": {(M, SELF)},
     "forgotten": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
+    "audit head": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "last look": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "unknown": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
 }
 BY_ROOT = {"certificate", "epoch", "expulsion"}
 NUMBERS = {
     "certificate": 1, "epoch": 2, "expulsion": 4, "rotation": 5, "grant": 6, "grant revocation": 7,
-    "copy proof": 8, "fleet epoch": 9, "leaving": 10, "succession": 11, "presence": 16, "session": 32, "waiting": 33, "lesson": 48, "acceptance": 49, "forgotten": 50, "last look": 51, "unknown": 999,
+    "copy proof": 8, "fleet epoch": 9, "leaving": 10, "succession": 11, "presence": 16, "session": 32, "waiting": 33, "lesson": 48, "acceptance": 49, "forgotten": 50, "last look": 51, "audit head": 56, "unknown": 999,
 }  # fmt: skip
 CATEGORIES = {
     Category.CONTROL: {"certificate", "epoch", "expulsion", "rotation", "copy proof", "fleet epoch", "leaving", "succession"},
     Category.GRANTS: {"grant", "grant revocation"},
-    Category.HIVE: {"lesson", "acceptance", "forgotten", "last look", "unknown"},
+    Category.HIVE: {"lesson", "acceptance", "forgotten", "last look", "audit head", "unknown"},
     Category.PRESENCE: {"presence"},
     Category.INVENTORY: {"session", "waiting"},
 }
@@ -115,9 +116,9 @@ def test_a_terminal_kind_never_ends_by_its_authors_clock():
 
 def test_unknown_kinds_share_one_strict_rule_and_are_never_control_records():
     """SECURITY 16."""
-    for number in (0, 14, 15, 17, 50, 51, 999, 65535):
+    for number in (0, 14, 15, 17, 50, 51, 56, 999, 65535):
         rule = rule_of(number)
-        assert rule.name == {50: "forgotten", 51: "last look"}.get(number, "unknown"), "older versions do not know these, and must agree on their rules"
+        assert rule.name == {50: "forgotten", 51: "last look", 56: "audit head"}.get(number, "unknown"), "older versions do not know these, and must agree on their rules"
         assert (rule.category, rule.quota, rule.body_bytes_max) == (Category.HIVE, 64, 512)
         assert rule.life_ms == 7 * DAY_MS
         assert not rule.root

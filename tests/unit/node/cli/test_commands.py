@@ -289,7 +289,7 @@ def test_a_variable_goes_along_with_the_value_it_has_here_and_stands_on_no_comma
         "fleet --status nice", "discover --timeout 0s", "discover --timeout 31s", "discover --timeout x", "connect mini", "connect mini :1", "connect mini a:b",
         "invite --ttl never", "invite --uses x", "access grant UPPER", "access grant p --expires 0d", "access grant p --rate 0", "access", "hive", "mesh",
         "session", "query", "answer x", "logs a --since x", "logs a --since -1", "config get nothing", "config set runs all", "config set nothing 1",
-        "up --runs all", "access grant p --scope docs", "invite --for ''", "invite --for ' '", "up --listen nonsense", "up --api :1", "completion ksh", "init --check --remove", "fleet --wat", "status extra",
+        "up --runs all", "access grant p --scope write", "invite --for ''", "invite --for ' '", "up --listen nonsense", "up --api :1", "completion ksh", "init --check --remove", "fleet --wat", "status extra",
     ],
 )  # fmt: skip
 def test_a_user_s_mistake_is_one_line_and_exit_2_also_as_json(tmp_path, words):
