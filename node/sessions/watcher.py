@@ -264,12 +264,14 @@ class Watcher:
 
     async def wait_due(self) -> None:
         """Wait until the next pass is due."""
-        await trio.sleep(PAUSE_S_MIN)
+        earliest_s = trio.current_time() + PAUSE_S_MIN
         with trio.move_on_at(next_tick(PERIOD_S)):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._transcripts.cancel_on_change, nursery.cancel_scope)
                 await self._due.wait()
                 nursery.cancel_scope.cancel()
+        if trio.current_time() < earliest_s:  # Afterwards, so that an idle node wakes up only once in a period.
+            await trio.sleep_until(earliest_s)
 
     def _in_turn(self) -> list[SessionBody]:
         return [state.body for state in self.listed() if state.alive and state.body.status in ("working", "needs_you", "stuck")]
