@@ -27,6 +27,7 @@ _FOLDERS_OF_INIT = {
 _FOLDERS_OF_NODE = {
     "identity": r"(node|owner|root|next)\.(key|part)",
     "tasks": FOLDER_PATTERN,
+    "serve": r"(address\.json|(certificate|key)\.pem)(\.\d+)?",
     "repos": r"[a-z2-7]{26}",
     "index": rf".+({_DATABASE}|\.head(\.\d+\.new)?)",
     "index-private": r".+\.(ledger|follow|lock)(\.\d+\.new)?",

@@ -103,7 +103,8 @@ class _Views:
         return _problem(405, "MCP is served by POST only", {"allow": "POST"}) if isinstance(permit, Permit) else self._respond(permit)
 
     async def sign_in(self, project: str) -> Response:
-        return await self._refuse() if _client().refusal else _html(200, page.SIGN_IN)
+        """Send the constant form; nobody keeps a connection without a token."""
+        return await self._refuse() if _client().refusal else _html(200, page.SIGN_IN, {"connection": "close"})
 
     async def page(self, project: str) -> Response:
         form = self._forms.read_untrusted(await _body(), int(time.time()))

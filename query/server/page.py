@@ -42,6 +42,8 @@ HEADERS = {
     # With no-referrer, browsers send "Origin: null", which is refused.
     "referrer-policy": "same-origin",
     "cross-origin-opener-policy": "same-origin",
+    # With no-store, the Back button shows an error for every result of a form.
+    "cache-control": "private, no-cache",
     "x-robots-tag": "noindex",
 }
 _INVISIBLE = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\U000e0000-\U000e007f]")

@@ -12,6 +12,7 @@ from tests.bench import (
     bench_rsync,
     bench_runs,
     bench_scan,
+    bench_serve,
     bench_spread,
     bench_trees,
 )
@@ -26,5 +27,6 @@ if __name__ == "__main__":
     bench_hook.main()
     bench_runs.main()
     bench_scan.main([])
+    bench_serve.main([])
     bench_trees.main()
     bench_rsync.main()

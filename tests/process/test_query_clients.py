@@ -78,6 +78,9 @@ def use_the_page(browser, server, link: str) -> None:
     assert "README.md" in browser.enter("token", token)
     assert "red lever" in browser.enter("question", "how do I boil water?")
     assert "It talks" in browser.click("README.md")
+    browser.call("/back")
+    assert "red lever" in browser.evaluate("document.body.innerText")
+    browser.call("/refresh")
     assert "酢で水垢" in browser.enter("question", "水垢の掃除は？")
     assert browser.evaluate("getComputedStyle(document.querySelector('pre')).whiteSpace") == "pre-wrap"
     assert (browser.call("/url", "GET"), browser.call("/cookie", "GET")) == (link, [])

@@ -136,7 +136,7 @@ def test_o_r1_o_r2_attack_25_a_scope_opens_its_routes_until_the_revocation(serve
         answer = send(row, token)
         assert answer.startswith(b"HTTP/1.1 200") if scope in scopes else answer == REFUSAL, row
         assert not re.search(rb"(?i)access-control|set-cookie|canary", answer)
-        assert b"cache-control: no-store" in answer
+        assert (b"cache-control: private, no-cache" if b"text/html" in answer else b"cache-control: no-store") in answer
     server.register.revoke(grant, read_clock())
     for row in TABLE:
         assert send(row, token) == send(row, token, "never-existed") == send(row, "") == send(row, UNKNOWN) == REFUSAL, row
