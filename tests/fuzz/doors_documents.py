@@ -32,15 +32,12 @@ def door(*paths: str, sample: str = "") -> Door:
 
 
 DOCUMENT_DOORS = {
-    f"query.indexing.extract.{module}.extract_untrusted": found
-    for module, found in {
-        "formats": door("docs/guide.txt"),
-        "markdown": door("guide.md", "guide.mdx"),
-        "rst": door("guide.rst", sample="docs/guide.txt"),
-        "asciidoc": door("guide.adoc"),
-        "plain_text": door("NEWS", "LICENSE"),
-        "manifests.packages": door("pyproject.toml", "package.json", "go.mod"),
-        "manifests.targets": door("Makefile", "justfile"),
-        "manifests.ci_jobs": door(".github/workflows/ci.yml", ".gitlab-ci.yml"),
-    }.items()
+    "query.indexing.extract.formats.extract_untrusted": door("docs/guide.txt"),
+    "query.indexing.extract.markdown.extract_untrusted": door("guide.md", "guide.mdx"),
+    "query.indexing.extract.rst.extract_untrusted": door("guide.rst", sample="docs/guide.txt"),
+    "query.indexing.extract.asciidoc.extract_untrusted": door("guide.adoc"),
+    "query.indexing.extract.plain_text.extract_untrusted": door("NEWS", "LICENSE"),
+    "query.indexing.extract.manifests.packages.extract_untrusted": door("pyproject.toml", "package.json", "go.mod"),
+    "query.indexing.extract.manifests.targets.extract_untrusted": door("Makefile", "justfile"),
+    "query.indexing.extract.manifests.ci_jobs.extract_untrusted": door(".github/workflows/ci.yml", ".gitlab-ci.yml"),
 }

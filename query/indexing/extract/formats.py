@@ -10,9 +10,6 @@ import re
 from query.indexing.extract.code import languages
 from query.search.spans import Span, hidden_ranges, without
 
-EXTRACTOR_VERSION = 2
-"""Version of the extractors' output; raise it when a file gives other spans, so that stored ones are not reused."""
-
 _DOCUMENTS = {
     "md": "markdown", "markdown": "markdown", "mdown": "markdown", "mkd": "markdown", "mdx": "mdx",
     "rst": "rst", "adoc": "asciidoc", "asciidoc": "asciidoc",

@@ -101,7 +101,7 @@ class _Scanner:
         view = self._view
         parents: list[tuple[int, tuple[str, ...]]] = [(-1, ())]
         while self._at < len(view):
-            margin = self._take(_YAML_MARGIN)[1]
+            margin = self._take(_YAML_MARGIN)[1].expandtabs()
             start, column = self._at, len(margin)
             while parents[-1][0] >= column:
                 parents.pop()

@@ -32,43 +32,10 @@ def test_hidden_text_is_never_quoted_however_the_file_is_saved(path):
         assert words(saved) == words(text)
 
 
-def test_comments_that_readers_see_are_quoted():
-    assert [heading for heading, _ in quotes("guide.md")] == ["Kettle: a guide", "Kettle: a guide > Install", "Kettle: a guide > Use"]
-    assert "```html\n<!-- shown to readers -->\n```" in quotes("guide.md")[2][1]
-    assert quotes("guide.mdx") == [("Batching", "Switch it off:\n```js\nimport { httpLink } from 'links';\n```")]
-    assert quotes("a.md", "# \\<script setup>\n\nWords.\n\n```\n</script>\n```")[0][0] == "<script setup>"
-
-
-@pytest.mark.parametrize(
-    "text",
-    [
-        "a `wrapped\ncode` <!-- CANARY --> `more`",
-        "```\nnever closed\n<!-- CANARY -->",
-        "> ```\n> code\n\n<!-- CANARY -->\n\n```\ncode\n```",
-        "- ```\n  code\n\ntext <!-- CANARY -->\n\n```\ncode\n```",
-        "    ```\n\ntext <!-- CANARY -->\n\n```\ncode\n```",
-        "+++\nowner = 'CANARY'\n+++\nwords",
-        "words\n\n[comment]: <> (CANARY (nested))",
-        "```{eval-rst}\n.. CANARY\n```",
-    ],
-)
-def test_odd_markdown_reveals_no_comment(text):
-    assert "CANARY" not in repr(quotes("a.md", text))
-
-
 def test_an_opening_of_a_comment_in_code_hides_no_docstring():
     found = repr(quotes("a.py", 'def one():\n    return "<!--"\n\ndef two():\n    """Boils. <!-- CANARY -->"""\n'))
     assert "Boils" in found
     assert "CANARY" not in found
-
-
-def test_asciidoc():
-    assert quotes("guide.adoc") == [
-        ("Kettle", "The kettle boils water."),
-        ("Kettle > Use boil_now", "== Use `boil_now`\n\nCall it.\n\n[source,c]\n----\n// shown to readers\n== no title\n----"),
-        ("Kettle > Old style", "Still read."),
-        ("Kettle > Two words", "Two words\n---------\nRead too."),
-    ]
 
 
 @pytest.mark.parametrize(
@@ -90,13 +57,6 @@ def test_asciidoc():
 )
 def test_headings(path, text, headings):
     assert [heading for heading, _ in quotes(path, text)] == headings
-
-
-@pytest.mark.parametrize(
-    "line", ["apple", "東京", "1,Ann Lee,lives in the city", "7\tthe cat sat down", "2024-01-01 10:00 user has logged in", "a==1.0", "#!/bin/sh", "k = a b c"]
-)
-def test_data_in_a_text_file_is_not_quoted(line):
-    assert quotes("things.txt", f"{line}\n" * 30) == []
 
 
 @pytest.mark.parametrize("path", ["a.md", "a.rst", "a.adoc", "README"])

@@ -26,11 +26,11 @@ def test_a_page_of_headings_only_is_quoted():
     ]  # fmt: skip
 
 
-def test_the_target_of_links_above_a_heading_is_left_out():
+def test_q7_the_target_of_links_above_a_heading_is_left_out():
     assert sections("# One\n\nfirst\n\n(two)=\n\n# Two\n\nsecond\n") == [("One", (), "# One\n\nfirst"), ("Two", (), "# Two\n\nsecond")]
 
 
-def test_an_announced_example_is_in_the_same_quote():
+def test_q6_an_announced_example_is_in_the_same_quote():
     words = "word " * 230
     example = "```sh\n" + "boil --water\n" * 30 + "```"
     assert sections(f"# A\n\n{words}\n\n{words}For example:\n\n{example}\n")[-1][2].endswith(f"For example:\n\n{example}")

@@ -32,7 +32,7 @@ def test_a_directive_without_words_is_no_answer():
     ]
 
 
-def test_the_target_of_links_above_a_title_is_left_out():
+def test_q7_the_target_of_links_above_a_title_is_left_out():
     assert sections("One\n===\n\nfirst words\n\n.. _two:\n\nTwo\n===\n\nsecond words\n")[0][2] == "One\n===\n\nfirst words"
     assert ".. _site: https" in sections("One\n===\n\nsee site_\n\n.. _site: https://example.test\n")[0][2]
 
