@@ -86,7 +86,7 @@ class _Scanner:
     def json(self) -> None:
         if self._peek() != b"{":
             raise _Malformed
-        self._value((), self._at, 0)
+        self._collection((), 0)
 
     def toml(self) -> None:
         table: tuple[str, ...] = ()

@@ -85,7 +85,7 @@ def extract_untrusted(format_name: str, data: bytes) -> list[Span] | None:
     for path, first, last in _runs(format_name, view, members):
         start, end = members[first].start, members[last].end
         parent = members[first - 1]
-        if first and parent.path and _OPENING.fullmatch(view, parent.end, start) and (closing := _CLOSING.match(view, end)):
+        if first and _OPENING.fullmatch(view, parent.end, start) and (closing := _CLOSING.match(view, end)):
             start, end = parent.start, closing.end()
         spans += fact(view, path[-1], path[:-1], start, end)
         if len(spans) > FILE_SPANS_MAX:
