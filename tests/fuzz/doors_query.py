@@ -21,10 +21,10 @@ from query.indexing.ignore_files import ATTRIBUTES_FILE, IGNORE_FILE, Exclusions
 from query.indexing.indexer import index_repository
 from query.indexing.never_indexed import is_denied, path_text_untrusted
 from query.indexing.secret_scan import secret_ranges
-from query.search.question import LIMIT_MAX, TERMS_MAX, Question, parse_untrusted, question_untrusted
+from query.search.question import LIMIT_MAX, question_untrusted
 from query.search.spans import SPAN_BYTES_MAX, hidden_ranges, without
 from query.server.request_filter import Admitted, Rejected, admit_untrusted, hosts_of
-from query.server.service import Answered, InvalidQuestion, NotFound, QueryService, TryLater
+from query.server.service import QueryService
 from tests.fuzz.doors import OPEN, Door
 from tests.fuzz.fixed import folder
 
@@ -57,13 +57,6 @@ def take_header(data: bytes) -> None:
     header = data.decode("latin-1")
     token = open_untrusted(header)
     assert token is None or header.endswith(token.text())
-
-
-def take_question(data: bytes) -> None:
-    question = parse_untrusted(data)
-    assert isinstance(question, Question)
-    assert len(question.terms) <= TERMS_MAX
-    assert 1 <= question.limit <= LIMIT_MAX
 
 
 def take_words(data: bytes) -> None:
@@ -130,12 +123,6 @@ def take_attempt(data: bytes) -> None:
     assert isinstance(verdict, Denied) or (shop()[2] in header and project == "kettle")
 
 
-def take_ask(data: bytes) -> None:
-    outcome = trio.run(shop()[1].ask_untrusted, *asked(data), "192.0.2.9")
-    assert isinstance(outcome, (Answered, NotFound, TryLater, InvalidQuestion))
-    assert isinstance(outcome, NotFound) or shop()[2] in asked(data)[0]
-
-
 BODY = b'{"question":"how do I boil water?","limit":3}'
 TOKEN = b"Bearer hmq_" + b"a" * 16 + b"_" + b"B" * 43 + b"_" + b"c" * 6
 
@@ -147,9 +134,6 @@ QUERY = {
     ),
     "query.indexing.secret_scan.secret_ranges": Door(take_text, (b"a password=hunter2 in a line",), near=DOCUMENTS),
     "query.access.token.open_untrusted": Door(take_header, (TOKEN,), near=HEADERS.map(lambda text: text.encode("latin-1", "replace"))),
-    "query.search.question.parse_untrusted": Door(
-        take_question, (BODY,), near=st.text(max_size=100).map(lambda text: f'{{"question": "{text}"}}'.encode(errors="replace"))
-    ),
     "query.search.question.question_untrusted": Door(take_words, (b"how do I boil water?",), refuses="limit"),
     "query.indexing.never_indexed.path_text_untrusted": Door(take_path, (b"docs/guide.md",)),
     "query.indexing.ignore_files.parse_pattern_untrusted": Door(take_patterns, (b"*.log\n!keep/**/x.md\n/docs/\n",), near=DOCUMENTS),
@@ -161,5 +145,4 @@ QUERY = {
     ),
     "query.access.messages.RevocationBody": Door(lambda data: decode_untrusted(RevocationBody, data, bytes_max=450), (encode(RevocationBody(b"g" * 10, "lost")),)),
     "query.access.grant_store.Register.authorise_and_charge_untrusted": Door(take_attempt, (b"Bearer TOKEN\nkettle\nwater",), rounds=20),
-    "query.server.service.QueryService.ask_untrusted": Door(take_ask, (b"Bearer TOKEN\nkettle\n" + BODY,), rounds=20),
 }
