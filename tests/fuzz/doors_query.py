@@ -16,7 +16,7 @@ from query.access.grant_store import Register
 from query.access.grants import AccessAttempt, Denied, Permit
 from query.access.messages import GrantBody, RevocationBody
 from query.access.token import SCOPE_QUERY, open_untrusted
-from query.indexing.extract import markdown, python, rst
+from query.indexing.extract import python
 from query.indexing.ignore_files import ATTRIBUTES_FILE, IGNORE_FILE, Exclusions, parse_pattern_untrusted
 from query.indexing.indexer import index_repository
 from query.indexing.never_indexed import is_denied, path_text_untrusted
@@ -127,8 +127,6 @@ BODY = b'{"question":"how do I boil water?","limit":3}'
 TOKEN = b"Bearer hmq_" + b"a" * 16 + b"_" + b"B" * 43 + b"_" + b"c" * 6
 
 QUERY = {
-    "query.indexing.extract.markdown.extract_untrusted": Door(partial(take_document, markdown), (b"# A\n\ntext\n\n## B\n\n- one\n",), near=DOCUMENTS),
-    "query.indexing.extract.rst.extract_untrusted": Door(partial(take_document, rst), (b"A\n=\n\ntext\n\n.. note:: x\n",), near=DOCUMENTS),
     "query.indexing.extract.python.extract_untrusted": Door(
         partial(take_document, python), (b'"""A room."""\n\n\nclass A:\n    """One."""\n\n    def b(self):\n        """Two."""\n',), near=DOCUMENTS
     ),
