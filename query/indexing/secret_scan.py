@@ -7,10 +7,11 @@ text.
 
 from __future__ import annotations
 
+import functools
 import math
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from query.search.spans import Range
 
@@ -61,38 +62,59 @@ _SHAPES = [
     r"[?&]sig=[A-Za-z0-9%+/=]{30,200}",
     r"sbp_[a-f0-9]{40}",
     r"figd_[A-Za-z0-9_-]{36,64}",
+    r"cio[A-Za-z0-9]{32}(?![A-Za-z0-9])",
+    r"oy2[a-z0-9]{43}",
+    r"AKC[A-Za-z0-9]{40,80}",
+    r"sq[apu]_[0-9a-f]{40}",
+    r"(?:CCIPAT|CCIPRJ|bkua|nfp|glsa|glc|gsk|sntry[su]|pscale_tkn|pscale_pw)_[A-Za-z0-9_+/=-]{30,255}",
+    r"(?:tskey-(?:auth|api|client)|xai|pplx|pul)-[A-Za-z0-9-]{32,255}",
+    r"[0-9a-f]{32}-us[0-9]{1,2}",
+    r"LS0tLS1CRUdJTi[A-Za-z0-9+/]{40,255}",
+    r"\$(?:2[aby]|apr1|[156y])\$[A-Za-z0-9./$=]{28,200}",
 ]
-_KNOWN = re.compile(r"(?<![A-Za-z0-9])(?:" + "|".join(_SHAPES) + ")")
-_KEY_BLOCK = re.compile(r"-----BEGIN (?:[A-Z0-9]{1,20} ){0,4}PRIVATE KEY(?: BLOCK)?-----")
+_KNOWN = r"(?<![A-Za-z0-9])(?=[!-~]{15})(?:" + "|".join(_SHAPES) + ")"
+_KEY_BLOCK = re.compile(r"----[- ]BEGIN (?:[A-Z0-9]{1,20} ){0,4}(?:PRIVATE KEY(?: BLOCK)?|OpenVPN Static key V1)[- ]----|-User-Key-File-[0-9]:")
 _KEY_BLOCK_END = re.compile(r"-----END (?:[A-Z0-9]{1,20} ){0,4}PRIVATE KEY(?: BLOCK)?-----")
 KEY_BLOCK_CHARS_MAX = 20_000
 """Characters after the start of a private key that are left out if its end is missing."""
-_IN_ADDRESS = re.compile(r"[a-z][a-z0-9+.-]{1,20}://[^\s/:@'\"<>{}$]{0,100}:([^\s/'\"`]{3,200})@", re.IGNORECASE)
-_AUTHORIZATION = re.compile(r"\b(?:bearer|basic|token)\s+([A-Za-z0-9+/_.~-]{20,500}={0,2})", re.IGNORECASE)
-_NAMED = re.compile(
-    r"(?:passw(?:or)?d|passwd|pwd|passphrase|secret|token|api[_-]?key|apikey|access[_-]?key|private[_-]?key|auth[_-]?key"
+_IN_ADDRESS = r"(?i)[a-z][a-z0-9+.-]{1,20}://[^\s/:@'\"<>{}$]{0,100}:([^\s/'\"`]{3,200})@"
+_AUTHORIZATION = r"(?i)\b(?:bearer|basic|token)\s+([A-Za-z0-9+/_.~-]{20,500}={0,2})"
+_NAMED = (
+    r"(?i)(?:passw(?:or)?d|passwd|pwd|passphrase|secret|token|api[_-]?key|apikey|access[_-]?key|private[_-]?key|auth[_-]?key"
     r"|signing[_-]?key|encryption[_-]?key|client[_-]?secret|credentials?)[\w-]{0,40}[\"'`]?\s{0,4}(?::=|=>|[:=])\s{0,4}"
-    r"(?:\(\s{0,4})?[brfu]{0,2}([\"'`]?)([^\s\"'`]{8,500})\1",
-    re.IGNORECASE,
+    r"(?:\(\s{0,4})?[brfu]{0,2}([\"'`]?)([^\s\"'`]{8,500})\1"
 )
-_TYPED = re.compile(
+_TYPED = (
     r"(?:(?<![A-Za-z0-9])[A-Z0-9_]{0,40}(?<!BY)(?<!COM)(?:PASS|PASSWORD|PASSWD|PWD|PW|PASSPHRASE|SECRET|TOKEN|API_?KEY)=(?![\"'`/~.])"
     r"|\s(?:-u|--user)[ =][\"']?(?![0-9]{1,5}:[0-9]{1,5}\b)[^\s:\"'<>$/-][^\s:\"'<>$/]{0,63}:(?!//)"
     r"|\b(?:PASSWORD|password|IDENTIFIED BY|identified by)\s{1,4}(?=['\"])|\bsshpass\s{1,4}-p\s{0,4}|\bmysql[a-z]{0,8}\s[^\n|;&]{0,160}?(?<=\s)-p"
     r"|\bpass:(?=\S))([\"']?)([^\s\"'`]{4,200})\1"
 )
 """Places where people type passwords: any value there counts as a secret, except a placeholder."""
-_LIKELY = re.compile(
+_LIKELY = (
     r"(?:\b[Xx]-[A-Za-z-]{0,24}?(?:[Aa]uth|[Kk]ey|[Tt]oken|[Ss]ecret)[A-Za-z-]{0,16}:\s{0,4}|[?&](?:key|sig|signature|token|secret|password)="
     r"|(?<![\w-])--?(?:pass|pw|password|passphrase|token|secret|api-key)[ =]{1,4}|(?<![A-Za-z])(?:[a-z0-9_]{0,24}_)?(?:pass|pw)="
     r"|\blogin\s{1,4}\S{1,64}\s{1,4}password\s{1,4})([\"']?)([^\s\"'`&]{6,200})"
 )
 """Places where a value counts as a secret if it contains both letters and digits."""
-_LITERAL = re.compile(
+_LITERAL = (
     r"(?:(?i:passw(?:or)?d|passphrase|\bpwd)|(?<![A-Za-z0-9])[A-Z0-9_]{0,40}(?:TOKEN|SECRET|API_?KEY))[\"'`]?\s{0,4}(?::=|=>|[:=])\s{0,4}"
     r"[brfu]{0,2}([\"'])((?:(?!\1)[^\\\n]|\\.){4,200})\1"
 )
 """Places where any quoted value counts as a secret if it is a single word."""
+_ASSIGNED = (
+    r"(?i)(?:passw(?:or)?d|passphrase|secret|token|[_-](?:key|pass|pwd?|auth)|(?:api|access|secret|private) ?key)(?:\[\])?[\"'`*]{0,3}"
+    r"(?:(?:\??:[ \t]{0,4}[\w&'\[\]|. ]{1,32}?| string)?[ \t]{0,40}[:?+]{0,2}=|[ \t]{0,40}[:|>\uff1a]\*{0,2}| is:?|[ \t](?=[ \t]{0,40}\"))"
+    r"[ \t]{0,40}(?:b?[\"'`])?([!#-&(-;=?-_a-~]{6,200})"
+)
+"""Values after a name in YAML, Makefiles, XML, tables, sentences, ``#define`` and declarations with a type."""
+_OPTION = (
+    r"(?:\b(?:login|twine|redis-cli|codecov|publish|nuget|mongo[a-z]{0,8}|sqlcmd)\b[^\n|;&]{0,160}? -[pPatk]"
+    r"|--[a-z-]{0,24}(?:auth|token|password|secret|api-?key)|_auth(?:Token)?|-(?:store|key)pass)[ =]{1,4}[\"'\\]{0,2}([^\s\"'`&\\]{6,200})"
+)
+"""Options with which scripts and CI jobs log in."""
+_AS_USER = r"://([A-Za-z0-9_-]{20,200})(?::[\w-]{0,20})?@"
+"""A token in the place of a URL's user."""
 _PLACEHOLDER = re.compile(
     r"[<>{}()\[\]*]|\$[A-Za-z_{(]|\.\.\.|x{4}|your|example|sample|dummy|placeholder|changeme|change-me|redacted|insert|replace|"
     r"123456|abcdef|foobar|passw|secret|\A(?:none|null|true|false|self|os|env|settings|config|str|string|token|pass|pw|pwd|api_?key|user"
@@ -103,9 +125,29 @@ _CODE_WORD = re.compile(r"[A-Za-z_]+(?:[._/-][A-Za-z_]+)*[,;:.]*\Z")
 _WHOLE_CHARS_MIN = 24
 """Characters from which a value counts as complete, so that dots after it end the sentence. A shorter value that ends
 with dots was abbreviated by its author and is no secret."""
+_TECHNICAL = re.compile(r"(?i)https?://|[&:]|(?:base|sha|utf|u?int|float|md|argon|pbkdf|oauth|ed|rsa|aes|x)-?[0-9]{1,5}[a-z_-]{0,16}[,;.]?\Z")
+"""Links, references, and names of types and algorithms, which have digits without being passwords."""
 _CONSTANT = re.compile(r"[A-Z_]{1,40}[,;.)]?\Z")
 ENTROPY_BITS_MIN = 3.0
 """Entropy per character, in bits, from which a value after a secret name counts as random."""
+_NAME_WORDS = b"pass pw secret token key auth credential"
+_RULES: tuple[tuple[str, list[bytes], Callable[[re.Match[str]], object]], ...] = (
+    (_IN_ADDRESS, [b"://"], lambda match: not _PLACEHOLDER.search(match[1])),
+    (_AS_USER, [b"://"], lambda match: _is_random(match[1])),
+    (_AUTHORIZATION, b"bearer basic token".split(), lambda match: _is_random(match[1])),
+    (_NAMED, _NAME_WORDS.split(), lambda match: _is_random(match[2]) or (match[1] and _is_password(match[2], match[0]))),
+    (_TYPED, b"pass pw secret token key= -u identified mysql".split(), lambda match: _is_chosen(match[2])),
+    (_LIKELY, b"x- key= -key sig= signature= token secret pass pw login".split(), lambda match: _is_chosen(match[2]) and _is_mixed(match[2])),
+    (_LITERAL, b"pass pwd token secret apikey api_key".split(), lambda match: " " not in match[2] and _is_chosen(match[2])),
+    (_ASSIGNED, _NAME_WORDS.split(), lambda match: _is_assigned(match[1], match[0])),
+    (_OPTION, [b" -", b"_auth"], lambda match: _is_chosen(match[1]) and _is_mixed(match[1])),
+)
+"""Each expression, words of which every match has one in its first line, and the test of its value. An expression is
+compiled when it is first needed, and runs only on lines with such a word."""
+_REACH = 80
+"""Characters after such a line in which a value may begin."""
+_TOKEN_BYTES = bytes(ord("x" if chr(code).isalnum() or chr(code) in "_-./+=%&$:?" else " ") for code in range(256))
+"""Table that turns the characters of known tokens into ``x``; each token has at least 15 in a row."""
 
 
 def secret_ranges(text: str) -> list[Range]:
@@ -118,18 +160,29 @@ def secret_ranges(text: str) -> list[Range]:
     Returns:
         Ranges of characters, in no order; a private key is one range from start to end.
     """
-    found = [match.span() for match in _KNOWN.finditer(text)]
-    found.extend(_key_blocks(text))
-    found.extend(match.span() for match in _IN_ADDRESS.finditer(text) if not _PLACEHOLDER.search(match[1]))
-    found.extend(match.span() for match in _AUTHORIZATION.finditer(text) if _is_random(match[1]))
-    for match in _NAMED.finditer(text):
-        quoted = bool(match[1])
-        if _is_random(match[2]) or (quoted and _is_password(match[2], match[0])):
-            found.append(match.span())
-    found.extend(match.span() for match in _TYPED.finditer(text) if _is_chosen(match[2]))
-    found.extend(match.span() for match in _LIKELY.finditer(text) if _is_chosen(match[2]) and _is_mixed(match[2]))
-    found.extend(match.span() for match in _LITERAL.finditer(text) if " " not in match[2] and _is_chosen(match[2]))
+    folded = text.encode("ascii", errors="replace").lower()
+    found = list(_key_blocks(text))
+    for run in re.finditer(rb"xxxxxxxxxxxxxxxx*", folded.translate(_TOKEN_BYTES)):
+        found.extend(match.span() for match in _compiled(_KNOWN).finditer(text, *run.span()))
+    for expression, words, is_secret in _RULES:
+        for start, end in merged(line for word in words if word in folded for line in _lines_with(folded, word)):
+            found.extend(match.span() for match in _compiled(expression).finditer(text, start, end) if is_secret(match))
     return found
+
+
+@functools.cache
+def _compiled(expression: str) -> re.Pattern[str]:
+    return re.compile(expression)
+
+
+def _lines_with(folded: bytes, word: bytes) -> Iterator[Range]:
+    """Find the lines that contain a word, each with the line end before it and the lines within _REACH after it."""
+    line_end = end = 0
+    while (at := folded.find(word, line_end)) >= 0:
+        line_end = folded.find(b"\n", at) + 1 or len(folded)
+        if end <= line_end + _REACH:
+            end = folded.find(b"\n", line_end + _REACH) + 1 or len(folded)
+        yield max(0, folded.rfind(b"\n", 0, at)), end
 
 
 def merged(ranges: Iterable[Range]) -> list[Range]:
@@ -176,6 +229,15 @@ def _is_password(value: str, whole: str) -> bool:
     if not re.match(r"passw|pwd|passphrase", whole, re.IGNORECASE) or _PLACEHOLDER.search(value):
         return False
     return _is_mixed(value)
+
+
+def _is_assigned(value: str, whole: str) -> bool:
+    """Return whether a value of _ASSIGNED is a secret: random, or letters and digits after a password's or a variable's name."""
+    if not _is_chosen(value) or _TECHNICAL.match(value):
+        return False
+    if re.match(r"(?i:[_-]?p[aw])|TOKEN|SECRET|API", whole):
+        return _is_mixed(value)
+    return _is_random(value)
 
 
 def _is_mixed(value: str) -> bool:
