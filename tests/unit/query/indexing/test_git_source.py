@@ -9,7 +9,7 @@ from query.indexing import git_source
 from query.indexing.git_source import (
     FILE_BYTES_MAX,
     find_repository,
-    head_commit,
+    commit_of,
     list_tree,
     open_blobs,
     project_of,
@@ -23,8 +23,8 @@ def test_only_committed_bytes_are_seen(kettle, run_git):
     (kettle / "staged.md").write_text("CANARY staged")
     run_git(kettle, "add", "staged.md")
     git = find_repository(kettle)
-    entries = list_tree(git, head_commit(git))
-    assert {entry.path for entry in entries} == {b"README.md", b"docs/guide.md", b"src/plate.py"}
+    entries = list_tree(git, commit_of(git))
+    assert {entry.path for entry in entries} == {"README.md", "docs/guide.md", "src/plate.py"}
     with open_blobs(git) as blobs:
         assert blobs.read(before) == b"# Kettle\n\nA kettle that talks.\n"
 
@@ -52,8 +52,7 @@ def test_a_path_outside_a_repository_is_a_usage_error(tmp_path, run_git):
     with pytest.raises(Usage, match="not in a git repository"):
         find_repository(tmp_path)
     run_git(tmp_path, "init", "-q")
-    with pytest.raises(Usage, match="no commits yet"):
-        head_commit(find_repository(tmp_path))
+    assert commit_of(find_repository(tmp_path)) == ""
     (tmp_path / "moved").mkdir()
     (tmp_path / "moved/.git").write_text("gitdir: ../elsewhere/.git/worktrees/moved\n")
     with pytest.raises(Usage, match="worktrees/moved, which is missing"):
@@ -64,7 +63,7 @@ def test_a_repository_git_cannot_read_is_not_called_empty(kettle, run_git):
     run_git(kettle, "config", "core.repositoryFormatVersion", "1")
     run_git(kettle, "config", "extensions.fromTheFuture", "true")
     with pytest.raises(OurFault, match="fromthefuture"):
-        head_commit(find_repository(kettle))
+        commit_of(find_repository(kettle))
 
 
 @pytest.mark.parametrize("name", ["bare.git", "linked", "module"])
@@ -80,7 +79,7 @@ def test_bare_repositories_linked_work_trees_and_submodules_are_read(tmp_path, k
     (tmp_path / "bin/git").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=":")
     found = find_repository(tmp_path / ("above/module" if name == "module" else name))
-    assert head_commit(found) == commit
+    assert commit_of(found) == commit
     assert len(list_tree(found, commit)) == 3
 
 
@@ -91,11 +90,11 @@ def test_another_users_repository_is_read(kettle):
         for path in (folder, *(os.path.join(folder, one) for one in names)):
             os.chown(path, 12_345, 12_345)
     git = find_repository(kettle)
-    assert len(list_tree(git, head_commit(git))) == 3
+    assert len(list_tree(git, commit_of(git))) == 3
 
 
-def test_a_repositorys_own_configuration_runs_nothing(kettle, run_git, tmp_path, monkeypatch):
-    """QUERY.md section 3: hooks, monitors, filters, helpers and the environment of the caller have no say."""
+def test_attack_30_a_repositorys_own_configuration_runs_nothing(kettle, run_git, tmp_path, monkeypatch):
+    """Hooks, monitors, filters, helpers and the environment of the caller have no say."""
     trap = tmp_path / "trap.sh"
     trap.write_text(f"#!/bin/sh\ntouch {tmp_path}/sprung\n")
     trap.chmod(0o755)
@@ -107,7 +106,7 @@ def test_a_repositorys_own_configuration_runs_nothing(kettle, run_git, tmp_path,
     for name, value in {"GIT_DIR": "/nowhere", "GIT_OBJECT_DIRECTORY": "/nowhere", "GIT_EXTERNAL_DIFF": str(trap), "GIT_PAGER": str(trap)}.items():
         monkeypatch.setenv(name, value)
     git = find_repository(kettle)
-    entries = list_tree(git, head_commit(git))
+    entries = list_tree(git, commit_of(git))
     with open_blobs(git) as blobs:
         assert all(blobs.read(entry.sha) for entry in entries)
     assert not (tmp_path / "sprung").exists()
@@ -126,13 +125,13 @@ def test_replacement_objects_have_no_effect(kettle, run_git):
 def test_big_missing_and_other_objects_are_none(tmp_path, commit, run_git):
     commit(tmp_path / "r", {"big.md": b"a" * (FILE_BYTES_MAX + 1), "small.md": "b\n"})
     git = find_repository(tmp_path / "r")
-    entries = {entry.path: entry for entry in list_tree(git, head_commit(git))}
-    assert entries[b"big.md"].size == FILE_BYTES_MAX + 1
+    entries = {entry.path: entry for entry in list_tree(git, commit_of(git))}
+    assert git_source.blob_sizes(git, [entries["big.md"].sha, "0" * 40]) == {entries["big.md"].sha: FILE_BYTES_MAX + 1}
     with open_blobs(git) as blobs:
-        assert blobs.read(entries[b"big.md"].sha) is None
+        assert blobs.read(entries["big.md"].sha) is None
         assert blobs.read("0" * 40) is None
         assert blobs.read(run_git(tmp_path / "r", "rev-parse", "HEAD^{tree}")) is None
-        assert blobs.read(entries[b"small.md"].sha) == b"b\n"
+        assert blobs.read(entries["small.md"].sha) == b"b\n"
 
 
 def test_without_git_the_message_says_what_to_do(tmp_path, monkeypatch):
@@ -144,7 +143,7 @@ def test_without_git_the_message_says_what_to_do(tmp_path, monkeypatch):
 def test_too_many_entries_are_refused(kettle, monkeypatch):
     monkeypatch.setattr(git_source, "ENTRIES_MAX", 2)
     with pytest.raises(OurFault, match="more than 2 files"):
-        list_tree(find_repository(kettle), head_commit(find_repository(kettle)))
+        list_tree(find_repository(kettle), commit_of(find_repository(kettle)))
 
 
 def test_a_git_that_ends_is_a_fault_of_ours(kettle):

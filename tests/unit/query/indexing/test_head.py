@@ -1,35 +1,45 @@
+import subprocess
+
 import pytest
 
-from query.indexing.head import read_head
+from query.indexing.head import check_stale
+from query.search.index import IndexMeta
+from query.search.stale import is_stale
+from tests.fakes.indexes import commit, git
 
 
-def test_loose_packed_and_detached_heads_are_read(kettle, run_git):
-    head = run_git(kettle, "rev-parse", "HEAD")
-    assert read_head(kettle) == head
-    run_git(kettle, "pack-refs", "--all")
-    assert not (kettle / ".git/refs/heads/main").exists()
-    assert read_head(kettle) == head
-    run_git(kettle, "checkout", "-q", "--detach")
-    assert read_head(kettle) == head
+@pytest.mark.parametrize("layout", ["plain", "packed", "detached", "linked", "bare", "sha256", "reftable", "reftable linked"])
+def test_o_q7_staleness_is_known_with_and_without_git(tmp_path, layout):
+    folder = tmp_path / "r"
+    options = {"sha256": ["--object-format=sha256"], "reftable": ["--ref-format=reftable"]}.get(layout.split()[0], [])
+    try:
+        git(tmp_path, "init", "-q", "--template=", *options, "r")
+    except subprocess.CalledProcessError:
+        pytest.skip("reftable needs Git 2.45")
+    first = commit(folder, {})
+    steps = {"packed": "pack-refs --all", "detached": "checkout --detach", "linked": "worktree add ../other", "bare": "clone --bare . ../other"}
+    git(folder, *steps.get(layout.split()[-1], "version").split())
+    folder = tmp_path / "other" if (tmp_path / "other").exists() else folder
+    meta = IndexMeta("p", first, str(folder), 0)
+
+    def verdicts():
+        return is_stale(tmp_path, meta), check_stale(tmp_path, meta), is_stale(tmp_path, meta)
+
+    assert verdicts() == (None, False, False)
+    folder.rename(tmp_path / "away")
+    assert verdicts() == (True, True, True)
+    (tmp_path / "away").rename(folder)
+    assert verdicts() == (False, False, False)
+    git(folder, "update-ref", "HEAD", git(folder, "commit-tree", "-m", "next", "HEAD^{tree}"))
+    assert verdicts() == (True, True, True)
+    git(folder, "update-ref", "HEAD", first)
+    assert verdicts() == (True, False, False)
 
 
-def test_a_bare_repository_has_a_head_too(kettle, run_git, tmp_path):
-    run_git(tmp_path, "clone", "-q", "--bare", str(kettle), "bare.git")
-    assert read_head(tmp_path / "bare.git") == run_git(kettle, "rev-parse", "HEAD")
-
-
-def test_a_deleted_repository_is_reported(tmp_path):
-    with pytest.raises(FileNotFoundError):
-        read_head(tmp_path / "nowhere")
-
-
-@pytest.mark.parametrize("text", ["", "ref: refs/heads/none", "ref: ../../etc/passwd", "ref: refs/../../x", "garbage", "\xff"])
-def test_an_unreadable_head_is_unknown(kettle, text):
-    (kettle / ".git/HEAD").write_bytes(text.encode("latin-1"))
-    assert read_head(kettle) is None
-
-
-def test_links_between_references_are_followed_a_few_times(kettle):
-    (kettle / ".git/HEAD").write_text("ref: refs/heads/loop")
-    (kettle / ".git/refs/heads/loop").write_text("ref: refs/heads/loop")
-    assert read_head(kettle) is None
+def test_a_damaged_head_is_unknown_and_a_damaged_stamp_is_renewed(tmp_path):
+    meta = IndexMeta("p", commit(tmp_path / "r", {}), str(tmp_path / "r"), 0)
+    for text in ("", "7", "[1, 2, 3]"):
+        (tmp_path / "p.head").write_text(text)
+        assert (is_stale(tmp_path, meta), check_stale(tmp_path, meta)) == (None, False)
+    (tmp_path / "r/.git/HEAD").write_text("garbage")
+    assert check_stale(tmp_path, meta) is None

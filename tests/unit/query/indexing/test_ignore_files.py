@@ -55,7 +55,7 @@ def test_attributes_count_only_where_they_are_set():
 
 def test_a_file_beyond_the_limit_ignores_everything_beneath_it():
     exclusions = Exclusions({"a/.queryignore": "x\n" * (PATTERNS_MAX + 1)})
-    assert exclusions.reason("a/b.md") == "ignored"
+    assert exclusions.reason("a/b.md") == "bad_ignore_file"
     assert exclusions.reason("b.md") is None
 
 
@@ -71,3 +71,24 @@ def test_a_hostile_pattern_takes_little_time():
 def test_any_line_is_read_without_fault(line, path):
     pattern = parse_pattern_untrusted(line)
     assert pattern is None or pattern.matches(tuple(path)) in (True, False)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "\ufeffinner/", "x\rinner/\r", "  inner/\t", "INNER", "./inner", "inner\\", "inner\\my café1.md", "my\\ cafe\u0301[[:digit:]].md", "[^x]nner",
+        "*\n!*/\n!README.md", "inner/\n!*.md", "*.md\n!inner/", "inner/**", "x" * 300, None,
+    ],
+)  # fmt: skip
+def test_no_way_of_writing_an_ignore_file_publishes_the_file(text):
+    assert Exclusions({".queryignore": text}).reason("inner/my café1.md")
+
+
+@pytest.mark.parametrize("text", ["*\n!*/\n!*.md", "docs/\n!docs/a.md", "/*\n!/docs", "*\n!docs/**", "docs/*\n!a.md"])
+def test_a_file_can_be_included_again(text):
+    assert Exclusions({".queryignore": text}).reason("docs/a.md") is None
+
+
+@pytest.mark.parametrize("text", ['"my caf\\303\\251.md" query-ignore', "*.md inner\n[attr]inner query-ignore", "\ufeffmy[[:space:]]*\tquery-ignore\r\n"])
+def test_attributes_with_quotes_macros_and_classes(text):
+    assert Exclusions({".gitattributes": text}).reason("my café.md") == "ignored"

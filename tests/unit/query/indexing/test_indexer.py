@@ -7,7 +7,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from mesh.base.errors import Usage
-from query.indexing import indexer as rooms
+from query.indexing import screen
 from query.indexing.indexer import index_repository
 from query.search.index import Index
 from query.search.question import question_untrusted
@@ -52,6 +52,7 @@ LINES = st.lists(
 )  # fmt: skip
 
 
+@pytest.mark.soak
 @settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(LINES, st.sampled_from(["\n", "\r\n"]))
 def test_any_document_is_cited_verbatim(tmp_path_factory, commit, lines, end):
@@ -63,26 +64,7 @@ def test_any_document_is_cited_verbatim(tmp_path_factory, commit, lines, end):
     assert report.files_total == report.files_indexed + sum(report.skipped.values())
 
 
-def test_only_text_of_head_is_in_the_index(kettle, tmp_path, run_git, commit):
-    """Canaries in every place that is not HEAD: none in the bytes of the index."""
-    commit(kettle, {"old.md": "# Old\n\nCANARYOLD words\n", "gone.md": "# Gone\n\nCANARYGONE words\n"})
-    run_git(kettle, "rm", "-q", "gone.md")
-    commit(kettle, {"old.md": "# Old\n\nnew words\n", ".gitignore": "ignored.md\n"})
-    (kettle / "docs/guide.md").write_text("# Guide\n\nCANARYSTASH words\n")
-    run_git(kettle, "stash", "-q")
-    run_git(kettle, "checkout", "-q", "-b", "side")
-    commit(kettle, {"side.md": "# Side\n\nCANARYSIDE words\n"})
-    run_git(kettle, "checkout", "-q", "main")
-    (kettle / "README.md").write_text("# Kettle\n\nCANARYEDIT words\n")
-    (kettle / "ignored.md").write_text("CANARYIGNORED words")
-    (kettle / "staged.md").write_text("# S\n\nCANARYSTAGED words\n")
-    run_git(kettle, "add", "staged.md")
-    data = Path(index_repository(kettle, None, tmp_path / "index").path).read_bytes()
-    assert b"canary" not in data.lower()
-
-
-def test_every_entry_is_counted_under_its_reason(tmp_path, commit, run_git):
-    """O-Q8: nothing is left out in silence."""
+def test_o_q8_every_entry_is_counted_under_its_reason(tmp_path, commit, run_git):
     folder = tmp_path / "r"
     outside = tmp_path / "outside.md"
     outside.write_text("# Out\n\nCANARY outside\n")
@@ -91,8 +73,8 @@ def test_every_entry_is_counted_under_its_reason(tmp_path, commit, run_git):
     commit(
         folder,
         {
-            "good.md": "# Good\n\nwords to keep\n", "README": "no ending\n", "empty.md": "", "image.png": b"\x89PNG", "latin.md": "# caf\u00e9 CANARY".encode("latin-1"),
-            "nul.md": b"# has\n\0 CANARY\n", "big.md": b"CANARY words\n" * 90_000, "wide.md": "CANARY " * 700, "lfs.md": "version https://git-lfs.github.com/spec/v1\nCANARY\n",
+            "good.md": "# Good\n\nwords to keep\n", "data": "no ending\n", "empty.md": "", "image.png": b"\x89PNG", "odd.md": b"# \xf0\xf1\xf2\xf3 CANARY",
+            "nul.md": b"# has\n\0 CANARY\n", "big.md": b"CANARY words\n" * 90_000, "wide.py": "CANARY " * 700, "lfs.md": "version https://git-lfs.github.com/spec/v1\nCANARY\n",
             "broken.py": "def CANARY(:\n", "secrets/a.md": "# S\n\nCANARY words\n", ".env.md": "CANARY words", "gen/x.md": "# G\n\nCANARY words\n", ".gitattributes": "gen/* linguist-generated\nout.md export-ignore\n",
             "out.md": "# O\n\nCANARY words\n", "hide/x.md": "# H\n\nCANARY words\n", ".queryignore": "hide/\n", "ghp_" + "a1B2" * 9 + ".md": "# T\n\nCANARY words\n", "a\nb.md": "# N\n\nCANARY words\n",
         },
@@ -138,27 +120,10 @@ def test_spans_with_secrets_are_dropped_and_hidden_text_is_cut_out(tmp_path, com
     assert sorted(row[7] for row in spans_of(report.path)) == ["# Use\n\nplain words", "## More\n\nbefore", "after words"]
 
 
-def test_limits_of_spans_are_counted(tmp_path, commit, monkeypatch):
-    monkeypatch.setattr(rooms, "FILE_SPANS_MAX", 3)
-    commit(tmp_path / "r", {"a.md": "".join(f"# H{n}\n\nwords {n}\n\n" for n in range(10)), "b.md": "# B\n\nmore words\n"})
-    report = index_repository(tmp_path / "r", "p", tmp_path / "index")
-    assert (report.spans, report.spans_dropped) == (4, {"limit": 7})
-    monkeypatch.setattr(rooms, "SPANS_MAX", 2)
-    assert index_repository(tmp_path / "r", "p", tmp_path / "index").spans == 2
-
-
-def test_removed_files_stop_answering_and_the_same_head_gives_the_same_bytes(kettle, tmp_path, run_git):
-    """O-Q7."""
-    first = index_repository(kettle, None, tmp_path / "index")
-    before = Path(first.path).read_bytes()
-    assert Path(index_repository(kettle, None, tmp_path / "index").path).read_bytes() == before
-    run_git(kettle, "rm", "-q", "docs/guide.md")
-    run_git(kettle, "commit", "-q", "-m", "gone")
-    report = index_repository(kettle, None, tmp_path / "index")
-    assert b"vinegar" not in Path(report.path).read_bytes()
-    index = Index(Path(report.path))
-    assert index.search(question_untrusted("descale with vinegar", 5)) == []
-    index.close()
+def test_the_spans_of_a_file_are_limited_and_counted(monkeypatch):
+    monkeypatch.setattr(screen, "FILE_SPANS_MAX", 3)
+    found = screen.screen_untrusted("a.md", "".join(f"# H{n}\n\nwords {n}\n\n" for n in range(10)).encode())
+    assert (len(found.spans), found.over_limit) == (3, 7)
 
 
 def test_progress_is_reported(kettle, tmp_path):

@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from query.indexing.never_indexed import PATH_BYTES_MAX, format_of, is_denied, path_text_untrusted
+from query.indexing.never_indexed import PATH_BYTES_MAX, is_denied, path_text_untrusted
 
 SENSITIVE_TEXT = """
 .env .env.local prod.env .envrc config/.netrc .npmrc pip.conf id_rsa id_rsa.pub deploy/id_ed25519.bak known_hosts server.pem
@@ -48,7 +48,7 @@ def test_invalid_paths(raw):
     assert path_text_untrusted(raw) is None
 
 
-def test_formats_go_by_extension():
-    assert [format_of(path) for path in ("a.md", "B.MD", "c.markdown", "d.py", "e.pyi", "f.rst", "g.txt", "md", ".md", "h.md.exe")] == [
-        "markdown", "markdown", "markdown", "python", "python", "rst", None, None, None, None,
-    ]  # fmt: skip
+def test_text_files_that_are_named_after_secrets_are_denied():
+    names = "passwords.txt docs/passwords.txt db_password.txt API-KEY.txt github_token.txt github-recovery-codes.txt prod.env.txt"
+    assert all(map(is_denied, names.split()))
+    assert not any(map(is_denied, ("docs/topics/auth/passwords.txt", "docs/api-keys.md", "keyboard.txt", ".github/workflows/ci.yml")))
