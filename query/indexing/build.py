@@ -10,7 +10,7 @@ from pathlib import Path
 
 from mesh.base.errors import Damaged, OurFault
 from query.indexing.git_source import FILE_BYTES_MAX, BlobReader, blob_sizes, list_tree, open_blobs
-from query.indexing.ledger import Ledger, Outcome
+from query.indexing.ledger import Ledger, Outcome, Screened
 from query.indexing.parser_pool import ParserPool
 from query.indexing.project_files import ProjectFiles, read_json, write_json
 from query.indexing.selection import excluded_files, rule_files
@@ -99,7 +99,7 @@ class _Run:
         self._removed = sorted(path for path, one in known.items() if one.spans and (path not in kept or path in self._numbers))
 
     def write(self, files: ProjectFiles, pool: ParserPool, progress: Progress | None) -> tuple[Ledger, int]:
-        meta, added = self._meta, self._added(pool, progress)
+        meta, added = self._meta, self._added(pool.screen_all(self._contents()), progress)
         if self._old is None:
             write_index(files.index, meta, added)
         elif self._numbers or self._removed or self._old.commit != meta.commit:
@@ -114,10 +114,10 @@ class _Run:
                 raise OurFault(f"git cannot read the blob {self._shas[path]}", hint="check the repository: git fsck")
             yield path, blob
 
-    def _added(self, pool: ParserPool, progress: Progress | None) -> Iterator[IndexedFile]:
+    def _added(self, results: Iterator[tuple[str, bytes, Screened]], progress: Progress | None) -> Iterator[IndexedFile]:
         """Yield the files to write, and record the outcome of each file that is read."""
         room = SPANS_MAX - sum(one.spans for path, one in self._read.items() if path not in self._numbers)
-        for done, (path, blob, found) in enumerate(pool.screen_all(self._contents()), 1):
+        for done, (path, blob, found) in enumerate(results, 1):
             if self._old and len(found.spans) > room:
                 raise _Overflow
             spans, sha, number = found.spans[:room], self._shas[path], self._numbers[path]

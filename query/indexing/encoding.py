@@ -47,11 +47,11 @@ def _candidates(data: bytes) -> Iterator[str]:
         yield declared[1].decode()
     runs = re.findall(rb"[\x80-\xff]+", data)
     high_bytes = sum(map(len, runs))
-    if 2 * (len(data) - len(data.decode(errors="ignore").encode())) < high_bytes:
-        return  # Damaged UTF-8, which any other encoding would garble.
     for encoding in ("euc_jp", "cp932"):
         if len(re.findall("[\u3041-\u30ff]", data.decode(encoding, errors="ignore"))) > max(2, high_bytes // 8):
             yield encoding
+    if 2 * (len(data) - len(data.decode(errors="ignore").encode())) < high_bytes:
+        return  # Damaged UTF-8, which would be garbled.
     # Western languages have single accented letters between ASCII ones; other scripts have whole words of such bytes.
     if high_bytes <= 2 * len(runs):
         yield "cp1252"

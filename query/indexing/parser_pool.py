@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import queue
@@ -39,21 +40,28 @@ class ParserPool:
         self._parsers = [_Parser(self._requests)]
 
     def screen_all(self, files: Iterable[tuple[str, bytes]]) -> Iterator[tuple[str, bytes, Screened]]:
-        """Screen files, and yield each path and blob with its result, in the given order.
+        """Start to screen files at once; the iterator yields each path and blob with its result, in the given order.
 
         Raises:
             OurFault: A parser cannot be started or is not installed.
         """
-        waiting: deque[tuple[str, bytes, _Reply]] = deque()
+        requests = self._submit(files)
+        waiting = deque(itertools.islice(requests, AHEAD))
+
+        def results() -> Iterator[tuple[str, bytes, Screened]]:
+            while waiting:
+                yield _result(*waiting.popleft())
+                waiting.extend(itertools.islice(requests, 1))
+
+        return results()
+
+    def _submit(self, files: Iterable[tuple[str, bytes]]) -> Iterator[tuple[str, bytes, _Reply]]:
         for count, (path, blob) in enumerate(files, 1):
             if count % AHEAD == 0 and len(self._parsers) < min(PROCESSES_MAX, os.cpu_count() or 1):
                 self._parsers.append(_Parser(self._requests))
-            waiting.append((path, blob, queue.SimpleQueue()))
-            self._requests.put(waiting[-1])
-            if len(waiting) >= AHEAD:
-                yield _result(*waiting.popleft())
-        for request in waiting:
-            yield _result(*request)
+            request = (path, blob, _Reply())
+            self._requests.put(request)
+            yield request
 
     def close(self) -> None:
         """End the processes, also in the middle of a file."""

@@ -98,8 +98,14 @@ def update_index(path: Path, meta: IndexMeta, removed: Collection[str], files: I
     """Replace an index by one without any byte of the removed paths, and with further files; see :func:`write_index`."""
 
     def change(connection: Connection) -> int:
+        # FTS5's secure-delete keeps removed terms as the keys of pages. Merging all segments does not, and is as fast.
+        tables = [name for (name,) in connection.execute("SELECT name FROM sqlite_schema WHERE sql LIKE '%USING fts5(%'")]
+        for table in tables:
+            connection.execute(f"INSERT INTO {table}({table}, rank) VALUES('secure-delete', 0)")
         for name in removed:
             _remove_file(connection, name)
+        for table in tables:
+            connection.execute(f"INSERT INTO {table}({table}) VALUES('optimize')")
         return _fill(connection, meta, files, is_new=False)
 
     return change_whole(path, change)

@@ -53,6 +53,7 @@ def test_a_second_indexer_waits_and_cleans_up_after_a_killed_one(tmp_path):
     assert sorted(path.name for path in indexes.iterdir()) == ["p.db", "p.head"]
 
 
+@pytest.mark.soak
 def test_watch_pauses_on_another_branch_and_ends_with_the_index(node, tmp_path):
     folder = tmp_path / "shop"
     first = commit(folder, {})

@@ -115,6 +115,7 @@ def test_the_version_changes_with_any_rule_or_extractor(tmp_path, monkeypatch):
     assert len(versions) == 4
 
 
+@pytest.mark.soak
 def test_an_update_beyond_the_limit_cuts_as_a_new_build_does(tmp_path, monkeypatch):
     monkeypatch.setattr(build, "SPANS_MAX", 2)
     for files, kept in (({"c.rst": "words"}, "c"), ({"a.rst": "words", "b.rst": "words"}, "ab"), ({"a.rst": None}, "bc")):

@@ -112,7 +112,7 @@ def test_a_private_key_is_hidden_to_its_end_or_to_a_limit():
     ["-----BEGIN PRIVATE KEY-----" * 30_000, "password" * 40_000, "://a:" * 60_000, "eyJ" + "a" * 300_000, "token " * 60_000, "secret-" * 50_000, "A" * 300_000, " -u a" * 60_000, "mysql " * 50_000, "PASS=" * 60_000, "pass_" * 60_000, "X-Key" * 60_000, "password='" * 30_000, "login a " * 40_000],
     ids=["keys", "password", "address", "signed", "token", "named", "letters", "user", "mysql", "pass", "prefix", "header", "quote", "login"],
 )
-def test_hostile_text_is_scanned_in_linear_time(text):
+def test_attack_9_hostile_text_is_scanned_in_linear_time(text):
     began = time.process_time()
     secret_ranges(text)
     assert time.process_time() - began < 3.0

@@ -37,7 +37,7 @@ def test_index_and_ask(tmp_path, repository):
 def test_progress_is_shown_on_a_terminal_only(tmp_path, repository):
     assert "indexing:" not in call_here(tmp_path / "h", "query", "index", str(repository)).err
     ours, theirs = pty.openpty()
-    words = [*PROGRAM, "--home", str(tmp_path / "h"), "query", "index", str(repository)]
+    words = [*PROGRAM, "--home", str(tmp_path / "h"), "query", "index", str(repository), "--rebuild"]
     done = subprocess.run(words, cwd=ROOT, stdout=subprocess.PIPE, stderr=theirs, text=True, check=True)
     os.close(theirs)
     assert "indexing: 1 of 1 files" in os.read(ours, 10_000).decode()
