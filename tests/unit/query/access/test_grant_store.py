@@ -16,25 +16,7 @@ from query.access.grants import AccessAttempt, Denied, Permit
 from query.access.messages import RevocationBody
 from query.access.meter import DENIED_PER_MIN
 from query.access.token import DAY_MS, mint, open_untrusted
-
-
-@pytest.fixture
-def register(tmp_path):
-    opened = Register(tmp_path / "grants.db")
-    yield opened
-    opened.close()
-
-
-def later(now: Now, ms: int) -> Now:
-    return replace(now, wall_ms=now.wall_ms + ms)
-
-
-def attempt(token: str, project: str = "p", scope: str = "project.query", question: str = "q", remote: str = "10.0.0.1") -> AccessAttempt:
-    return AccessAttempt(open_untrusted(f"Bearer {token}"), project, scope, question, remote)
-
-
-def grant(register: Register, now: Now, **changes):
-    return register.grant("p", ["query"], **{"life_s": 3600, "rate_per_min": 60, "per_day": 100, "now": now, **changes})
+from tests.fakes.grants import attempt, grant, later
 
 
 async def test_a_grant_answers_and_is_counted(register, noon):

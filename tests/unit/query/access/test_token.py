@@ -13,7 +13,9 @@ from query.access.token import (
     believed_ms,
     charge,
     check_limits,
+    expiry_from,
     fault,
+    find_untrusted,
     label_from,
     mint,
     open_untrusted,
@@ -144,3 +146,19 @@ def test_only_one_combination_holds():
             granted=("p", ("project.query",)), wanted=("p" if project else "x", "project.query" if scope else "project.docs"),
         )  # fmt: skip
         assert (word is None) == (known and proven and not revoked and not expired and project and scope)
+
+
+def test_attack_23_an_expiry_is_a_duration_or_a_time_with_its_zone():
+    assert expiry_from("2w") == (14 * 86_400, None)
+    assert expiry_from("2028-02-29t12:00:00z") == expiry_from("2028-02-29 13:00+01:00") == (None, 1_835_438_400_000)
+    assert expiry_from("2027-10-31T02:30:00+01:00")[1] - expiry_from("2027-10-31T02:30:00+02:00")[1] == 3_600_000
+    for text in ("never", "", "0d", "-1d", "30", "1y", "\u0663d", "100000d", "1d\n", "2027-02-29T12:00:00Z", "2027-03-01", "2027-03-01T12:00:00"):
+        with pytest.raises(Usage):
+            expiry_from(text)
+
+
+def test_a_token_is_found_as_people_save_it():
+    token = mint(bytes)
+    for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-be"):
+        assert find_untrusted(f'\t"Authorization: Bearer {token.text()}"\r\n'.encode(encoding)) == token
+    assert find_untrusted(token.text()[:-1].encode()) is None
