@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any
 
 from query.search.index import Index, IndexMeta
@@ -84,39 +84,6 @@ def _shortened(quote: Quote) -> Quote:
     raw, line, start = text.encode(), quote.lines[0], quote.bytes[0]
     digest = hashlib.sha256(raw).hexdigest()
     return quote._replace(text=text, lines=(line, line + text.count("\n")), bytes=(start, start + len(raw)), sha256=digest)
-
-
-def envelope(
-    meta: IndexMeta, quotes: Sequence[Quote], began_s: float, *, stale: bool | None, budget: dict[str, Any] | None
-) -> dict[str, Any]:
-    """Build the answer to a question.
-
-    Args:
-        meta: Description of the index that the quotes come from.
-        quotes: The quotes, best first.
-        began_s: When the question arrived, on the monotonic clock.
-        stale: The repository has newer commits than the index; None if unknown.
-        budget: What is left of the grant's budget, or None.
-
-    Returns:
-        The answer, with at most ANSWER_BYTES_MAX bytes of quoted text.
-    """
-    answers: list[dict[str, Any]] = []
-    room = ANSWER_BYTES_MAX
-    for quote in quotes:
-        room -= len(json.dumps(quote.text, ensure_ascii=False).encode())
-        if room < 0:
-            break
-        answers.append(cited(meta, quote))
-    return {
-        "status": "ok" if answers else "no_answer",
-        "answers": answers,
-        "took_ms": round((time.monotonic() - began_s) * 1000, 1),
-        "index_commit": meta.commit,
-        "stale": stale,
-        "next_cursor": None,
-        "budget": budget,
-    }
 
 
 def cited(meta: IndexMeta, quote: Quote) -> dict[str, Any]:

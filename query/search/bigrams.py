@@ -19,6 +19,7 @@ _HANGUL = re.compile("[\u1100-\u11ff\uac00-\ud7af]")
 _HANGUL_PAIRS_MAX = 2
 """Bigrams of a Korean word in a question; after them mostly endings follow, which differ from text to text."""
 _RUN = re.compile(f"[{_CHARACTERS}{_KANA}]+")
+_KATAKANA = re.compile("[\u30a1-\u30fa][\u30a1-\u30fa\u30fc]+")
 _KANA_RUN = re.compile(f"[{_KANA}]+")
 
 _ASKING_TEXT = """
@@ -43,26 +44,36 @@ def split_runs(text: str) -> str:
     return text if text.isascii() else _RUN.sub(lambda run: f" {' '.join(_pieces(run[0], last=True))} ", text)
 
 
-def split_question(text: str) -> list[list[str]]:
+def split_question(text: str, *, is_whole: bool = False) -> list[list[str]]:
     """Split a question into words; text without blanks becomes the bigrams of its content words.
 
     Args:
         text: Text in normal form NFKC.
+        is_whole: Keep hiragana and the words that only ask.
 
     Returns:
         Words and runs in order: a list of one word, or of the bigrams of one run.
     """
     if text.isascii():
         return [[text]]
-    content = _ASKING.sub(" ", text)
-    without_kana = _KANA_RUN.sub(" ", content)
-    content = next((kept for kept in (without_kana, content) if kept.strip(" ?!.,\u3001\u3002")), text)
+    content = text if is_whole else _KATAKANA.sub(r" \g<0> ", _KANA_RUN.sub(" ", _ASKING.sub(" ", text)))
     found: list[list[str]] = []
     at = 0
     for run in _RUN.finditer(content):
         found += [[content[at : run.start()]], _pieces(run[0], last=False)]
         at = run.end()
     return [*found, [content[at:]]]
+
+
+def loanwords(text: str) -> list[str]:
+    """Return each longer katakana word as the phrase of its bigrams, without the long vowel that only some write at its end."""
+    words = [word.rstrip("\u30fc") for word in _KATAKANA.findall(text)]
+    return [" ".join(_pieces(word[:16], last=False)) for word in words if len(word) > 2]
+
+
+def has_run(text: str) -> bool:
+    """Return whether a text contains a script that is split into bigrams."""
+    return not text.isascii() and _RUN.search(text) is not None
 
 
 def is_run(word: str) -> bool:
@@ -72,7 +83,7 @@ def is_run(word: str) -> bool:
 
 def _pieces(run: str, *, last: bool) -> list[str]:
     """Split a run into bigrams without combining marks, at which the full-text index would split words."""
-    run = "".join(character for character in run if character.isalnum())
+    run = run if run.isalnum() else "".join(character for character in run if character.isalnum())
     pairs = [run[at : at + 2] for at in range(len(run) - 1)]
     if last or not pairs:
         return [*pairs, run[-1:]]

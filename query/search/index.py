@@ -7,36 +7,32 @@ meanwhile. The file contains only text that may be quoted, no whole source files
 
 from __future__ import annotations
 
-import itertools
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NamedTuple, Protocol, TypeVar
 
 from mesh.base.db import Connection
 from mesh.base.errors import Damaged, Refused
 from mesh.base.readonly_db import WholeFile
+from query.search.lexical import CANDIDATES_MAX, LexicalSearch
 from query.search.question import Question
 from query.search.quotes import TRAIL_MARK as TRAIL_MARK
 from query.search.quotes import Quote as Quote
 from query.search.quotes import read_quotes
-from query.search.rank import FIELD_WEIGHTS, SpanContext, claim, order, rarity, scale, word_borders
 from query.search.terms import TERMS_VERSION as TERMS_VERSION
 
 FORMAT = 1
 """Version of the schema; an index with another one must be built again."""
-CANDIDATES_MAX = 200
-"""Best matching spans of each search term that are ranked; further ones are ignored."""
-PAIRS_MAX = 8
-"""Pairs of neighbouring words in a question that are also searched together; further pairs are ignored."""
-PAIR_DISTANCE = 6
-"""Words that may stand between the two words of a pair for it to match."""
+TOPICS_MAX = 5
+"""Nearest topics that are named when there is no answer."""
 SEARCH_MS_MAX = 1_000
 """Time of one search, in milliseconds; a longer one is stopped and the question refused."""
+RERANK_MS_MAX = 4_000
+"""Further time of a search with a reranker, in milliseconds."""
 FILE_SUFFIX = ".db"
 
 T = TypeVar("T")
-_WEIGHTS = ", ".join(str(weight) for weight in FIELD_WEIGHTS)
 
 
 class NoIndex(Refused):
@@ -65,7 +61,7 @@ class IndexMeta:
 
 
 class Reranker(Protocol):
-    """Second stage of a search, which may reorder the spans, add some and drop some."""
+    """Last stage of a search, which may reorder, add and drop spans; it is skipped when an exact match leads."""
 
     def rerank(
         self, connection: Connection, question: Question, lexical: Sequence[tuple[int, float]], is_answer: bool
@@ -111,7 +107,7 @@ class Index:
 
     Args:
         path: The index file.
-        reranker: Second stage of each search, if any.
+        reranker: Last stage of each search, if any.
 
     Raises:
         NoIndex: The file does not exist.
@@ -125,6 +121,7 @@ class Index:
         self._file = WholeFile(path)
         try:
             self.meta = _read_meta(self._file.read(_select_meta, time_ms_max=SEARCH_MS_MAX), path)
+            self._lexical = self.read(lambda connection: LexicalSearch(connection, self.meta.project, self.meta.spans))
         except BaseException:
             self._file.close()
             raise
@@ -150,19 +147,25 @@ class Index:
 
     def find(self, question: Question) -> Found:
         """Search like :meth:`search`, and also return what an answer says beside its quotes."""
-        return self.read(lambda connection: self._find(connection, question))
+        time_ms_max = SEARCH_MS_MAX + (0 if self._reranker is None else RERANK_MS_MAX)
+        return self._file.read(lambda connection: self._find(connection, question), time_ms_max=time_ms_max)
 
     def read(self, work: Callable[[Connection], T]) -> T:
         """Run SELECT statements on the file, with the time limit and the errors of :meth:`search`."""
         return self._file.read(work, time_ms_max=SEARCH_MS_MAX)
 
     def _find(self, connection: Connection, question: Question) -> Found:
-        ranked: Sequence[tuple[int, float]] = _search(connection, self.meta.spans, question)
-        if self._reranker is not None:
-            ranked = self._reranker.rerank(connection, question, ranked, bool(ranked))
-        quotes = [quote for quote in read_quotes(connection, ranked) if not question.kinds or quote.kind in question.kinds]
         end = question.offset + question.limit
-        return Found(quotes[question.offset : end], len(quotes) > end, [], {})
+        lexical = self._lexical.rank(question, end + 1 if self._reranker is None else CANDIDATES_MAX)
+        ranked: Sequence[tuple[int, float]] = lexical.spans if lexical.is_answer else []
+        if self._reranker is not None and not lexical.is_exact:
+            ranked = self._reranker.rerank(connection, replace(question, text=lexical.text), lexical.spans, lexical.is_answer)
+        if ranked:
+            return Found(read_quotes(connection, ranked[question.offset : end]), len(ranked) > end, [], lexical.corrections)
+        nearest: dict[tuple[str, str], Quote] = {}
+        for quote in read_quotes(connection, lexical.spans[:TOPICS_MAX] or self._lexical.entry_points()):
+            nearest.setdefault((quote.path, quote.heading), quote)
+        return Found([], False, list(nearest.values()), {})
 
 
 def _select_meta(connection: Connection) -> dict[str, str]:
@@ -174,44 +177,3 @@ def _read_meta(values: dict[str, str], path: Path) -> IndexMeta:
     if values.get("format") != str(FORMAT):
         raise Damaged(f"the index {path.name} was built by another version of HiveMesh", path=str(path), hint=hint)
     return IndexMeta(values["project"], values["commit"], values["repository"], int(values["spans"]), values.get("terms") == str(TERMS_VERSION))
-
-
-def _search(connection: Connection, spans: int, question: Question) -> list[tuple[int, float]]:
-    scores: dict[int, dict[int, float]] = {}
-    holdings = []
-    for number, term in enumerate(question.terms):
-        holding, best = _best(connection, spans, term.expression)
-        holdings.append(holding)
-        for span, score in best:
-            scores.setdefault(span, {})[number] = score
-    borders = word_borders([term.run for term in question.terms], holdings)
-    weights = [0.0 if number in borders else rarity(spans, holding) for number, holding in enumerate(holdings)]
-    claims = [
-        0.0 if number in borders or term.is_framing else claim(spans, holding)
-        for number, (term, holding) in enumerate(zip(question.terms, holdings, strict=True))
-    ]
-    bonus: dict[int, float] = {}
-    for first, second in itertools.pairwise(question.terms[: PAIRS_MAX + 1]):
-        for span, score in _best(connection, spans, f'NEAR("{first.word}" "{second.word}", {PAIR_DISTANCE})')[1]:
-            bonus[span] = bonus.get(span, 0.0) + score
-    return order(scores, bonus, weights, claims, lambda span: _place(connection, span), 40)
-
-
-def _best(connection: Connection, spans: int, expression: str) -> tuple[int, list[tuple[int, float]]]:
-    """Count the spans that match an expression, and return the best of them with their scores."""
-    statement = f"SELECT rowid, -bm25(words, {_WEIGHTS}) AS score FROM words WHERE words MATCH ? ORDER BY score DESC LIMIT ?"
-    found = list(connection.execute(statement, (expression, CANDIDATES_MAX)))
-    holding = len(found) if len(found) < CANDIDATES_MAX else _count(connection, expression)
-    factor = scale(spans, holding) if holding else 0.0
-    return holding, [(span, score * factor) for span, score in found]
-
-
-def _count(connection: Connection, expression: str) -> int:
-    count = connection.execute("SELECT count(*) FROM words WHERE words MATCH ?", (expression,)).get
-    assert isinstance(count, int)
-    return count
-
-
-def _place(connection: Connection, span: int) -> SpanContext:
-    blob, heading, weight = next(iter(connection.execute("SELECT blob, heading, prior FROM span WHERE id = ?", (span,))))
-    return SpanContext((blob, heading), weight)

@@ -6,14 +6,14 @@ operators, column names, wildcards and quotes in the question have no effect.
 
 from __future__ import annotations
 
-import json
 import re
 import unicodedata
 from dataclasses import dataclass
-from typing import Any, NoReturn
+from typing import NamedTuple
 
 from mesh.base.errors import Refused
 from query.search.bigrams import is_run, split_question, split_runs
+from query.search.literals import VERSION
 from query.search.stop_words import stop_words
 
 QUESTION_BYTES_MAX = 8_192
@@ -30,6 +30,11 @@ KINDS = ("section", "docstring", "signature", "fact")
 
 _WORD = re.compile(r"[^\W_]+")
 _HUMP = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+")
+_CAMEL = re.compile(r"[a-z][A-Z]|[A-Z]{2}[a-z]{2}")
+_INVISIBLE = re.compile("[\u00ad\u200e\u200f\u202a-\u202e\u2060-\u2069\ufeff]")
+_MARKS = re.compile(r"([^\w\s]{30})[^\w\s]+")
+RUN_POWER = 0.5
+SINGLE_WEIGHT = 0.5
 _FRAMING_TEXT = """
 arranged built designed done handle handled handles happen happens implement implemented implements look looks organised
 organized set setup structured work worked working works
@@ -51,21 +56,22 @@ class BadQuestion(Refused):
     kind = "bad_question"
 
 
-@dataclass(frozen=True, slots=True)
-class Term:
+class Term(NamedTuple):
     """One search term.
 
     Attributes:
         word: The word in lower case.
-        expression: The word as a quoted full-text expression.
+        typed: The word as it stands in the question.
         is_framing: The word only frames the question, see ``_FRAMING_TEXT``.
         run: For a bigram, number of the run of characters that it is from; else None.
+        weight: 1 for a word; less for a bigram, so that a long run does not count as many words.
     """
 
     word: str
-    expression: str
-    is_framing: bool = False
-    run: int | None = None
+    typed: str
+    is_framing: bool
+    run: int | None
+    weight: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,31 +91,6 @@ class Question:
     limit: int
     kinds: tuple[str, ...] = ()
     offset: int = 0
-
-
-def parse_untrusted(body: bytes) -> Question:
-    """Parse the JSON body of a question.
-
-    Args:
-        body: Any bytes, at most BODY_BYTES_MAX of the request filter.
-
-    Returns:
-        The question.
-
-    Raises:
-        BadQuestion: The body is not one JSON object with ``question`` and optionally ``limit``; the message is the
-            reason.
-    """
-    try:
-        value = json.loads(body.decode(), object_pairs_hook=_unique, parse_constant=_no_constant)
-    except (ValueError, RecursionError):
-        raise BadQuestion("the body is not a JSON object with unique field names", reason="bad_json") from None
-    if type(value) is not dict:
-        raise BadQuestion("the body is not a JSON object", reason="bad_json")
-    unknown = sorted(set(value) - {"question", "limit"})
-    if unknown:
-        raise BadQuestion(f"unknown field {json.dumps(unknown[0][:40])}", reason="unknown_field", hint="the fields are question and limit")
-    return question_untrusted(value.get("question"), value.get("limit", LIMIT_DEFAULT))
 
 
 def question_untrusted(text: object, limit: object = LIMIT_DEFAULT, kinds: object = None, offset: int = 0) -> Question:
@@ -139,67 +120,56 @@ def question_untrusted(text: object, limit: object = LIMIT_DEFAULT, kinds: objec
     kinds = () if kinds is None else kinds
     if not isinstance(kinds, (list, tuple)) or any(kind not in KINDS for kind in kinds):
         raise BadQuestion(f"kinds must be a list of: {', '.join(KINDS)}", reason="bad_kinds")
-    return Question(clean, terms_of(clean), limit, tuple(kind for kind in KINDS if kind in kinds), offset)
+    return Question(clean, terms_of(folded(clean)), limit, tuple(kind for kind in KINDS if kind in kinds), offset)
 
 
 def terms_of(text: str) -> tuple[Term, ...]:
-    """Extract the search terms from a question.
+    """Extract at most TERMS_MAX search terms from a question in normal form, in order and without repetitions.
 
-    Stop words are dropped, unless the question has no other words. Words that only frame the question are marked,
-    unless there are no others. A camel-case word such as a class name also matches its parts as separate words.
-
-    Args:
-        text: At most QUESTION_BYTES_MAX bytes.
-
-    Returns:
-        At most TERMS_MAX terms, in order and without repetitions.
+    Versions are left to :mod:`query.search.literals`. Stop words are dropped, unless the question has nothing else.
     """
-    words: list[tuple[str, int | None]] = []
-    for number, pieces in enumerate(split_question(folded(text))):
+    rest, versions = VERSION.subn(" ", text)
+    return content_terms(rest) or (() if versions else _terms(text, is_whole=True))
+
+
+def content_terms(text: str) -> tuple[Term, ...]:
+    """Extract the terms of a text in normal form that are no stop words, at most TERMS_MAX."""
+    return _terms(text, is_whole=False)
+
+
+def _terms(text: str, *, is_whole: bool) -> tuple[Term, ...]:
+    words: list[tuple[str, int | None, float]] = []
+    for number, pieces in enumerate(split_question(text, is_whole=is_whole)):
         if is_run(pieces[0]):
-            words += [(piece, number) for piece in pieces]
+            words += [(piece, number, len(pieces) ** -RUN_POWER if len(piece) > 1 else SINGLE_WEIGHT) for piece in pieces]
         else:
-            words += [(word[:TERM_CHARS_MAX], None) for word in _WORD.findall(pieces[0])]
-    ignored = stop_words({word.lower() for word, _ in words})
-    chosen = [(word, run) for word, run in words if word.lower() not in ignored] or words
-    is_all_framing = all(word.lower() in _FRAMING for word, _ in chosen)
+            words += [(word[:TERM_CHARS_MAX], None, 1.0) for word in _WORD.findall(pieces[0])]
+    ignored = frozenset() if is_whole else stop_words({word.lower() for word, _, _ in words})
     terms: dict[str, Term] = {}
-    for word, run in chosen:
-        if len(terms) == TERMS_MAX:
-            break
+    for word, run, weight in words:
         lower = word.lower()
-        parts = _HUMP.findall(word) if word.isascii() else []
-        expression = f'"{lower}"'
-        if len(parts) > 1 and "".join(parts) == word:
-            expression += ' OR "' + " ".join(parts).lower() + '"'
-        elif run is not None and len(word) == 1:
-            expression += " *"
-        terms.setdefault(lower, Term(lower, expression, lower in _FRAMING and not is_all_framing, run))
+        if lower not in ignored and lower not in terms and len(terms) < TERMS_MAX:
+            terms[lower] = Term(lower, word, lower in _FRAMING, run, weight)
     return tuple(terms.values())
 
 
 def folded(text: str) -> str:
-    """Normalise text to NFKC, so that composed, decomposed and full-width characters match each other."""
-    return unicodedata.normalize("NFKC", text)
+    """Bring a question into normal form: NFKC without invisible characters, and no longer than a question may be.
+
+    Long runs of marks are cut first, because the time to normalise them grows with the square of their length.
+    """
+    if text.isascii():
+        return text
+    return unicodedata.normalize("NFKC", _MARKS.sub(r"\1", _INVISIBLE.sub("", text)))[:QUESTION_BYTES_MAX]
 
 
 def indexed(text: str) -> str:
     """Return a text as the full-text index receives it, so that the terms of a question match it."""
-    return split_runs(folded(text))
+    return text if text.isascii() else split_runs(unicodedata.normalize("NFKC", _INVISIBLE.sub("", text)))
 
 
-def symbol_words(symbol: str) -> str:
-    """Append the parts of a symbol to it, for the index: so that ``clock`` finds ``MockClock``."""
-    parts = [part for word in _WORD.findall(symbol) for part in _HUMP.findall(word)]
-    return " ".join([symbol, *parts])
-
-
-def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    names = dict(pairs)
-    if len(names) != len(pairs):
-        raise ValueError("a name twice")
-    return names
-
-
-def _no_constant(name: str) -> NoReturn:
-    raise ValueError(name)
+def camel_parts(text: str) -> str:
+    """Return the parts of the camel-case words of a text, so that ``clock`` finds ``MockClock``."""
+    if not _CAMEL.search(text):
+        return ""
+    return " ".join(part for word in _WORD.findall(text) if _CAMEL.search(word) for part in _HUMP.findall(word))

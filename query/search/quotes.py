@@ -40,8 +40,8 @@ def span_id(path: str, blob: str, start: int, sha256: str) -> str:
 
 
 def full_heading(kind: str, trail: str, heading: str) -> str:
-    """Join the heading of a section with those above it; the name of a symbol is complete by itself."""
-    return " > ".join(name for name in (*trail.split(TRAIL_MARK), heading) if name) if kind == "section" else heading
+    """Join the heading of a section or fact with those above it; the name of a symbol is complete by itself."""
+    return " > ".join(name for name in (*trail.split(TRAIL_MARK), heading) if name) if kind in ("section", "fact") else heading
 
 
 def read_quotes(connection: Connection, scored: Sequence[tuple[int, float]]) -> list[Quote]:

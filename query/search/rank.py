@@ -1,211 +1,180 @@
-"""Ranks search results by how much of the question they cover, how rare its words are, and the kind of text.
+"""Second stage of the lexical search: orders the best candidates by where the question's words stand in them.
 
-Each term is scored separately and the scores are added, so a span need not contain every word. The sum is multiplied by
-the share of the question that the span covers, weighted by how rare the words are. That prefers a span with all words
-to one that repeats a single word. Neighbouring words of the question that are close together in a span add a little.
-There are no hand-written synonyms: they improved known questions and made unseen ones worse.
-
-A separate test decides whether there is an answer at all. It uses a weight for each word (see :func:`claim`): a word
-that only frames the question has none, and a word that is nowhere in the project has less than one that occurs once.
-So "how is auth structured?" is answered by a text about auth without the word "structured", but a question that
-consists mostly of unknown words has no answer.
+It also decides whether there is an answer at all. There are no hand-written synonyms: they improve known questions and
+make unseen ones worse.
 """
 
 from __future__ import annotations
 
+import itertools
 import math
 import re
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+import unicodedata
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
-FIELD_WEIGHTS = (6.0, 2.0, 1.5, 1.0, 1.0)
-"""Weights of a match in the heading, the headings above it, the path, the parts of a symbol, and the text."""
-COVERAGE_POWER = 0.5
-PAIR_WEIGHT = 0.3
-"""Factor for the score of a pair of neighbouring words that a span contains close together."""
-COVERAGE_MIN = 0.45
-"""Least share of the question that one of the best spans must cover; below it the result is ``no_answer``."""
-STRENGTH_MIN = 0.36
-"""Least score of the best spans, relative to the question; below it the result is ``no_answer``."""
-ABSENT_SHARE = 0.8
-"""Weight of a word that is nowhere in the index, relative to one that a single span contains. It is below 1, so that
-one unknown word does not outweigh a known rare one; if it were much lower, one known word would answer any question."""
+from query.search.bigrams import has_run
+from query.search.intents import Intent
+from query.search.literals import VERSION, Literal
+from query.search.plan import Plan
+from query.search.priors import PATH_WEIGHTS, path_classes
+
+RESCORED = 24
+"""Candidates that the second stage orders; further ones follow them in the order of the first."""
+LEAD_BYTES = 220
+LEAD_WEIGHT = 0.5
+"""Weight of the share of the question that stands in the first LEAD_BYTES of a span."""
+TRAIL_WEIGHT = 0.5
+"""Weight of the share of the question that stands in the headings above."""
+HEADING_WEIGHT = 0.5
+"""Weight of the share of the heading that the question contains."""
+PAIR_WEIGHT = 1.0
+"""Weight of the share of neighbouring words of the question that are also neighbours in the text."""
+PAIRS_MAX = 12
+EXACT_FACTOR = 3.0
+OTHER_SCRIPT_FACTOR = 0.6
+REPEAT_FACTOR = 0.6
+"""Factor for each better span of the same section."""
+ROLE_SCORE = 100.0
+"""Score of a role of strength 1 for a question that is nothing but an intent; words alone score far less."""
+COVERAGE_MIN = 0.4
+"""Least share of the question's claims that one of the JUDGED best spans must contain; below it there is no answer."""
 JUDGED = 5
-"""Number of the best spans that decide whether there is an answer. It does not depend on the number of quotes asked
-for, so that asking for fewer does not change the decision."""
-PER_SECTION_MAX = 2
-"""Spans under one heading of one file in an answer; further ones are left out in favour of other sections."""
 
-_OLD_NEWS = re.compile(
-    r"(?:^|/)(?:change(?:log|s)?|history|news|newsfragments|releases?|release[-_]?notes?|whatsnew|migrat[a-z]*|migration[-_][a-z0-9-]*"
-    r"|upgrad[a-z]*|ecosystem|authors?|contributors?|credits|thanks|sponsors?|todo)(?:[-_.][^/]*)?(?:/|$)",
-    re.IGNORECASE,
-)
-_GOVERNANCE = re.compile(r"(?:^|/)(?:code[-_. ]?of[-_. ]?conduct|governance|charter|licen[sc]e)[^/]*$", re.IGNORECASE)
-_ASIDE = re.compile(r"(?:^|/)_?(?:tests?|testing_?data|examples?|samples?|fixtures?|benchmarks?|tools|scripts|ci|\.github)(?:/|$)", re.IGNORECASE)
-_LINK = re.compile(r"\]\([^)]{0,400}\)|https?://\S{1,400}|:[a-z:]{2,20}:`[^`]{1,200}`|`[^`]{1,200}`__?|^\s*\.\. _", re.MULTILINE)
+_PLAIN = bytes(byte if byte > 127 or chr(byte).isalnum() else 32 for byte in range(256)).lower()
+_NAME_PARTS = re.compile(rb"[A-Z]?[a-z]{2,}|[A-Z]{2,}|[\x80-\xff]{1,4}")
+_SEPARATOR = re.compile(r"::|[.#/]")
 
 
-@dataclass(frozen=True, slots=True)
-class SpanContext:
-    """Properties of a span that do not depend on the question.
+class Candidate(NamedTuple):
+    """A span that the first stage found, with its score, the mask of the plan's phrases in it and the strength of its role."""
 
-    Attributes:
-        section: File number and heading that the span belongs to.
-        prior: Result of :func:`prior` when the span was indexed.
-    """
+    row: int
+    score: float
+    mask: int
+    role: float
+    path: str
+    start: int
+    kind: str
+    heading: str
+    trail: str
+    text: str
 
-    section: tuple[int, str]
-    prior: float
 
-
-def prior(path: str, kind: str, text: str) -> float:
-    """Weigh a span independently of any question: explanations count more than lists, change logs and tests.
+class Ranker:
+    """Scores candidates for one question.
 
     Args:
-        path: Path of the file.
-        kind: Kind of the span, see :class:`query.search.spans.Span`.
-        text: The text that would be quoted.
-
-    Returns:
-        A factor of at most 1.
+        text: The question in normal form.
+        plan: Its plan.
+        stems: For each word of the plan, the beginning that its inflections share.
+        literals: Its literals.
+        intent: Its intent, if any.
     """
-    weight = 1.0
-    if _OLD_NEWS.search(path):
-        weight *= 0.7
-    if _ASIDE.search(path) or _GOVERNANCE.search(path):
-        weight *= 0.6
-    if kind == "signature":
-        weight *= 0.6
-    words = len(text.split())
-    links = len(_LINK.findall(text))
-    if links >= 4 and links * 8 > words:
-        weight *= 0.6
-    if words < 12 and kind == "section":
-        weight *= 0.8
-    return weight
+
+    def __init__(self, text: str, plan: Plan, stems: Mapping[str, str], literals: Sequence[Literal], intent: Intent | None) -> None:
+        self._plan, self._literals = plan, literals
+        self._intent = intent if intent is not None and intent.is_whole else None
+        self._words = [(mask, share, _needle(stems[word])) for word, (mask, share) in plan.words.items()]
+        self._is_unspaced = has_run(text)
+        words = _plain(text).decode().split()[: PAIRS_MAX + 1]
+        self._pairs = [f" {first} {stems.get(second, second + ' ')}".encode() for first, second in itertools.pairwise(words)]
+        if self._is_unspaced:
+            self._pairs = [_plain(text[at : at + 3])[1:-1] for at in range(0, min(len(text) - 2, 2 * PAIRS_MAX), 2)]
+        self._is_spaced = not self._is_unspaced and len(words) > len(plan.words) + 1
+
+    def order(self, candidates: Sequence[Candidate]) -> list[tuple[float, Candidate]]:
+        """Order the first stage's candidates, without copies; the start of the order does not depend on their number."""
+        scored = sorted(((self._score(one), one) for one in candidates[:RESCORED]), key=_best_first)
+        sections: dict[tuple[str, str, str], int] = {}
+        for at, (score, one) in enumerate(scored):
+            before = sections.get((one.path, one.trail, one.heading), 0)
+            sections[one.path, one.trail, one.heading] = before + 1
+            if before:
+                scored[at] = (score * REPEAT_FACTOR**before, one)
+        scored.sort(key=_best_first)
+        scored += [(min(one.score, scored[-1][0]), one) for one in candidates[RESCORED:]]
+        kept, texts, titles = [], set(), set()
+        for score, one in scored:
+            if (one.heading, one.text) not in texts and not (one.heading in titles and "old" in path_classes(one.path)):
+                kept.append((score, one))
+                texts.add((one.heading, one.text))
+                titles.add(one.heading)
+        return kept
+
+    def is_answer(self, ordered: Sequence[tuple[float, Candidate]]) -> bool:
+        """Return whether the best spans answer the question, rather than only share some words with it."""
+        best = [one for _, one in ordered[:JUDGED]]
+        if self._intent is not None and best and "changelog" in path_classes(best[0].path):
+            return False
+        if best and self.is_exact(best[0]):
+            return True
+        return any(sum(share for mask, share in self._plan.claims if mask & one.mask) >= COVERAGE_MIN for one in best)
+
+    def is_exact(self, best: Candidate) -> bool:
+        """Return whether a span answers by its role, a literal or a pasted message, so that no other order can be better."""
+        if self._intent is not None and best.role:
+            return True
+        return bool(best.mask & self._plan.message) or any(self._exactness(literal, best) >= EXACT_FACTOR for literal in self._literals)
+
+    def _score(self, one: Candidate) -> float:
+        text = _plain(one.text)
+        if self._intent is not None and one.role:
+            text += _plain(one.heading)
+            is_other = not all(_needle(word[:4]) in text for word in self._intent.qualifiers)
+            return ROLE_SCORE * one.role * (0.7 if is_other else 1.0) * math.sqrt(self._language(one))
+        own = one.heading.partition(" (")[0] if one.kind == "fact" else one.heading
+        own = own if one.kind in ("section", "fact") else _SEPARATOR.split(own)[-1]
+        heading, trail = _plain(own), _plain(one.trail)
+        lead = heading + text[:LEAD_BYTES]
+        boost, named = 0.0, 0
+        for mask, share, needle in self._words:
+            if mask & one.mask:
+                boost += share * (LEAD_WEIGHT * (needle in lead) + TRAIL_WEIGHT * (needle in trail))
+                named += needle in heading
+        if named:
+            boost += HEADING_WEIGHT * named / max(named, len(_NAME_PARTS.findall(_folded(own).encode())))
+        boost += PAIR_WEIGHT * sum(map(text.__contains__, self._pairs)) / (len(self._pairs) + 1)
+        score = one.score * math.exp(boost) * self._language(one)
+        return score * max(self._exactness(literal, one) for literal in self._literals) if self._literals else score
+
+    def _language(self, one: Candidate) -> float:
+        """Prefer text in the script of the question; for its readers a translation is as good as the original."""
+        if self._is_unspaced:
+            if not has_run(one.text):
+                return OTHER_SCRIPT_FACTOR
+            return 1 / PATH_WEIGHTS["translation"] if "translation" in path_classes(one.path) else 1.0
+        return OTHER_SCRIPT_FACTOR if self._is_spaced and has_run(one.heading) else 1.0
+
+    def _exactness(self, literal: Literal, one: Candidate) -> float:
+        """Prefer the release, definition or file that a literal names; a symbol counts by its share of the question."""
+        if literal.kind == "version":
+            versions = VERSION.findall(f"{one.heading} {one.trail}")
+            places = [at for at, version in enumerate(versions) if version in (literal.text, f"{literal.text}.0")]
+            return 1.0 if not places else EXACT_FACTOR if places[0] else EXACT_FACTOR**2
+        if "." in literal.text and f"/{one.path.lower()}".endswith(f"/{literal.text}"):
+            return EXACT_FACTOR**2
+        ours = _SEPARATOR.split(literal.text)
+        theirs = _SEPARATOR.split(one.heading.lower().partition("(")[0].strip("`<>!$@-. ").partition("`")[0])
+        if ours[-1] != theirs[-1]:
+            return 1.0
+        share = sum(self._plan.words[word][1] for word in set(literal.phrase.split()) if word in self._plan.words)
+        return math.pow(EXACT_FACTOR, share * (1.5 if ours[-len(theirs) :] == theirs[-len(ours) :] else 0.5))
 
 
-def rarity(spans: int, holding: int) -> float:
-    """Weigh a term by how few spans contain it (inverse document frequency).
-
-    Args:
-        spans: Number of spans in the index.
-        holding: Number of spans that contain the term; 0 gives the highest weight.
-    """
-    return math.log(1 + (spans - holding + 0.5) / (holding + 0.5))
+def _best_first(entry: tuple[float, Candidate]) -> tuple[float, str, int]:
+    return -entry[0], entry[1].path, entry[1].start
 
 
-def claim(spans: int, holding: int) -> float:
-    """Weigh how much an answer depends on containing a word of the question.
-
-    Args:
-        spans: Number of spans in the index.
-        holding: Number of spans that contain the word; 0 if the project never uses it.
-    """
-    return rarity(spans, holding) if holding else ABSENT_SHARE * rarity(spans, 1)
+def _folded(text: str) -> str:
+    return unicodedata.normalize("NFC", text)
 
 
-def word_borders(runs: Sequence[int | None], holdings: Sequence[int]) -> set[int]:
-    """Find the bigrams of a question that only join the end of one word to the start of the next.
-
-    Args:
-        runs: For each term the run of characters that it is a bigram of, or None for a word.
-        holdings: For each term the number of spans that contain it.
-
-    Returns:
-        Numbers of the bigrams that the project never uses, while it uses both beside them.
-    """
-    inner = (at for at in range(1, len(runs) - 1) if runs[at] is not None and runs[at - 1] == runs[at] == runs[at + 1])
-    return {at for at in inner if not holdings[at] and holdings[at - 1] and holdings[at + 1]}
+def _plain(text: str) -> bytes:
+    """Turn a text into lower-case words between blanks, in which a search for bytes is far faster than a tokenizer."""
+    return f" {text if text.isascii() else _folded(text).lower()} ".encode().translate(_PLAIN)
 
 
-def scale(spans: int, holding: int) -> float:
-    """Compute the factor that corrects SQLite's full-text score of one term for small indexes.
-
-    SQLite's BM25 uses a rarity that falls to zero for a word in half of all rows, so in a project with a few pages
-    every word would count for nothing. The factor replaces that rarity by :func:`rarity`.
-
-    Args:
-        spans: Number of spans in the index.
-        holding: Number of spans that contain the term, at least 1.
-
-    Source: SQLite, FTS5, "The bm25() function".
-    """
-    theirs = math.log((spans - holding + 0.5) / (holding + 0.5))
-    return rarity(spans, holding) / (theirs if theirs > 0 else 1e-6)
-
-
-def order(
-    scores: Mapping[int, Mapping[int, float]],
-    bonus: Mapping[int, float],
-    weights: Sequence[float],
-    claims: Sequence[float],
-    place_of: Callable[[int], SpanContext],
-    limit: int,
-) -> list[tuple[int, float]]:
-    """Choose the spans to quote.
-
-    Args:
-        scores: For each span, the score of each term it contains; higher is better.
-        bonus: For each span, the score of its pairs of neighbouring words.
-        weights: Rarity of each term of the question.
-        claims: Result of :func:`claim` for each term; 0 for one that only frames the question.
-        place_of: Looks up the context of a span; called only for spans that can still be chosen, as no prior is above
-            1.
-        limit: Number of spans wanted, at least 1.
-
-    Returns:
-        Spans with their scores, best first; empty if none covers enough of the question.
-    """
-    whole = sum(weights)
-    if whole <= 0:
-        return []
-    rough = []
-    for span, held in scores.items():
-        coverage = sum(weights[term] for term in held) / whole
-        score = sum(held.values()) + PAIR_WEIGHT * bonus.get(span, 0.0)
-        rough.append((score * coverage**COVERAGE_POWER, span, coverage))
-    rough.sort(key=lambda entry: (-entry[0], entry[1]))
-    best = _best_sections(rough, place_of, max(limit, JUDGED))
-    if not _is_answer({span: scores[span] for _, span, _ in best[:JUDGED]}, claims, place_of):
-        return []
-    return [(span, round(score, 4)) for score, span, _ in best[:limit]]
-
-
-def _is_answer(best: Mapping[int, Mapping[int, float]], claims: Sequence[float], place_of: Callable[[int], SpanContext]) -> bool:
-    """Return whether the best spans cover enough of the question's subject, with a sufficient score."""
-    whole = sum(claims)
-    if whole <= 0:
-        return False
-    coverage_max = strength_max = 0.0
-    for span, held in best.items():
-        coverage = sum(claims[term] for term in held) / whole
-        score = sum(value for term, value in held.items() if claims[term])
-        coverage_max = max(coverage_max, coverage)
-        strength_max = max(strength_max, score * coverage**COVERAGE_POWER * place_of(span).prior / whole)
-    return coverage_max >= COVERAGE_MIN and strength_max >= STRENGTH_MIN
-
-
-def _best_sections(
-    rough: Sequence[tuple[float, int, float]], place_of: Callable[[int], SpanContext], limit: int
-) -> list[tuple[float, int, float]]:
-    """Multiply the candidates' scores by their priors, and keep the best with at most PER_SECTION_MAX a section."""
-    kept: list[tuple[float, int, float]] = []
-    sections: dict[tuple[int, str], list[tuple[float, int, float]]] = {}
-    for score, span, coverage in rough:
-        if len(kept) >= limit and score < kept[limit - 1][0]:
-            break
-        place = place_of(span)
-        entry = (score * place.prior, span, coverage)
-        mates = sections.setdefault(place.section, [])
-        if len(mates) == PER_SECTION_MAX:
-            worst = min(mates)
-            if entry <= worst:
-                continue
-            mates.remove(worst)
-            kept.remove(worst)
-        mates.append(entry)
-        kept.append(entry)
-        kept.sort(key=lambda item: (-item[0], item[1]))
-    return kept[:limit]
+def _needle(stem: str) -> bytes:
+    """Return the bytes that show a word in a plain text; a short one must begin a word there."""
+    return (f" {stem}" if len(stem) < 4 and stem.isascii() else stem).encode()

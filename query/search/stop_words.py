@@ -53,4 +53,5 @@ def stop_words(words: Iterable[str]) -> frozenset[str]:
         words: The words of the question, in lower case.
     """
     foreign = set(words) - _ENGLISH
-    return _ENGLISH.union(*(language for language in _OTHERS if len(language & foreign) >= OTHERS_MIN))
+    languages = [language for language in _OTHERS if len(language & foreign) >= OTHERS_MIN]
+    return _ENGLISH.union(*languages) if languages else _ENGLISH

@@ -1,0 +1,102 @@
+"""Intents: the questions that newcomers ask of any project, such as how to install it.
+
+Their answers seldom contain the question's words, but stand in conventional places, which :mod:`query.search.roles` marks.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+from query.search.question import content_terms
+
+_CHARS_MAX = 200
+_OTHER_WORDS_MAX = 2
+_ANY = (
+    r"crate|module|framework|cli|command|steps?|instructions?|guide|locally|local|machine|computer|like|first|right|recommended|easiest|s"
+    r"|プロジェクト|ライブラリー?|ツール|ソフトウェア|リポジトリー?|ドキュメント|サイト|手順|必要|项目|需要|[使知方]"
+)
+_RUNTIME = r"python|node(?:\.?js)?|rustc?|go(?:lang)?|java|jdk|ruby|php|typescript|compiler|toolchain|runtime"
+_SYSTEM = r"mac(?:os)?|osx|linux|windows|ubuntu|debian|fedora|pip|npm|yarn|pnpm|cargo|(?:home)?brew|conda|maven|gradle"
+_TABLE = {
+    "license": (
+        r"licen[sc]|commercial|open[- ]source|lizenz|ライセンス|商用|许可|라이선스",
+        r"licen[sc]\w*|commercial\w*|open|source|free|released|distributed|published|terms|appl\w+|allowed|product|comes?|available|covers"
+        r"|mit|apache|gpl|bsd|lizenz|ライセンス|商用|利用|公開|许可证?|라이선스",
+    ),
+    "test": (
+        r"\b(?:run|running|execute)\b.*\btests?\b|\btests?\b.*\b(?:run|executed)\b|\btest suite|\btest (?:it|this|my changes?)\b|テスト.*(?:実行|走)|运行测试",
+        r"run\w*|execute\w*|tests?|unit|suite|whole|full|changes?|contribut\w+|テスト|実行|走|运行|测试",
+    ),
+    "requirements": (
+        rf"\bmsrv|requirements|prerequisites|\b(?:{_RUNTIME})\b.*\bversion|\bversions? of (?:{_RUNTIME})\b|\b(?:minimum|oldest) (?:\w+ )?(?:{_RUNTIME})\b"
+        r"|\bversions?\b.*\b(?:support|requir|need)|(?:support|requir|minimum).*\bversion|(?:必要|対応|サポート|node).*バージョン|バージョン.*(?:必要|対応|サポート)"
+        r"|動作環境|前提条件|版本要求",
+        rf"{_RUNTIME}|msrv|requir\w+|prerequisites|versions?|support\w*|minim\w+|oldest|lowest|least|needed|compatible|runs?|build|compile"
+        r"|officially|still|バージョン|対応|サポート|動作|環境|前提|条件|最低|以上|版本|要求",
+    ),
+    "install": (
+        r"\binstal|\bdownload|\badd\b.*\b(?:project|dependency|dependencies|app|cargo)\b|\bset ?up\b|\bset (?:it|this) up|インストール|導入|安装|설치",
+        rf"instal\w*|download|add|dependency|dependencies|toml|binary|latest|{_SYSTEM}|インストール|導入|安装|설치",
+    ),
+    "start": (
+        r"\bget(?:ting)? started|\bquick ?start|\bhello world|\b(?:minimal|simple|basic) (?:example|usage)|\bhow (?:do i|to) (?:start|begin|use)\b"
+        r"|始め|はじめ|入門|入门",
+        r"start\w*|begin|quick\w*|hello|world|minimal|simple|basic|example|usage|始|入門|入门",
+    ),
+    "contribute": (
+        r"\bcontribut|\b(?:submit|send|open)\b.*\b(?:pull request|patch|pr)\b|貢献|コントリビュ|翻訳.*(?:参加|協力)|贡献|기여",
+        r"contribut\w+|submit|send|open|pull|request|patch|pr|guidelines?|start\w*|changes?|fix|help|accept\w*|welcome"
+        r"|貢献|コントリビュー(?:ト|ション)|翻訳|参加|協力|贡献|기여",
+    ),
+    "build": (r"\b(?:build|compile)\b.*\b(?:it|this|project|sources?)\b|^how (?:do i|to) (?:build|compile)\b", rf"build|compile|sources?|{_SYSTEM}"),
+    "security": (r"\breport.*\b(?:security|vulnerab)|脆弱性.*報告", r"report\w*|security|vulnerab\w+|issues?|bugs?|problems?|脆弱性|報告"),
+    "help": (r"\bget (?:help|support)|\bask (?:for help|(?:a )?questions?)", r"help|support|ask|questions?"),
+    "version": (r"\b(?:current|latest|newest) (?:version|release)|\bversion is (?:it|this)|最新.*バージョン", r"current|latest|newest|version|release|最新|バージョン"),
+    "about": (
+        r"^what(?: is|'s| are| exactly| does| problems?| kind| can)|\b(?:about|overview|purpose|describe|summary)\b|とは|って(?:何|なに)|何(?:です|を|が)|どんな|概要|是什么|什么是",
+        r"problems?|solves?|good|useful|short|概要",
+    ),
+}
+"""For each intent: a pattern that its questions contain, and the words that they may consist of."""
+_VAGUE = frozenset({"about", "start", "build", "version"})
+"""Intents whose patterns also occur in all sorts of other questions."""
+_TRIGGERS = {name: re.compile(trigger, re.ASCII) for name, (trigger, _) in _TABLE.items()}
+_QUALIFIER = re.compile(rf"\b(?:{_RUNTIME}|{_SYSTEM}|pull request)\b", re.ASCII)
+
+
+class Intent(NamedTuple):
+    """A recognised intent.
+
+    Attributes:
+        name: Its name, which is that of the role that answers it.
+        is_whole: The question asks nothing else.
+        qualifiers: Systems and languages that the question names.
+    """
+
+    name: str
+    is_whole: bool
+    qualifiers: tuple[str, ...]
+
+
+def intent_of(text: str, names: frozenset[str]) -> Intent | None:
+    """Recognise the intent of a question, given in normal form; ``names`` are the lower-case words that mean the project."""
+    if len(text) > _CHARS_MAX:
+        return None
+    text = " ".join(text.lower().replace("\u2019", "'").split())
+    found = []
+    for name in [name for name, trigger in _TRIGGERS.items() if trigger.search(text)]:
+        rest = re.sub(rf"(?:(?<![a-z])|(?![a-z]))(?:{_TABLE[name][1]}|{_ANY})(?:(?<![a-z])|(?![a-z]))", " ", text, flags=re.ASCII)
+        others = [term for term in content_terms(rest) if term.word not in names and term.word != "js" and not term.is_framing]
+        if name == "about" and not _is_about_project(text, names):
+            continue
+        if not others or (name not in _VAGUE and sum(term.weight for term in others) <= _OTHER_WORDS_MAX):
+            found.append(Intent(name, not others, tuple(_QUALIFIER.findall(text))))
+    return max(found, key=lambda intent: intent.is_whole, default=None)
+
+
+def _is_about_project(text: str, names: frozenset[str]) -> bool:
+    """Tell "what is this project?" from "what is a service?" and "what is new in it?", whose words also only frame."""
+    words = set(re.findall(r"[a-z0-9]+", text))
+    is_named = bool(words & {*names, "it", "this", "project", "repository", "repo", "library", "overview"}) or not text.isascii()
+    return is_named and not words & {"new", "different", "setup"}

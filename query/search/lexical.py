@@ -1,0 +1,146 @@
+"""Lexical search: the statements that count a question's phrases and fetch its best candidates.
+
+SQLite scores all matching spans in one statement, during which other threads run. Python sees only the best few.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import apsw
+
+from mesh.base.db import Connection
+from query.search.intents import Intent, intent_of
+from query.search.literals import literals_of, shingles_of
+from query.search.plan import Clause, Plan, clauses_of, plan_of
+from query.search.question import Question, folded, terms_of
+from query.search.rank import RESCORED, ROLE_SCORE, Candidate, Ranker
+from query.search.spelling import correction, is_correctable
+
+CANDIDATES_MAX = 100
+"""Spans that all pages of one question give together; further ones are not found."""
+CORRECTIONS_MAX = 2
+"""Unknown words of a question that are corrected; a question with more is taken as it stands."""
+FIELD_WEIGHTS = (2.5, 2.0, 1.5, 1.0, 1.0)
+"""Weights of a match in the heading, the headings above it, the path, the parts of symbols, and the text."""
+PART_ROLE_SCORE = 0.5
+"""Score that a role of strength 1 adds if the question asks more than its intent."""
+ROLES_MAX = 10
+"""Strongest spans of a role that become candidates."""
+
+_COUNT = "SELECT json_group_array((SELECT count(*) FROM words WHERE words MATCH phrase.value)) FROM json_each(?) AS phrase"
+_SIMILAR = """SELECT word FROM spelling WHERE word > ?1 AND word < ?1 || '~' AND abs(length(word) - ?2) <= 1 AND (word GLOB ?3 OR word GLOB ?4)
+    ORDER BY uses DESC, word LIMIT 200"""
+_ROLES = f"""UNION ALL SELECT * FROM (SELECT span, 0, 0, strength FROM role WHERE name IN (SELECT value FROM json_each(:roles))
+    ORDER BY strength DESC, span LIMIT {ROLES_MAX})"""
+_KINDS = "WHERE (SELECT kind FROM span WHERE id = hit.row) IN (SELECT value FROM json_each(:kinds))"
+_FETCH = """
+WITH hit(row, score, mask, role) AS (
+  SELECT words.rowid, -bm25(words, {weights}) * phrase.factor, phrase.mask, 0 FROM phrase CROSS JOIN words WHERE words MATCH phrase.text
+  {roles} LIMIT -1),
+phrase(text, factor, mask) AS MATERIALIZED (SELECT value ->> 0, value ->> 1, 1 << key FROM json_each(:lookups)),
+best AS (
+  SELECT row, sum(score) * (SELECT prior FROM {priors} WHERE id = row) + max(role) * :role_score AS total, sum(mask) AS mask, max(role) AS role
+  FROM hit {kinds} GROUP BY row ORDER BY total DESC, row LIMIT {depth})
+SELECT row, total, mask, role, path, b0, kind, heading, trail, text FROM best CROSS JOIN span ON span.id = row JOIN blob ON blob.id = span.blob
+"""
+"""The writer keeps row ids in the order of path and position, so the cut among equal scores is the same after updates.
+``LIMIT -1`` keeps SQLite from merging ``bm25()`` into the aggregate, where it cannot be called."""
+
+
+class Ranking(NamedTuple):
+    """Result of the lexical search.
+
+    Attributes:
+        spans: Row ids with scores, best first.
+        is_answer: The best spans answer the question.
+        is_exact: The first span is the very thing that the question names.
+        text: The question with its corrections.
+        corrections: The project's word for each word that was taken for a typing error.
+    """
+
+    spans: list[tuple[int, float]]
+    is_answer: bool
+    is_exact: bool
+    text: str
+    corrections: dict[str, str]
+
+
+class LexicalSearch:
+    """Search in one open index. An index from before the tables of roles and spellings is searched without those.
+
+    Args:
+        connection: The index file.
+        project: Name of the project.
+        spans: Number of spans in the index.
+    """
+
+    def __init__(self, connection: Connection, project: str, spans: int) -> None:
+        self._connection, self._spans = connection, spans
+        self._is_full = bool(connection.execute("SELECT count(*) FROM sqlite_schema WHERE name = 'role'").get)
+        stated = connection.execute("SELECT substr(name, 6) FROM role WHERE name GLOB 'name *' LIMIT 16") if self._is_full else ()
+        self._names = frozenset([*re.findall(r"[^\W_]+", project), *(name for (name,) in stated)])
+        self._stemmer = connection.fts5_tokenizer("porter", ["ascii"])
+
+    def rank(self, question: Question, wanted: int) -> Ranking:
+        """Order the spans for a question: at least ``wanted`` if so many match, and at most CANDIDATES_MAX."""
+        text, terms = folded(question.text), question.terms
+        literals, shingles = literals_of(text), shingles_of(text)
+        clauses = clauses_of(text, terms, literals, shingles, self._names)
+        counts = self._count(clauses)
+        intent = intent_of(text, self._names)
+        corrections = {} if intent is not None and intent.is_whole else self._corrections(clauses, counts)
+        if corrections:
+            text = re.sub(r"[A-Za-z]+", lambda word: corrections.get(word[0].lower(), word[0]), text)
+            terms, literals, intent = terms_of(text), literals_of(text), intent_of(text, self._names)
+            clauses = clauses_of(text, terms, literals, shingles, self._names)
+            counts = self._count(clauses)
+        plan = plan_of(clauses, terms, counts, self._spans)
+        ranker = Ranker(text, plan, {word: self._stem(word) for word in plan.words}, literals, intent)
+        candidates = self._fetch(plan, intent, question.kinds, RESCORED if wanted <= RESCORED // 2 else CANDIDATES_MAX)
+        ordered = ranker.order(candidates[:RESCORED])
+        is_answer = ranker.is_answer(ordered)
+        if len(ordered) < wanted and len(candidates) >= RESCORED:
+            ordered = ranker.order(candidates if len(candidates) > RESCORED else self._fetch(plan, intent, question.kinds, CANDIDATES_MAX))
+        return Ranking([(one.row, score) for score, one in ordered], is_answer, is_answer and ranker.is_exact(ordered[0][1]), text, corrections)
+
+    def entry_points(self) -> list[tuple[int, float]]:
+        """Return the spans that say what the project is and how to start, for a question that shares no word with it."""
+        statement = "SELECT span, max(strength) FROM role WHERE name IN ('about', 'install', 'start') GROUP BY name"
+        return list(self._connection.execute(statement)) if self._is_full else []
+
+    def _count(self, clauses: Sequence[Clause]) -> dict[str, int]:
+        phrases = [phrase for clause in clauses for phrase in clause.phrases]
+        return dict(zip(phrases, json.loads(self._connection.execute(_COUNT, (json.dumps(phrases),)).get), strict=True))
+
+    def _corrections(self, clauses: Sequence[Clause], counts: dict[str, int]) -> dict[str, str]:
+        unknown = [one.word for one in clauses if one.claim and not any(map(counts.get, one.phrases)) and is_correctable(one.word)]
+        found = {}
+        for word in unknown if self._is_full and len(unknown) <= CORRECTIONS_MAX else ():
+            half = len(word) // 2
+            similar = self._connection.execute(_SIMILAR, (word[0], len(word), f"{word[:half]}*", f"*{word[half + 1 :]}"))
+            if better := correction(word, [known for (known,) in similar]):
+                found[word] = better
+        return found
+
+    def _stem(self, word: str) -> str:
+        stems = self._stemmer(word.encode(), apsw.FTS5_TOKENIZE_QUERY, None) if word.isascii() else []
+        return os.path.commonprefix([word, *(token[2] for token in stems)]) or word
+
+    def _fetch(self, plan: Plan, intent: Intent | None, kinds: Sequence[str], depth: int) -> list[Candidate]:
+        values: dict[str, str | float] = {"lookups": json.dumps(plan.lookups), "role_score": 0.0}
+        if kinds:
+            values["kinds"] = json.dumps(kinds)
+        if intent is not None and self._is_full:
+            values["roles"] = json.dumps([intent.name, *(f"{intent.name} {name}" for name in self._names)])
+            values["role_score"] = ROLE_SCORE if intent.is_whole else PART_ROLE_SCORE
+        statement = _FETCH.format(
+            weights=str(FIELD_WEIGHTS)[1:-1], roles=_ROLES if "roles" in values else "", kinds=_KINDS if kinds else "",
+            priors="weight" if self._is_full else "span", depth=depth,
+        )  # fmt: skip
+        found = map(Candidate._make, self._connection.execute(statement, values))
+        return sorted(found, key=lambda one: (-one.score, one.path, one.start))

@@ -1,0 +1,143 @@
+"""Query plan: the phrases that are looked up for a question, and how much each counts.
+
+A phrase consists of letters, digits and blanks and is always quoted, so no text of a question is full-text syntax.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from query.search.bigrams import loanwords
+from query.search.literals import Literal
+from query.search.question import Term, camel_parts
+
+PHRASES_MAX = 48
+"""Phrases that are looked up for one question; further ones are ignored."""
+FRAMING_WEIGHT = 0.7
+NAME_WEIGHT = 0.5
+SHINGLE_WEIGHT = 0.6
+COMPOUND_WEIGHT = 0.5
+LOANWORD_WEIGHT = 0.5
+ABSENT_SHARE = 0.8
+"""Claim of a word that is nowhere in the index, relative to one that a single span contains."""
+ABSENT_NAME_SHARE = 3.0
+"""The same for a proper name or a version, for which a text would not use another word."""
+
+
+class Clause(NamedTuple):
+    """One thing to look for.
+
+    Attributes:
+        phrases: Its spellings as full-text expressions.
+        weight: Factor for its score.
+        claim: Factor for how much an answer depends on it; 0 if it only helps to order.
+        word: The word of the question, if it is a single one.
+        is_name: It is a proper name or a version.
+        is_message: It is a piece of a pasted message.
+    """
+
+    phrases: tuple[str, ...]
+    weight: float
+    claim: float = 0.0
+    word: str = ""
+    is_name: bool = False
+    is_message: bool = False
+
+
+class Plan(NamedTuple):
+    """The weighted clauses of a question. A mask has one bit for each position in ``lookups``.
+
+    Attributes:
+        lookups: Expressions that occur in the index, each with the factor for SQLite's score.
+        words: For each word its mask and its share of the weight of all words.
+        claims: Masks with their shares of what an answer should contain; the mask of an unknown word is 0.
+        message: Mask of the pieces of a pasted message; 0 unless the index has at least half of them.
+    """
+
+    lookups: list[tuple[str, float]]
+    words: dict[str, tuple[int, float]]
+    claims: list[tuple[int, float]]
+    message: int
+
+
+def clauses_of(text: str, terms: Sequence[Term], literals: Sequence[Literal], shingles: Sequence[str], names: frozenset[str]) -> list[Clause]:
+    """List what to look for, with at most PHRASES_MAX phrases; ``names`` are the words that mean the project."""
+    clauses = []
+    for literal in literals:
+        spellings = (f'"{literal.phrase}"', f'"v{literal.phrase}"')
+        if literal.kind == "version":
+            clauses += [Clause(spellings, 1.0, 1.0, is_name=True), Clause(tuple(f"{{heading trail}}: {one}" for one in spellings), 3.0)]
+            continue
+        if " " in literal.phrase:
+            clauses.append(Clause(spellings[:1], 1.0 if literal.kind == "symbol" else COMPOUND_WEIGHT))
+        if literal.kind == "symbol" and literal.text not in names:
+            clauses.append(Clause((f"{{heading path}}: {spellings[0]}",), 1.0))
+    has_subject = bool(clauses) or any(not term.is_framing and term.word not in names for term in terms)
+    proper = set() if text.isupper() or text.istitle() else set(re.findall(r"(?<=[^.?!:] )[A-Z]\w+|^[A-Z]\w+(?= ?[^ -~])", text, re.ASCII))
+    for term in terms:
+        phrases = [f'"{term.word}" *' if term.run is not None and len(term.word) == 1 else f'"{term.word}"']
+        if parts := camel_parts(term.typed).lower():
+            phrases.append(f'"{parts}"')
+        factor = NAME_WEIGHT if term.word in names else FRAMING_WEIGHT if term.is_framing else 1.0
+        claim = 0.0 if factor != 1 and has_subject else term.weight
+        clauses.append(Clause(tuple(phrases), term.weight * factor, claim, term.word, term.typed in proper and not shingles))
+    clauses += [Clause((f'"{phrase}"',), LOANWORD_WEIGHT, 1.0) for phrase in loanwords(text)[:4]]
+    clauses += [Clause((f'"{phrase}"',), SHINGLE_WEIGHT, is_message=True) for phrase in shingles]
+    room = PHRASES_MAX
+    return [clause for clause in clauses if (room := room - len(clause.phrases)) >= 0]
+
+
+def plan_of(clauses: Sequence[Clause], terms: Sequence[Term], counts: Mapping[str, int], spans: int) -> Plan:
+    """Weigh clauses by their rarity; ``counts`` says for each phrase how many of the index's ``spans`` contain it."""
+    borders = _word_borders(terms, counts)
+    lookups: list[tuple[str, float]] = []
+    words, claims, pieces = {}, [], []
+    for clause in clauses:
+        holding = min(spans, sum(counts[phrase] for phrase in clause.phrases))
+        rare = rarity(spans, holding or 1)
+        mask = 0
+        for phrase in clause.phrases:
+            if counts[phrase]:
+                mask |= 1 << len(lookups)
+                lookups.append((phrase, clause.weight * rare / _sqlite_rarity(spans, counts[phrase])))
+        if clause.is_message:
+            pieces.append(mask)
+        if clause.word and mask:
+            words[clause.word] = (mask, clause.weight * rare)
+        if clause.claim and clause.word not in borders:
+            claims.append((mask, clause.claim * rare * (1.0 if mask else ABSENT_NAME_SHARE if clause.is_name else ABSENT_SHARE)))
+    weight = sum(share for _, share in words.values()) or rarity(spans, 1)
+    claimed = sum(share for _, share in claims)
+    return Plan(
+        [(phrase, factor / weight) for phrase, factor in lookups],
+        {word: (mask, share / weight) for word, (mask, share) in words.items()},
+        [(mask, share / claimed) for mask, share in claims],
+        sum(pieces) if 2 * pieces.count(0) <= len(pieces) else 0,
+    )
+
+
+def rarity(spans: int, holding: int) -> float:
+    """Weigh a phrase by how few of all spans contain it (inverse document frequency); always above 0."""
+    return math.log(1 + (max(spans - holding, 0) + 0.5) / (holding + 0.5))
+
+
+def _sqlite_rarity(spans: int, holding: int) -> float:
+    """Compute the rarity within SQLite's score, to replace it: it is nearly 0 for every word of a project with few pages.
+
+    Source: SQLite, FTS5, "The bm25() function".
+    """
+    theirs = math.log((max(spans - holding, 0) + 0.5) / (holding + 0.5))
+    return theirs if theirs > 0 else 1e-6
+
+
+def _word_borders(terms: Sequence[Term], counts: Mapping[str, int]) -> set[str]:
+    """Find the bigrams that only join two words: the project never uses them, while it uses both beside them."""
+    return {
+        three[1].word
+        for three in zip(terms, terms[1:], terms[2:], strict=False)
+        if three[0].run is not None and three[0].run == three[2].run
+        if [bool(counts.get(f'"{term.word}"')) for term in three] == [True, False, True]
+    }
