@@ -44,6 +44,8 @@ def parse_json_untrusted(body: bytes) -> dict[str, Any]:
         value = json.loads(body.decode().removeprefix("\ufeff"), object_pairs_hook=_unique, parse_constant=_no_constant)
     except UnicodeDecodeError:
         raise BadQuestion("the body is not UTF-8", reason="bad_json") from None
+    except json.JSONDecodeError as error:
+        raise BadQuestion(f"the body is not a JSON object: {error}", reason="bad_json") from None
     except (ValueError, RecursionError):
         value = None
     if type(value) is not dict:
@@ -71,4 +73,4 @@ def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def _no_constant(name: str) -> NoReturn:
-    raise ValueError(name)
+    raise BadQuestion(f"{name} is not a JSON value", reason="bad_json")
