@@ -26,6 +26,11 @@ STATEMENTS_MAX = 30_000
 _VISIBLE = re.compile(rb"[^\s;]")
 _ACCESS = re.compile(rb"\b(?:(public|signals|Q_SIGNALS)|private|protected|[A-Z][A-Z_]++)(?:\s++(?:slots|Q_SLOTS))?\s*+:(?!:)")
 _CONDITION = re.compile(rb"#[ \t]*(?:if|el)")
+_USING = re.compile(rb"using \w+$")
+_CONCEPT = re.compile(rb"concept \w+$")
+_STATIC = re.compile(rb"\bstatic\b|^(?:local|[A-Z_]*(?:STATIC|PRIVATE))\b")
+_CONSTRUCTION = re.compile(rb"\b(\w++)\s*+(?=\([^=)<\[]{0,400}?(?:[\"'+/|-]|\b\d|\w\.\w))")
+"""A name before arguments that are values, not parameters: the initialiser of ``Limit limit(3)``."""
 _DELETED = re.compile(rb"=\s*+delete\b")
 _SEMICOLON = re.compile(rb"\s*+;")
 _CODE = re.compile(rb"=\s*+\[|\{(?!\})")
@@ -78,6 +83,7 @@ class Header:
         self._extras = _merged(source, lexed.extras)
         self._parser = BoundedParser()
         self._used: set[Range] = set()
+        self._static: set[str] = set()
         self._statements = 0
 
     def symbols(self) -> Iterator[Symbol]:
@@ -137,17 +143,22 @@ class Header:
         if statement.brace is not None and (members := self._container(statement, statement.brace, head, doc, scope)) is not None:
             yield from members
             return
-        if not self.IS_HEADER and (statement.brace is None or re.search(rb"\bstatic\b", head)):
-            return
-        if re.search(rb"\busing \w+$", head):
+        if _USING.search(head):
             head, cut = head + b"=int", statement.end - 1
-        elif re.search(rb"\bconcept \w+$", head):
+        elif _CONCEPT.search(head):
             head += b"=true"
-        found = self._name(head, scope)
-        if found and not found[0].startswith("_") and (self.IS_HEADER or found[1]):
-            doc = self._beside(statement, has_doc=doc is not None) or doc
-            bare = Bare.QUOTED if found[1] else Bare.LISTED if scope.kind else Bare.QUOTED if head.startswith(b"extern") else Bare.DROPPED
-            yield Symbol((*scope.name, found[0]), self._signature(start, cut), doc, bare)
+        name, is_signature = self._name(head, scope) or ("_", False)
+        if name.startswith("_") or not self._is_exported(name, head, is_definition=is_signature and statement.brace is not None):
+            return
+        cut = next((call.end(1) for call in _CONSTRUCTION.finditer(self._code, start, cut) if call[1] == name.encode()), cut)
+        bare = Bare.QUOTED if is_signature or head.startswith(b"extern") else Bare.LISTED if scope.kind else Bare.DROPPED
+        yield Symbol((*scope.name, name), self._signature(start, cut), doc or self._beside(statement), bare)
+
+    def _is_exported(self, name: str, head: bytes, *, is_definition: bool) -> bool:
+        """Return whether other files can use a name; a function stays ``static`` if its definition omits the word."""
+        if not self.IS_HEADER and _STATIC.search(head):
+            self._static.add(name)
+        return self.IS_HEADER or (is_definition and name not in self._static)
 
     def _name(self, head: bytes, scope: _Scope) -> tuple[str, bool] | None:
         if scope.kind == b"enum":
@@ -213,11 +224,11 @@ class Header:
             return None
         return self._claim((low, high)) if _starts_line(self._source, low) or (is_doxygen and b"\n" not in gap[0]) else None
 
-    def _beside(self, statement: _Statement, *, has_doc: bool) -> Range | None:
+    def _beside(self, statement: _Statement) -> Range | None:
         """Find the comment after a declaration: on its line, or directly below it and above an empty line."""
         end = statement.start + len(self._code[statement.start : statement.end].rstrip())
         at = bisect.bisect_left(self._extras, (end, 0))
-        if has_doc or statement.brace is not None or at == len(self._extras):
+        if statement.brace is not None or at == len(self._extras):
             return None
         low, high = self._extras[at]
         gap = _BLANKS.fullmatch(self._source, end, low)

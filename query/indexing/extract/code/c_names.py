@@ -14,9 +14,10 @@ MACRO = rb"\b(?:_*+[A-Z][A-Z0-9_]++|__\w++|_?[A-Z][a-z]++_?[A-Z]{3}[A-Z0-9_]*+)\
 _MACRO_WORD = re.compile(MACRO + rb"(?!\s*+(?:\((?!\s*\*)|::|<))")
 _MACRO_USE = re.compile(rb"%b(?!::|<)(?:\s*+(?!\(\s*\*)%b)?" % (MACRO, ARGUMENTS))
 _PROTOTYPE_MACRO = re.compile(rb"\b(?:OF|Z_ARG|__P|PARAMS)\s*+\((%b)\)" % ARGUMENTS)
+_BRACKETED_NAME = re.compile(rb"([ *])\((\w++)\)(?= ?\()")
 _WRAPPED = re.compile(rb"[\w *]{0,60}?%b ?\((?:[^(),]*+,){0,2}[ *]*+([a-z]\w*+) ?, ?\([A-Za-z]" % MACRO)
 """A prototype inside a macro, as in ``EXPORT(int, name, (int a))``."""
-_PARAMETERS = re.compile(rb"(?!\(\s*+[\w\s]*\*\s*\w+\s*\)\s*\(|\(\w+\)\s*\()%b" % ARGUMENTS)
+_PARAMETERS = re.compile(rb"(?!\(\s*+[\w\s]*\*\s*\w+\s*\)\s*\()%b" % ARGUMENTS)
 _DECLARATIONS = ("declaration", "field_declaration", "type_definition", "alias_declaration", "function_definition", "concept_definition")
 _NAMES = ("identifier", "field_identifier", "type_identifier", "destructor_name", "operator_name", "primitive_type")
 _NEVER = re.compile(rb"\s*(?:return|else|goto|case|do|if|while|for|switch|throw|delete|friend|static_assert|extern\s+template)\b")
@@ -51,7 +52,7 @@ def _readings(head: bytes) -> Iterator[tuple[str, bytes]]:
     """List ways to read a declaration: without macros, as written, and with a type in place of a macro that wraps it."""
     if wrapped := _WRAPPED.match(head):
         yield "cpp", b"int %b()" % wrapped[1]
-    head = _PROTOTYPE_MACRO.sub(rb"\1", head)
+    head = _BRACKETED_NAME.sub(rb"\1 \2", _PROTOTYPE_MACRO.sub(rb"\1", head)) if head.count(b"(") > 1 else head
     plain = _PARAMETERS.sub(b"()", _MACRO_USE.sub(b" ", head))
     yield "cpp", plain
     yield "cpp", head

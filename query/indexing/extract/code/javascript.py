@@ -35,7 +35,7 @@ class JavaScript(Reader):
 
     GRAMMAR = "javascript"
     ATTRIBUTES = frozenset({"decorator"})
-    CODE = frozenset({*_FUNCTION_VALUES, "class", "method_definition", "template_substitution", "jsx_element"})
+    CODE = frozenset({*_FUNCTION_VALUES, "class", "method_definition", "template_substitution", "jsx_element", "jsx_self_closing_element"})
     CODE_HINT = re.compile(rb"[{<]|=>")
     AMBIENT: ClassVar[bool] = False
 
