@@ -178,12 +178,12 @@ async def test_cancelling_a_connection_attempt_leaves_nothing() -> None:
     machines = Machines()
     silent = await trio.open_tcp_listeners(0, host=HOST)
     address = f"{HOST}:{silent[0].socket.getsockname()[1]}"
-    with trio.move_on_after(0.4) as scope:
-        await dial([address] * 3, partial(machines.initiator, machines.mini))
-    assert scope.cancelled_caught
-    for _ in range(2):
-        with trio.fail_after(30):
-            stream = await silent[0].accept()
+    with trio.fail_after(30):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(dial, [address] * 3, partial(machines.initiator, machines.mini))
+            streams = [await silent[0].accept() for _ in range(2)]
+            nursery.cancel_scope.cancel()
+        for stream in streams:
             with suppress(trio.BrokenResourceError):
                 while await stream.receive_some():
                     pass
