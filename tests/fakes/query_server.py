@@ -83,12 +83,12 @@ def request(token: str = "", path: str = PATH, body: bytes = b'{"question":"boil
 
 @contextlib.contextmanager
 def running(home: Path, *options: str, prelude: str = ""):
-    """Run the command; ``prelude`` is Python that its process runs first."""
+    """Run the command; ``prelude`` is Python that its process runs first, and would lose by restarting for a PYTHONPATH."""
     program = f"{prelude}\nimport runpy\nrunpy.run_module('node', run_name='__main__')"
     with (home / "stderr").open("w") as errors:
         process = subprocess.Popen(
             [sys.executable, "-W", "error", "-c", program, "query", "serve", "--json", "--listen", "127.0.0.1:0", *options],
-            stdout=subprocess.PIPE, stderr=errors, text=True, cwd=ROOT, env={**os.environ, "HOME": str(home), "HIVEMESH_HOME": str(home)},
+            stdout=subprocess.PIPE, stderr=errors, text=True, cwd=ROOT, env={**os.environ, "PYTHONPATH": "", "HOME": str(home), "HIVEMESH_HOME": str(home)},
         )  # fmt: skip
     try:
         line = process.stdout.readline()
