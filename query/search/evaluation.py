@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from mesh.base.db import Connection
 from mesh.base.errors import Usage
+from mesh.base.printable import one_line
 from query.search.index import Index
 from query.search.question import TERMS_MAX, BadQuestion, Question, indexed, question_untrusted
 from query.search.quotes import Quote, full_heading, read_quotes
@@ -89,7 +90,7 @@ def _case(number: int, entry: object) -> Case:
     except BadQuestion as error:
         raise Usage(f"question {number}: {error.message}") from None
     except (re.error, ValueError, RecursionError, OverflowError) as error:
-        raise Usage(f'question {number}: "gold" is not a regular expression: {error}') from None
+        raise Usage(f'question {number}: "gold" is not a regular expression: {one_line(str(error), 80)}') from None
 
 
 def judge(cases: Sequence[Case], rankers: Mapping[str, Index]) -> list[Judged]:

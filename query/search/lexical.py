@@ -6,9 +6,9 @@ SQLite scores all matching spans in one statement, during which other threads ru
 from __future__ import annotations
 
 import json
-import os
 import re
 from collections.abc import Sequence
+from functools import cache
 from typing import NamedTuple
 
 import apsw
@@ -25,8 +25,6 @@ CANDIDATES_MAX = 100
 """Spans that all pages of one question give together; further ones are not found."""
 CORRECTIONS_MAX = 2
 """Unknown words of a question that are corrected; a question with more is taken as it stands."""
-FIELD_WEIGHTS = (2.5, 2.0, 1.5, 1.0, 1.0)
-"""Weights of a match in the heading, the headings above it, the path, the parts of symbols, and the text."""
 PART_ROLE_SCORE = 0.5
 """Score that a role of strength 1 adds if the question asks more than its intent."""
 ROLES_MAX = 10
@@ -40,8 +38,8 @@ _ROLES = f"""UNION ALL SELECT * FROM (SELECT span, 0, 0, strength FROM role WHER
 _KINDS = "WHERE (SELECT kind FROM span WHERE id = hit.row) IN (SELECT value FROM json_each(:kinds))"
 _FETCH = """
 WITH hit(row, score, mask, role) AS (
-  SELECT words.rowid, -bm25(words, {weights}) * phrase.factor, phrase.mask, 0 FROM phrase CROSS JOIN words WHERE words MATCH phrase.text
-  {roles} LIMIT -1),
+  SELECT words.rowid, -bm25(words) * phrase.factor, phrase.mask, 0 FROM phrase CROSS JOIN words WHERE words MATCH phrase.text
+  AND (NOT phrase.mask & :common OR +words.rowid IN (SELECT rowid FROM words WHERE words MATCH :rare)) {roles} LIMIT -1),
 phrase(text, factor, mask) AS MATERIALIZED (SELECT value ->> 0, value ->> 1, 1 << key FROM json_each(:lookups)),
 best AS (
   SELECT row, sum(score) * (SELECT prior FROM {priors} WHERE id = row) + max(role) * :role_score AS total, sum(mask) AS mask, max(role) AS role
@@ -101,7 +99,7 @@ class LexicalSearch:
             counts = self._count(clauses)
         plan = plan_of(clauses, terms, counts, self._spans)
         ranker = Ranker(text, plan, {word: self._stem(word) for word in plan.words}, literals, intent)
-        candidates = self._fetch(plan, intent, question.kinds, RESCORED if wanted <= RESCORED // 2 else CANDIDATES_MAX)
+        candidates = self._fetch(plan, intent, question.kinds, RESCORED if wanted <= RESCORED else CANDIDATES_MAX)
         ordered = ranker.order(candidates[:RESCORED])
         is_answer = ranker.is_answer(ordered)
         if len(ordered) < wanted and len(candidates) >= RESCORED:
@@ -129,18 +127,25 @@ class LexicalSearch:
 
     def _stem(self, word: str) -> str:
         stems = self._stemmer(word.encode(), apsw.FTS5_TOKENIZE_QUERY, None) if word.isascii() else []
-        return os.path.commonprefix([word, *(token[2] for token in stems)]) or word
+        stem = str(stems[0][2]) if stems else word
+        while not word.startswith(stem):
+            stem = stem[:-1]
+        return stem or word
 
     def _fetch(self, plan: Plan, intent: Intent | None, kinds: Sequence[str], depth: int) -> list[Candidate]:
-        values: dict[str, str | float] = {"lookups": json.dumps(plan.lookups), "role_score": 0.0}
+        rare = " OR ".join(phrase for at, (phrase, _) in enumerate(plan.lookups) if not plan.common >> at & 1)
+        values: dict[str, str | float] = {"lookups": json.dumps(plan.lookups), "common": plan.common, "rare": rare, "role_score": 0.0}
         if kinds:
             values["kinds"] = json.dumps(kinds)
         if intent is not None and self._is_full:
             values["roles"] = json.dumps([intent.name, *(f"{intent.name} {name}" for name in self._names)])
             values["role_score"] = ROLE_SCORE if intent.is_whole else PART_ROLE_SCORE
-        statement = _FETCH.format(
-            weights=str(FIELD_WEIGHTS)[1:-1], roles=_ROLES if "roles" in values else "", kinds=_KINDS if kinds else "",
-            priors="weight" if self._is_full else "span", depth=depth,
-        )  # fmt: skip
+        statement = _fetch_statement(self._is_full, "roles" in values, bool(kinds), depth)
         found = map(Candidate._make, self._connection.execute(statement, values))
         return sorted(found, key=lambda one: (-one.score, one.path, one.start))
+
+
+@cache
+def _fetch_statement(is_full: bool, has_roles: bool, has_kinds: bool, depth: int) -> str:
+    roles, kinds = _ROLES if has_roles else "", _KINDS if has_kinds else ""
+    return _FETCH.format(roles=roles, kinds=kinds, priors="weight" if is_full else "span", depth=depth)

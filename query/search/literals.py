@@ -14,6 +14,7 @@ SHINGLES_MAX = 6
 """Pieces of an error text that are searched; the rest only counts as words."""
 
 VERSION = re.compile(r"(?<![\w.])[vV]?(\d{1,5}(?:\.\d{1,5}){1,3}(?:-?(?:a|b|rc|alpha|beta)\.?\d{1,3})?)(?!\w)", re.ASCII)
+_SIGN = re.compile(r"[_.:/`(-]|[A-Za-z][A-Z]")
 _TOKEN = re.compile(r"[\w$@./:`(-]+", re.ASCII)
 _CODE = re.compile(r"[a-z][A-Z]|[A-Z]{2}[a-z]{2}|\w(?:_|\.|::|/)\w\w|\w_\w|^--\w|^`|\w\(|^__", re.ASCII)
 _WORD = re.compile(r"[a-z0-9]+")
@@ -37,6 +38,8 @@ class Literal(NamedTuple):
 
 def literals_of(text: str) -> list[Literal]:
     """Find the versions, symbols and paths of a question, at most LITERALS_MAX."""
+    if not _SIGN.search(text):
+        return []
     found = {version: "version" for version in VERSION.findall(text)}
     for token in _TOKEN.findall(VERSION.sub(" ", text)):
         bare = token.strip("$@./:`(-").partition("(")[0].lower()

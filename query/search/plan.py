@@ -16,7 +16,14 @@ from query.search.question import Term, camel_parts
 
 PHRASES_MAX = 48
 """Phrases that are looked up for one question; further ones are ignored."""
-FRAMING_WEIGHT = 0.7
+COMMON_SHARE = 0.4
+"""Share of a question's weight that its commonest words may have together and be scored only in spans that also have a
+rarer one. They cause most of the work, and a span with nothing else is hardly among the best."""
+RARE_SPANS_MIN = 50
+"""Matches that the rarer words must have for that."""
+RARITY_POWER = 0.7
+"""Flattens the rarity of words: the rarest word of a question is often just the asker's own way to put it."""
+FRAMING_WEIGHT = 0.5
 NAME_WEIGHT = 0.5
 SHINGLE_WEIGHT = 0.6
 COMPOUND_WEIGHT = 0.5
@@ -55,12 +62,14 @@ class Plan(NamedTuple):
         words: For each word its mask and its share of the weight of all words.
         claims: Masks with their shares of what an answer should contain; the mask of an unknown word is 0.
         message: Mask of the pieces of a pasted message; 0 unless the index has at least half of them.
+        common: Mask of the words that do not make a span a candidate, see COMMON_SHARE.
     """
 
     lookups: list[tuple[str, float]]
     words: dict[str, tuple[int, float]]
     claims: list[tuple[int, float]]
     message: int
+    common: int
 
 
 def clauses_of(text: str, terms: Sequence[Term], literals: Sequence[Literal], shingles: Sequence[str], names: frozenset[str]) -> list[Clause]:
@@ -98,15 +107,15 @@ def plan_of(clauses: Sequence[Clause], terms: Sequence[Term], counts: Mapping[st
     for clause in clauses:
         holding = min(spans, sum(counts[phrase] for phrase in clause.phrases))
         rare = rarity(spans, holding or 1)
-        mask = 0
+        mask, worth = 0, clause.weight * rare**RARITY_POWER
         for phrase in clause.phrases:
             if counts[phrase]:
                 mask |= 1 << len(lookups)
-                lookups.append((phrase, clause.weight * rare / _sqlite_rarity(spans, counts[phrase])))
+                lookups.append((phrase, worth / _sqlite_rarity(spans, counts[phrase])))
         if clause.is_message:
             pieces.append(mask)
         if clause.word and mask:
-            words[clause.word] = (mask, clause.weight * rare)
+            words[clause.word] = (mask, worth)
         if clause.claim and clause.word not in borders:
             claims.append((mask, clause.claim * rare * (1.0 if mask else ABSENT_NAME_SHARE if clause.is_name else ABSENT_SHARE)))
     weight = sum(share for _, share in words.values()) or rarity(spans, 1)
@@ -116,7 +125,20 @@ def plan_of(clauses: Sequence[Clause], terms: Sequence[Term], counts: Mapping[st
         {word: (mask, share / weight) for word, (mask, share) in words.items()},
         [(mask, share / claimed) for mask, share in claims],
         sum(pieces) if 2 * pieces.count(0) <= len(pieces) else 0,
+        _common(words, counts),
     )
+
+
+def _common(words: Mapping[str, tuple[int, float]], counts: Mapping[str, int]) -> int:
+    """Return the mask of the commonest words, within COMMON_SHARE and RARE_SPANS_MIN."""
+    ordered = sorted(((counts.get(f'"{word}"', 0), mask, worth) for word, (mask, worth) in words.items()), reverse=True)
+    matches, room = sum(one[0] for one in ordered), COMMON_SHARE * sum(one[2] for one in ordered)
+    common = 0
+    for count, mask, worth in ordered:
+        matches, room = matches - count, room - worth
+        if matches >= RARE_SPANS_MIN and room >= 0:
+            common |= mask
+    return common
 
 
 def rarity(spans: int, holding: int) -> float:

@@ -32,7 +32,7 @@ _CLASSES = {
     "test": r"/_{0,2}(?:tests?|e2e|test_?data|fixtures?|mocks?)_{0,2}/|(?:/test_[^/]*|/conftest|[_./](?:tests?|spec))\.(?:py|go|rs|[jt]sx?|c|cc|cpp)$",
     "internal": r"/_?(?:internals?|detail|impl|utils?|compat)(?:/.*)?\.(?:py|go|rs|[jt]sx?|java|h|hpp|c|cc|cpp)$",
     "old": r"/(?:versioned_docs|archived?|legacy|deprecated|old)/|/version-\d|/docs?/v?\d+(?:\.[\dx]+)*/",
-    "translation": rf"(?:/{_LOCALE}/.*|[._]{_LOCALE}|/readme-{_LOCALE})\.(?:mdx?|markdown|rst|adoc|txt)$",
+    "translation": rf"(?:/{_LOCALE}/.*|\.{_LOCALE}|/(?:readme|contributing)[-_]{_LOCALE})\.(?:mdx?|markdown|rst|adoc|txt)$",
 }
 _PATTERNS = {name: re.compile(pattern) for name, pattern in _CLASSES.items()}
 _PRIVATE = re.compile(r"(?:^|[.:])_[^_]")

@@ -33,20 +33,19 @@ _HUMP = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+")
 _CAMEL = re.compile(r"[a-z][A-Z]|[A-Z]{2}[a-z]{2}")
 _INVISIBLE = re.compile("[\u00ad\u200e\u200f\u202a-\u202e\u2060-\u2069\ufeff]")
 _MARKS = re.compile(r"([^\w\s]{30})[^\w\s]+")
-RUN_POWER = 0.5
-SINGLE_WEIGHT = 0.5
 _FRAMING_TEXT = """
 arranged built designed done handle handled handles happen happens implement implemented implements look looks organised
 organized set setup structured work worked working works
 describe explain find learn mean means see show tell understand
+avoid keep prevent put take turn
 app application code codebase library package program project repo repository service software system tool
 approach details kind overview part parts place purpose sort summary way ways
-best currently different exactly new possible together
+best currently different exactly new possible several together
 方法 방법
 """
 _FRAMING = frozenset(_FRAMING_TEXT.split())
 """Words that frame a question without being its subject, one group a line: how something is arranged or done, verbs of
-asking, words for the whole project, words for the form of the answer, and adverbs. They are searched like other words,
+asking, light verbs, words for the whole project, words for the form of the answer, and adverbs. They are searched like other words,
 because a heading may contain them, but a text can be an answer without them."""
 
 
@@ -141,7 +140,7 @@ def _terms(text: str, *, is_whole: bool) -> tuple[Term, ...]:
     words: list[tuple[str, int | None, float]] = []
     for number, pieces in enumerate(split_question(text, is_whole=is_whole)):
         if is_run(pieces[0]):
-            words += [(piece, number, len(pieces) ** -RUN_POWER if len(piece) > 1 else SINGLE_WEIGHT) for piece in pieces]
+            words += [(piece, number, len(pieces) ** -0.5 if len(piece) > 1 else 0.5) for piece in pieces]
         else:
             words += [(word[:TERM_CHARS_MAX], None, 1.0) for word in _WORD.findall(pieces[0])]
     ignored = frozenset() if is_whole else stop_words({word.lower() for word, _, _ in words})

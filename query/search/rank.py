@@ -11,6 +11,7 @@ import math
 import re
 import unicodedata
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import NamedTuple
 
 from query.search.bigrams import has_run
@@ -19,16 +20,16 @@ from query.search.literals import VERSION, Literal
 from query.search.plan import Plan
 from query.search.priors import PATH_WEIGHTS, path_classes
 
-RESCORED = 24
+RESCORED = 12
 """Candidates that the second stage orders; further ones follow them in the order of the first."""
-LEAD_BYTES = 220
-LEAD_WEIGHT = 0.5
-"""Weight of the share of the question that stands in the first LEAD_BYTES of a span."""
+LEAD_CHARS = 220
+LEAD_WEIGHT = 0.4
+"""Weight of the share of the question that stands in the first LEAD_CHARS of a span."""
 TRAIL_WEIGHT = 0.5
 """Weight of the share of the question that stands in the headings above."""
 HEADING_WEIGHT = 0.5
 """Weight of the share of the heading that the question contains."""
-PAIR_WEIGHT = 1.0
+PAIR_WEIGHT = 1.3
 """Weight of the share of neighbouring words of the question that are also neighbours in the text."""
 PAIRS_MAX = 12
 EXACT_FACTOR = 3.0
@@ -37,8 +38,10 @@ REPEAT_FACTOR = 0.6
 """Factor for each better span of the same section."""
 ROLE_SCORE = 100.0
 """Score of a role of strength 1 for a question that is nothing but an intent; words alone score far less."""
-COVERAGE_MIN = 0.4
+COVERAGE_MIN = 0.3
 """Least share of the question's claims that one of the JUDGED best spans must contain; below it there is no answer."""
+UNKNOWN_WEIGHT = 0.5
+"""Factor by which the share of words that the project never uses raises COVERAGE_MIN."""
 JUDGED = 5
 
 _PLAIN = bytes(byte if byte > 127 or chr(byte).isalnum() else 32 for byte in range(256)).lower()
@@ -77,10 +80,16 @@ class Ranker:
         self._intent = intent if intent is not None and intent.is_whole else None
         self._words = [(mask, share, _needle(stems[word])) for word, (mask, share) in plan.words.items()]
         self._is_unspaced = has_run(text)
-        words = _plain(text).decode().split()[: PAIRS_MAX + 1]
-        self._pairs = [f" {first} {stems.get(second, second + ' ')}".encode() for first, second in itertools.pairwise(words)]
+        words = _plain(text).split()[: PAIRS_MAX + 1]
+        masks = {word: mask for word, (mask, _) in plan.words.items()}
+        self._pairs = [
+            (masks.get(first, -1), masks.get(second, -1), f" {first} {stems.get(second, second + ' ')}")
+            for first, second in itertools.pairwise(words)
+            if first in masks or second in masks
+        ]
         if self._is_unspaced:
-            self._pairs = [_plain(text[at : at + 3])[1:-1] for at in range(0, min(len(text) - 2, 2 * PAIRS_MAX), 2)]
+            self._pairs = [(-1, -1, _plain(text[at : at + 3])[1:-1]) for at in range(0, min(len(text) - 2, 2 * PAIRS_MAX), 2)]
+        self._pair_boost = PAIR_WEIGHT / (len(self._pairs) + 2)
         self._is_spaced = not self._is_unspaced and len(words) > len(plan.words) + 1
 
     def order(self, candidates: Sequence[Candidate]) -> list[tuple[float, Candidate]]:
@@ -109,7 +118,8 @@ class Ranker:
             return False
         if best and self.is_exact(best[0]):
             return True
-        return any(sum(share for mask, share in self._plan.claims if mask & one.mask) >= COVERAGE_MIN for one in best)
+        least = COVERAGE_MIN + UNKNOWN_WEIGHT * sum(share for mask, share in self._plan.claims if not mask)
+        return any(sum(share for mask, share in self._plan.claims if mask & one.mask) >= least for one in best)
 
     def is_exact(self, best: Candidate) -> bool:
         """Return whether a span answers by its role, a literal or a pasted message, so that no other order can be better."""
@@ -123,18 +133,18 @@ class Ranker:
             text += _plain(one.heading)
             is_other = not all(_needle(word[:4]) in text for word in self._intent.qualifiers)
             return ROLE_SCORE * one.role * (0.7 if is_other else 1.0) * math.sqrt(self._language(one))
-        own = one.heading.partition(" (")[0] if one.kind == "fact" else one.heading
-        own = own if one.kind in ("section", "fact") else _SEPARATOR.split(own)[-1]
-        heading, trail = _plain(own), _plain(one.trail)
-        lead = heading + text[:LEAD_BYTES]
+        heading, trail, parts = _headings(one.kind, one.heading, one.trail)
+        lead, held = heading + text[:LEAD_CHARS], one.mask
         boost, named = 0.0, 0
         for mask, share, needle in self._words:
-            if mask & one.mask:
+            if mask & held:
                 boost += share * (LEAD_WEIGHT * (needle in lead) + TRAIL_WEIGHT * (needle in trail))
                 named += needle in heading
         if named:
-            boost += HEADING_WEIGHT * named / max(named, len(_NAME_PARTS.findall(_folded(own).encode())))
-        boost += PAIR_WEIGHT * sum(map(text.__contains__, self._pairs)) / (len(self._pairs) + 1)
+            boost += HEADING_WEIGHT * named / max(named, parts)
+        for first, second, pair in self._pairs:
+            if first & held and second & held and pair in text:
+                boost += self._pair_boost
         score = one.score * math.exp(boost) * self._language(one)
         return score * max(self._exactness(literal, one) for literal in self._literals) if self._literals else score
 
@@ -166,15 +176,22 @@ def _best_first(entry: tuple[float, Candidate]) -> tuple[float, str, int]:
     return -entry[0], entry[1].path, entry[1].start
 
 
+@lru_cache(1024)
+def _headings(kind: str, heading: str, trail: str) -> tuple[str, str, int]:
+    """Return a span's own name and the headings above it as plain texts, and the number of words in the name."""
+    own = heading if kind == "section" else heading.partition(" (")[0] if kind == "fact" else _SEPARATOR.split(heading)[-1]
+    return _plain(own), _plain(trail), len(_NAME_PARTS.findall(_folded(own).encode()))
+
+
 def _folded(text: str) -> str:
     return unicodedata.normalize("NFC", text)
 
 
-def _plain(text: str) -> bytes:
-    """Turn a text into lower-case words between blanks, in which a search for bytes is far faster than a tokenizer."""
-    return f" {text if text.isascii() else _folded(text).lower()} ".encode().translate(_PLAIN)
+def _plain(text: str) -> str:
+    """Turn a text into lower-case words between blanks, in which a search for substrings is far faster than a tokenizer."""
+    return f" {text if text.isascii() else _folded(text).lower()} ".encode().translate(_PLAIN).decode()
 
 
-def _needle(stem: str) -> bytes:
-    """Return the bytes that show a word in a plain text; a short one must begin a word there."""
-    return (f" {stem}" if len(stem) < 4 and stem.isascii() else stem).encode()
+def _needle(stem: str) -> str:
+    """Return the substring that shows a word in a plain text; a short one must begin a word there."""
+    return f" {stem}" if len(stem) < 4 and stem.isascii() else stem

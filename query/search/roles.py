@@ -6,6 +6,7 @@ name of the project. The role ``name`` states such a name.
 
 from __future__ import annotations
 
+import codecs
 import re
 from collections.abc import Iterator
 from functools import lru_cache
@@ -161,5 +162,5 @@ def _about_roles(path: str, title: str, start: int, text: str) -> Iterator[tuple
         yield "about", 0.88 if is_readme else 0.7
     elif is_readme and not _ANY_HEADING.match(title):
         yield "about", (0.85 if len(" ".join(prose.split()).encode()) > 100 else 0.68) * (1 - 0.3 * start / _TOP_BYTES)
-    if is_readme and "/" not in path and title and " " not in title and start < 200 and not _ANY_HEADING.match(title):
+    if is_readme and "/" not in path and title and " " not in title and start <= len(codecs.BOM_UTF8) and not _ANY_HEADING.match(title):
         yield f"name {title}", 1.0

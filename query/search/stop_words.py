@@ -12,6 +12,7 @@ makes many may me might more most much must my myself need needs no nor not of o
 out over own please re s same shall she should so some such t than that the their them then there these they thing
 things this those through to too under until up us use used using ve very want wants was way we well were what when
 where whether which while who whom why will with within without would you your yours
+another anything aren didn doesn else every everything inside instead isn like really shouldn someone something still won
 """
 _ENGLISH = frozenset(_ENGLISH_TEXT.split())
 _OTHERS = [

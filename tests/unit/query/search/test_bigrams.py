@@ -1,4 +1,5 @@
 from query.search.bigrams import split_question, split_runs
+from query.search.question import terms_of
 
 
 def words(question: str) -> list[str]:
@@ -17,5 +18,5 @@ def test_words_that_only_ask_are_no_content():
 
 
 def test_a_question_of_such_words_alone_keeps_them():
-    assert words("どうして") == ["どう", "うし", "して"]
-    assert words("什么") == ["什么"]
+    assert [term.word for term in terms_of("どうして")] == ["どう", "うし", "して"]
+    assert [term.word for term in terms_of("什么")] == ["什么"]

@@ -1,13 +1,20 @@
+import json
+import re
 import threading
 from pathlib import Path
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from mesh.base.errors import Damaged, OurFault
 from mesh.base.readonly_db import ReadTooLong, WholeFile, write_whole
+from query.indexing import writer
 from query.indexing.writer import IndexedFile, write_index
-from query.search import index as rooms
+from query.search import index as index_module
 from query.search.index import Index, IndexMeta, NoIndex, index_path
+from query.search.lexical import CANDIDATES_MAX
+from query.search.plan import PHRASES_MAX
 from query.search.question import question_untrusted
 from query.search.spans import Span
 
@@ -58,22 +65,19 @@ RAW = [
 
 
 @pytest.mark.parametrize("text", RAW, ids=range(len(RAW)))
-def test_no_text_is_an_error(tmp_path, text):
-    """O-Q1."""
+def test_attack_1_o_q1_no_text_is_an_error(tmp_path, text):
     index = make(tmp_path / "p.db", file_of("one.md", ("One", "boil the water")))
     assert ask(index, text) == []
 
 
-@pytest.mark.parametrize("text", ["multi-agent", "don't use C++", "grammar::fa", "2026-12-15", "C++"])
-def test_words_with_marks_in_them_are_found(tmp_path, text):
-    """O-Q1."""
+@pytest.mark.parametrize("text", ["multi-agent", "don't use C++", "don't", "grammar::fa", "2026-12-15", "C++"])
+def test_o_q1_words_with_marks_in_them_are_found(tmp_path, text):
     words = "Don't use C++ for grammar::fa parsing on 2026-12-15 with multi-agent notes."
     assert ask(make(tmp_path / "p.db", file_of("a.md", ("Notes", words))), text) == [words]
 
 
 @pytest.mark.parametrize("text", ["caf\u00e9", "cafe", "cafe\u0301", "nai\u0308ve", "na\u00efve"])
-def test_composed_and_decomposed_text_is_found_by_both(tmp_path, text):
-    """O-Q2."""
+def test_o_q2_composed_and_decomposed_text_is_found_by_both(tmp_path, text):
     texts = ["the caf\u00e9 is na\u00efve", "one cafe\u0301 so nai\u0308ve"]
     index = make(tmp_path / "p.db", file_of("a.md", ("A", texts[0])), file_of("cafe\u0301.md", ("B", texts[1])))
     assert sorted(ask(index, text)) == sorted(texts)
@@ -170,7 +174,7 @@ def test_missing_damaged_and_older_files_give_a_hint(tmp_path, monkeypatch):
     (tmp_path / "p.db").write_bytes(b"x" * 5000)
     with pytest.raises(Damaged):
         Index(tmp_path / "p.db")
-    monkeypatch.setattr(rooms, "FORMAT", 99)
+    monkeypatch.setattr(writer, "FORMAT", 99)
     write_index(tmp_path / "q.db", META, [])
     monkeypatch.undo()
     with pytest.raises(Damaged, match="another version"):
@@ -193,7 +197,90 @@ def test_the_file_is_private_and_where_it_belongs(tmp_path):
 
 def test_common_words_are_counted_beyond_the_candidates(tmp_path):
     """A word that most spans hold weighs little, however many candidates are looked at."""
-    files = [file_of(f"{n}.md", ("H", f"water number{n}")) for n in range(rooms.CANDIDATES_MAX + 50)]
+    files = [file_of(f"{n}.md", ("H", f"water number{n}")) for n in range(CANDIDATES_MAX + 50)]
     index = make(tmp_path / "p.db", *files)
     assert ask(index, "water number7", 1) == ["water number7"]
     assert len(ask(index, "water", 20)) == 20
+
+
+@pytest.fixture(scope="module")
+def pot(tmp_path_factory):
+    pages = file_of("a.md", ("Boiling", "boil the water"), ("Other", "another secret sauce"), ("Body", "the body is near"))
+    index = make(tmp_path_factory.mktemp("pot") / "p.db", pages, file_of("re\u0301sume\u0301.md", ("Life", "born and raised")))
+    yield index
+    index.close()
+
+
+def phrases_of(index: Index, text: str) -> list[str]:
+    """Return the full-text expressions that reach SQLite for a question."""
+    seen: list[str] = []
+
+    def trace(cursor, statement, values):
+        if "count(*) FROM words" in statement:
+            seen[:] = json.loads(values[0])
+        return True
+
+    index.read(lambda connection: connection.set_exec_trace(trace))
+    ask(index, text)
+    index.read(lambda connection: connection.set_exec_trace(None))
+    return seen
+
+
+PIECES = [*'"*^:(){}-+.,/`_\' \0', " OR ", "NEAR", "body", "water", "v1.2.3", "aB", "設", "ルート", "\u0e31", "\u0130", "\u202e", "install", "what is "]
+
+
+@given(st.lists(st.sampled_from(PIECES) | st.characters(), max_size=30).map("".join))
+def test_attack_1_only_quoted_words_reach_the_index(pot, text):
+    for phrase in phrases_of(pot, f"{text}?"):
+        assert re.fullmatch(r'(\{heading (trail|path)\}: )?"[^"\0]*"|"[^ -~]" \*', phrase)
+
+
+def test_attack_2_a_column_filter_is_two_words(pot):
+    assert sorted(ask(pot, "body:water")) == ["boil the water", "the body is near"]
+
+
+def test_attack_3_near_is_a_word(pot):
+    assert ask(pot, "NEAR(body the, 10000)") == ["the body is near"]
+
+
+def test_attack_4_a_star_matches_no_prefix(pot):
+    assert ask(pot, "sec* OR sau* OR wat*") == []
+
+
+@pytest.mark.parametrize("form", ["word{}", "someWord{}", "a.b_{}", "1.2.{}", "ルート設{}"])
+def test_attack_5_many_terms_are_few_lookups(pot, form):
+    assert 0 < len(phrases_of(pot, " ".join(form.format(n) for n in range(500)))) <= PHRASES_MAX
+
+
+@pytest.mark.parametrize("joint", [" ", "_", "-", "A"])
+def test_attack_6_a_long_phrase_is_cut(pot, joint):
+    assert max(phrase.count(" ") for phrase in phrases_of(pot, '"' + joint.join(["the"] * 500) + '"')) <= 16
+
+
+def test_attack_6_a_search_ends_at_its_time_limit(tmp_path, monkeypatch):
+    index = make(tmp_path / "p.db", file_of("a.md", *[("H", f"water {n}") for n in range(500)]))
+    monkeypatch.setattr(index_module, "SEARCH_MS_MAX", -1)
+    with pytest.raises(ReadTooLong):
+        ask(index, "water")
+
+
+@pytest.mark.parametrize(
+    "text", ["boil\0water", "\u202ewa\u2066ter", "water" + "\u200d" * 2000, "water " + "\u0301\u0323" * 2000, "wa\u00adter"], ids=range(5)
+)
+def test_attack_7_invisible_and_combining_characters_change_nothing(pot, text):
+    assert ask(pot, text) == ["boil the water"]
+
+
+def test_o_q2_a_file_name_is_found_in_both_forms(pot):
+    assert [ask(pot, text) for text in ("r\u00e9sum\u00e9", "re\u0301sume\u0301", "resume")] == [["born and raised"]] * 3
+
+
+def test_a_reranker_orders_all_but_exact_matches(tmp_path):
+    class Backwards:
+        def rerank(self, connection, question, lexical, is_answer):
+            return lexical[::-1]
+
+    index = make(tmp_path / "p.db", file_of("a.md", ("boil_water", "boil the water"), ("Two", "more water")))
+    reranked = Index(tmp_path / "p.db", Backwards())
+    assert ask(reranked, "water") == ask(index, "water")[::-1]
+    assert ask(reranked, "boil_water") == ["boil the water", "more water"]

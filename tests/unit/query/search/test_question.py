@@ -1,4 +1,3 @@
-import json
 import unicodedata
 
 import pytest
@@ -10,15 +9,15 @@ from query.search.question import (
     QUESTION_BYTES_MAX,
     TERMS_MAX,
     BadQuestion,
-    parse_untrusted,
+    camel_parts,
+    folded,
     question_untrusted,
-    symbol_words,
     terms_of,
 )
 
 
 def words(text: str) -> list[str]:
-    return [term.word for term in terms_of(text)]
+    return [term.word for term in question_untrusted(text).terms]
 
 
 def test_words_without_meaning_are_left_out_unless_nothing_else_is_there():
@@ -26,16 +25,14 @@ def test_words_without_meaning_are_left_out_unless_nothing_else_is_there():
     assert words("what is it") == ["what", "is", "it"]
 
 
-def test_words_that_only_frame_a_question_are_looked_up_but_marked_unless_nothing_else_is_left():
+def test_words_that_only_frame_a_question_are_looked_up_but_marked():
     assert [(term.word, term.is_framing) for term in terms_of("How is auth structured here?")] == [("auth", False), ("structured", True)]
-    assert [(term.word, term.is_framing) for term in terms_of("an overview of the project")] == [("overview", False), ("project", False)]
 
 
 def test_no_character_of_a_question_is_an_operator():
     """O-Q1: quotes, operators, wildcards and columns are nothing but separators."""
     for term in terms_of('"unbalanced NEAR( title:x ^y a* OR -b \' C++ grammar::fa 2026-12-15'):
         assert term.word.isalnum()
-        assert set(term.expression) <= set('" OR') | set("abcdefghijklmnopqrstuvwxyz0123456789")
 
 
 def test_composed_and_decomposed_letters_are_one_word():
@@ -44,9 +41,7 @@ def test_composed_and_decomposed_letters_are_one_word():
 
 
 def test_a_class_name_also_means_its_parts():
-    (term,) = terms_of("MockClock")
-    assert term.expression == '"mockclock" OR "mock clock"'
-    assert symbol_words("MockClock.jump_now") == "MockClock.jump_now Mock Clock jump now"
+    assert camel_parts("MockClock.jump_now of HTTPServer") == "Mock Clock HTTP Server"
 
 
 def test_terms_are_bounded():
@@ -55,38 +50,33 @@ def test_terms_are_bounded():
     assert len(words("x" * 5000)[0]) == 64
 
 
+def test_attack_7_characters_that_expand_give_no_longer_question():
+    assert len(folded("\ufdfa" * 2700)) == QUESTION_BYTES_MAX
+
+
+@pytest.mark.parametrize("size", [QUESTION_BYTES_MAX + 1, 1 << 20])
+def test_attack_8_a_long_question_is_refused(size):
+    with pytest.raises(BadQuestion, match="at most 8192 bytes"):
+        question_untrusted("a" * size)
+
+
 @pytest.mark.parametrize(
-    ("body", "reason"),
+    ("arguments", "reason"),
     [
-        (b"", "bad_json"),
-        (b"\xff", "bad_json"),
-        (b"[1]", "bad_json"),
-        (b"[" * 9000, "bad_json"),
-        (b'{"question":"a","question":"b"}', "bad_json"),
-        (b'{"question":"a","limit":NaN}', "bad_json"),
-        (b'{"limit":3}', "no_question"),
-        (b'{"question":null}', "no_question"),
-        (b'{"question":["a"]}', "no_question"),
-        (b'{"question":"  \\n"}', "no_question"),
-        (b'{"question":"\\u0000"}', "no_question"),
-        (json.dumps({"question": "a" * (QUESTION_BYTES_MAX + 1)}).encode(), "too_long"),
-        (b'{"question":"a","limit":0}', "bad_limit"),
-        (b'{"question":"a","limit":21}', "bad_limit"),
-        (b'{"question":"a","limit":true}', "bad_limit"),
-        (b'{"question":"a","limit":"5"}', "bad_limit"),
-        (b'{"question":"a","limit":1e9}', "bad_limit"),
-        (b'{"question":"a","project":"other"}', "unknown_field"),
+        *(((text,), "no_question") for text in (None, ["a"], "  \n", "\0")),
+        *((("a", limit), "bad_limit") for limit in (0, 21, True, "5", 1e9)),
+        *((("a", 5, kinds), "bad_kinds") for kinds in ("fact", ["body"], [[]], {})),
     ],
 )
-def test_a_bad_question_has_a_reason(body, reason):
+def test_a_bad_question_has_a_reason(arguments, reason):
     with pytest.raises(BadQuestion) as caught:
-        parse_untrusted(body)
+        question_untrusted(*arguments)
     assert caught.value.reason == reason
     assert "\n" not in caught.value.message
 
 
 def test_an_unpaired_surrogate_is_accepted():
-    question = parse_untrusted(b'{"question":"boil \\ud83d water"}')
+    question = question_untrusted("boil \ud83d water")
     assert [term.word for term in question.terms] == ["boil", "water"]
 
 

@@ -1,123 +1,109 @@
+"""Ranking as a whole, on one small project in which each right answer has rivals."""
+
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
-from query.search.rank import (
-    ABSENT_SHARE,
-    JUDGED,
-    PER_SECTION_MAX,
-    SpanContext,
-    claim,
-    order,
-    prior,
-    rarity,
-    scale,
-)
+from query.indexing.indexer import index_repository
+from query.search.index import Index
+from query.search.question import question_untrusted
+from tests.unit.query.conftest import commit_files
 
-SCORES = st.dictionaries(st.integers(1, 40), st.dictionaries(st.integers(0, 3), st.floats(0.1, 9), min_size=1), max_size=25)
-
-
-def place(span: int) -> SpanContext:
-    return SpanContext((span % 5, ""), 0.6 if span % 3 else 1.0)
-
-
-def everywhere(span: int) -> SpanContext:
-    return SpanContext((span, ""), 1.0)
-
-
-def test_more_of_the_question_beats_more_of_one_word():
-    scores = {1: {0: 3.0}, 2: {0: 1.6, 1: 1.6}}
-    assert [span for span, _ in order(scores, {}, [2.0, 2.0], [2.0, 2.0], lambda span: SpanContext((span, ""), 1.0), 2)] == [2, 1]
-
-
-def test_neighbouring_words_raise_the_score():
-    scores = {1: {0: 2.0, 1: 2.0}, 2: {0: 2.0, 1: 2.0}}
-    assert order(scores, {2: 1.0}, [2.0, 2.0], [2.0, 2.0], lambda span: SpanContext((span, ""), 1.0), 1)[0][0] == 2
+VALIDATION = "# Input validation\n\nValidate the input of a procedure before it runs. {}\n"
+FILES = {
+    "README.md": "# Kettle\n\nKettle is a library that boils water over HTTP.\n\n## Getting it\n\n```\npip install kettle\n```\n",
+    "LICENSE": "MIT License\n\nPermission is hereby granted, free of charge, to any person.\n",
+    "CONTRIBUTING.md": "# Helping out\n\nFork the repository and send a patch.\n\n## Checks\n\nCall `pytest` before you push.\n",
+    "pyproject.toml": '[project]\nname = "kettle"\nversion = "2.3.0"\nrequires-python = ">=3.11"\n',
+    "CHANGELOG.md": "# Changes\n\n## 2.3.0\n\nChanged what 2.2.0 changed. Run the tests on supported Python versions.\n\n"
+    "## v2.2.0\n\nA louder whistle.\n\n## 2.0.2\n\nUse a proxy.\n\n## 1.2.2.0\n\nChanged the lid.\n",
+    "packages/lid/README.md": "# Lid\n\nLid is a cover.\n\n## Installation\n\n`pip install lid`\n\n## License\n\nApache\n",
+    "docs/guide.md": "# Guide\n\n## Proxies\n\nIf requests must leave by way of another server, state it with the `proxies` argument.\n\n"
+    "## Installing a thermostat\n\nScrew it below the plate, then call `heat_up`, and `heat_up` again.\n\n"
+    "## Trouble\n\nThe message `plate 3 is not ready for water` asks you to wait.\n\n"
+    "## Water plate\n\nReady water is for the plate, and the plate is ready.\n\n"
+    "## Testing routes\n\nRun tests of your routes with the client.\n",
+    "docs/tr/guide.md": "# Rehber\n\n## Proxy\n\nProxy için `proxies` kullanın, proxy budur.\n",
+    "docs/ja/guide.md": "# ガイド\n\n## Proxy\n\nProxy サーバーは `proxies` で設定します。\n\n## Kettle とは\n\nお湯を沸かします。\n",
+    "docs/validators.md": VALIDATION.format("Several can be chained."),
+    "versioned_docs/version-9.x/router.md": VALIDATION.format("Validate input."),
+    "docs/b.md": "# Descaling\n\nVinegar two.\n",
+    "docs/c.md": "# Descaling\n\nVinegar six.\n",
+    "src/utils.py": 'def select_proxy(proxies):\n    """Select the proxy to use."""\n',
+    "src/plate.py": 'class Plate:\n    def heat_up(self):\n        """Warm it."""\n\nclass Lamp:\n    def heat_up(self):\n        """Heat up."""\n',
+    "tests/test_proxy.py": 'def test_use_proxy():\n    """Use the proxy."""\n',
+}
 
 
-def test_a_span_that_covers_little_of_the_question_is_no_answer():
-    assert order({1: {0: 2.0}}, {}, [2.0, 7.0], [2.0, 7.0], everywhere, 5) == []
-    assert order({1: {0: 0.1, 1: 0.1}}, {}, [2.0, 7.0], [2.0, 7.0], everywhere, 5) == []
-    assert order({}, {}, [3.0], [3.0], place, 5) == []
-    assert order({}, {}, [], [], place, 5) == []
+def build(folder, files) -> Index:
+    commit_files(folder / "pot", files)
+    index_repository(folder / "pot", None, folder / "index")
+    return Index(folder / "index" / "pot.db")
 
 
-def test_a_word_that_only_frames_the_question_neither_vetoes_nor_answers():
-    assert order({1: {0: 2.0}}, {}, [2.0, 7.0], [2.0, 0.0], everywhere, 5)[0][0] == 1
-    assert order({1: {1: 7.0}}, {}, [2.0, 7.0], [2.0, 0.0], everywhere, 5) == []
+@pytest.fixture(scope="module")
+def index(tmp_path_factory):
+    built = build(tmp_path_factory.mktemp("rank"), FILES)
+    yield built
+    built.close()
 
 
-@given(st.integers(1, 100_000))
-def test_one_unknown_word_does_not_outweigh_a_known_rare_one(spans):
-    known, unknown = claim(spans, 1), claim(spans, 0)
-    assert unknown == ABSENT_SHARE * known < known
-    assert order({1: {0: known}}, {}, [known, rarity(spans, 0)], [known, unknown], everywhere, 5)
-    assert order({1: {0: known}}, {}, [known, 9.0, 9.0], [known, unknown, unknown], everywhere, 5) == []
-
-
-@given(SCORES)
-def test_asking_for_fewer_quotes_does_not_change_whether_there_are_any(scores):
-    found = [order(scores, {}, [1.0] * 4, [1.0, 1.0, 1.0, 0.0], place, limit) for limit in (1, 2, JUDGED, 20)]
-    assert all(few == found[-1][: len(few)] and bool(few) == bool(found[-1]) for few in found)
-
-
-@given(SCORES, st.integers(1, 10))
-def test_looking_up_fewer_spans_gives_the_same_result(scores, limit):
-    weights = [1.0, 1.0, 1.0, 1.0]
-    chosen = order(scores, {}, weights, weights, place, limit)
-    if not chosen:
-        return
-    everything = []
-    sections: dict[tuple[int, str], int] = {}
-    ranked = sorted(
-        ((sum(held.values()) * (len(held) / 4) ** 0.5 * place(span).prior, span) for span, held in scores.items()),
-        key=lambda entry: (-entry[0], entry[1]),
-    )
-    for score, span in ranked:
-        section = place(span).section
-        sections[section] = sections.get(section, 0) + 1
-        if sections[section] <= PER_SECTION_MAX:
-            everything.append(round(score, 4))
-    assert [score for _, score in chosen] == pytest.approx(everything[:limit], abs=2e-4)
-
-
-@given(SCORES, st.integers(1, 10))
-def test_no_section_crowds_out_the_others(scores, limit):
-    chosen = order(scores, {}, [1.0] * 4, [1.0] * 4, place, limit)
-    counts: dict[tuple[int, str], int] = {}
-    for span, _ in chosen:
-        counts[place(span).section] = counts.get(place(span).section, 0) + 1
-    assert all(count <= PER_SECTION_MAX for count in counts.values())
-    assert [score for _, score in chosen] == sorted((score for _, score in chosen), reverse=True)
+def places(index: Index, text: str, **options) -> list[str]:
+    return [f"{quote.path} > {quote.heading}" for quote in index.search(question_untrusted(text, **options))]
 
 
 @pytest.mark.parametrize(
-    ("path", "kind", "lower"),
+    ("question", "place"),
     [
-        ("docs/guide.md", "section", False),
-        ("CHANGELOG.md", "section", True),
-        ("docs/migration-v5.md", "section", True),
-        ("docs/source/history.rst", "section", True),
-        ("tests/test_x.py", "docstring", True),
-        ("CODE_OF_CONDUCT.md", "section", True),
-        ("src/x.py", "signature", True),
-        ("docs/upgrading.md", "section", True),
-        ("src/contest.py", "docstring", False),
+        ("what is kettle?", "README.md > Kettle"),
+        ("What does this project do?", "README.md > Kettle"),
+        ("how do I install it on a Mac?", "README.md > Kettle > Getting it"),
+        ("how do I run the tests?", "CONTRIBUTING.md > Helping out > Checks"),
+        ("which licence is it under?", "LICENSE > MIT License"),
+        ("which Python versions are supported?", "pyproject.toml > supported Python versions (minimum required)"),
+        ("how can I contribute?", "CONTRIBUTING.md > Helping out"),
+        ("Kettleとは何ですか？", "docs/ja/guide.md > ガイド > Kettle とは"),
+        ("ライセンスは？", "LICENSE > MIT License"),
+        ("how do I install a thermostat?", "docs/guide.md > Guide > Installing a thermostat"),
+        ("how do I run tests of routes?", "docs/guide.md > Guide > Testing routes"),
+        ("how do I install lid?", "packages/lid/README.md > Lid > Installation"),
+        ("what changed in 2.2.0?", "CHANGELOG.md > Changes > v2.2.0"),
+        ("v2.3.0", "CHANGELOG.md > Changes > 2.3.0"),
+        ("what does Plate.heat_up() do?", "src/plate.py > Plate.heat_up"),
+        ("what is in src/utils.py?", "src/utils.py > select_proxy"),
+        ("KettleError: plate 7 is not ready for water", "docs/guide.md > Guide > Trouble"),
+        ("how do I use a proxy?", "docs/guide.md > Guide > Proxies"),
+        ("Proxy を使うには？", "docs/ja/guide.md > ガイド > Proxy"),
     ],
 )
-def test_lists_and_change_logs_have_a_lower_prior(path, kind, lower):
-    assert (prior(path, kind, "some words that explain how the thing is done from start to end today") < 1) is lower
+def test_the_right_quote_is_first(index, question, place):
+    assert places(index, question)[:1] == [place]
 
 
-def test_a_page_of_links_counts_less():
-    links = "\n".join(f"- [part {n}](part{n}.md)" for n in range(12))
-    assert prior("docs/index.md", "section", links) < 1
+def test_pages_of_old_versions_do_not_fill_the_list(index):
+    assert places(index, "how do I validate input?") == ["docs/validators.md > Input validation"]
 
 
-@given(st.integers(1, 10_000), st.integers(0, 10_000))
-def test_rarity_is_never_negative_and_falls(spans, holding):
-    holding = min(holding, spans)
-    assert rarity(spans, holding) > 0
-    if holding:
-        assert rarity(spans, holding) < rarity(spans, holding - 1)
-        assert scale(spans, holding) > 0
+def test_a_typing_error_is_corrected_and_named(index):
+    found = index.find(question_untrusted("where is the thermotsat?"))
+    assert (found.corrections, found.quotes[0].heading) == ({"thermotsat": "thermostat"}, "Guide > Installing a thermostat")
+
+
+@pytest.mark.parametrize("question", ["what changed in 9.9.9?", "how do I boil water with Kafka?", "why do cats purr?", "is it a wafer?"])
+def test_no_answer_comes_with_topics(index, question):
+    found = index.find(question_untrusted(question))
+    assert found.quotes == []
+    assert found.nearest
+
+
+def test_kinds_limit_the_quotes(index):
+    assert places(index, "proxy", kinds=["docstring"])[0] == "src/utils.py > select_proxy"
+    assert places(index, "how do I contribute?", kinds=["docstring"]) == []
+
+
+def test_an_updated_index_ranks_as_a_new_one_and_ties_go_by_path(index, tmp_path):
+    before = {path: text for path, text in FILES.items() if path != "docs/b.md"} | {"README.md": "# Zanzibar\n\nZanzibar is a pot.\n"}
+    build(tmp_path, before).close()
+    updated = build(tmp_path, FILES)
+    assert places(updated, "vinegar") == ["docs/b.md > Descaling", "docs/c.md > Descaling"]
+    for text in ("vinegar", "what is kettle?", "water plate", "zanzibra"):
+        assert updated.find(question_untrusted(text)) == index.find(question_untrusted(text))
+    assert b"anzibar" not in (tmp_path / "index" / "pot.db").read_bytes()
