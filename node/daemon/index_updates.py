@@ -14,6 +14,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.printable import one_line
+from mesh.link.ticks import next_tick
 from node.system.program import PACKAGES
 from query.indexing.project_files import ProjectFiles, indexed_projects
 from query.search.stale import file_states, read_stamp
@@ -48,7 +49,7 @@ class IndexUpdates:
         """Update the indexes until cancelled."""
         while True:
             has_indexes = await self.look()
-            await trio.sleep(POLL_S if has_indexes else EMPTY_POLL_S)
+            await trio.sleep_until(next_tick(POLL_S if has_indexes else EMPTY_POLL_S))
 
     async def look(self) -> bool:
         """Catch up with every repository that has changed; returns whether there is any index."""

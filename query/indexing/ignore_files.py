@@ -9,6 +9,7 @@ from __future__ import annotations
 import fnmatch
 import re
 import unicodedata
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
@@ -18,6 +19,8 @@ PATTERN_CHARS_MAX = 256
 """Characters of a pattern in an ignore file; a longer one excludes the whole folder of its file."""
 PATTERN_PARTS_MAX = 32
 """Path parts of a pattern in an ignore file; one with more excludes the whole folder of its file."""
+STEPS_MAX = 2_000_000
+"""Comparisons that the patterns above a file may need at worst; with more the file is excluded."""
 
 IGNORE_FILE = ".queryignore"
 ATTRIBUTES_FILE = ".gitattributes"
@@ -121,6 +124,7 @@ class Exclusions:
         self._ignores: dict[tuple[str, ...], list[Pattern]] = {}
         self._attributes: dict[tuple[str, ...], list[tuple[Pattern, dict[str, bool]]]] = {}
         self._unreadable: set[tuple[str, ...]] = set()
+        self._sizes: Counter[tuple[str, ...]] = Counter()
         macros: dict[str, dict[str, bool]] = {}
         for path in sorted(files, key=lambda name: (name.count("/"), name)):
             base, text = _parts(path)[:-1], files[path]
@@ -128,6 +132,7 @@ class Exclusions:
             is_ignore_file = path.endswith(IGNORE_FILE)
             rows = [] if is_ignore_file else list(_attribute_lines(lines, macros))
             globs = lines if is_ignore_file else [glob for glob, _ in rows]
+            self._sizes[base] += sum(glob.count("/") + 1 for glob in globs)
             if text is None or len(globs) > PATTERNS_MAX or not all(map(_is_usable, globs)):
                 self._unreadable.add(base)
             elif is_ignore_file:
@@ -148,7 +153,8 @@ class Exclusions:
             ``ignored``, ``generated``, ``export_ignored``, ``bad_ignore_file`` or None. Deeper files and later lines take precedence.
         """
         parts = _parts(path)
-        if any(parts[:depth] in self._unreadable for depth in range(len(parts))):
+        folders = [parts[:depth] for depth in range(len(parts))]
+        if self._unreadable.intersection(folders) or sum(self._sizes[folder] for folder in folders) * len(parts) ** 2 > STEPS_MAX:
             return "bad_ignore_file"
         return "ignored" if self._is_ignored(parts) else self._attribute_reason(parts)
 

@@ -7,8 +7,8 @@ import bisect
 from query.indexing.encoding import decode_untrusted
 from query.indexing.extract.formats import allows_long_lines, extract_untrusted
 from query.indexing.ledger import Screened
-from query.indexing.secret_scan import has_secret, merged, secret_ranges
-from query.search.spans import FILE_SPANS_MAX, LineTable, Span
+from query.indexing.secret_scan import has_secret, secret_ranges
+from query.search.spans import FILE_SPANS_MAX, LineTable, Span, merged
 
 LINE_BYTES_MAX = 4_096
 """Bytes of a line of source code; a file with a longer one counts as generated and is not indexed."""

@@ -11,9 +11,9 @@ import functools
 import math
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 
-from query.search.spans import Range
+from query.search.spans import Range, merged
 
 _SHAPES = [
     r"(?:AKIA|ASIA|ABIA|ACCA)[A-Z2-7]{16}(?![A-Z0-9])",
@@ -71,6 +71,7 @@ _SHAPES = [
     r"[0-9a-f]{32}-us[0-9]{1,2}",
     r"LS0tLS1CRUdJTi[A-Za-z0-9+/]{40,255}",
     r"\$(?:2[aby]|apr1|[156y])\$[A-Za-z0-9./$=]{28,200}",
+    r"pbkdf2_sha[0-9]{1,3}\$[0-9]{1,9}\$[A-Za-z0-9+/$=]{28,200}",
 ]
 _KNOWN = r"(?<![A-Za-z0-9])(?=[!-~]{15})(?:" + "|".join(_SHAPES) + ")"
 _KEY_BLOCK = re.compile(r"----[- ]BEGIN (?:[A-Z0-9]{1,20} ){0,4}(?:PRIVATE KEY(?: BLOCK)?|OpenVPN Static key V1)[- ]----|-User-Key-File-[0-9]:")
@@ -183,17 +184,6 @@ def _lines_with(folded: bytes, word: bytes) -> Iterator[Range]:
         if end <= line_end + _REACH:
             end = folded.find(b"\n", line_end + _REACH) + 1 or len(folded)
         yield max(0, folded.rfind(b"\n", 0, at)), end
-
-
-def merged(ranges: Iterable[Range]) -> list[Range]:
-    """Sort ranges, and join those that overlap."""
-    found: list[Range] = []
-    for low, high in sorted(ranges):
-        if found and low <= found[-1][1]:
-            found[-1] = (found[-1][0], max(high, found[-1][1]))
-        else:
-            found.append((low, high))
-    return found
 
 
 def _key_blocks(text: str) -> Iterator[Range]:

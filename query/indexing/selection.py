@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping, Sequence
 
+from mesh.base.errors import OurFault
 from query.indexing.git_source import BlobReader, Entry
 from query.indexing.ledger import Ledger
 
 RULE_BYTES_MAX = 2 << 20
 """Bytes of all ignore and attributes files of a tree; each further one excludes its whole folder."""
+SELECT_CPU_S_MAX = 120
+"""Processor time for judging all paths, in seconds; after it indexing fails, and the old index stays in use."""
 
 _RULE_FILES = (".queryignore", ".gitattributes")
 _KINDS = {"120000": "symlink", "160000": "submodule", "100644": "", "100755": ""}
@@ -54,8 +58,11 @@ def _by_path(paths: Sequence[str], rules: Mapping[str, str], blobs: BlobReader) 
     from query.indexing.secret_scan import has_secret
 
     exclusions = Exclusions(_rule_texts(rules, blobs))
+    end_s = time.process_time() + SELECT_CPU_S_MAX
 
     def reason_of(path: str) -> str | None:
+        if time.process_time() > end_s:
+            raise OurFault("the repository's ignore patterns take too long to match", hint="shorten .queryignore and .gitattributes")
         if path_text_untrusted(path.encode(errors="surrogateescape")) is None:
             return "path"
         if is_denied(path):

@@ -10,7 +10,8 @@ from query.indexing.build import VERSION, read_ledger
 from query.indexing.head import check_stale, read_meta
 from query.indexing.ledger import Counts, Ledger
 from query.indexing.project_files import ProjectFiles
-from query.indexing.secret_scan import merged, secret_ranges
+from query.indexing.secret_scan import secret_ranges
+from query.search.spans import merged
 
 
 def index_status(index_dir: Path, project: str, *, with_files: bool) -> dict[str, Any]:

@@ -92,3 +92,8 @@ def test_a_file_can_be_included_again(text):
 @pytest.mark.parametrize("text", ['"my caf\\303\\251.md" query-ignore', "*.md inner\n[attr]inner query-ignore", "\ufeffmy[[:space:]]*\tquery-ignore\r\n"])
 def test_attributes_with_quotes_macros_and_classes(text):
     assert Exclusions({".gitattributes": text}).reason("my café.md") == "ignored"
+
+
+def test_attack_9_many_patterns_above_a_deep_path_exclude_it_unmatched():
+    exclusions = Exclusions({".queryignore": ("**/a/" * 15 + "b\n") * 100})
+    assert [exclusions.reason("a/" * depth + "c.md") for depth in (3, 500)] == [None, "bad_ignore_file"]
