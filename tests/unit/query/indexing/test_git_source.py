@@ -8,8 +8,8 @@ from mesh.base.errors import OurFault, Usage
 from query.indexing import git_source
 from query.indexing.git_source import (
     FILE_BYTES_MAX,
-    find_repository,
     commit_of,
+    find_repository,
     list_tree,
     open_blobs,
     project_of,

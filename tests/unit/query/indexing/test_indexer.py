@@ -10,7 +10,6 @@ from mesh.base.errors import Usage
 from query.indexing import screen
 from query.indexing.indexer import index_repository
 from query.search.index import Index
-from query.search.question import question_untrusted
 
 
 def spans_of(path: str) -> list[tuple]:
