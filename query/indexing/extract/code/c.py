@@ -238,7 +238,8 @@ class Header:
     def _claim(self, extra: Range) -> Range | None:
         """Return a comment if it is documentation that no other symbol has."""
         is_doc = self._source.startswith(b"/", extra[0]) if self.IS_HEADER else _DOXYGEN.match(self._source, extra[0])
-        if not is_doc or extra in self._used:
+        is_open = self._source.startswith(b"/*", extra[0]) and not self._source.endswith(b"*/", *extra)
+        if not is_doc or is_open or extra in self._used:
             return None
         self._used.add(extra)
         return None if is_noise(self._source, extra) else extra

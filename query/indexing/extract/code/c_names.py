@@ -17,6 +17,8 @@ _PROTOTYPE_MACRO = re.compile(rb"\b(?:OF|Z_ARG|__P|PARAMS)\s*+\((%b)\)" % ARGUME
 _BRACKETED_NAME = re.compile(rb"([ *])\((\w++)\)(?= ?\()")
 _WRAPPED = re.compile(rb"[\w *]{0,60}?%b ?\((?:[^(),]*+,){0,2}[ *]*+([a-z]\w*+) ?, ?\([A-Za-z]" % MACRO)
 """A prototype inside a macro, as in ``EXPORT(int, name, (int a))``."""
+_WORDS_BEFORE_NAME = re.compile(rb"[\w *&]{1,200}[ *&]([A-Za-z]\w*) ?\((?:void\)|\w+[ *&]+\w)")
+"""A prototype among macros in lower case, as in ``lib_api int name(int a) lib_nothrow``."""
 _PARAMETERS = re.compile(rb"(?!\(\s*+[\w\s]*\*\s*\w+\s*\)\s*\()%b" % ARGUMENTS)
 _DECLARATIONS = ("declaration", "field_declaration", "type_definition", "alias_declaration", "function_definition", "concept_definition")
 _NAMES = ("identifier", "field_identifier", "type_identifier", "destructor_name", "operator_name", "primitive_type")
@@ -62,6 +64,8 @@ def _readings(head: bytes) -> Iterator[tuple[str, bytes]]:
             if not _MACRO_USE.fullmatch(head.strip()):
                 yield "cpp", re.sub(rb"^(\s*(?:typedef\b)?)", rb"\1 int ", reading)
     yield "c", head
+    if words := _WORDS_BEFORE_NAME.match(head):
+        yield "cpp", b"int %b()" % words[1]
 
 
 def _name(node: Node, text: bytes, owner: str) -> tuple[str, bool] | None:

@@ -19,6 +19,7 @@ _LICENCE = re.compile(
     rb"|licensed (?:under|to) the|permission is hereby granted|general public license|redistribution and use in|disclaims copyright"
     rb"|this source code (?:is|form is) (?:governed|licensed|subject)"
 )
+_LICENCE_START = re.compile(rb"\W*+(?:Copyright\b|SPDX-|Licensed (?:under|to)|(?:The )?MIT License)")
 _HIDDEN = re.compile(rb"[*/!][ \t]{0,9}[@\\](?:private|internal|ignore|hidden|hide|(?:api|access) private)\b")
 _WORD = re.compile(rb"[A-Za-z\x80-\xff]{2}")
 LICENCE_PROBE_BYTES = 1_200
@@ -29,6 +30,11 @@ def is_noise(data: bytes, comment: Range) -> bool:
     """Return whether a comment is a licence header, or a rule without words."""
     start, end = comment
     return not _WORD.search(data, start, end) or bool(_LICENCE.search(data[start : min(end, start + LICENCE_PROBE_BYTES)].lower()))
+
+
+def begins_with_licence(data: bytes, comment: Range) -> bool:
+    """Return whether the documentation of a module is a licence header; a manual may name its licence further down."""
+    return _LICENCE_START.match(data, *comment) is not None
 
 
 def hides(data: bytes, comment: Range) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from tree_sitter import Node
 
+from query.indexing.extract.code.comments import begins_with_licence
 from query.indexing.extract.code.reader import Declaration, Place, Reader, children_of, end_before
 from query.indexing.extract.code.symbols import Bare, Name, Unparsable
 from query.search.spans import Range
@@ -24,7 +25,6 @@ _INDENTATION = re.compile(rb"\n[ \t\f\r]*+(?:\\\r?\n[ \t\f\r]*+)*+")
 _BRANCHES = ("if_statement", "try_statement", "with_statement")
 _CLAUSES = ("elif_clause", "else_clause", "except_clause", "finally_clause")
 _PLAIN_STRING = re.compile(rb"[rRuU]?['\"]")
-_LICENCE = re.compile(rb"\W*+(?:Copyright\b|SPDX-|Licensed (?:under|to)|(?:The )?MIT License)")
 _TEST_CLASS = re.compile(rb"class (?:Test|[^:]{0,200}Test(?:s|Case)?\b)")
 _TEST_METHOD = re.compile(rb"def test")
 
@@ -43,10 +43,13 @@ class Python(Reader):
         if source.count(b"\n") > INDENTATIONS_MAX and len(set(_INDENTATION.findall(source))) > INDENTATIONS_MAX:
             raise Unparsable
         super().__init__(source)
+        # A docstring that lacks its end reaches across the body, up to the next docstring.
+        if self.root.has_error and any(source.count(quote * 3) % 2 for quote in (b'"', b"'")):
+            raise Unparsable
 
     def overview(self, nodes: list[Node], owner: Node) -> Iterator[tuple[Name, Range]]:
         """List the module's docstring, unless it begins with a licence notice."""
-        if owner == self.root and (doc := self._docstring(owner)) and not _LICENCE.match(self.source, *doc):
+        if owner == self.root and (doc := self._docstring(owner)) and not begins_with_licence(self.source, doc):
             yield (), doc
 
     def is_harmless(self, damaged: Node) -> bool:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from tree_sitter import Node
 
+from query.indexing.extract.code.comments import begins_with_licence
 from query.indexing.extract.code.reader import COMMENTS, Declaration, Place, Reader, children_of, end_before
 from query.indexing.extract.code.symbols import Bare, Name
 from query.search.spans import Range
@@ -18,7 +19,7 @@ _ITEMS = {
     **dict.fromkeys(("mod_item", "use_declaration"), Bare.DROPPED),
 }
 _LISTS = ("declaration_list", "field_declaration_list", "enum_variant_list")
-_HIDING = re.compile(r"#!?\[\s*(?:(?:\w+::)*(?:test|bench|rstest)\b|cfg\((?:all\()?test\b|doc\(hidden)")
+_HIDING = re.compile(r"#\[\s*(?:(?:\w+::)*(?:test|bench|rstest)\b|cfg\((?:all\()?test\b|doc\(hidden)")
 _PLAIN_ATTRIBUTE = re.compile(rb'#\[(?:[\w\s(),=:.-]|"(?:[^"\\|]|\\.)*+"|\'\w\')*+\]', re.DOTALL)
 
 
@@ -45,7 +46,7 @@ class Rust(Reader):
             if self.source.startswith((b"//!", b"/*!"), node.start_byte):
                 joined = runs and not self.source[runs[-1][1] : node.start_byte].strip()
                 runs.append((runs.pop()[0] if joined else node.start_byte, node.end_byte))
-        return (((), run) for run in runs)
+        return (((), run) for run in runs if not begins_with_licence(self.source, run))
 
     def is_quotable(self, attribute: Node) -> bool:
         """Accept attributes made of names and literals, such as ``#[derive(Debug)]``."""

@@ -9,7 +9,17 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from query.indexing.extract.code.comments import sections
-from query.search.spans import FILE_SPANS_MAX, HEADING_CHARS_MAX, SPAN_BYTES_GOAL, SPAN_BYTES_MAX, TRAIL_MAX, Range, Span, cut, heading_text
+from query.search.spans import (
+    FILE_SPANS_MAX,
+    HEADING_CHARS_MAX,
+    SPAN_BYTES_GOAL,
+    SPAN_BYTES_MAX,
+    TRAIL_MAX,
+    Range,
+    Span,
+    cut,
+    heading_text,
+)
 
 NESTING_MAX = 12
 """Depth of nested classes, modules and conditions that is read; deeper declarations are left out."""
