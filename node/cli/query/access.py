@@ -89,7 +89,7 @@ def _rotate(arguments: argparse.Namespace, console: Console) -> int:
 def _issue(console: Console, operation: str, given: dict[str, Any]) -> int:
     """Have the node create a token, and print it with the commands that use it."""
     try:
-        found = client.call(console.home, operation, {key: value for key, value in given.items() if value is not None}, on_event=console.show_event)
+        found: Any = client.call(console.home, operation, {key: value for key, value in given.items() if value is not None}, on_event=console.show_event)
     except NotRunning as error:
         raise NotRunning(f"tokens can be created only while the node runs; {error.message}", hint=error.hint) from None
     if console.as_json:
@@ -187,7 +187,7 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:
     name = grant_name(console, arguments.grant)
     try:
-        found = client.call(console.home, "access.revoke", {"grant": name})
+        found: Any = client.call(console.home, "access.revoke", {"grant": name})
     except NotRunning:
         if not has_grants(console):
             raise
