@@ -358,7 +358,7 @@ async def test_the_worker_can_cancel_too(tmp_path: Path):
 
 async def test_the_time_limit_ends_the_tree(tmp_path: Path):
     async with pair(tmp_path) as two:
-        over = await two.asks.wait_final((await two.sh("echo before; setsid sleep 300 & sleep 300", timeout_s=1)).key)
+        over = await two.asks.wait_final((await two.sh("echo before; setsid sleep 300 & sleep 300", timeout_s=3)).key)
         assert (over.state, over.exit_code, over.reason) == ("timed_out", 124, "timeout")
         assert (await output(two.asks, over.key))[0] == b"before\n"
         assert marked(over) == []
@@ -366,10 +366,12 @@ async def test_the_time_limit_ends_the_tree(tmp_path: Path):
 
 async def test_slots_are_kept_and_the_rest_waits_its_turn(tmp_path: Path):
     async with pair(tmp_path, slots=2) as two:
-        tasks = [await two.sh("echo $$; sleep 0.3") for _ in range(5)]
+        tasks = [await two.sh(f"until test -e {tmp_path}/go; do sleep 0.02; done; sleep 0.3") for _ in range(5)]
         busiest = 0
         while not all(two.asks.task(task.text_id).final for task in tasks):
             busiest = max(busiest, sum(task.state in ("starting", "running") for task in two.works.tasks()))
+            if busiest > 1:
+                (tmp_path / "go").touch()
             await trio.sleep(0.01)
         assert busiest == 2
         assert {two.asks.task(task.text_id).state for task in tasks} == {"done"}

@@ -123,10 +123,12 @@ async def test_a_consumer_that_does_not_read_stops_only_its_own_channel() -> Non
         stuck = await near.open_channel(1, b"")
         unread = await accept(far)
         sent = 0
-        with trio.move_on_after(0.5):
+        with trio.move_on_after(30) as patience:
             while True:
                 await stuck.send(bytes(10_000))
                 sent += 10_000
+                if sent > WINDOW_BYTES * 0.9:
+                    patience.relative_deadline = min(patience.relative_deadline, 0.5)
         assert WINDOW_BYTES * 0.9 < sent < 2.2 * WINDOW_BYTES
         assert near.send_message_nowait(b"still alive")
         with trio.fail_after(30):
@@ -142,7 +144,7 @@ async def test_a_full_stream_refuses_messages_and_waiting_for_room_works() -> No
     async with open_links() as (near, far):
         message = bytes(50_000)
         queued = 0
-        with trio.move_on_after(1):
+        with trio.fail_after(30):
             while near.send_message_nowait(message):
                 queued += 1
                 await trio.lowlevel.checkpoint()

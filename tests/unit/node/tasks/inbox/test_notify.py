@@ -76,6 +76,8 @@ async def test_notifications_over_the_limit_are_dropped(tmp_path: Path):
     for _ in range(WAITING_MAX + 3):
         notices.notify(over)
     assert notices._endings.statistics().current_buffer_used == WAITING_MAX
-    with trio.move_on_after(0.05):
-        await notices.run()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(notices.run)
+        await until(lambda: notices._endings.statistics().tasks_waiting_receive)
+        nursery.cancel_scope.cancel()
     assert notices._endings.statistics().current_buffer_used == 0, "without a program each is dropped with a word in the log"
