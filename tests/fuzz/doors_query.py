@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import subprocess
-from functools import cache, partial
-from types import ModuleType
+from functools import cache
 
 import trio
 from hypothesis import strategies as st
@@ -16,13 +15,11 @@ from query.access.grant_store import Register
 from query.access.grants import AccessAttempt, Denied, Permit
 from query.access.messages import GrantBody, RevocationBody
 from query.access.token import SCOPE_QUERY, open_untrusted
-from query.indexing.extract import python
 from query.indexing.ignore_files import ATTRIBUTES_FILE, IGNORE_FILE, Exclusions, parse_pattern_untrusted
 from query.indexing.indexer import index_repository
 from query.indexing.never_indexed import is_denied, path_text_untrusted
 from query.indexing.secret_scan import secret_ranges
 from query.search.question import LIMIT_MAX, question_untrusted
-from query.search.spans import SPAN_BYTES_MAX, hidden_ranges, without
 from query.server.request_filter import Admitted, Rejected, admit_untrusted, hosts_of
 from query.server.service import QueryService
 from tests.fuzz.doors import OPEN, Door
@@ -32,17 +29,6 @@ MARKUP = st.text(alphabet=st.sampled_from("#=-~*_`'\"<>!&;:|.[](){}\\/ \t\n\r\x0
 DOCUMENTS = (MARKUP | st.text(max_size=200)).map(lambda text: text.encode(errors="replace"))
 HEADERS = st.text(max_size=120) | st.from_regex(r"Bearer hmq_[a-z2-7]{14,18}_[0-9A-Za-z]{41,45}_[0-9A-Za-z]{5,7}", fullmatch=True)
 NOON = Now(1_900_000_000_000 // 86_400_000 * 86_400_000 + 43_200_000, 0.0)
-
-
-def take_document(room: ModuleType, data: bytes) -> None:
-    """Any document gives bounded spans of whole characters."""
-    text = data.decode(errors="replace")
-    data = text.encode()
-    for span in without(data, room.extract_untrusted(data, text) or [], hidden_ranges(data)):
-        assert 0 <= span.start < span.end <= len(data)
-        assert span.end - span.start <= SPAN_BYTES_MAX
-        data[span.start : span.end].decode()
-        assert "\n" not in span.heading + "".join(span.trail)
 
 
 def take_text(data: bytes) -> None:
@@ -127,9 +113,6 @@ BODY = b'{"question":"how do I boil water?","limit":3}'
 TOKEN = b"Bearer hmq_" + b"a" * 16 + b"_" + b"B" * 43 + b"_" + b"c" * 6
 
 QUERY = {
-    "query.indexing.extract.python.extract_untrusted": Door(
-        partial(take_document, python), (b'"""A room."""\n\n\nclass A:\n    """One."""\n\n    def b(self):\n        """Two."""\n',), near=DOCUMENTS
-    ),
     "query.indexing.secret_scan.secret_ranges": Door(take_text, (b"a password=hunter2 in a line",), near=DOCUMENTS),
     "query.access.token.open_untrusted": Door(take_header, (TOKEN,), near=HEADERS.map(lambda text: text.encode("latin-1", "replace"))),
     "query.search.question.question_untrusted": Door(take_words, (b"how do I boil water?",), refuses="limit"),
