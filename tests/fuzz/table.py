@@ -7,6 +7,7 @@ for example, is as hostile as the seal, since whoever holds the keys of an excha
 from __future__ import annotations
 
 from tests.fuzz.doors import EVERYBODY, Door, corpus_of
+from tests.fuzz.doors_access import ACCESS
 from tests.fuzz.doors_code import CODE
 from tests.fuzz.doors_documents import DOCUMENT_DOORS
 from tests.fuzz.doors_gate import GATE
@@ -26,7 +27,7 @@ from tests.fuzz.doors_sessions import SESSIONS
 from tests.fuzz.doors_share import SHARE
 from tests.fuzz.doors_tasks import TASKS
 
-DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **NOTICES, **QUERY, **SERVER, **SESSIONS, **SHARE, **TASKS, **INBOX, **DOCUMENT_DOORS}
+DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **NOTICES, **QUERY, **SERVER, **SESSIONS, **SHARE, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS}
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])

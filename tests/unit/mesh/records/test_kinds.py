@@ -249,7 +249,7 @@ def test_every_kind_of_signed_thing_has_its_own_context():
     assert {context.value for context in Context} >= {"certificate", "owner", "record", "invite", "rotation"}
 
 
-@pytest.mark.parametrize(("roles", "told_kb"), [(Role.VIEWER, 206), (Role.MEMBER, 2437), (Role.MEMBER | Role.ADMIN, 17215)])
+@pytest.mark.parametrize(("roles", "told_kb"), [(Role.VIEWER, 256), (Role.MEMBER, 2486), (Role.MEMBER | Role.ADMIN, 17264)])
 def test_storage_per_author_is_limited_and_refusals_are_reported(roles: Role, told_kb: int):
     """SECURITY 16: over all categories, kinds that are unknown here included."""
     rules = [*(rule for rule in KINDS.values() if any(roles & role for role in rule.authors)), rule_of(999)]
