@@ -7,6 +7,7 @@ from tests.bench import (
     bench_fleet,
     bench_hook,
     bench_inbox,
+    bench_index,
     bench_line,
     bench_link,
     bench_rsync,
@@ -30,3 +31,4 @@ if __name__ == "__main__":
     bench_serve.main([])
     bench_trees.main()
     bench_rsync.main()
+    bench_index.main([])

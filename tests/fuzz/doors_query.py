@@ -66,7 +66,7 @@ def take_patterns(data: bytes) -> None:
         parse_pattern_untrusted(line)
     exclusions = Exclusions({IGNORE_FILE: text, f"a/{ATTRIBUTES_FILE}": text})
     for path in ("a", "a/b.py", "docs/guide.md", text[:40].strip("/") or "x"):
-        assert exclusions.reason(path) in (None, "ignored", "generated", "export_ignored")
+        assert exclusions.reason(path) in (None, "ignored", "generated", "export_ignored", "bad_ignore_file")
 
 
 def take_head(data: bytes) -> None:

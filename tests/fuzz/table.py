@@ -14,6 +14,7 @@ from tests.fuzz.doors_gate import GATE
 from tests.fuzz.doors_hive import HIVE
 from tests.fuzz.doors_hooks import HOOKS
 from tests.fuzz.doors_inbox import INBOX
+from tests.fuzz.doors_index import INDEX
 from tests.fuzz.doors_join import JOIN
 from tests.fuzz.doors_links import LINKS
 from tests.fuzz.doors_mesh import MESH_DOORS
@@ -27,7 +28,7 @@ from tests.fuzz.doors_sessions import SESSIONS
 from tests.fuzz.doors_share import SHARE
 from tests.fuzz.doors_tasks import TASKS
 
-DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **NOTICES, **QUERY, **SERVER, **SESSIONS, **SHARE, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS}
+DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **NOTICES, **QUERY, **SERVER, **SESSIONS, **SHARE, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS, **INDEX}
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])
