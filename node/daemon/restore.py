@@ -83,7 +83,7 @@ class RestoreRecovery:
                 self.warnings()[0])
         if self.suspended:
             await self.register.hold(True)
-            if any(held.exchange.level.is_set() for held in self.links.values()):
+            if any(held.exchange.level.is_set() and held.exchange.has_grants for held in self.links.values()):
                 await self._resume("this node has synchronised with another machine")
         if self.signed_until() - self.keeper.mark.newest >= int(NOTE_S * 1000) << 16:
             self.keeper.note(self.signed_until())

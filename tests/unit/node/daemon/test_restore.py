@@ -15,9 +15,12 @@ import pytest
 import trio
 
 from mesh.base.clock import read_clock
+from mesh.base.codec import encode
 from mesh.base.errors import Refused
 from mesh.base.names import base32
-from mesh.records.kinds import GRANT, LESSON, Role
+from mesh.records.kinds import GRANT, GRANT_REVOCATION, LESSON, Role
+from mesh.records.record import parse_untrusted
+from mesh.records.schemas import AboutBody
 from node.api.access import AccessHandlers
 from node.control.call import Call
 from node.daemon.restore import RestoreRecovery
@@ -184,3 +187,30 @@ async def test_a_revoked_grant_stays_revoked_when_its_register_came_back(tmp_pat
             assert isinstance(await register.authorise_and_charge_untrusted(lasting, now), Permit)
         register.close()
     assert os.stat(folder / "mark").st_mode & 0o077 == 0
+
+
+async def test_a_restored_node_stays_suspended_while_a_revocation_is_on_its_way(tmp_path: Path):
+    async with open_machine(tmp_path / "one", founder()) as one:
+        goods = await one.invited("two")
+        await one.replica.publish(GRANT_REVOCATION, b"grant", encode(AboutBody(one.id, b"")))
+        async with open_machine(tmp_path / "two", goods) as two:
+            take, held, release = two.replica.take_untrusted, trio.Event(), trio.Event()
+
+            async def take_slowly(wires, source):
+                if any(parse_untrusted(wire).kind == GRANT_REVOCATION for wire in wires):
+                    held.set()
+                    await release.wait()
+                return await take(wires, source)
+
+            two.replica.take_untrusted = take_slowly
+            keeper, register = RestoreMarkFile(tmp_path / "mark", "two", []), Register(tmp_path / "grants.db")
+            keeper.suspect()
+            recovery = RestoreRecovery(keeper, two.replica, register, two.overlay.links, int, trio.lowlevel.checkpoint)
+            await until(held.is_set)
+            await recovery._check()
+            assert recovery.suspended
+            release.set()
+            await until(lambda: two.overlay.links[one.id].exchange.has_grants)
+            await recovery._check()
+            assert not recovery.suspended
+            register.close()
