@@ -50,7 +50,9 @@ WITH_NODES = {
     "claudectl doctor": "hooks",
     "claudectl --doctor": "hooks",
     "claudectl --uninstall --yes": "removed",
+    "claudectl access audit --verify": "intact",
     "claudectl query serve --listen 127.0.0.1:0": "127.0.0.1:",
+    "claudectl query stdio other": "other has no index",
     "anthrex daemon stop": "stopped",
     "claudectl --headless": "events --follow",
 }
