@@ -10,7 +10,7 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import Usage
-from mesh.base.names import NodeId, base32
+from mesh.base.names import base32
 from mesh.base.ports import Member
 from mesh.records.kinds import PRESENCE, SESSION
 from mesh.records.sealing import FleetSealer
@@ -72,10 +72,7 @@ class FleetHandlers:
             return not own and wanted.node in (None, base32(machine.node))
 
         if call.flag("watch"):
-            try:
-                await self._watch(call, wanted, is_asked)
-            except ExceptionGroup as group:
-                raise group.exceptions[0] from None  # The control socket expects plain errors, such as a closed connection.
+            await self._watch(call, wanted, is_asked)
         shared, silent = await self.shared.sessions(is_asked)
         if silent:
             names = ", ".join(machine.name for machine in silent)
@@ -83,7 +80,9 @@ class FleetHandlers:
         return self._select(call, wanted, shared)
 
     async def _watch(self, call: Call, wanted: FleetFilter, is_asked: Callable[[Member], bool]) -> None:
-        lists: dict[NodeId, list[FleetRow]] = {}
+        lists: dict[str, list[FleetRow]] = {}
+        for row in (await self.shared.sessions(is_asked))[0]:
+            lists.setdefault(row["node"], []).append(row)
         async with trio.open_nursery() as nursery, self.replica.changes({SESSION, PRESENCE}) as changes:
             nursery.start_soon(self.shared.run_watch, lists, is_asked, lambda: self.replica.wake({SESSION}))
             while True:

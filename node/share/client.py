@@ -12,7 +12,7 @@ import trio
 
 from mesh.base.codec import Malformed, Struct
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
-from mesh.base.names import NodeId, OwnerId
+from mesh.base.names import NodeId, OwnerId, base32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, NOT_SERVED, Channel, Channels, Directory, Member
 from node.messages.share import (
     PURPOSE_SHARE,
@@ -81,31 +81,34 @@ class ShareClient:
                 nursery.start_soon(fetch, machine)
         return [row for one in machines for row in lists.get(one.node, ())], [one for one in machines if one.node not in lists]
 
-    async def run_watch(self, lists: dict[NodeId, Rows], is_wanted: Callable[[Member], bool], changed: Callable[[], None]) -> None:
-        """Keep the shared sessions of each machine current in ``lists``, until cancelled; those of a silent one are removed."""
+    async def run_watch(self, lists: dict[str, Rows], is_wanted: Callable[[Member], bool], changed: Callable[[], None]) -> None:
+        """Keep the shared sessions current in ``lists``, by the ``node`` of their rows, until cancelled; a silent machine has none."""
+        watched: set[str] = set()
 
         async def watch(machine: Member) -> None:
             with trio.move_on_after(3 * REPEAT_S) as scope, suppress(MeshError):
                 async with self._open(machine, AskSessions(watch=True)) as channel:
                     while True:
-                        show(machine, await _receive_list(channel, machine))
+                        show(base32(machine.node), await _receive_list(channel, machine))
                         scope.deadline = trio.current_time() + 3 * REPEAT_S
                         await trio.sleep(PAUSE_S)
-            show(machine, [])
+            show(base32(machine.node), [])
             await trio.sleep(REPEAT_S)
-            del lists[machine.node]
+            watched.remove(base32(machine.node))
 
-        def show(machine: Member, rows: Rows) -> None:
-            if rows != lists[machine.node]:
-                lists[machine.node] = rows
+        def show(node: str, rows: Rows) -> None:
+            if rows != lists.get(node, []):
+                lists[node] = rows
                 changed()
 
         async with trio.open_nursery() as nursery:
             while True:
                 for machine in self._sharing_machines(is_wanted):
-                    if machine.node not in lists and len(lists) < MACHINES_MAX:
-                        lists[machine.node] = []
+                    if base32(machine.node) not in watched and len(watched) < MACHINES_MAX:
+                        watched.add(base32(machine.node))
                         nursery.start_soon(watch, machine)
+                for node in lists.keys() - watched:
+                    show(node, [])
                 await trio.sleep(LOOK_S)
 
     async def ask(self, machine: Member, request: AskIndex) -> dict[str, Any]:
@@ -193,7 +196,7 @@ def read_reply(reply: object, machine: Member, request: AskIndex) -> dict[str, A
             raise Usage(f"the project {project} has no index on {name}", hint="run `query index` in its repository there")
         case Declined("not_found"):
             hint = f"{machine.owner_name} has to share the project, and to index it on that machine"
-            raise Refused(f"{name} has no index of {project} that is shared with you", reason="not_found", hint=hint)
+            raise Refused(f"{name} shares no index of that project with you", reason="not_found", hint=hint)
         case Declined("limit"):
             raise Refused(f"{name} has had too many requests from you", reason="limit", hint="try again in a minute")
         case Declined():

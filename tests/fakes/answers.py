@@ -50,6 +50,8 @@ OPEN_INVITE: dict[str, Any] = {
     "id": "i", "owner": HOSTILE, "roles": ["member"], "uses": 2, "uses_left": 1, "expires_at": "2026-01-02T00:00:00.000Z", "joined": [HOSTILE],
 }  # fmt: skip
 
+SHARE = {"project": "p", "person": HOSTILE, "person_id": "7f3kaaaa", "see": "detail", "since": "2027-01-31T08:00:00.000Z"}
+SHARING = [{"node": "k7q2aaaa", "name": HOSTILE, "state": state} for state in ("confirmed", "pending", "old_version")]
 MANY: dict[str, Any] = {
     "status": STATUS, "fleet": [SESSION, {**SESSION, "status": "needs_you", "waiting_for": "rm -rf x", "session": "2", "age_s": None}],
     "fleet.looked": {}, "session.turns": [{"turn": 1, "role": "user", "at": None, "state": "done", "parts": [{"kind": "text", "at": None, "text": HOSTILE, "tool": None}]}],
@@ -61,6 +63,8 @@ MANY: dict[str, Any] = {
     "cancel": {**TASK, "state": "cancelled"}, "retry": {**TASK, "state": "offered", "attempt": 2}, "run": TASK, "delegate": TASK, "say": TASK, "apply": {"task": "aaaabbbbcccc", "top": "/p", "files": [{"change": "M", "path": HOSTILE}], "not_deleted": [], "undone": False}, "inbox": [WAITING], "inbox.hooks": [{"name": "laptop", "hooks": True}], "answer": {"id": "wait-1", "answer": "allow", "line": f"allow owner={HOSTILE}"},
     "hive.status": {"lessons": 1, "owners": ["ana"]}, "hive.lessons": [LESSON, {**LESSON, "score": None}], "hive.show": LESSON,
     "hive.learn": {"observations": 3}, "hive.forget": {"lesson": "les-1"}, "access.grant": GRANT, "access.list": [GRANT],
+    "share": {**SHARE, "machines": SHARING, "their_machines": SHARING, "sessions": 0}, "share.list": [{**SHARE, "state": "suspended"}],
+    "unshare": {"ended": [SHARE], "machines": SHARING},
     "expel.plan": {"name": HOSTILE, "owner": "ana", "keys": ["k7q2"], "tasks": [HOSTILE], "issued": [{"name": HOSTILE, "kept": True, "first_seen": "t"}]},
     "expel": {"name": HOSTILE, "checklist": [HOSTILE]}, "leave": {"told": 2},
     "access.revoke": {"grant": "grantid"}, "config.set": {"key": "runs", "value": "mine", "applied": True},
@@ -68,5 +72,5 @@ MANY: dict[str, Any] = {
 }  # fmt: skip
 """A node that has much to tell."""
 
-EMPTY: dict[str, Any] = {**MANY, **{verb: [] for verb in ("fleet", "peers", "discover", "tasks", "inbox", "hive.lessons", "access.list", "doctor", "invite.list")}}
+EMPTY: dict[str, Any] = {**MANY, **{verb: [] for verb in ("fleet", "peers", "discover", "tasks", "inbox", "hive.lessons", "access.list", "doctor", "invite.list", "share.list")}}
 """A node that has nothing to tell."""

@@ -39,7 +39,7 @@ def waiting_for_a_key(replica: Any) -> Awaitable[object]:
 async def test_a_caller_that_goes_away_leaves_no_watcher_behind(watch: Callable[[Any], Awaitable[object]]):
     wakes = KindWatchers()
     replica: Any = SimpleNamespace(changes=wakes.watch, entries=lambda kind: [], me=SimpleNamespace(name="mini", node=bytes(16)), members=list, member=None)
-    with pytest.raises(Unreachable):
+    with pytest.RaisesGroup(Unreachable, allow_unwrapped=True):
         await watch(replica)
     assert len(wakes) == 1
     for _ in range(2):
