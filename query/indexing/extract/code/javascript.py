@@ -123,7 +123,8 @@ class JavaScript(Reader):
         if inner.type == "variable_declarator":
             return self._valued((name,), end_before(inner, "="), self._assignment(inner)[1]) if name else None
         if node.type == "export_statement" and inner.type in ("object", "call_expression"):
-            return Declaration(("default",), end_before(node, inner.type, "="), [inner] if inner.type == "object" else (), Bare.DROPPED, prefix=())
+            members = [inner] if inner.type == "object" else []
+            return Declaration(("default",), end_before(node, inner.type, "="), members, Bare.DROPPED, prefix=())
         return self._definition((name or "default",), inner)
 
     def _assigned(self, node: Node) -> Declaration | None:
