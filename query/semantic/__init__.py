@@ -1,0 +1,1 @@
+"""Optional ranking by meaning, with small models that run on this machine."""

@@ -1,0 +1,90 @@
+"""Rank fusion of the orders by words, by vectors and by the cross-encoder, and the decision whether there is an answer."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from query.search.literals import literals_of
+from query.search.question import Question
+from query.semantic.passage import is_latin, plain
+
+RANK_OFFSET = 5
+"""Constant of reciprocal rank fusion: a span gets 1 / (RANK_OFFSET + rank) from each order."""
+PRIOR_POWER = 0.35
+"""Exponent of a span's prior, which is made for lexical scores; cosines differ far less."""
+REPEAT_FACTOR = 0.6
+"""Factor for each better span of the same section."""
+UNRELATED_COSINE, UNRELATED_ODDS = 0.35, -7.0
+"""Best scores of the two models below both of which a lexical answer only shares words with the question."""
+RELATED_COSINE, RELATED_ODDS = 0.45, -4.0
+"""Best scores from both of which on there is an answer, although it has other words than the question."""
+
+
+class Candidate(NamedTuple):
+    """A span that words or vectors found."""
+
+    path: str
+    trail: str
+    heading: str
+    text: str
+    prior: float
+
+
+def is_for_models(question: Question, first: Candidate | None) -> bool:
+    """Return whether the models may change the lexical result, whose first quote is given if it is an answer.
+
+    They know only Latin script, and take similar versions and symbols for the same.
+    """
+    if not question.terms or not all(is_latin(word) for word in plain(question.text).split() if not word.isascii()):
+        return False
+    if any(literal.kind != "compound" for literal in literals_of(question.text)):
+        return False
+    return first is None or (len(question.text.split()) > 1 and is_latin(plain(f"{first.heading} {first.text}")))
+
+
+def by_similarity(cosines: Mapping[int, float], spans: Mapping[int, Candidate]) -> list[int]:
+    """Order row ids by their cosines and priors."""
+    return _best_first({row: cosine * math.pow(spans[row].prior, PRIOR_POWER) for row, cosine in cosines.items() if row in spans})
+
+
+def mix(spans: Mapping[int, Candidate], by_words: Sequence[int], by_meaning: Sequence[int], odds: Mapping[int, float]) -> list[tuple[int, float]]:
+    """Fuse two orders and that of the cross-encoder's scores into row ids with scores, best first and without copies."""
+    fused: dict[int, float] = {}
+    for order in (by_words, by_meaning, _best_first(odds)):
+        for rank, row in enumerate(order, 1):
+            fused[row] = fused.get(row, 0.0) + 1 / (RANK_OFFSET + rank)
+    sections: Counter[tuple[str, str, str]] = Counter()
+    scores, texts = {}, set()
+    for row in _best_first(fused):
+        path, trail, heading, text, _ = spans[row]
+        if (heading, text) not in texts:
+            texts.add((heading, text))
+            scores[row] = fused[row] * REPEAT_FACTOR ** sections[path, trail, heading]
+            sections[path, trail, heading] += 1
+    return [(row, scores[row]) for row in _best_first(scores)]
+
+
+def is_answered(question: Question, first: Candidate | None, cosine: float, odds: float | None) -> bool:
+    """Decide whether there is an answer; only both models together overrule the lexical decision.
+
+    Args:
+        question: The question.
+        first: The first quote of the lexical answer; None if there is none. One with every word of the question
+            stands, because the models read only its beginning.
+        cosine: Best cosine of any span.
+        odds: Best score of the cross-encoder; None if it has read nothing.
+    """
+    if first is None:
+        return odds is not None and cosine >= RELATED_COSINE and odds >= RELATED_ODDS
+    if odds is None or cosine >= UNRELATED_COSINE or odds >= UNRELATED_ODDS:
+        return True
+    text = f"{first.path} {first.trail} {first.heading} {first.text}".lower()
+    return all(term.word in text for term in question.terms if not term.is_framing)
+
+
+def _best_first(scores: Mapping[int, float]) -> list[int]:
+    """Sort row ids by their scores; equal ones keep their order."""
+    return sorted(scores, key=lambda row: -scores[row])
