@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import math
+import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from query.search.literals import literals_of
 from query.search.question import Question
+from query.search.stop_words import stop_words
 from query.semantic.passage import is_latin, plain
 
 RANK_OFFSET = 5
@@ -36,9 +38,10 @@ class Candidate(NamedTuple):
 def is_for_models(question: Question, first: Candidate | None) -> bool:
     """Return whether the models may change the lexical result, whose first quote is given if it is an answer.
 
-    They know only Latin script, and take similar versions and symbols for the same.
+    They know only English, and take similar versions and symbols for the same.
     """
-    if not question.terms or not all(is_latin(word) for word in plain(question.text).split() if not word.isascii()):
+    words = re.findall(r"[^\W\d]+", plain(question.text))
+    if not (question.terms and words and all(map(is_latin, words))) or stop_words(words) != stop_words([]):
         return False
     if any(literal.kind != "compound" for literal in literals_of(question.text)):
         return False

@@ -26,6 +26,7 @@ def _stdio(arguments: argparse.Namespace, console: Console) -> int:
     protocol = os.dup(sys.stdout.fileno())
     os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
     from query.search.index import index_path
+    from query.semantic.extra import load_reranker
     from query.server.indexes import Indexes
     from query.server.mcp.stdio import run_stdio
 
@@ -36,7 +37,7 @@ def _stdio(arguments: argparse.Namespace, console: Console) -> int:
     if sys.stdin.isatty():
         console.note(f"waiting for an MCP client; Ctrl-D ends. To add it to Claude Code: claude mcp add {project} -- hivemesh query stdio {project}")
     with suppress(ConnectionError), open(protocol, "wb") as sink, ExitStack() as stack:
-        opened = cache(lambda: stack.enter_context(closing(Indexes(index_dir))))
+        opened = cache(lambda: stack.enter_context(closing(Indexes(index_dir, load_reranker(index_dir, console.warn)))))
 
         def indexes() -> Indexes:
             _renew_stamp(index_dir, project)
