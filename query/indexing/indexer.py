@@ -22,6 +22,8 @@ from query.indexing.head import read_head, read_meta
 from query.indexing.project_files import ProjectFiles, write_json
 from query.search.index import IndexMeta
 from query.search.stale import Stamp
+from query.semantic.extra import refresh_vectors
+from query.semantic.vectors import vectors_path
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +44,7 @@ class IndexReport:
         repository: Folder of the repository.
         branch: Full name of the branch that is checked out; None if HEAD is detached.
         follows: Full name of the branch whose commits the node indexes, or None.
+        warning: The reason why the index has no vectors although the models are installed, or None.
     """
 
     project: str
@@ -57,6 +60,7 @@ class IndexReport:
     repository: str
     branch: str | None
     follows: str | None
+    warning: str | None = None
 
     def as_json(self) -> dict[str, Any]:
         """Return the report as ``query index --json`` prints it."""
@@ -65,7 +69,7 @@ class IndexReport:
 
 def index_repository(
     path: Path, project: str | None, index_dir: Path, progress: Progress | None = None, *, rebuild: bool = False,
-    follow: bool = False, on_wait: Callable[[], None] | None = None,
+    follow: bool = False, on_wait: Callable[[], None] | None = None, vector_progress: Progress | None = None,
 ) -> IndexReport:  # fmt: skip
     """Index the committed files of a repository.
 
@@ -78,6 +82,7 @@ def index_repository(
         rebuild: Reuse nothing of an existing index.
         follow: Let the node index each commit of the current branch from now on.
         on_wait: Called if another process is changing this index, before waiting for it.
+        vector_progress: Called after each vector that is computed.
 
     Returns:
         The report. The new index is on disk and in use.
@@ -104,7 +109,7 @@ def index_repository(
             _delete(files.follow)
         if follow:
             write_json(files.follow, [str(root), branch], durable=True)
-        return _index(git, files, branch, stamp, began_s, progress, rebuild=rebuild)
+        return _index(git, files, branch, stamp, began_s, progress, rebuild=rebuild, vector_progress=vector_progress)
 
 
 def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = None) -> IndexReport | None:
@@ -135,6 +140,8 @@ def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = No
         if branch and chosen == (meta.repository, branch) and stamp.commit not in ("", meta.commit):
             return _index(git, files, branch, stamp, began_s, None, rebuild=False)
         write_json(files.stamp, stamp)
+        if chosen[1]:
+            refresh_vectors(index_dir, project)
     return None
 
 
@@ -164,7 +171,7 @@ def remove_index(index_dir: Path, project: str, on_wait: Callable[[], None] | No
     """
     files = _existing(index_dir, project)
     with files.open_lock(on_wait):
-        for path in (files.index, files.follow, files.stamp, files.ledger):
+        for path in (vectors_path(index_dir, files.project), files.index, files.follow, files.stamp, files.ledger):
             remove_leftovers(path)
             _delete(path)
 
@@ -183,13 +190,15 @@ def _delete(path: Path) -> None:
 
 
 def _index(
-    git: Path, files: ProjectFiles, branch: str | None, stamp: Stamp, began_s: float, progress: Progress | None, *, rebuild: bool
-) -> IndexReport:
+    git: Path, files: ProjectFiles, branch: str | None, stamp: Stamp, began_s: float, progress: Progress | None, *, rebuild: bool,
+    vector_progress: Progress | None = None,
+) -> IndexReport:  # fmt: skip
     for path in (files.index, files.ledger):
         remove_leftovers(path)
     ledger, read = build_index(git, files, IndexMeta(files.project, stamp.commit, stamp.repository, 0), progress, rebuild=rebuild)
     write_json(files.stamp, stamp)
+    warning = refresh_vectors(files.index_dir, files.project, vector_progress)
     return IndexReport(
         files.project, stamp.commit, *ledger.counts(), round((time.monotonic() - began_s) * 1000), str(files.index), read,
-        stamp.repository, branch, files.followed_branch(stamp.repository),
+        stamp.repository, branch, files.followed_branch(stamp.repository), warning,
     )  # fmt: skip

@@ -8,7 +8,7 @@ from __future__ import annotations
 import signal
 import sys
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
@@ -17,6 +17,7 @@ import trio
 from mesh.base.clock import read_clock
 from mesh.base.errors import OurFault
 from query.access.grant_store import Register
+from query.semantic.extra import load_reranker
 from query.server.address import write_address
 from query.server.connections import Connections
 from query.server.endpoint import Endpoint, EndpointOptions, open_endpoint
@@ -32,7 +33,7 @@ STOP_TIME_S = 2.0
 def run_serve(index_dir: Path, grants_path: Path, options: EndpointOptions, *, on_ready: Callable[[Endpoint], None]) -> None:
     """Serve outsiders until SIGTERM or SIGINT. Blocks; call it in a process of its own, before threads start.
 
-    The port is bound, the certificate loaded, the database opened and the public address recorded first; then the
+    The port is bound, certificate and models loaded, the database opened and the public address recorded first; then the
     process gives up access to all other files.
 
     Args:
@@ -52,10 +53,16 @@ def run_serve(index_dir: Path, grants_path: Path, options: EndpointOptions, *, o
     with open_endpoint(options, grants_path.parent) as endpoint, closing(Register(grants_path, serving=True)) as register:
         write_address(grants_path.parent, endpoint.public)
         files = [grants_path.with_name(grants_path.name + ending) for ending in ("", "-wal", "-shm")]
+        reranker = load_reranker(index_dir, _warn)
         for warning in filter(None, [*endpoint.warnings, lock_up([index_dir], files)]):
-            print(f"hivemesh: {warning}", file=sys.stderr)
-        with closing(QueryService(register, index_dir, read_clock)) as service:
+            _warn(warning)
+        with closing(QueryService(register, index_dir, read_clock, reranker)) as service:
             trio.run(_serve, endpoint, register, service, on_ready)
+
+
+def _warn(warning: str) -> None:
+    with suppress(OSError):
+        print(f"hivemesh: {warning}", file=sys.stderr)
 
 
 async def _serve(endpoint: Endpoint, register: Register, service: QueryService, on_ready: Callable[[Endpoint], None]) -> None:

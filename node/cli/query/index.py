@@ -55,10 +55,10 @@ def _index(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.remove or arguments.no_follow:
         return _withdraw(arguments, console, on_wait)
     make_home(console.home)
-    with _progress(console) as progress:
+    with open_progress(console, "indexing", "files") as progress, open_progress(console, "vectors", "quotes") as vector_progress:
         report = index_repository(
             Path(arguments.path or "."), arguments.project, console.home.index_dir, progress, rebuild=arguments.rebuild,
-            follow=arguments.follow, on_wait=on_wait,
+            follow=arguments.follow, on_wait=on_wait, vector_progress=vector_progress,
         )  # fmt: skip
     _show(console, report)
     if not console.as_json:
@@ -102,6 +102,8 @@ def _indexed_project(word: str, index_dir: Path) -> str:
 
 
 def _show(console: Console, report: IndexReport) -> None:
+    if report.warning:
+        console.warn(f"warning: {shown(report.warning)}")
     if console.as_json:
         console.json(report.as_json())
     else:
@@ -153,8 +155,8 @@ def _watch(console: Console, first: IndexReport) -> None:
 
 
 @contextmanager
-def _progress(console: Console) -> Iterator[Callable[[int, int], None] | None]:
-    """Show how many files are indexed, because a large repository takes minutes."""
+def open_progress(console: Console, label: str, unit: str) -> Iterator[Callable[[int, int], None] | None]:
+    """Show how much of a job is done, because a large one takes minutes."""
     if console.quiet or console.as_json:
         yield None
         return
@@ -167,10 +169,10 @@ def _progress(console: Console) -> Iterator[Callable[[int, int], None] | None]:
             return
         next_s = time.monotonic() + (PROGRESS_S if on_terminal else LOGGED_PROGRESS_S)
         if on_terminal:
-            sys.stderr.write(f"\rindexing: {done} of {total} files\x1b[K")
+            sys.stderr.write(f"\r{label}: {done} of {total} {unit}\x1b[K")
             sys.stderr.flush()
         else:
-            console.note(f"indexing: {done} of {total} files")
+            console.note(f"{label}: {done} of {total} {unit}")
 
     try:
         yield show
