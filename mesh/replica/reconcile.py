@@ -279,7 +279,8 @@ class Reconciler:
         assert isinstance(own, Digests)
         differing = [category for category, mine, theirs in zip(CATEGORIES, own.lanes, message.lanes, strict=False) if mine != theirs]
         self._in_sync = set(CATEGORIES[: len(message.lanes)]).difference(differing)
-        self._grants_compared |= Category.GRANTS in self._in_sync and self._is_open(Category.GRANTS)
+        self._grants_compared = self.grants_settled or (Category.GRANTS in self._in_sync and self._is_open(Category.GRANTS))
+        self._grants_awaited.clear()  # This comparison finds those again that are still missing.
         # A store may change between the two digests, so the other side answers every category once that the leading side compares.
         self._differing = differing if self._leads else list(CATEGORIES)
         self._comparison = None
@@ -442,5 +443,3 @@ class Reconciler:
     def give_up_waiting(self) -> None:
         """Stop waiting for requested records that did not arrive; the next comparison requests them again."""
         self._awaited.clear()
-        self._grants_compared = self.grants_settled
-        self._grants_awaited.clear()

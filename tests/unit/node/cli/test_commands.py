@@ -26,6 +26,7 @@ ASKING = [
     "logs a", "logs a -f", "wait a", "cancel a", "retry a", "apply a", "inbox", "answer wait allow", "allow wait", "deny wait", "hive status", "hive lessons",
     "hive knowledge", "hive learn", "hive show les", "hive forget les", "access grant proj --label x", "access list", "access revoke g",
     "expel mini --yes", "leave --yes", "invite --code", "invite list", "invite revoke i", "peers forget mini", "peers forget --gone",
+    "share list", "share p --with ben", "unshare p",
 ]  # fmt: skip
 """A call of every command that needs a node."""
 ALONE = ["service status", "config show", "config get runs", "config set tasks.slots 3", "completion bash", "completion zsh", "completion fish", "--version", "--help"]
