@@ -78,7 +78,7 @@ TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "hive", "access")
 SHORT = frozenset("vqdfh")
 """Letters of all short options, which can be combined, as in ``-vq``."""
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
-PAGES = ("cli", "sessions", "hooks", "rules", "notices", "sharing", "migrating", "limits", "threats", "glossary")
+PAGES = ("cli", "sessions", "hooks", "rules", "notices", "sharing", "index", "search", "server", "access", "migrating", "limits", "threats", "glossary")
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""
 HELP_COLUMNS = 80
 """Width of help without a terminal."""

@@ -187,7 +187,10 @@ def test_an_outsiders_token_from_before_opens_what_it_did(fleet: Fleet) -> None:
     try:
         assert server.stdout is not None
         status, body = ask_over_http(json.loads(server.stdout.readline())["serve_at"], fleet.token)
-        assert (status, json.loads(body)["answers"]) == (200, fleet.said["answers"])
+        assert status == 200
+        # Fields may be added, and a score belongs to one version's ranking.
+        for now, before in zip(json.loads(body)["answers"], fleet.said["answers"], strict=True):
+            assert now.items() >= (before | {"score": now["score"]}).items()
     finally:
         server.terminate()
         server.communicate(timeout=20)
