@@ -14,7 +14,7 @@ _CHARS_MAX = 200
 _OTHER_WORDS_MAX = 2
 _ANY = (
     r"crate|module|framework|cli|command|steps?|instructions?|guide|locally|local|machine|computer|like|first|right|recommended|easiest|s"
-    r"|プロジェクト|ライブラリー?|ツール|ソフトウェア|リポジトリー?|ドキュメント|サイト|手順|必要|项目|需要|[使知方]"
+    r"|プロジェクト|ライブラリー?|ツール|ソフトウェア|リポジトリー?|ドキュメント|サイト|方法|手順|必要|项目|需要|[使知方]"
 )
 _RUNTIME = r"python|node(?:\.?js)?|rustc?|go(?:lang)?|java|jdk|ruby|php|typescript|compiler|toolchain|runtime"
 _SYSTEM = r"mac(?:os)?|osx|linux|windows|ubuntu|debian|fedora|pip|npm|yarn|pnpm|cargo|(?:home)?brew|conda|maven|gradle"
@@ -51,6 +51,7 @@ _TABLE = {
     ),
     "build": (r"\b(?:build|compile)\b.*\b(?:it|this|project|sources?)\b|^how (?:do i|to) (?:build|compile)\b", rf"build|compile|sources?|{_SYSTEM}"),
     "security": (r"\breport.*\b(?:security|vulnerab)|脆弱性.*報告", r"report\w*|security|vulnerab\w+|issues?|bugs?|problems?|脆弱性|報告"),
+    "bugs": (r"\b(?:report|file|open) (?:an? )?(?:bug|issue)", r"report|file|open|found|bugs?|issues?"),
     "help": (r"\bget (?:help|support)|\bask (?:for help|(?:a )?questions?)", r"help|support|ask|questions?"),
     "version": (r"\b(?:current|latest|newest) (?:version|release)|\bversion is (?:it|this)|最新.*バージョン", r"current|latest|newest|version|release|最新|バージョン"),
     "about": (

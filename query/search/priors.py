@@ -26,7 +26,7 @@ _CLASSES = {
     rf"(?:/[^.]*|/[^/]*\d)?{_DOCUMENT}|/(?:newsfragments|\.changeset|changelog\.d)/",
     "news": r"/(?:blog|_?posts|rfcs?|migration|upgrading)/"
     rf"|/(?:migrat(?:ing|ion|e)|upgrad(?:e|ing)|ecosystem|awesome)(?:[-_][^/.]*)?{_DOCUMENT}",
-    "aside": r"/(?:_?(?:examples?|samples?|demos?|bench(?:es|marks?)?|scripts)|[^/]*-demo|_tools|ci|skills|\.github/[^/]+|\.(?!github)[^/]+)/"
+    "aside": r"/(?:_?(?:examples?|samples?|demos?|bench(?:es|marks?)?|scripts)|[^/]*-demo|_tools|ci|fuzz|skills|\.github/[^/]+|\.(?!github)[^/]+)/"
     r"|/(?:code[-_. ]?of[-_. ]?conduct|governance|(?:project_)?charter|authors|contributors|credits|thanks|sponsors|todo|agents|claude"
     rf"|(?:un)?licen[sc]e(?:[-_.]\w+)?|copying|(?:pull_request|issue)_template){_DOCUMENT}",
     "test": r"/_{0,2}(?:tests?|e2e|test_?data|fixtures?|mocks?)_{0,2}/|(?:/test_[^/]*|/conftest|[_./](?:tests?|spec))\.(?:py|go|rs|[jt]sx?|c|cc|cpp)$",

@@ -132,7 +132,7 @@ class Ranker:
         if self._intent is not None and one.role:
             text += _plain(one.heading)
             is_other = not all(_needle(word[:4]) in text for word in self._intent.qualifiers)
-            return ROLE_SCORE * one.role * (0.7 if is_other else 1.0) * math.sqrt(self._language(one))
+            return ROLE_SCORE * one.role * (0.7 if is_other else 1.0) * self._language(one)
         heading, trail, parts = _headings(one.kind, one.heading, one.trail)
         lead, held = heading + text[:LEAD_CHARS], one.mask
         boost, named = 0.0, 0

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import codecs
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -28,13 +28,14 @@ class _Convention(NamedTuple):
 
 
 _PAGES = {
-    "readme": r"readme",
+    "readme": r"readme(?:[-_][a-z]{2}){0,2}(?:\.|$)",
     "contributing": r"contribut(?:e|ing|ion)|develop(?:ment|ing|ers?)|hacking|building",
     "install": r"install|setup|getting.?started|get.?started|quick.?start",
-    "intro": r"intro|overview|about|index|home|what.is|basics",
+    "intro": r"intro|overview|about|index|home|basics",
     "license": r"(?:un)?licen[sc]e|copying",
     "security": r"security",
 }
+_DOCS_FOLDER = re.compile(r"docs?|\.github|source|src|site|www|website|content|guides?|main|user|dev|[a-z]{2}")
 _INSTALLS = (
     r"\b(?:pip3?|pipx|uv|poetry|conda|cargo|go|gem|brew|apt|apt-get|dnf|composer) (?:install|add|get|require) (?!-[er] |\.)"
     r"|\b(?:npm|pnpm|yarn|bun) (?:install|i|add|create) (?:-\S+ )?[@\w]|\[dependencies\]|<dependency>|\| ?(?:ba)?sh\b"
@@ -64,10 +65,13 @@ _CONVENTIONS = {
         "readme contributing install", r"(?:build|building|compiling|compile)(?: from source)?|from source", r"\b(?:cargo build|go build|cmake|run build|mvn)\b|\bmake\n"
     ),
     "security": _Convention("readme security", r"report\w* (?:a )?(?:vulnerab\w+|security \w+)|vulnerability reporting|security policy|脆弱性の報告"),
+    "bugs": _Convention(
+        "readme contributing", r"(?:report|fil|submitt|open)(?:ing)? (?:an? )?(?:bug|issue)s?|bug reports?", r"issue tracker|report\w* (?:a )?bug"
+    ),
     "help": _Convention("readme contributing", r"^(?:get(?:ting)? help|help|support|(?:support )?questions|community)$"),
 }
 _FACTS = {
-    "project description": ("about", 0.72),
+    "project description": ("about", 0.68),
     "license (": ("license", 0.85),
     "(minimum required": ("requirements", 0.9),
     "(run the tests)": ("test", 0.78),
@@ -79,16 +83,16 @@ _WHOLE_PAGES = {"contributing": ("contribute", 1.0), "license": ("license", 0.88
 """Roles of the start of a page."""
 _HEADINGS = {name: re.compile(rf"(?<![a-z])(?:{one.heading})(?![a-z])") for name, one in _CONVENTIONS.items()}
 _ANY_HEADING = re.compile("|".join(one.heading for one in _CONVENTIONS.values()) + "|what is|about")
-_DEFINITION = re.compile(r"(?m)^\W{0,8}([a-z][a-z0-9]{1,30})(?:[.-]\w{1,20})?[*`_\]]{0,3} ?(?:[(\uff08][^\n]{0,120}?[)\uff09] ?)?(?:is (?:an?|the) |は|是)")
+_DEFINITION = re.compile(r"(?<![a-z0-9])([a-z][a-z0-9]{1,30})(?:[.-]\w{1,20})?[*`_\]]{0,3} ?(?:[(\uff08][^\n]{0,120}?[)\uff09] ?)?(?:is (?:an?|the) |は|是)")
 _MARKUP = re.compile(r"<[^<>]{0,400}>|\]\([^()]{0,400}\)|https?://\S+")
 
 
-def roles_of(path: str, kind: str, heading: str, start: int, text: str) -> dict[str, float]:
-    """Return the roles of a span with their strengths; of equal spans in a file, the earlier is a little stronger."""
+def roles_of(path: str, kind: str, headings: Sequence[str], start: int, text: str) -> dict[str, float]:
+    """Return the roles of a span with their strengths, which fall a little along a file; its own heading is the last one."""
     if kind == "fact":
-        found = _fact_roles(path, heading, text)
+        found = _fact_roles(path, headings[-1], text)
     elif kind == "section":
-        found = _section_roles(path, heading, start, text)
+        found = _section_roles(path, headings, start, text)
     else:
         return {}
     roles: dict[str, float] = {}
@@ -103,8 +107,8 @@ def roles_of(path: str, kind: str, heading: str, start: int, text: str) -> dict[
 def _page(path: str) -> tuple[str | None, float]:
     """Return the key of _PAGES that a file is, and how far it speaks for the whole project."""
     *folders, name = path.lower().split("/")
-    page = next((page for page, pattern in _PAGES.items() if re.match(pattern, name)), None)
-    inner = [folder for folder in folders if not re.fullmatch(r"docs?|\.github|source|src|site|www|website|content|guides?|en|main|user|dev", folder)]
+    page = next((page for page, pattern in _PAGES.items() if re.match(rf"(?:(?:ch)?\d[\d._-]*)?(?:{pattern})", name)), None)
+    inner = [folder for folder in folders if not _DOCS_FOLDER.fullmatch(folder)]
     weight = 0.96 ** bool(folders) * (0.8 * 0.95 ** len(inner) if inner else 1.0)
     if path_classes(path) & {"changelog", "news", "test"}:
         return None, 0.0
@@ -118,49 +122,56 @@ def _fact_roles(path: str, heading: str, text: str) -> Iterator[tuple[str, float
     if "/" not in path and heading.startswith(("package name", "module name")):
         words = re.findall(r"[a-z][a-z0-9]+", re.sub(r"\S{1,99}\.\w+/[^/\s]+/", "", text[:200].lower()))
         yield from ((f"name {word}", 1.0) for word in words[1:4])
-        yield "install", 0.35
+        yield "install", 0.4
 
 
-def _section_roles(path: str, heading: str, start: int, text: str) -> Iterator[tuple[str, float]]:
-    page = _page(path)[0]
-    title = " ".join(re.findall(r"[^\W_]+", heading.lower().partition("{#")[0]))
+def _section_roles(path: str, headings: Sequence[str], start: int, text: str) -> Iterator[tuple[str, float]]:
+    page, title = _page(path)[0], _title(headings[-1])
     if page is None and not (_ANY_HEADING.match(title) or "licen" in title or not title.isascii()):
         return
     lower = text.lower()
+    parent = _title(headings[-2]) if len(headings) > 1 else ""
     for name, convention in _CONVENTIONS.items():
         is_home = page in convention.pages.split()
         named = _HEADINGS[name].search(title)
-        if not (named or is_home):
+        if not is_home and (not named or page in ("license", "contributing")):
             continue
         place = 1.0 if is_home else 0.62
         has_sign = convention.text is not None and re.search(convention.text, lower, re.ASCII) is not None
+        whole = place * (1.0 if has_sign else 0.75 if convention.text else 0.92)
         if named:
-            whole = place * (1.0 if has_sign else 0.68 if convention.text else 0.92)
             rest = title[named.end() :].split()
-            yield name, whole if named[0] == title else whole * (0.85 if has_sign else 0.6)
+            yield name, whole if named[0] == title else whole * (0.85 if has_sign else 0.5)
             if not named.start() and 0 < len(rest) <= 2:
                 yield f"{name} {rest[-1]}", whole
+        if is_home and _HEADINGS[name].fullmatch(parent):
+            yield name, whole * 0.86
         if has_sign:
-            yield name, place * (0.62 if page == "intro" else 0.74)
+            yield name, place * (0.62 if page == "intro" else 0.72)
     if page in _WHOLE_PAGES and start < _TOP_BYTES // 10:
         name, strength = _WHOLE_PAGES[page]
         is_weak = len(text) < 150 or (page == "contributing" and "contribut" not in path.lower())
-        yield name, strength * (0.75 if is_weak else 1.0)
+        yield name, strength * (0.75 if is_weak else 0.85 if parent and start else 1.0)
     yield from _about_roles(path, title, start, lower)
+
+
+def _title(heading: str) -> str:
+    return " ".join(re.findall(r"[^\W_]+", heading.lower().partition("{#")[0].lstrip("0123456789. ")))
 
 
 def _about_roles(path: str, title: str, start: int, text: str) -> Iterator[tuple[str, float]]:
     page = _page(path)[0]
     if asked := re.fullmatch(r"(?:what is|about|什么是) ?([a-z0-9]+)(?: js)?|([a-z0-9]+)(?: js)? ?とは(?:何\w*)?", title):
         yield f"about {asked[1] or asked[2]}", 1.0 if page else 0.9
-    if page not in ("readme", "intro", "install") or start > _TOP_BYTES:
+    if page not in ("readme", "intro", "install") or start > _TOP_BYTES or _HEADINGS["install"].search(title):
         return
     is_readme = page == "readme"
+    early = 1 - 0.25 * start / _TOP_BYTES
     prose = _MARKUP.sub("", text)
-    yield from ((f"about {word}", 1.0 if is_readme else 0.95) for word in _DEFINITION.findall(prose)[:3])
+    yield from ((f"about {word}", (1.0 if is_readme else 0.93) * early) for word in _DEFINITION.findall(prose[:700])[:3])
     if re.fullmatch(r"intro(?:duction)?|overview|about|description|what is (?:it|this)|概要|はじめに|简介", title):
-        yield "about", 0.88 if is_readme else 0.7
+        yield "about", 0.86 if is_readme else 0.7
     elif is_readme and not _ANY_HEADING.match(title):
-        yield "about", (0.85 if len(" ".join(prose.split()).encode()) > 100 else 0.68) * (1 - 0.3 * start / _TOP_BYTES)
+        yield "about", (0.85 if len(" ".join(prose.split()).encode()) > 100 else 0.68) * early
     if is_readme and "/" not in path and title and " " not in title and start <= len(codecs.BOM_UTF8) and not _ANY_HEADING.match(title):
         yield f"name {title}", 1.0

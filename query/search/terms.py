@@ -39,7 +39,7 @@ def add_span(connection: Connection, row: int, span: SpanText) -> float:
     connection.execute("INSERT INTO words(rowid, heading, trail, path, symbol, body) VALUES(?, ?, ?, ?, ?, ?)", (row, *_columns(span)))
     weight = prior(span.path, span.kind, span.heading, span.text)
     connection.execute("INSERT INTO weight VALUES(?, ?)", (row, weight))
-    for name, strength in roles_of(span.path, span.kind, span.heading, span.start, span.text).items():
+    for name, strength in roles_of(span.path, span.kind, (*span.trail, span.heading), span.start, span.text).items():
         connection.execute("INSERT INTO role VALUES(?, ?, ?)", (name, row, strength))
     for word in heading_words(span.heading):
         connection.execute("INSERT INTO spelling VALUES(?, 1) ON CONFLICT DO UPDATE SET uses = uses + 1", (word,))
@@ -51,7 +51,7 @@ def remove_span(connection: Connection, row: int, span: SpanText) -> None:
     statement = "INSERT INTO words(words, rowid, heading, trail, path, symbol, body) VALUES('delete', ?, ?, ?, ?, ?, ?)"
     connection.execute(statement, (row, *_columns(span)))
     connection.execute("DELETE FROM weight WHERE id = ?", (row,))
-    for name in roles_of(span.path, span.kind, span.heading, span.start, span.text):
+    for name in roles_of(span.path, span.kind, (*span.trail, span.heading), span.start, span.text):
         connection.execute("DELETE FROM role WHERE name = ? AND span = ?", (name, row))
     for word in heading_words(span.heading):
         connection.execute("DELETE FROM spelling WHERE word = ? AND uses = 1", (word,))

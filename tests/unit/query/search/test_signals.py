@@ -40,7 +40,7 @@ def test_a_question_with_a_subject_of_its_own_is_not_only_an_intent(question):
 
 def test_a_role_is_strongest_at_the_root_and_with_a_command():
     def strength(path, text="pip install pot"):
-        return roles_of(path, "section", "Installation", 0, text).get("install", 0)
+        return roles_of(path, "section", ["Installation"], 0, text).get("install", 0)
 
     assert strength("README.md") > strength("README.md", "See the manual.") > 0
     assert strength("README.md") > strength("packages/a/README.md") > strength("CHANGELOG.md") == 0
