@@ -14,7 +14,7 @@ from mesh.base.names import project_name
 from query.indexing.head import check_stale
 from query.search.answer import answer
 from query.search.evaluation import Case, Judged, judge
-from query.search.index import FILE_SUFFIX, Index, IndexMeta, NoIndex, index_path
+from query.search.index import FILE_SUFFIX, Index, IndexMeta, NoIndex, Reranker, index_path
 from query.search.question import BadQuestion, question_untrusted
 
 OnStale = Callable[[str], None] | None
@@ -22,7 +22,9 @@ OnStale = Callable[[str], None] | None
 only and therefore not part of an answer."""
 
 
-def ask_local(index_dir: Path, project: str, question: str, limit: int, *, on_stale: OnStale = None) -> dict[str, Any]:
+def ask_local(
+    index_dir: Path, project: str, question: str, limit: int, *, on_stale: OnStale = None, reranker: Reranker | None = None
+) -> dict[str, Any]:
     """Answer the owner's question from a project's index. Blocks; for commands.
 
     Args:
@@ -31,6 +33,7 @@ def ask_local(index_dir: Path, project: str, question: str, limit: int, *, on_st
         question: The question, at most 8 KiB.
         limit: Number of answers, 1 to 20.
         on_stale: See ``OnStale``.
+        reranker: The semantic stage, if it is installed.
 
     Returns:
         The answer as ``query ask --json`` prints it. ``stale`` is true if HEAD has moved since indexing or the
@@ -45,11 +48,13 @@ def ask_local(index_dir: Path, project: str, question: str, limit: int, *, on_st
         asked = question_untrusted(question, limit)
     except BadQuestion as error:
         raise Usage(error.message, hint=error.hint) from None
-    with closing(_index_of(index_dir, project)) as index:
+    with closing(_index_of(index_dir, project, reranker)) as index:
         return answer(index, asked, began_s=began, stale=_check(index_dir, index.meta, on_stale))
 
 
-def judge_local(index_dir: Path, cases: Sequence[Case], project: str | None, *, on_stale: OnStale = None) -> list[Judged]:
+def judge_local(
+    index_dir: Path, cases: Sequence[Case], project: str | None, *, on_stale: OnStale = None, reranker: Reranker | None = None
+) -> list[Judged]:
     """Ask questions with known answers, each of its own project. Blocks.
 
     Args:
@@ -57,6 +62,7 @@ def judge_local(index_dir: Path, cases: Sequence[Case], project: str | None, *, 
         cases: The questions.
         project: Project of the questions that name none; those that name another one are left out.
         on_stale: See ``OnStale``.
+        reranker: The semantic stage, if it is installed.
 
     Raises:
         Usage: A project is unclear or has no index, or no question is left.
@@ -74,16 +80,16 @@ def judge_local(index_dir: Path, cases: Sequence[Case], project: str | None, *, 
         raise Usage("every question names another project as its corpus", hint="leave out --project")
     judged = []
     for name, group in groups.items():
-        with closing(_index_of(index_dir, name)) as index:
+        with closing(_index_of(index_dir, name)) as index, closing(_index_of(index_dir, name, reranker)) as reranked:
             _check(index_dir, index.meta, on_stale)
-            judged += judge(group, {"lexical": index})
+            judged += judge(group, {"lexical": index} | ({"semantic": reranked} if reranker else {}))
     return judged
 
 
-def _index_of(index_dir: Path, project: str) -> Index:
+def _index_of(index_dir: Path, project: str, reranker: Reranker | None = None) -> Index:
     name = project_name(project)
     try:
-        return Index(index_path(index_dir, name))
+        return Index(index_path(index_dir, name), reranker)
     except NoIndex as error:
         raise Usage(f"the project {name} has no index on this machine", hint=error.hint) from None
 

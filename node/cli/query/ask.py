@@ -22,12 +22,15 @@ def _ask(arguments: argparse.Namespace, console: Console) -> int:
     from node.cli.query.ask_node import ask_node
     from node.cli.query.quotes import print_answer
     from query.indexing.ask_local import ask_local
+    from query.semantic.extra import load_reranker
 
     notes: list[str] = []
     if arguments.node is not None:
         found = ask_node(arguments, console)
     else:
-        found = ask_local(console.home.index_dir, arguments.project, arguments.question, arguments.limit, on_stale=notes.append)
+        index_dir = console.home.index_dir
+        reranker = load_reranker(index_dir, lambda text: console.warn(f"warning: {shown(text)}"))
+        found = ask_local(index_dir, arguments.project, arguments.question, arguments.limit, on_stale=notes.append, reranker=reranker)
     if console.as_json:
         console.json(found)
         return 0

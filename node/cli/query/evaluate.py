@@ -26,13 +26,16 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def _evaluate(arguments: argparse.Namespace, console: Console) -> int:
     from query.indexing.ask_local import judge_local
     from query.search.evaluation import FILE_BYTES_MAX, cases_untrusted, summary
+    from query.semantic.extra import load_reranker
 
     try:
         with Path(arguments.file).open("rb") as file:
             data = file.read(FILE_BYTES_MAX + 1)
     except OSError as error:
         raise Usage(f"{shown(arguments.file)} cannot be read: {error.strerror}") from None
-    judged = judge_local(console.home.index_dir, cases_untrusted(data), arguments.project, on_stale=lambda note: console.note(shown(note)))
+    index_dir, cases = console.home.index_dir, cases_untrusted(data)
+    reranker = load_reranker(index_dir, lambda text: console.warn(f"warning: {shown(text)}"), is_timed=False)
+    judged = judge_local(index_dir, cases, arguments.project, on_stale=lambda note: console.note(shown(note)), reranker=reranker)
     report = summary(judged)
     if console.as_json:
         console.json(report)
