@@ -63,12 +63,12 @@ class Row:
         at_ms: Time in milliseconds since 1970.
         grant: Id of the grant, or empty if the token was invalid.
         project: Project of the request, or empty.
-        operation: That of a request, such as ``ask``; ``grant``, ``rotate``, ``revoke``; ANSWERS, CUT or ACCEPT.
+        operation: That of a request, such as ``ask``; ``grant``, ``rotate``, ``revoke``, ``reset-clock``; ANSWERS, CUT or ACCEPT.
         outcome: ``done`` or ``denied``.
         reason: Code of the reason, or empty.
         question: The question, escaped by :func:`escaped`.
         remote: Keyed hash of the client's address, or empty.
-        quiet: Number of denied attempts before this row that were only counted, not written.
+        quiet: Number of refused and free requests before this row that were only counted, not written.
     """
 
     number: int

@@ -32,7 +32,7 @@ class AuditLog:
 
     Attributes:
         head: The last row, as of the running or the last transaction.
-        unwritten: Refused requests that were only counted; the next row states their number.
+        unwritten: Refused and free requests that were only counted; the next listed row states their number.
 
     Raises:
         OurFault: The anchor file cannot be opened.
@@ -93,7 +93,8 @@ class AuditLog:
         *, reason: str = "", text: str = "", remote: bytes = b"",
     ) -> int:  # fmt: skip
         """Append a row and return its number; a reason makes it a refusal, and ``text`` must be escaped already."""
-        quiet, self.unwritten = self.unwritten, 0
+        quiet = 0 if operation == audit.ANSWERS else self.unwritten
+        self.unwritten -= quiet
         number, before = self.head.number + 1, self.head.link
         fields = (number, wall_ms, grant, project, operation, "denied" if reason else "done", reason, text, remote, quiet)
         self.head = Head(number, audit.link(self._key, before, Row(*fields)))

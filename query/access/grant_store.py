@@ -10,12 +10,12 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from mesh.base.clock import Now, read_clock
+from mesh.base.clock import Now, read_clock, rfc3339
 from mesh.base.crypto import Entropy, derive, digest
 from mesh.base.db import Connection, Database, sync
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
@@ -83,6 +83,7 @@ class Register:
             if not self._database.read(audit_log.is_anchored):
                 self._database.write_now(self._log.start_anchoring)
             self._files = stack.pop_all()
+        self._inode = _inode(path)
         self._entropy = entropy
         self._cursor_key = derive(self._pepper, "cursor")
         self._meter = Meter(self._pepper, self._log)
@@ -102,6 +103,9 @@ class Register:
             self._log.begin(connection, now.wall_ms)
             return work(connection), self._log.finish(connection)
 
+        if _inode(self._database.path) != self._inode:
+            # SQLite would go on with the deleted file, and the node and the server would not see each other's changes.
+            raise OurFault(f"{self._database.path} was removed or replaced while in use", hint="restart the node and `hivemesh query serve`")
         result, head = self._database.write_now(logged)
         self._log.anchor(head)
         return result
@@ -200,6 +204,27 @@ class Register:
     def believed_ms(self, now: Now) -> int:
         """Return the time by which grants expire; see :func:`query.access.token.believed_ms`."""
         return grants.believed_ms(now.wall_ms, self._database.read(tables.newest_ms))
+
+    def clock_warning(self, now: Now) -> str | None:
+        """Return a sentence for the owner while the clock is behind the latest time seen."""
+        if (believed_ms := self.believed_ms(now)) == now.wall_ms:
+            return None
+        return (
+            f"the clock went back, so grants are judged as of {rfc3339(believed_ms)} and their limits do not refill."
+            " If the clock is right now: hivemesh access reset-clock"
+        )
+
+    def reset_clock(self, now: Now) -> int | None:
+        """Judge grants by the clock again after it went back; returns the time that was in use, or None if it was the clock's."""
+
+        def work(connection: Connection) -> int | None:
+            if (believed_ms := _tick(connection, now)) == now.wall_ms:
+                return None
+            tables.reset_clock(connection, now.wall_ms)
+            self._log.append(connection, now.wall_ms, b"", "", "reset-clock", text=f"from {rfc3339(believed_ms)}")
+            return believed_ms
+
+        return self._write(now, work)
 
     def list(self) -> Sequence[GrantRow]:
         """List all grants, including expired and revoked ones, newest first."""
@@ -331,7 +356,8 @@ class Register:
                 batch.decided = self._write(now, lambda connection: [self._meter.decide(connection, one, at.wall_ms) for one, at in batch.attempts])
             except MeshError as error:
                 batch.decided = error
-            self._wake_upkeep()
+            else:
+                self._wake_upkeep()
         if not isinstance(batch.decided, list):
             raise batch.decided or OurFault("the request could not be counted")
         await trio.lowlevel.checkpoint_if_cancelled()
@@ -343,6 +369,8 @@ class Register:
 
     def note_answer(self, permit: Permit, commit: str, span_ids: Sequence[str], took_ms: float) -> None:
         """Keep the summary of an answer for the audit log, which gets it within UPKEEP_S."""
+        if not permit.number:
+            return
         self._answers.append(audit.Answer(permit.number, took_ms, commit, span_ids))
         self._wake_upkeep()
         if len(self._answers) >= ANSWERS_WAITING_MAX:
@@ -366,11 +394,16 @@ class Register:
         import trio
 
         self._used = trio.Event()
+        warning = None
         while True:
             await self._used.wait()
             await trio.sleep(UPKEEP_S)
             self._used = trio.Event()
             self._write_answers()
+            with suppress(MeshError):
+                before, warning = warning, self.clock_warning(read_clock())
+                if warning and not before:
+                    _LOG.warning("%s", warning)
             try:
                 await trio.to_thread.run_sync(sync, Path(f"{self._database.path}-wal"))
             except OSError as error:
@@ -411,6 +444,13 @@ class Register:
     def accept_cuts(self, now: Now) -> None:
         """Record that the owner knows of the cuts so far, so that they no longer fail a check."""
         self._write(now, lambda connection: self._log.append(connection, now.wall_ms, b"", "", audit.ACCEPT))
+
+
+def _inode(path: Path) -> int | None:
+    try:
+        return path.stat().st_ino
+    except OSError:
+        return None
 
 
 def _tick(connection: Connection, now: Now) -> int:

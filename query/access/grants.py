@@ -153,7 +153,7 @@ class Permit:
 
     Attributes:
         budget: The budget that is left.
-        number: Number of the request's row in the audit log.
+        number: Number of the request's row in the audit log; 0 if it has none.
     """
 
     grant: GrantId

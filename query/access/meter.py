@@ -14,6 +14,7 @@ from query.access import audit, tables
 from query.access.audit_log import AuditLog
 from query.access.grants import AccessAttempt, Denied, Permit
 from query.access.token import (
+    CLOCK_BACK_MS_MAX,
     SECRET_CHARS,
     Budget,
     Token,
@@ -27,13 +28,38 @@ from query.access.token import (
 )
 
 DENIED_PER_MIN = 60
-"""Refused requests per minute, from one address or with one valid token, that are written to the audit log; the others are only counted."""
+"""Refused requests per minute, of one address or grant, that are written to the audit log; the others are only counted."""
+UNCHARGED_PER_DAY = 100
+"""Refused requests per day, of one address or grant, that are written to the audit log; the same for a grant's free requests."""
+ANONYMOUS_PER_DAY = 250
+"""Requests per day without the secret of any grant that are written to the audit log; so they need over a year to fill it."""
 FREE_PER_MIN = 120
 """Free requests per minute, grant and server process, unless the grant's rate is higher; further ones get status 429."""
 SOURCES_MAX = 1_024
 """Addresses and grants whose refused or free requests are counted separately; beyond it the least recent is dropped."""
 
 _NO_TOKEN = Token(GrantId(bytes(GRANT_ID_BYTES)), "0" * SECRET_CHARS)
+
+
+class _Throttle:
+    """Limit of events per minute and per day for each source, in memory."""
+
+    def __init__(self, per_day: int = 1 << 60) -> None:
+        self._per_day = per_day
+        self._buckets: dict[bytes, Budget] = {}
+        self._newest_ms = 0
+
+    def count(self, source: bytes, per_min: int, wall_ms: int) -> Wait | None:
+        """Count an event; returns the time to wait if its source has too many."""
+        if wall_ms < self._newest_ms - CLOCK_BACK_MS_MAX:  # The owner has reset the clock.
+            self._buckets.clear()
+        self._newest_ms = wall_ms
+        before = self._buckets.pop(source, None) or Budget(per_min, self._per_day)
+        after = charge(before, wall_ms)
+        self._buckets[source] = before if isinstance(after, Wait) else after
+        if len(self._buckets) > SOURCES_MAX:
+            del self._buckets[next(iter(self._buckets))]
+        return after if isinstance(after, Wait) else None
 
 
 class Meter:
@@ -49,8 +75,11 @@ class Meter:
         self._log = log
         self._remote_key = derive(pepper, "remote")
         self._decoy = derive(pepper, "decoy")
-        self._denials: dict[bytes, Budget] = {}
-        self._free: dict[bytes, Budget] = {}
+        self._free = _Throttle()
+        self._free_rows = _Throttle(UNCHARGED_PER_DAY)
+        self._by_grant = _Throttle(UNCHARGED_PER_DAY)
+        self._by_address = _Throttle(UNCHARGED_PER_DAY)
+        self._anonymous = _Throttle(ANONYMOUS_PER_DAY)
 
     def decide(self, connection: Connection, attempt: AccessAttempt, clock_ms: int) -> Permit | Denied:
         """Decide about one request, in the caller's transaction."""
@@ -64,7 +93,7 @@ class Meter:
         if reason and reason != "scope":
             # An end that was enforced once must hold when the clock is set back.
             tables.raise_clock(connection, clock_ms if reason in ("expired", "rotated") else 0)
-            self._write_denial(connection, wall_ms, grant, attempt, reason, remote, source=remote)
+            self._write_denial(connection, wall_ms, grant, attempt, reason, remote)
             return Denied(reason)
         if clock_ms > terms.newest_ms:
             tables.raise_clock(connection, clock_ms)
@@ -74,10 +103,9 @@ class Meter:
         elif isinstance(after, Wait) or reason:
             denied = Denied("scope")
         else:
-            text = audit.escaped(attempt.question)
-            number = self._log.append(connection, wall_ms, grant, terms.project, attempt.operation, text=text, remote=remote)
+            number = self._write_use(connection, wall_ms, grant, attempt, terms.project, remote)
             return Permit(token.grant, after, terms.project, tuple(terms.scopes.split()), terms.expires_ms, number)
-        self._write_denial(connection, wall_ms, grant, attempt, denied.reason, remote, source=grant)
+        self._write_denial(connection, wall_ms, grant, attempt, denied.reason, remote)
         return denied
 
     def predict(self, connection: Connection, holder: Token | GrantId, project: str | None, scope: str | None, clock_ms: int) -> Denied | None:
@@ -96,7 +124,7 @@ class Meter:
         budgets = tables.budgets_of(connection, grant)
         after: list[Budget] | Wait
         if is_free:
-            wait = _throttle(self._free, grant, max(FREE_PER_MIN, budgets[grant].rate_per_min), wall_ms)
+            wait = self._free.count(grant, max(FREE_PER_MIN, budgets[grant].rate_per_min), wall_ms)
             after = wait or [on_day(budget, wall_ms) for budget in budgets.values()]
         else:
             after = charge_all(list(budgets.values()), wall_ms)
@@ -108,11 +136,23 @@ class Meter:
         own = after[0]
         return replace(own, parents_left=min(one.per_day - one.used for one in after[1:])) if after[1:] else own
 
-    def _write_denial(
-        self, connection: Connection, wall_ms: int, grant: bytes, attempt: AccessAttempt, reason: str, remote: bytes, *, source: bytes
-    ) -> None:
-        """Write a refused request to the audit log; only count it if its source is refused too often."""
-        if _throttle(self._denials, source, DENIED_PER_MIN, wall_ms):
+    def _write_use(self, connection: Connection, wall_ms: int, grant: bytes, attempt: AccessAttempt, project: str, remote: bytes) -> int:
+        """Write an allowed request to the audit log; returns its row's number, or 0 for a free request that is only counted."""
+        if attempt.is_free and self._free_rows.count(grant, UNCHARGED_PER_DAY, wall_ms):
+            self._log.unwritten += 1
+            return 0
+        return self._log.append(connection, wall_ms, grant, project, attempt.operation, text=audit.escaped(attempt.question), remote=remote)
+
+    def _write_denial(self, connection: Connection, wall_ms: int, grant: bytes, attempt: AccessAttempt, reason: str, remote: bytes) -> None:
+        """Write a refused request to the audit log; only count it if its source is refused too often.
+
+        A request with a grant's secret is not counted by its address: behind a proxy, any stranger could keep it out of the log.
+        """
+        if grant:
+            wait = self._by_grant.count(grant, DENIED_PER_MIN, wall_ms)
+        else:
+            wait = self._by_address.count(remote, DENIED_PER_MIN, wall_ms) or self._anonymous.count(b"", ANONYMOUS_PER_DAY, wall_ms)
+        if wait:
             self._log.unwritten += 1
             return
         project, text = audit.escaped(attempt.project or "", 64), audit.escaped(attempt.question)
@@ -131,13 +171,3 @@ def _fault(terms: tables.Terms, hashed: bytes, project: str | None, scope: str |
         granted=(terms.project, tuple(terms.scopes.split())),
         wanted=(project, scope or None),
     )
-
-
-def _throttle(buckets: dict[bytes, Budget], source: bytes, per_min: int, wall_ms: int) -> Wait | None:
-    """Count an event of one source in memory; returns the time to wait if it has too many."""
-    before = buckets.pop(source, None) or Budget(per_min, 1 << 60)
-    after = charge(before, wall_ms)
-    buckets[source] = before if isinstance(after, Wait) else after
-    if len(buckets) > SOURCES_MAX:
-        del buckets[next(iter(buckets))]
-    return after if isinstance(after, Wait) else None

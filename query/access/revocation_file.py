@@ -46,7 +46,7 @@ def merge_revocation_file(register: Register, path: Path, now: Now) -> None:
                 before = file.read(FILE_BYTES_MAX)
             kept = {end: int(expires) for expires, text in _LINE.findall(before) if (end := ending_from_untrusted(bytes.fromhex(text.decode())))}
             register.apply_endings(kept, now)
-            if (after := _content(kept | register.endings(), now.wall_ms)) != before:
+            if (after := _content(kept | register.endings())) != before:
                 _replace(path, after)
                 os.fsync(folder)
         finally:
@@ -55,10 +55,10 @@ def merge_revocation_file(register: Register, path: Path, now: Now) -> None:
         raise OurFault(f"{path} cannot be updated: {error.strerror}", hint="check the folder's permissions and the disk") from error
 
 
-def _content(endings: dict[Ending, int], wall_ms: int) -> bytes:
-    """Format the revocation and the last rotation of each grant that has not expired."""
+def _content(endings: dict[Ending, int]) -> bytes:
+    """Format the revocation and the last rotation of each grant; also of an expired one, because the clock may be wrong."""
     ordered = sorted(endings, key=lambda end: end.rotated_ms if isinstance(end, RotationBody) else 0)
-    last = {(end.grant, type(end)): (endings[end], encode(end).hex()) for end in ordered if endings[end] > wall_ms}
+    last = {(end.grant, type(end)): (endings[end], encode(end).hex()) for end in ordered}
     return "".join(f"{expires_ms} {text}\n" for expires_ms, text in sorted(last.values())[-LINES_MAX:]).encode()
 
 

@@ -9,7 +9,7 @@ from mesh.base.db import Connection
 from mesh.base.names import GrantId
 from query.access.grants import GrantRow
 from query.access.messages import RevocationBody, RotationBody
-from query.access.token import Budget
+from query.access.token import DAY_MS, Budget
 
 SCHEMA = (
     """
@@ -155,6 +155,19 @@ def newest_ms(connection: Connection) -> int:
 def raise_clock(connection: Connection, wall_ms: int) -> None:
     """Record a time, unless a later one is on record."""
     connection.execute("UPDATE clock SET newest_ms = ?1 WHERE newest_ms < ?1", (wall_ms,))
+
+
+def reset_clock(connection: Connection, wall_ms: int) -> None:
+    """Move all times on record that are later than ``wall_ms`` back, so that no token lasts longer than was meant."""
+    connection.execute("UPDATE clock SET newest_ms = ?", (wall_ms,))
+    connection.execute(
+        "UPDATE permission SET day = min(day, ?2), due_us = min(due_us, ?1 * 1000), last_ms = min(last_ms, ?1)", (wall_ms, wall_ms // DAY_MS)
+    )
+    connection.execute(
+        "UPDATE permission SET expires_ms = expires_ms - created_ms + ?1, created_ms = ?1, published = 0 WHERE created_ms > ?1", (wall_ms,)
+    )
+    # Of two copies of a rotation the later one applies, so its time must not go back.
+    connection.execute("UPDATE permission SET overlap_ends_ms = 0, rotated_ms = rotated_ms + 1 WHERE rotated_ms > ?", (wall_ms,))
 
 
 def store_held(connection: Connection, on: bool) -> None:

@@ -5,6 +5,7 @@ import os
 import shlex
 import shutil
 import subprocess
+import sys
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -52,9 +53,12 @@ def test_a_grant_from_its_printed_commands_to_its_revocation_without_a_node(node
         assert f'\nclaude mcp add --transport http kettle-docs http://127.0.0.1:{server.port}/mcp --header "Authorization: Bearer {old}"\n' in said
         assert [row["question"] for row in access(node, "audit 'acme review'")] == ["", ASK["question"]]
 
-        captured = call_here(node.home, "access", "grant", "kettle", "--scope", "docs")
-        assert "hmq_" not in captured.err
-        assert "README.md" in shell(curl_line(captured.err), TOKEN=captured.out.strip())
+        words = node.words("access", "grant", "kettle", "--scope", "docs")
+        script = subprocess.run(["sh", "-c", 'T=$("$@"); echo "$T"', "sh", *words], env=node.environ, capture_output=True, text=True, check=True)
+        assert "hmq_" not in script.stderr
+        assert "README.md" in shell(curl_line(script.stderr), TOKEN=script.stdout.strip())
+        apart = subprocess.run(words, env=node.environ, capture_output=True, text=True, check=True)
+        assert (apart.stdout.strip() if sys.platform == "linux" else "$TOKEN") in curl_line(apart.stderr)
 
         end = f"{datetime.now(UTC) + timedelta(days=2):%Y-%m-%dT%H:%M:%S}.000Z"
         child = access(node, f"grant --parent 'acme review' --label bob --expires {end}")
@@ -71,12 +75,12 @@ def test_a_grant_from_its_printed_commands_to_its_revocation_without_a_node(node
         assert node.fault("access", "rotate", "bob", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
 
         node.end()
-        for refused in (("revoke", "bob"), ("audit", "--accept")):
+        for refused in (("revoke", "bob"), ("audit", "--accept"), ("reset-clock",)):
             assert node.fault("access", *refused, code=5, CLAUDECODE="1")["reason"] == "agent_caller"
         assert server.ask(child["token"], ASK)[0] == 200
         assert access(node, "revoke -", stdin=rotated["token"])["state"] == "revoked"
         assert server.ask(child["token"], ASK)[0] == 404
-        assert sorted(row["state"] for row in access(node, "list")) == ["active", "revoked", "revoked"]
+        assert sorted(row["state"] for row in access(node, "list")) == ["active", "active", "revoked", "revoked"]
         assert access(node, "audit --verify")["ok"]
     assert old.split("_")[2].encode() not in node.bytes_at_rest()
 

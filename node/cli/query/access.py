@@ -5,10 +5,12 @@ from __future__ import annotations
 import argparse
 import os
 import shlex
+import stat
 import sys
+from contextlib import suppress
 from typing import Any
 
-from mesh.base.clock import read_clock
+from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import NotRunning, Usage
 from mesh.base.names import GrantId, base32, project_name, unbase32
 from node.cli import client
@@ -50,6 +52,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     for command, act in ((show, _show), (rotate, _rotate), (revoke, _revoke)):
         command.add_argument("grant", metavar="GRANT", help=_GRANT)
         command.set_defaults(act=act)
+    inner.add_parser("reset-clock", help="judge grants by the clock again, after it was wrongly ahead").set_defaults(act=_reset_clock)
     inner.metavar = "|".join(inner.choices)
 
 
@@ -116,17 +119,31 @@ def _print_commands(console: Console, found: dict[str, Any]) -> None:
 
 
 def _may_repeat_token() -> bool:
-    """Return whether stderr goes where the token went; in a script that captures the token, stderr is often a log."""
+    """Return whether stderr goes to the user's terminal or where the token went; in a script that captures the token, it is often a log."""
     try:
-        return os.path.sameopenfile(sys.stdout.fileno(), sys.stderr.fileno())
+        output, errors = (os.fstat(stream.fileno()) for stream in (sys.stdout, sys.stderr))
+        if os.path.samestat(output, errors) or (sys.stdin.isatty() and sys.stderr.isatty()):
+            return True
+        return all(stat.S_ISFIFO(one.st_mode) and f"pipe:[{one.st_ino}]" in _read_by_parent() for one in (output, errors))
     except (OSError, ValueError):
         return False
+
+
+def _read_by_parent() -> set[str]:
+    """Name the files that the parent process has open for reading; raises OSError on a system without ``/proc``."""
+    names = set()
+    with os.scandir(f"/proc/{os.getppid()}/fd") as links:
+        for link in links:
+            with suppress(OSError):
+                if link.stat(follow_symlinks=False).st_mode & stat.S_IRUSR:
+                    names.add(os.readlink(link))
+    return names
 
 
 def _all_grants(console: Console) -> Any:
     """List the grants that the node knows; without a node, those of this machine."""
     try:
-        return client.call(console.home, "access.list")
+        return client.call(console.home, "access.list", on_event=console.show_event)
     except NotRunning:
         if not has_grants(console):
             raise
@@ -181,6 +198,19 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
     for head, text in facts.items():
         if text:
             console.text(f"{head:<11}{shown(text)}", indent=11)
+    return 0
+
+
+def _reset_clock(arguments: argparse.Namespace, console: Console) -> int:
+    from node.control.caller import refuse_agents_here
+
+    refuse_agents_here("access.reset-clock", console.home, creates=False)
+    with open_grants(console) as grants:
+        before = rfc3339(grants.reset_clock(read_clock()))
+    if console.as_json:
+        console.json({"reset_from": before})
+    else:
+        console.text(f"grants follow the clock again, in place of {local_time(before)}" if before else "grants follow the clock already")
     return 0
 
 

@@ -46,7 +46,7 @@ def _audit(arguments: argparse.Namespace, console: Console) -> int:
         return 0
     print_table(console, HEADS, [_cells(row) for row in rows], empty="the audit log is empty")
     if grant is None and (unlogged := sum(row["unlogged_before"] for row in rows)):
-        console.note(f"not listed: {counted(unlogged, 'refusal')} of clients that were refused too often")
+        console.note(f"not listed: {counted(unlogged, 'refused or free request')} of clients that sent too many")
     if len(found) > limit:
         console.note("there are older rows; see them with --limit N")
     return 0

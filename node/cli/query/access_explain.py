@@ -70,8 +70,6 @@ def _explain(arguments: argparse.Namespace, console: Console) -> int:
         console.text(f"  {found['hint']}")
     for row in found["refusals"]:
         console.text(f"refused on {local_time(row['at'])}: {shown(row['message'])}")
-    if found["clock_at"]:
-        console.text(f"the clock was set back; until it catches up, grants are judged as of {local_time(found['clock_at'])}")
     return 0
 
 

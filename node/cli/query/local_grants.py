@@ -45,6 +45,8 @@ def open_grants(console: Console) -> Iterator[Register]:
         yield register
         if register.endings() != before:
             _merge(console, register)
+        if warning := register.clock_warning(read_clock()):
+            console.warn(f"warning: {warning}")
 
 
 def apply_revocation_file(console: Console) -> None:

@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
+from mesh.base.errors import OurFault
 from query.access import grant_store
 from query.access.grant_store import Register
 from query.access.messages import RevocationBody
@@ -96,16 +97,30 @@ async def test_security_23_the_revocation_file_ends_the_tokens_that_a_backup_wou
         second = register.rotate(row.grant, 0, noon)[1]
         merge_revocation_file(register, kept, noon)
         row, third = register.rotate(row.grant, 0, noon)
-        merge_revocation_file(register, kept, noon)
+        merge_revocation_file(register, kept, later(noon, 7_200_000))  # A clock that is ahead must drop nothing.
     path.write_bytes(backup)
     with closing(Register(path)) as register:
         merge_revocation_file(register, kept, noon)
         assert [await outcome(register, one, noon) for one in (revoked, first, second, third)] == ["revoked", "bad_secret", "rotated", "ok"]
         assert kept.read_text().count("\n") == 2
-        merge_revocation_file(register, kept, later(noon, 3_600_000))
-        assert kept.read_text() == ""
     with pytest.raises(Malformed):
         decode_untrusted(RevocationBody, encode(row.rotation), bytes_max=450)
+
+
+async def test_security_23_a_server_whose_database_was_replaced_misses_no_revocation(tmp_path, noon):
+    path = tmp_path / "grants.db"
+    with closing(Register(path)) as register:
+        token = grant(register, noon, label="ana")[1]
+    backup = path.read_bytes()
+    with closing(Register(path, serving=True)) as server:
+        assert await outcome(server, token, noon) == "ok"
+        for file in tmp_path.glob("grants.db*"):
+            file.unlink()
+        path.write_bytes(backup)
+        with closing(Register(path)) as register:
+            register.revoke("ana", noon)
+        with pytest.raises(OurFault, match="replaced"):
+            await outcome(server, token, noon)
 
 
 OLD_SERVER = """

@@ -127,7 +127,7 @@ async def test_sources_of_denials_are_bounded(register, noon, monkeypatch):
     monkeypatch.setattr(meter, "SOURCES_MAX", 3)
     for number in range(10):
         await register.authorise_and_charge_untrusted(attempt("x", remote=f"10.0.0.{number}"), noon)
-    assert len(register._meter._denials) == 3
+    assert len(register._meter._by_address._buckets) == 3
 
 
 async def test_the_audit_log_is_limited_and_its_chain_stays_valid(register, noon, monkeypatch):

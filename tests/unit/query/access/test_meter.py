@@ -3,6 +3,8 @@ import random
 import signal
 import subprocess
 import sys
+from collections import Counter
+from dataclasses import replace
 
 import pytest
 import trio
@@ -42,8 +44,8 @@ async def test_attack_20_revoked_unknown_and_foreign_requests_run_the_same_state
             assert await outcome(register, token, now, project=project) == reason
             runs.add(tuple(statements))
         assert [len(run) for run in runs] == [count]
-        for _ in range(DENIED_PER_MIN):
-            await outcome(register, revoked, now)
+        for token, project, _ in cases * DENIED_PER_MIN:
+            await outcome(register, token, now, project=project)
 
 
 async def test_requests_that_arrive_together_share_one_commit_and_its_failure(register, noon):
@@ -70,6 +72,21 @@ async def test_a_free_request_is_not_charged_but_limited(register, noon):
     found = [await outcome(register, token, noon, is_free=True, project=None, scope=None) for _ in range(FREE_PER_MIN + 1)]
     assert found == ["ok"] * FREE_PER_MIN + ["rate"]
     assert await outcome(register, token, noon) == "ok"
+
+
+async def test_uncharged_requests_add_few_rows_a_day_and_hide_no_other_refusal(register, noon):
+    token, revoked = grant(register, noon)[1], grant(register, noon, label="gone")[1]
+    register.revoke("gone", noon)
+    for second in range(300):
+        now = later(noon, second * 1000)
+        await outcome(register, "", now)
+        await outcome(register, "", now, remote=f"2001:db8::{second}")
+        await outcome(register, token, now, project="other")
+        register.note_answer(await register.authorise_and_charge_untrusted(replace(attempt(token), is_free=True), now), "c0ffee", [], 1)
+    assert [await outcome(register, one, now) for one in (revoked, token)] == ["revoked", "ok"]
+    logged = Counter(row.reason for row in register.audit_rows(2000) if row.operation == "ask")
+    assert logged == {"unknown": 250, "project": 100, "revoked": 1, "": 100 + 1}
+    assert sum(row.quiet for row in register.audit_rows(2000)) == 4 * 300 - 450
 
 
 async def test_children_share_the_budget_of_their_parent_and_end_with_it(register, noon):
@@ -116,6 +133,23 @@ async def test_attack_23_a_clock_that_goes_back_refills_no_budget_and_revives_no
     midnight = later(noon, DAY_MS // 2)
     found = [await outcome(register, token, later(midnight, ms)) for ms in (-1, 0, -1, 1, -DAY_MS, 3 * DAY_MS, DAY_MS)]
     assert found == ["ok", "ok", "budget", "budget", "budget", "expired", "expired"]
+
+
+async def test_attack_23_the_owner_is_told_of_a_clock_that_was_ahead_and_can_reset_it(register, noon):
+    short, (row, old) = grant(register, noon)[1], grant(register, noon, life_s=300 * 86_400, rate_per_min=1, per_day=2)
+    ahead = later(noon, 200 * DAY_MS)
+    new, made_ahead = register.rotate(row.grant, 600, ahead)[1], grant(register, ahead)[1]
+    assert [await outcome(register, new, ahead, is_free=free) for free in (False, True)] == ["ok", "ok"]
+    assert register.clock_warning(ahead) is None
+    assert [await outcome(register, one, noon) for one in (short, new)] == ["expired", "rate"]
+    assert "hivemesh access reset-clock" in register.clock_warning(noon)
+
+    assert [register.reset_clock(noon) for _ in range(2)] == [ahead.wall_ms, None]
+    assert register.clock_warning(noon) is None
+    assert [await outcome(register, one, noon) for one in (short, new, made_ahead, old)] == ["ok", "ok", "ok", "rotated"]
+    assert await outcome(register, new, noon, is_free=True) == "ok"
+    assert [await outcome(register, one, later(noon, 3_600_000)) for one in (new, made_ahead)] == ["budget", "expired"]
+    assert await outcome(register, new, later(noon, DAY_MS)) == "ok"
 
 
 CHARGERS = """
