@@ -114,7 +114,9 @@ def rust(folder: Path) -> Marked:
     crates = ("syn", "proc-macro2", "quote", "unicode-ident", "tokio", "clap", "regex", "regex-syntax", "serde-json", "rayon", "hyper", "chrono")
     unpack(folder, *(f"librust-{crate}-dev" for crate in crates))
     sources = ("--config=source.crates-io.replace-with='debian'", "--config=source.debian.directory='usr/share/cargo/registry'")
-    return parsed(run(folder, "cargo", "run", "--quiet", *sources, paths=sample(folder / "usr", "*.rs", 1_000)))
+    # Tests have a HOME of their own, in which rustup finds no toolchain.
+    toolchains = os.environ.get("RUSTUP_HOME") or os.path.normpath(f"{shutil.which('cargo')}/../../../.rustup")
+    return parsed(run(folder, "cargo", "run", "--quiet", *sources, paths=sample(folder / "usr", "*.rs", 1_000), RUSTUP_HOME=toolchains))
 
 
 def javascript(folder: Path) -> Marked:
