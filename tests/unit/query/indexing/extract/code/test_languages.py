@@ -4,20 +4,10 @@ import sys
 
 import pytest
 
-from query.indexing.extract.code import (
-    c,
-    c_lexer,
-    c_names,
-    comments,
-    go,
-    java,
-    javascript,
-    parser,
-    reader,
-    rust,
-    symbols,
-)
+from query.indexing.extract.code import c, c_lexer, c_names, comments, go, java, javascript, parser, symbols
 from query.indexing.extract.code.languages import LANGUAGES, extract_untrusted, is_test_code, language_of
+from query.indexing.extract.code.reader import INDENT_BYTES_MAX
+from query.indexing.extract.code.rust import Rust
 from tests.oracles.code_samples import SAMPLES
 from tests.oracles.hostile_code import SHAPES, hostile
 
@@ -74,7 +64,7 @@ def test_a_file_that_is_cut_short_shows_no_more(path):
 @pytest.mark.parametrize(
     ("kind", "text"),
     [
-        (rust.Rust, b"fn a() { } pub fn body() {} }"),
+        (Rust, b"fn a() { } pub fn body() {} }"),
         (go.Go, b"package a\nfunc a()\nvar Body = 1\n}\n"),
         (java.Java, b"class A { void a() { }}\npublic class Body {}\n}}"),
         (javascript.JavaScript, b"function a() { }\nexports.body = () => 1\n}"),
@@ -108,7 +98,7 @@ def test_members_without_documentation_share_the_span_of_their_type():
 
 
 def test_a_comment_far_to_the_right_of_code_documents_nothing():
-    assert quotes("a.go", f"package a\nvar a = 1{' ' * reader.INDENT_BYTES_MAX}// About a.\nfunc Run() {{}}\n") == [("Run", "func Run()")]
+    assert quotes("a.go", f"package a\nvar a = 1{' ' * INDENT_BYTES_MAX}// About a.\nfunc Run() {{}}\n") == [("Run", "func Run()")]
 
 
 @pytest.mark.parametrize("head", [b"return run(a)", b"run(a)", b"TEST(A, B)", b"int A::run()"])
