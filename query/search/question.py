@@ -32,7 +32,7 @@ _WORD = re.compile(r"[^\W_]+")
 _HUMP = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|[0-9]+")
 _CAMEL = re.compile(r"[a-z][A-Z]|[A-Z]{2}[a-z]{2}")
 _INVISIBLE = re.compile("[\u00ad\u200e\u200f\u202a-\u202e\u2060-\u2069\ufeff]")
-_MARKS = re.compile(r"([^\w\s]{30})[^\w\s]+")
+_MARKS = re.compile(r"([\W\uff9e\uff9f]{30})[\W\uff9e\uff9f]+")
 _FRAMING_TEXT = """
 arranged built designed done handle handled handles happen happens implement implemented implements look looks organised
 organized set setup structured work worked working works
@@ -159,7 +159,7 @@ def folded(text: str) -> str:
     """
     if text.isascii():
         return text
-    return unicodedata.normalize("NFKC", _MARKS.sub(r"\1", _INVISIBLE.sub("", text)))[:QUESTION_BYTES_MAX]
+    return unicodedata.normalize("NFKC", _MARKS.sub(r"\1 ", _INVISIBLE.sub("", text)))[:QUESTION_BYTES_MAX]
 
 
 def indexed(text: str) -> str:

@@ -68,6 +68,8 @@ _CONVENTIONS = {
     "bugs": _Convention(
         "readme contributing", r"(?:report|fil|submitt|open)(?:ing)? (?:an? )?(?:bug|issue)s?|bug reports?", r"issue tracker|report\w* (?:a )?bug"
     ),
+    "features": _Convention("readme intro", r"(?:main |key |core )?features|highlights|特[徴長]"),
+    "develop": _Convention("readme contributing", r"(?:local )?develop(?:ment|ing)(?: environment| setup| workflow)?|first time setup|開発環境"),
     "help": _Convention("readme contributing", r"^(?:get(?:ting)? help|help|support|(?:support )?questions|community)$"),
 }
 _FACTS = {

@@ -25,6 +25,7 @@ from query.indexing.indexer import index_repository
 from query.indexing.writer import IndexedFile, write_index
 from query.search.answer import answer
 from query.search.index import Index, IndexMeta
+from query.search.injection import is_suspicious
 from query.search.question import indexed, question_untrusted
 from query.search.spans import Span
 from tests.bench.bench_ranking import QUESTIONS
@@ -56,6 +57,7 @@ def measure(path: Path, questions: Sequence[str]) -> Iterator[list[float]]:
             return list(plain.execute(BARE, (" OR ".join(f'"{word}"' for word in words) or '""',)))
 
         def whole(text: str) -> object:
+            is_suspicious.cache_clear()
             return answer(index, question_untrusted(text))
 
         for text in questions:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Mapping
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -65,7 +66,7 @@ def _print_figures(console: Console, report: Mapping[str, Any]) -> None:
         print_table(console, ["ranker", "hit@1", "hit@5", "mrr"], rows, empty="")
         console.line()
         console.text("In brackets: 95 % confidence intervals.")
-    for before, ranker in zip(rankers, rankers[1:], strict=False):
+    for before, ranker in pairwise(rankers):
         gain = ranker["mrr_gain"]
         verdict = "better" if gain["low"] > 0 else "worse" if gain["high"] < 0 else "no proven difference"
         console.text(f"MRR of {ranker['name']} against {before['name']}: {_figure(gain, '+')}, {verdict}")
