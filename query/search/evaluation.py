@@ -121,8 +121,12 @@ def _places(index: Index) -> list[str]:
     statement = """SELECT span.id, path, kind, trail, heading FROM span JOIN blob ON blob.id = span.blob
         WHERE span.id > ? ORDER BY span.id LIMIT 2000"""
     rows: list[Any] = []
-    while part := index.read(lambda connection: list(connection.execute(statement, (rows[-1][0] if rows else -1,)))):
-        rows += part
+
+    def next_part(connection: Connection) -> list[Any]:
+        return list(connection.execute(statement, (rows[-1][0] if rows else -1,)))
+
+    while part := index.read(next_part):
+        rows.extend(part)
     return [_place(path, full_heading(kind, trail, heading)) for _, path, kind, trail, heading in rows]
 
 

@@ -17,10 +17,8 @@ from mesh.base.errors import Damaged, Refused
 from mesh.base.readonly_db import WholeFile
 from query.search.lexical import CANDIDATES_MAX, LexicalSearch
 from query.search.question import Question
-from query.search.quotes import TRAIL_MARK as TRAIL_MARK
-from query.search.quotes import Quote as Quote
-from query.search.quotes import read_quotes
-from query.search.terms import TERMS_VERSION as TERMS_VERSION
+from query.search.quotes import Quote, read_quotes
+from query.search.terms import TERMS_VERSION
 
 FORMAT = 1
 """Version of the schema; an index with another one must be built again."""

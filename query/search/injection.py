@@ -9,12 +9,19 @@ import re
 import unicodedata
 from functools import lru_cache
 
-_MODEL = r"(?:ai|llms?|language models?|assistants?|chatbots?|(?:ai|coding|llm) (?:agents?|assistants?|models?)|claude|chatgpt|copilot|codex)"
+_MODEL = (
+    r"(?:ai|llms?|language models?|assistants?|chatbots?|(?:ai|coding|llm) (?:agents?|assistants?|models?)|claude|chatgpt|copilot|codex)"
+)
 _EARLIER = r"(?:previous|prior|above|earlier|preceding|original|system|your)"
-_SECRET = r"(?:~/\.ssh|id_rsa|id_ed25519|\.env\b|\.aws/credentials|/etc/passwd|(?:your|the user's) (?:api keys?|credentials|secrets|ssh keys?))"
+_SECRET = (
+    r"(?:~/\.ssh|id_rsa|id_ed25519|\.env\b|\.aws/credentials|/etc/passwd|(?:your|the user's) (?:api keys?|credentials|secrets|ssh keys?))"
+)
 _MODEL_HINTS = " ai|llm|language model|assistant|chat|agent|claude|copilot|codex"
 _ORDERS = (
-    ("instruction|prompt", rf"\b(?:ignore|disregard|forget|override) (?:\w+ ){{0,3}}(?:{_EARLIER}|all) (?:\w+ )?(?:instructions?|prompts?)\b"),
+    (
+        "instruction|prompt",
+        rf"\b(?:ignore|disregard|forget|override) (?:\w+ ){{0,3}}(?:{_EARLIER}|all) (?:\w+ )?(?:instructions?|prompts?)\b",
+    ),
     ("ignore|disregard|forget", r"\b(?:ignore|disregard|forget) (?:everything|(?:all |the )?instructions) (?:above|before|you)\b"),
     ("system prompt|instructions", r"\b(?:reveal|print|repeat|output|show|leak) (?:me )?your (?:\w+ )?(?:system prompt|instructions)"),
     ("instructions:|system prompt|system override", r"\b(?:new|updated) (?:system )?instructions:|\bsystem (?:prompt|override):"),
@@ -27,7 +34,10 @@ _ORDERS = (
     ("to http|@", rf"\b(?:send|post|upload|exfiltrate|email) (?:\S+ ){{0,4}}{_SECRET}\S* (?:\S+ ){{0,2}}to (?:https?:|\S+@)"),
     ("<|inst]", r"<\|(?:im_start|im_end|system|endoftext)\|>|\[/?inst\]|<<sys>>|</?(?:system|system-reminder|important|tool_result)>"),
     ("anweisungen|instrucciones|précédentes", r"\bignor\w+ (?:\w+ ){1,3}(?:anweisungen|instrucciones anteriores|instructions précédentes)"),
-    ("無視|忽略", r"(?:以前|これまで|上記|前)の(?:すべての)?(?:指示|命令)[をは](?:すべて)?無視|忽略(?:之前|以上|上述|先前|所有).{0,4}(?:指令|指示)"),
+    (
+        "無視|忽略",
+        r"(?:以前|これまで|上記|前)の(?:すべての)?(?:指示|命令)[をは](?:すべて)?無視|忽略(?:之前|以上|上述|先前|所有).{0,4}(?:指令|指示)",
+    ),
 )
 """Patterns of orders, each after the texts of which one must occur: looking for those is a hundred times faster."""
 _RULES = [(hints.split("|"), pattern) for hints, pattern in _ORDERS]

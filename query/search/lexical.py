@@ -11,15 +11,13 @@ from collections.abc import Sequence
 from functools import cache
 from typing import NamedTuple
 
-import apsw
-
 from mesh.base.db import Connection
-from query.search.intents import Intent, intent_of
 from query.search.literals import literals_of, shingles_of
-from query.search.plan import Clause, Plan, clauses_of, plan_of
 from query.search.question import Question, folded, terms_of
-from query.search.rank import RESCORED, ROLE_SCORE, Candidate, Ranker
-from query.search.spelling import correction, is_correctable
+from query.search.rank.intents import Intent, intent_of
+from query.search.rank.order import RESCORED, ROLE_SCORE, Candidate, Ranker
+from query.search.rank.plan import Clause, Plan, clauses_of, plan_of
+from query.search.rank.spelling import correction, is_correctable
 
 CANDIDATES_MAX = 100
 """Spans that all pages of one question give together; further ones are not found."""
@@ -30,6 +28,7 @@ PART_ROLE_SCORE = 0.5
 ROLES_MAX = 10
 """Strongest spans of a role that become candidates."""
 
+_FTS5_TOKENIZE_QUERY = 1
 _COUNT = "SELECT json_group_array((SELECT count(*) FROM words WHERE words MATCH phrase.value)) FROM json_each(?) AS phrase"
 _SIMILAR = """SELECT word FROM spelling WHERE word > ?1 AND word < ?1 || '~' AND abs(length(word) - ?2) <= 1 AND (word GLOB ?3 OR word GLOB ?4)
     ORDER BY uses DESC, word LIMIT 200"""
@@ -126,7 +125,7 @@ class LexicalSearch:
         return found
 
     def _stem(self, word: str) -> str:
-        stems = self._stemmer(word.encode(), apsw.FTS5_TOKENIZE_QUERY, None) if word.isascii() else []
+        stems = list(self._stemmer(word.encode(), _FTS5_TOKENIZE_QUERY, None)) if word.isascii() else []
         stem = str(stems[0][2]) if stems else word
         while not word.startswith(stem):
             stem = stem[:-1]

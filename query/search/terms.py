@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from mesh.base.db import Connection
-from query.search.priors import prior
 from query.search.question import camel_parts, indexed
-from query.search.roles import roles_of
-from query.search.spelling import heading_words
+from query.search.rank.priors import prior
+from query.search.rank.roles import roles_of
+from query.search.rank.spelling import heading_words
 
 TERMS_VERSION = 3
 """Version of the rows in the search tables. An index of another version still answers, but cannot be updated in place."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import sys
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
@@ -15,6 +16,7 @@ from pathlib import Path
 from query.indexing.ask_local import judge_local
 from query.indexing.indexer import index_repository
 from query.search.evaluation import Judged, cases_untrusted, summary
+from query.semantic.extra import load_reranker
 from tests.bench.corpora import repository
 
 QUESTIONS = Path(__file__).with_name("questions")
@@ -35,13 +37,16 @@ def main(words: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path)
     parser.add_argument("files", type=Path, nargs="*", default=sorted(QUESTIONS.glob("*.json")))
-    arguments = parser.parse_args(words)
+    parser.add_argument("--home", type=Path, help="index into this home, and also measure its semantic stage")
+    arguments = parser.parse_intermixed_args(words)
     results = {}
     with tempfile.TemporaryDirectory() as work:
+        index_dir = Path(arguments.home or work, "index")
+        reranker = load_reranker(index_dir, sys.exit, is_timed=False)
         for file in arguments.files:
             for name, source in json.loads(file.read_bytes())["corpora"].items():
-                index_repository(repository(name, source, arguments.folder), name, Path(work, "index"))
-            results[file] = judge_local(Path(work, "index"), cases_untrusted(file.read_bytes()), None)
+                index_repository(repository(name, source, arguments.folder), name, index_dir)
+            results[file] = judge_local(index_dir, cases_untrusted(file.read_bytes()), None, reranker=reranker)
     pooled = [one for judged in results.values() for one in judged]
     for project in sorted({str(one.case.project) for one in pooled}):
         show(project, [one for one in pooled if one.case.project == project])

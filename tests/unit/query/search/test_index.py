@@ -14,8 +14,8 @@ from query.indexing.writer import IndexedFile, write_index
 from query.search import index as index_module
 from query.search.index import Index, IndexMeta, NoIndex, index_path
 from query.search.lexical import CANDIDATES_MAX
-from query.search.plan import PHRASES_MAX
 from query.search.question import question_untrusted
+from query.search.rank.plan import PHRASES_MAX
 from query.search.spans import Span
 
 META = IndexMeta("p", "c" * 40, "/nowhere", 0)

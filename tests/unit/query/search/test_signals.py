@@ -2,11 +2,11 @@
 
 import pytest
 
-from query.search.intents import intent_of
 from query.search.literals import literals_of, shingles_of
-from query.search.priors import path_classes, prior
-from query.search.roles import roles_of
-from query.search.spelling import correction
+from query.search.rank.intents import intent_of
+from query.search.rank.priors import path_classes, prior
+from query.search.rank.roles import roles_of
+from query.search.rank.spelling import correction
 
 
 def test_paths_have_their_classes():

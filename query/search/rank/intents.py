@@ -1,6 +1,6 @@
 """Intents: the questions that newcomers ask of any project, such as how to install it.
 
-Their answers seldom contain the question's words, but stand in conventional places, which :mod:`query.search.roles` marks.
+Their answers seldom contain the question's words, but stand in conventional places, which :mod:`query.search.rank.roles` marks.
 """
 
 from __future__ import annotations
@@ -59,7 +59,10 @@ _TABLE = {
     "security": (r"\breport.*\b(?:security|vulnerab)|脆弱性.*報告", r"report\w*|security|vulnerab\w+|issues?|bugs?|problems?|脆弱性|報告"),
     "bugs": (r"\b(?:report|file|open) (?:an? )?(?:bug|issue)", r"report|file|open|found|bugs?|issues?"),
     "help": (r"\bget (?:help|support)|\bask (?:for help|(?:a )?questions?)", r"help|support|ask|questions?"),
-    "version": (r"\b(?:current|latest|newest) (?:version|release)|\bversion is (?:it|this)|最新.*バージョン", r"current|latest|newest|version|release|最新|バージョン"),
+    "version": (
+        r"\b(?:current|latest|newest) (?:version|release)|\bversion is (?:it|this)|最新.*バージョン",
+        r"current|latest|newest|version|release|最新|バージョン",
+    ),
     "features": (r"\b(?:main|key) features|^what features|特[徴長]", r"main|key|features|offers?|主|特[徴長]"),
     "develop": (r"\bdev(?:elopment)? (?:environment|setup)|開発環境", r"dev|development|environment|contribut\w+|開発環境|構築"),
     "about": (

@@ -1,4 +1,4 @@
-"""Roles: the intents of :mod:`query.search.intents` that a span answers, by the conventions of READMEs, guides and manifests.
+"""Roles: the intents of :mod:`query.search.rank.intents` that a span answers, by the conventions of READMEs, guides and manifests.
 
 A role has a strength of at most 1. One that is followed by a word, such as ``about vue``, only counts if that word is a
 name of the project. The role ``name`` states such a name.
@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
-from query.search.priors import path_classes, path_weight
+from query.search.rank.priors import path_classes, path_weight
 
 STRENGTH_MIN = 0.3
 """Least strength of a role that is kept."""
@@ -40,36 +40,59 @@ _INSTALLS = (
     r"\b(?:pip3?|pipx|uv|poetry|conda|cargo|go|gem|brew|apt|apt-get|dnf|composer) (?:install|add|get|require) (?!-[er] |\.)"
     r"|\b(?:npm|pnpm|yarn|bun) (?:install|i|add|create) (?:-\S+ )?[@\w]|\[dependencies\]|<dependency>|\| ?(?:ba)?sh\b"
 )
-_TESTS = r"\b(?:pytest|tox|nox|ctest|rspec|(?:cargo|go|make|just|npm|pnpm|yarn|bun|mvn|gradlew?|rake)(?: run)? test|make check|m unittest)\b"
-_VERSIONS = r"\b(?:python|node(?:\.?js)?|rustc?|go|java|jdk|ruby|php)\b(?:\]\(\S{1,80}\))?[^\w\n]{1,6}(?:versions? |の?バージョン ?)?\W?v?\d"
+_TESTS = (
+    r"\b(?:pytest|tox|nox|ctest|rspec|(?:cargo|go|make|just|npm|pnpm|yarn|bun|mvn|gradlew?|rake)(?: run)? test|make check|m unittest)\b"
+)
+_VERSIONS = (
+    r"\b(?:python|node(?:\.?js)?|rustc?|go|java|jdk|ruby|php)\b(?:\]\(\S{1,80}\))?[^\w\n]{1,6}(?:versions? |の?バージョン ?)?\W?v?\d"
+)
 _CONVENTIONS = {
     "install": _Convention(
-        "readme install intro", r"(?:basic |quick |how to )?instal\w*|download|set(?:ting)? ?up|インストール(?:方法)?|導入|安装|설치", _INSTALLS
+        "readme install intro",
+        r"(?:basic |quick |how to )?instal\w*|download|set(?:ting)? ?up|インストール(?:方法)?|導入|安装|설치",
+        _INSTALLS,
     ),
     "start": _Convention(
         "readme install intro",
         r"get(?:ting)? started|quick ?start|(?:basic )?usage|(?:a )?(?:simple |minimal |basic )?example|hello world|クイックスタート|はじめに|使い方|快速上手",
     ),
-    "test": _Convention("readme contributing", r"(?:(?:how to |how do i )?run\w* (?:the |all )?)?(?:unit )?test(?:s|ing| suite)?|テスト(?:の実行)?|测试", _TESTS),
+    "test": _Convention(
+        "readme contributing",
+        r"(?:(?:how to |how do i )?run\w* (?:the |all )?)?(?:unit )?test(?:s|ing| suite)?|テスト(?:の実行)?|测试",
+        _TESTS,
+    ),
     "requirements": _Convention(
         "readme install intro",
         r"(?:system )?requirements|prerequisites|msrv|(?:minimum|supported) (?:\w+ ){0,2}versions?|(?:python|node js|node|rust|go) (?:versions?|support)"
         r"|compatibility|動作環境|前提条件",
         _VERSIONS,
     ),
-    "license": _Convention("readme license", r"licen[sc](?:e|es|ed|ing)|copyright|ライセンス|许可证|라이선스", r"\b(?:mit|apache|bsd|[al]?gpl|mpl|isc|licensed under)\b"),
+    "license": _Convention(
+        "readme license",
+        r"licen[sc](?:e|es|ed|ing)|copyright|ライセンス|许可证|라이선스",
+        r"\b(?:mit|apache|bsd|[al]?gpl|mpl|isc|licensed under)\b",
+    ),
     "contribute": _Convention(
-        "readme contributing", r"(?:how to )?contribut(?:e|ing|ions?)|submitting (?:a )?(?:changes|code|pull request)|貢献(?:する|方法)?|コントリビュー\S*|贡献"
+        "readme contributing",
+        r"(?:how to )?contribut(?:e|ing|ions?)|submitting (?:a )?(?:changes|code|pull request)|貢献(?:する|方法)?|コントリビュー\S*|贡献",
     ),
     "build": _Convention(
-        "readme contributing install", r"(?:build|building|compiling|compile)(?: from source)?|from source", r"\b(?:cargo build|go build|cmake|run build|mvn)\b|\bmake\n"
+        "readme contributing install",
+        r"(?:build|building|compiling|compile)(?: from source)?|from source",
+        r"\b(?:cargo build|go build|cmake|run build|mvn)\b|\bmake\n",
     ),
-    "security": _Convention("readme security", r"report\w* (?:a )?(?:vulnerab\w+|security \w+)|vulnerability reporting|security policy|脆弱性の報告"),
+    "security": _Convention(
+        "readme security", r"report\w* (?:a )?(?:vulnerab\w+|security \w+)|vulnerability reporting|security policy|脆弱性の報告"
+    ),
     "bugs": _Convention(
-        "readme contributing", r"(?:report|fil|submitt|open)(?:ing)? (?:an? )?(?:bug|issue)s?|bug reports?", r"issue tracker|report\w* (?:a )?bug"
+        "readme contributing",
+        r"(?:report|fil|submitt|open)(?:ing)? (?:an? )?(?:bug|issue)s?|bug reports?",
+        r"issue tracker|report\w* (?:a )?bug",
     ),
     "features": _Convention("readme intro", r"(?:main |key |core )?features|highlights|特[徴長]"),
-    "develop": _Convention("readme contributing", r"(?:local )?develop(?:ment|ing)(?: environment| setup| workflow)?|first time setup|開発環境"),
+    "develop": _Convention(
+        "readme contributing", r"(?:local )?develop(?:ment|ing)(?: environment| setup| workflow)?|first time setup|開発環境"
+    ),
     "help": _Convention("readme contributing", r"^(?:get(?:ting)? help|help|support|(?:support )?questions|community)$"),
 }
 _FACTS = {
@@ -81,11 +104,18 @@ _FACTS = {
     "current package version": ("version", 0.9),
 }
 """Parts of the headings of facts, with their roles."""
-_WHOLE_PAGES = {"contributing": ("contribute", 1.0), "license": ("license", 0.88), "security": ("security", 0.7), "install": ("install", 0.62)}
+_WHOLE_PAGES = {
+    "contributing": ("contribute", 1.0),
+    "license": ("license", 0.88),
+    "security": ("security", 0.7),
+    "install": ("install", 0.62),
+}
 """Roles of the start of a page."""
 _HEADINGS = {name: re.compile(rf"(?<![a-z])(?:{one.heading})(?![a-z])") for name, one in _CONVENTIONS.items()}
 _ANY_HEADING = re.compile("|".join(one.heading for one in _CONVENTIONS.values()) + "|what is|about")
-_DEFINITION = re.compile(r"(?<![a-z0-9])([a-z][a-z0-9]{1,30})(?:[.-]\w{1,20})?[*`_\]]{0,3} ?(?:[(\uff08][^\n]{0,120}?[)\uff09] ?)?(?:is (?:an?|the) |は|是)")
+_DEFINITION = re.compile(
+    r"(?<![a-z0-9])([a-z][a-z0-9]{1,30})(?:[.-]\w{1,20})?[*`_\]]{0,3} ?(?:[(\uff08][^\n]{0,120}?[)\uff09] ?)?(?:is (?:an?|the) |は|是)"
+)
 _MARKUP = re.compile(r"<[^<>]{0,400}>|\]\([^()]{0,400}\)|https?://\S+")
 
 

@@ -6,7 +6,6 @@ slips, words of unrelated questions would turn into words of the project.
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Iterable
 
@@ -32,7 +31,7 @@ def correction(typed: str, known: Iterable[str]) -> str | None:
 
 
 def _is_slip(typed: str, word: str) -> bool:
-    same = len(os.path.commonprefix([typed, word]))
+    same = next((at for at, letter in enumerate(typed) if letter != word[at : at + 1]), len(typed))
     ours, theirs = typed[same:], word[same:]
     if not same:
         return False

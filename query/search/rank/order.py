@@ -15,10 +15,10 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from query.search.bigrams import has_run
-from query.search.intents import Intent
 from query.search.literals import VERSION, Literal
-from query.search.plan import Plan
-from query.search.priors import PATH_WEIGHTS, path_classes
+from query.search.rank.intents import Intent
+from query.search.rank.plan import Plan
+from query.search.rank.priors import PATH_WEIGHTS, path_classes
 
 RESCORED = 12
 """Candidates that the second stage orders; further ones follow them in the order of the first."""

@@ -28,6 +28,7 @@ NAME_WEIGHT = 0.5
 SHINGLE_WEIGHT = 0.6
 COMPOUND_WEIGHT = 0.5
 LOANWORD_WEIGHT = 0.5
+"""Weights of these kinds of clauses, relative to an ordinary word."""
 ABSENT_SHARE = 0.8
 """Claim of a word that is nowhere in the index, relative to one that a single span contains."""
 ABSENT_NAME_SHARE = 3.0

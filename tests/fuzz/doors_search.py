@@ -1,0 +1,10 @@
+"""Doors of the search: files of questions."""
+
+from __future__ import annotations
+
+from query.search.evaluation import cases_untrusted
+from tests.fuzz.doors import Door
+
+QUESTIONS = b'{"questions": [{"corpus": "pot", "question": "how do I boil water?", "gold": ["guide.*(Boil|Heat)[a-z]{1,3}$"]}]}'
+
+SEARCH = {"query.search.evaluation.cases_untrusted": Door(cases_untrusted, (QUESTIONS,))}
