@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple, TypeVar
 
 from query.search.literals import literals_of
 from query.search.question import Question
@@ -24,6 +24,8 @@ UNRELATED_COSINE, UNRELATED_ODDS = 0.35, -7.0
 RELATED_COSINE, RELATED_ODDS = 0.45, -4.0
 """Best scores from both of which on there is an answer, although it has other words than the question."""
 
+T = TypeVar("T")
+
 
 class Candidate(NamedTuple):
     """A span that words or vectors found."""
@@ -33,6 +35,11 @@ class Candidate(NamedTuple):
     heading: str
     text: str
     prior: float
+
+    @property
+    def section(self) -> tuple[str, str, str]:
+        """The file and the headings."""
+        return self.path, self.trail, self.heading
 
 
 def is_for_models(question: Question, first: Candidate | None) -> bool:
@@ -54,20 +61,30 @@ def by_similarity(cosines: Mapping[int, float], spans: Mapping[int, Candidate]) 
 
 
 def mix(spans: Mapping[int, Candidate], by_words: Sequence[int], by_meaning: Sequence[int], odds: Mapping[int, float]) -> list[tuple[int, float]]:
-    """Fuse two orders and that of the cross-encoder's scores into row ids with scores, best first and without copies."""
-    fused: dict[int, float] = {}
-    for order in (by_words, by_meaning, _best_first(odds)):
-        for rank, row in enumerate(order, 1):
-            fused[row] = fused.get(row, 0.0) + 1 / (RANK_OFFSET + rank)
-    sections: Counter[tuple[str, str, str]] = Counter()
+    """Fuse two orders and that of the cross-encoder's scores into row ids with scores, best first and without copies.
+
+    Orders often agree on a section but not on its span, so the best span of a section gets the votes for the section.
+    """
+    orders = (by_words, by_meaning, _best_first(odds))
+    of_span, of_section = _votes(orders), _votes([spans[row].section for row in order] for order in orders)
+    repeats: Counter[tuple[str, str, str]] = Counter()
     scores, texts = {}, set()
-    for row in _best_first(fused):
-        path, trail, heading, text, _ = spans[row]
-        if (heading, text) not in texts:
-            texts.add((heading, text))
-            scores[row] = fused[row] * REPEAT_FACTOR ** sections[path, trail, heading]
-            sections[path, trail, heading] += 1
+    for row in _best_first(of_span):
+        span = spans[row]
+        if (span.heading, span.text) not in texts:
+            texts.add((span.heading, span.text))
+            better = repeats[span.section]
+            scores[row] = of_span[row] * REPEAT_FACTOR**better if better else of_section[span.section]
+            repeats[span.section] += 1
     return [(row, scores[row]) for row in _best_first(scores)]
+
+
+def _votes(orders: Iterable[Sequence[T]]) -> dict[T, float]:
+    votes: dict[T, float] = {}
+    for order in orders:
+        for rank, item in enumerate(dict.fromkeys(order), 1):
+            votes[item] = votes.get(item, 0.0) + 1 / (RANK_OFFSET + rank)
+    return votes
 
 
 def is_answered(question: Question, first: Candidate | None, cosine: float, odds: float | None) -> bool:
