@@ -27,8 +27,10 @@ async def search_index(index_dir: Path, request: AskIndex) -> IndexAnswer | Decl
     except OSError as error:
         _log.error("no process could be started to search an index: %s", error.strerror)
         return Declined("failed")
+    cause = done.stderr.decode(errors="replace").strip().rpartition("\n")[2][:300]
     if done.returncode or len(done.stdout) > ANSWER_BYTES_MAX:
-        cause = done.stderr.decode(errors="replace").strip().rpartition("\n")[2][:300]
         _log.error("the search of the index of %r ended with code %d: %r", request.project, done.returncode, cause)
         return Declined("failed")
+    if cause:
+        _log.warning("the search of the index of %r reported: %r", request.project, cause)
     return IndexAnswer(done.stdout) if done.stdout else Declined("not_found")

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from mesh.base.errors import Usage
 from query.indexing.ask_local import ask_local
+from query.semantic.extra import load_reranker
 
 
 def main(limit_s: int) -> None:
@@ -19,8 +20,9 @@ def main(limit_s: int) -> None:
     """
     signal.alarm(limit_s)
     index_dir, project, question, limit = json.load(sys.stdin)
+    reranker = load_reranker(Path(index_dir), lambda warning: print(warning, file=sys.stderr))
     try:
-        found = ask_local(Path(index_dir), project, question, limit)
+        found = ask_local(Path(index_dir), project, question, limit, reranker=reranker)
     except Usage:
         return
     json.dump(found, sys.stdout)
