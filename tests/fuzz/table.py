@@ -23,12 +23,13 @@ from tests.fuzz.doors_pair import PAIR
 from tests.fuzz.doors_plugins import PLUGINS
 from tests.fuzz.doors_query import QUERY
 from tests.fuzz.doors_rotation import ROTATION
+from tests.fuzz.doors_search import SEARCH
 from tests.fuzz.doors_server import SERVER
 from tests.fuzz.doors_sessions import SESSIONS
 from tests.fuzz.doors_share import SHARE
 from tests.fuzz.doors_tasks import TASKS
 
-DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **NOTICES, **QUERY, **SERVER, **SESSIONS, **SHARE, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS, **INDEX}
+DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **NOTICES, **QUERY, **SEARCH, **SERVER, **SESSIONS, **SHARE, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS, **INDEX}
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])

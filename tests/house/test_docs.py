@@ -163,7 +163,7 @@ FIELDS = [
     ("hivemesh hive learn", "node.api.hive", "_counts"),
     ("hivemesh access grant", "query.access.grants", "_public"),
     ("hivemesh access list", "query.access.grants", "as_json"),
-    ("hivemesh query ask", "query.search.answer", "_cited"),
+    ("hivemesh query ask", "query.search.answer", "cited"),
     ("hivemesh demo", "node.cli.node.demo", "_demo"),
     ("hivemesh config show", "node.cli.node.config", "_show"),
     ("hivemesh config set", "node.cli.node.config", "_change"),
