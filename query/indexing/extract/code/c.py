@@ -15,7 +15,7 @@ from typing import ClassVar
 
 from query.indexing.extract.code.c_lexer import lex
 from query.indexing.extract.code.c_names import ARGUMENTS, MACRO, declared
-from query.indexing.extract.code.comments import hides, is_noise
+from query.indexing.extract.code.comments import before_notes, hides, is_noise
 from query.indexing.extract.code.parser import BoundedParser
 from query.indexing.extract.code.symbols import NESTING_MAX, Bare, Name, Symbol, Unparsable
 from query.search.spans import SPAN_BYTES_MAX, Range
@@ -198,7 +198,7 @@ class Header:
             end = code.start()
         end = next((low for low, _ in self._within(start, end) if self._source.startswith(b"#", low)), end)
         end = start + len(self._code[start:end].rstrip())
-        return start, end + self._code.startswith(b";", end)
+        return before_notes(self._source, (start, end + self._code.startswith(b";", end)))
 
     def _within(self, start: int, end: int) -> list[Range]:
         return self._extras[bisect.bisect_left(self._extras, (start, 0)) : bisect.bisect_left(self._extras, (end, 0))]

@@ -20,15 +20,24 @@ _LICENCE = re.compile(
     rb"|this source code (?:is|form is) (?:governed|licensed|subject)"
 )
 _LICENCE_START = re.compile(rb"\W*+(?:Copyright\b|SPDX-|Licensed (?:under|to)|(?:The )?MIT License)")
-_HIDDEN = re.compile(rb"[*/!][ \t]{0,9}[@\\](?:private|internal|ignore|hidden|hide|(?:api|access) private)\b")
+_HIDDEN = re.compile(rb"[*/!.][ \t]{0,9}[@\\](?:private|protected|internal|ignore|hidden|hide|(?:api|access) private)\b")
+_NOTE = re.compile(rb"(?://|/\*|#)\s{0,40}+(?:TODO|FIXME|XXX|HACK)\b")
+_CODE_START = re.compile(rb"/[/*](?![/*!])\s*+(?:[\w:<>*&]++ ){0,4}[*&]?[\w:]++\([^\n]{0,400}?(?:\);|\) ?\{[^\n]*+)[ \t\r]*+(?:\n|\*/|\Z)")
+_CODE_END = re.compile(rb"(?:\n[ \t]*+// ?\};?|\n\};?\s*+\*/)\s*+\Z")
+"""First and last line of code that is commented out; an example in a comment is announced or indented."""
+_EXAMPLE = re.compile(rb"(?:[Ee]xamples?|[Uu]sage|this|follows|e\.g\.):")
 _WORD = re.compile(rb"[A-Za-z\x80-\xff]{2}")
 LICENCE_PROBE_BYTES = 1_200
 """Bytes at the start of a comment in which a licence notice makes it a licence header."""
 
 
 def is_noise(data: bytes, comment: Range) -> bool:
-    """Return whether a comment is a licence header, or a rule without words."""
+    """Return whether a comment is a licence header, a TODO note, code that is commented out, or a rule without words."""
     start, end = comment
+    if _NOTE.match(data, start, end) or _CODE_START.match(data, start, end):
+        return True
+    if _CODE_END.search(data, max(start, end - 100), end) and not _EXAMPLE.search(data, start, end):
+        return True
     return not _WORD.search(data, start, end) or bool(_LICENCE.search(data[start : min(end, start + LICENCE_PROBE_BYTES)].lower()))
 
 
@@ -40,6 +49,15 @@ def begins_with_licence(data: bytes, comment: Range) -> bool:
 def hides(data: bytes, comment: Range) -> bool:
     """Return whether a doc comment declares its symbol private, by a tag such as ``@internal``."""
     return _HIDDEN.search(data, *comment) is not None
+
+
+def before_notes(data: bytes, signature: Range) -> Range:
+    """Cut a signature off at a TODO note, or at the doc comment of a member that is declared private."""
+    start, end = signature
+    if (tag := _HIDDEN.search(data, start, end)) and (opening := data.rfind(b"/**", start, tag.end())) >= 0:
+        end = opening
+    note = _NOTE.search(data, start, end)
+    return start, note.start() if note else end
 
 
 def sections(data: bytes, whole: Range, *, titled: bool) -> Iterator[tuple[tuple[str, ...], Range]]:

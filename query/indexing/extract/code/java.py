@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Iterator
 from dataclasses import replace
 
 from tree_sitter import Node
 
-from query.indexing.extract.code.reader import Declaration, Place, Reader, children_of, end_before
+from query.indexing.extract.code.reader import COMMENTS, Declaration, Place, Reader, children_of, end_before
 from query.indexing.extract.code.symbols import Bare, Symbol
 
 _INTERFACES = ("interface_declaration", "annotation_type_declaration")
@@ -16,6 +17,8 @@ _TYPES = (*_INTERFACES, "class_declaration", "enum_declaration", "record_declara
 _METHODS = ("method_declaration", "constructor_declaration", "compact_constructor_declaration", "annotation_type_element_declaration")
 _FIELDS = ("field_declaration", "constant_declaration")
 _LISTS = ("class_body", "interface_body", "enum_body", "annotation_type_body")
+_STATEMENT = re.compile(r"@(?:\w+\.)*(?:\w*Quer(?:y|ies)|Select|Insert|Update|Delete|S(?:ql|QL)\w*|Formula|Value|P(?:re|ost)Authorize)\s*\(")
+"""Annotations that hold the body of a method or the value of a field."""
 _TEST = re.compile(r"@(?:\w+\.)*(?:(?:Parameterized|Repeated)?Test|(?:Before|After)(?:Each|All|Class))\b")
 
 
@@ -45,8 +48,19 @@ class Java(Reader):
         if not is_public or any(map(_TEST.match, modifiers)):
             return None
         if variable := node.child_by_field_name("declarator"):
-            return Declaration((self.field(variable, "name"),), end_before(variable, "="))
+            return Declaration((self.field(variable, "name"),), end_before(variable, "="), start=self._start(node))
         lists = children_of(node, *_LISTS)
         lists += [rest for body in lists for rest in children_of(body, "enum_body_declarations")]
         end = end_before(node, *_LISTS, "block", "constructor_body")
-        return Declaration((self.field(node, "name"),), end, lists, Bare.DROPPED if "@Override" in modifiers else Bare.QUOTED)
+        return Declaration((self.field(node, "name"),), end, lists, Bare.DROPPED if "@Override" in modifiers else Bare.QUOTED, self._start(node))
+
+    def _start(self, node: Node) -> int:
+        """Return the start of a signature: after the last comment among its modifiers, and the last annotation with code."""
+        first, *rest = node.children
+        start = node.start_byte
+        for part, following in itertools.pairwise([*first.children, *rest] if first.type == "modifiers" else ()):
+            if part.type in COMMENTS or _STATEMENT.match(self.text(part)):
+                start = following.start_byte
+            elif part.start_byte >= first.end_byte:
+                break
+        return start

@@ -24,6 +24,8 @@ _METHODS = ("method_definition", "method_signature", "abstract_method_signature"
 _FIELDS = ("field_definition", "public_field_definition", "property_signature", "index_signature", "enum_assignment", "pair")
 _NAMES = ("property_identifier", "shorthand_property_identifier")
 _EXPORTS = re.compile(r"(?:module\.)?exports(?:\.([^.\[]+))?")
+_WRAPPER_CALL = re.compile(r"(?:React\.)?(?:memo|forwardRef)|observer|fp|fastifyPlugin|Object\.(?:freeze|assign)")
+"""Functions whose result has the interface of their first argument."""
 _DOTTED = re.compile(r"[0-9A-Za-z_$.\x80-\U0010ffff]+")
 _FILE_TAG = re.compile(rb"@(?:file|fileoverview|overview|module|packageDocumentation)\b")
 _TYPE_TAG = re.compile(rb"@(?:typedef|callback)\s++(?:\{(?!import)[^@]{0,2000}?\}\s++)?([A-Za-z$][\w$.]*)")
@@ -92,6 +94,9 @@ class JavaScript(Reader):
                 break
 
     def _locals(self, value: Node, public: str) -> Iterator[tuple[str, str]]:
+        while _WRAPPER_CALL.fullmatch(self.field(value, "function")) and (arguments := value.children[-1].named_children):
+            value = arguments[0]
+        value = value.child_by_field_name("constructor") or value
         if value.type == "identifier":
             yield self.text(value), public
         for part in value.named_children if value.type == "object" and not public else ():

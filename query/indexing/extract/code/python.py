@@ -25,6 +25,9 @@ _INDENTATION = re.compile(rb"\n[ \t\f\r]*+(?:\\\r?\n[ \t\f\r]*+)*+")
 _BRANCHES = ("if_statement", "try_statement", "with_statement")
 _CLAUSES = ("elif_clause", "else_clause", "except_clause", "finally_clause")
 _PLAIN_STRING = re.compile(rb"[rRuU]?['\"]")
+_MAIN = re.compile(rb"if\W{1,4}__name__ ?== ?['\"]__main__")
+_DISABLED_CODE = re.compile(rb"\w?['\"]++\s*+(?:(?:async )?def \w++\(|class \w++[(:]|@\w|(?:if|for|while|with|try)\b[^\n]*:\r?\n|\w++ = |print\()")
+"""A string that comments code out, and only happens to follow an attribute."""
 _TEST_CLASS = re.compile(rb"class (?:Test|[^:]{0,200}Test(?:s|Case)?\b)")
 _TEST_METHOD = re.compile(rb"def test")
 
@@ -62,7 +65,7 @@ class Python(Reader):
         node = node.child_by_field_name("definition") or node
         if node.type in ("function_definition", "class_definition"):
             return self._definition(node, place)
-        if node.type in _BRANCHES:
+        if node.type in _BRANCHES and not _MAIN.match(self.source, node.start_byte):
             parts = [node, *children_of(node, *_CLAUSES)]
             if any(children_of(part, "ERROR") or self.indent(part) != self.indent(node) for part in parts):
                 return None
@@ -76,7 +79,11 @@ class Python(Reader):
         if not _is_public(name):
             return None
         following = place.following
+        if following and following.type == "comment" and self.indent(following) is None:
+            following = following.next_named_sibling
         doc = self._string(following) if following and self.indent(following) == self.indent(node) else None
+        if doc and _DISABLED_CODE.match(self.source, *doc):
+            doc = None
         return Declaration((name,), end_before(node, "="), bare=Bare.DROPPED, doc=doc)
 
     def _definition(self, node: Node, place: Place) -> Declaration | None:
@@ -89,6 +96,8 @@ class Python(Reader):
         if name.startswith("test_") and place.owner == self.root:
             return None
         doc = None if node.has_error and children_of(node, "ERROR") else self._docstring(body)
+        if doc and self.source.find(b" :meta private:", *doc) >= 0:
+            return None
         return Declaration((name,), colons[0].end_byte, [body] if is_class else (), start=node.start_byte, doc=doc)
 
     def _docstring(self, block: Node) -> Range | None:

@@ -14,7 +14,7 @@ from typing import ClassVar
 
 from tree_sitter import Node
 
-from query.indexing.extract.code.comments import hides, is_noise
+from query.indexing.extract.code.comments import before_notes, hides, is_noise
 from query.indexing.extract.code.parser import BoundedParser, trusted_end
 from query.indexing.extract.code.symbols import NESTING_MAX, Bare, Name, Symbol, Unparsable
 from query.search.spans import HEADING_CHARS_MAX, Range
@@ -91,6 +91,10 @@ class Reader(abc.ABC):
         """List the documentation among a list of members that belongs to none of them, such as a module's."""
         return iter(())
 
+    def is_hidden(self, nodes: list[Node]) -> bool:
+        """Return whether a list of members declares itself private."""
+        return False
+
     def is_quotable(self, attribute: Node) -> bool:
         """Return whether an attribute holds no code, so that a span can reach across it."""
         return False
@@ -131,6 +135,8 @@ class Reader(abc.ABC):
 
     def _members(self, block: Node, owner: Node, scope: Name, depth: int) -> Iterator[Symbol]:
         nodes = block.named_children
+        if self.is_hidden(nodes):
+            return
         overview = {doc: name for name, doc in self.overview(nodes, owner)}
         yield from (Symbol((*scope, *name), None, doc) for doc, name in overview.items())
         for node, lead, following in self._candidates(nodes, depth):
@@ -179,7 +185,7 @@ class Reader(abc.ABC):
                 if is_block:
                     return doc or (start, end)
                 doc = (start, doc[1] if doc else end)
-            elif doc:
+            elif doc and not (part.type in self.ATTRIBUTES and self.is_quotable(part)):
                 break
             edge = start
         return doc
@@ -201,7 +207,7 @@ class Reader(abc.ABC):
         between = [part for part in lead if doc and part.start_byte >= doc[1]]
         if between and start == node.start_byte and all(not part.has_error and self.is_quotable(part) for part in between):
             start = between[0].start_byte
-        return start, end
+        return before_notes(self.source, (start, end))
 
 
 def end_before(node: Node, *types: str) -> int:

@@ -19,7 +19,7 @@ _ITEMS = {
     **dict.fromkeys(("mod_item", "use_declaration"), Bare.DROPPED),
 }
 _LISTS = ("declaration_list", "field_declaration_list", "enum_variant_list")
-_HIDING = re.compile(r"#\[\s*(?:(?:\w+::)*(?:test|bench|rstest)\b|cfg\((?:all\()?test\b|doc\(hidden)")
+_HIDING = re.compile(r"#!?\[\s*(?:(?:\w+::)*(?:test|bench|rstest)\b|cfg\((?:all\()?test\b|doc\(hidden)")
 _PLAIN_ATTRIBUTE = re.compile(rb'#\[(?:[\w\s(),=:.-]|"(?:[^"\\|]|\\.)*+"|\'\w\')*+\]', re.DOTALL)
 
 
@@ -47,6 +47,10 @@ class Rust(Reader):
                 joined = runs and not self.source[runs[-1][1] : node.start_byte].strip()
                 runs.append((runs.pop()[0] if joined else node.start_byte, node.end_byte))
         return (((), run) for run in runs if not begins_with_licence(self.source, run))
+
+    def is_hidden(self, nodes: list[Node]) -> bool:
+        """Recognise a module with ``#![cfg(test)]`` or ``#![doc(hidden)]``."""
+        return any(node.type == "inner_attribute_item" and _HIDING.match(self.text(node)) for node in nodes)
 
     def is_quotable(self, attribute: Node) -> bool:
         """Accept attributes made of names and literals, such as ``#[derive(Debug)]``."""

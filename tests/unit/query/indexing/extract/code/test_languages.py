@@ -106,10 +106,37 @@ def test_statements_and_macro_calls_are_no_declarations(head):
     assert c_names.declared(parser.BoundedParser(), head, "") is None
 
 
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [
+        ("a.h", "// int old(void) { return SECRET; }\nint SHOWN_a(void);"),
+        ("a.h", "/*\nint old(void)\n{\n    return SECRET;\n}\n*/\nint SHOWN_a(void);"),
+        ("a.h", "// TODO(bob): SECRET\nint SHOWN_a(void);\n\n// SHOWN, as in:\n//   if (b()) {\n//   }\nint b(void);"),
+        ("a.h", "// Example:\n// if (SHOWN()) {\n// }\nint b(void);"),
+        ("a.go", "package a\n\n// Old boils.\n// func Old() {\n// \tSECRET()\n// }\nfunc SHOWN() {}\n"),
+        ("a.py", 'a = 1\n"""\ndef old():\n    return SECRET\n"""\nb = 2  # SECRET\n"""SHOWN"""\n'),
+        ("a.py", 'def a():\n    """SECRET\n\n    :meta private:\n    """\nif __name__ == "__main__":\n    def SECRET(): ...\n'),
+        ("a.py", 'def SHOWN(\n    a,  # FIXME SECRET\n):\n    """SHOWN"""\n'),
+        ("a.rs", "#![cfg(test)]\npub fn SECRET() {}"),
+        ("a.rs", "pub mod a {\n//! SECRET\n#![doc(hidden)]\npub fn SECRET() {}\n}"),
+        ("a.rs", '/// SHOWN\n#[cfg_attr(a, doc = "b")]\n/// SHOWN\npub fn a() {}'),
+        ("a.js", "export class SHOWN {\n/** @protected */\nSECRET() {}\n/** Boils. @internal */\nSECRET() {}\n}"),
+        ("a.js", "/** SHOWN */\nfunction A() {}\nfunction SECRET() {}\nexport default React.memo(A, SECRET)"),
+        ("a.js", "class A { SHOWN() {} }\nfunction SECRET() {}\nmodule.exports = new A(SECRET)"),
+        ("a.js", "function SECRET() {}\nexport default createStore(SECRET)"),
+        ("a.ts", "export function SHOWN(a: {\n/** SECRET\n * @internal */\nSECRET: 1\n}) {}"),
+        ("A.java", 'public interface A {\n/** SHOWN */\n@Query("select SECRET")\nint SHOWN();\n@A\n// SECRET\n@Get("/SHOWN") int b();\n@A\n// SECRET\nint c();\n}'),
+    ],
+)
+def test_disabled_code_and_notes_are_told_from_documentation(path, text):
+    found = " ".join(quote for _, quote in quotes(path, text))
+    assert (found.count("SECRET"), found.count("SHOWN")) == (0, text.count("SHOWN"))
+
+
 def test_files_are_recognised_by_name():
     assert [language_of(path) for path in ("a/B.PY", "a.d.mts", "go", "a.rs/b")] == ["python", "dts", None, None]
-    assert all(map(is_test_code, ("a/test_b.py", "a_test.go", "a.spec.tsx", "a/src/test/B.java")))
-    assert not any(map(is_test_code, ("django/test/client.py", "latest.go", "testdata/README.md")))
+    assert all(map(is_test_code, ("a/test_b.py", "a_test.go", "a.spec.tsx", "a/src/test/B.java", "conftest.py", "tests/a/tests.py")))
+    assert not any(map(is_test_code, ("django/test/client.py", "jinja2/tests.py", "latest.go", "testdata/README.md")))
 
 
 def test_the_table_of_languages_loads_no_parser():
