@@ -123,7 +123,7 @@ class _Run:
             spans, sha, number = found.spans[:room], self._shas[path], self._numbers[path]
             room -= len(spans)
             over_limit = found.over_limit + len(found.spans) - len(spans)
-            self._read[path] = Outcome(sha, found.reason, number, len(spans), found.secret_lines, over_limit)
+            self._read[path] = Outcome(sha, found.reason, number, len(spans), found.secret_lines, over_limit, found.cause)
             if spans:
                 yield IndexedFile(path, sha, blob, spans, found.encoding, number)
             if progress:

@@ -49,6 +49,7 @@ class Screened(NamedTuple):
         spans: Quotable parts, as positions in the UTF-8 form of the file.
         secret_lines: First line of each span that was dropped for a secret.
         over_limit: Number of spans that were dropped for a limit.
+        cause: Line and kind of the syntax error in a manifest.
     """
 
     reason: str
@@ -56,6 +57,7 @@ class Screened(NamedTuple):
     spans: Sequence[Span] = ()
     secret_lines: Sequence[int] = ()
     over_limit: int = 0
+    cause: str = ""
 
 
 class Outcome(NamedTuple):
@@ -67,6 +69,7 @@ class Outcome(NamedTuple):
     spans: int = 0
     secret_lines: Sequence[int] = ()
     over_limit: int = 0
+    cause: str = ""
 
 
 class Ledger(NamedTuple):

@@ -6,13 +6,17 @@ import bisect
 
 from query.indexing.encoding import decode_untrusted
 from query.indexing.extract.formats import allows_long_lines, extract_untrusted
+from query.indexing.extract.manifests.facts import Malformed
+from query.indexing.extract.sections import line_end
 from query.indexing.ledger import Screened
-from query.indexing.secret_scan import has_secret, secret_ranges
+from query.indexing.secret_scan import has_key_block, has_secret, secret_ranges
 from query.search.spans import FILE_SPANS_MAX, LineTable, Span, merged
 
 LINE_BYTES_MAX = 4_096
 """Bytes of a line of source code; a file with a longer one counts as generated and is not indexed."""
 BINARY_PROBE_BYTES = 8_192
+CONTEXT_BYTES = 80
+"""Bytes before a span whose lines are scanned with it, because they may name a secret that it contains."""
 
 
 def screen_untrusted(path: str, blob: bytes) -> Screened:
@@ -27,7 +31,11 @@ def screen_untrusted(path: str, blob: bytes) -> Screened:
         return Screened("encoding")
     if not allows_long_lines(path) and max(map(len, data.splitlines()), default=0) > LINE_BYTES_MAX:
         return Screened("long_line")
-    spans = extract_untrusted(path, data, text)
+    try:
+        spans = extract_untrusted(path, data, text)
+    except Malformed as error:
+        cause, at = error.args
+        return Screened("unparsable", cause=f"line {len(data[: at + 1].splitlines()) or 1}: {cause}")
     if not spans:
         return Screened("unparsable" if spans is None else "no_text")
     clean, secret = _split(data, spans)
@@ -39,6 +47,8 @@ def screen_untrusted(path: str, blob: bytes) -> Screened:
 def _split(data: bytes, spans: list[Span]) -> tuple[list[Span], list[Span]]:
     """Split spans into those without a secret and those with one in their text or headings."""
     text = data.decode()
+    if not has_key_block(text) and not has_secret(_around(data, spans)):
+        text = ""  # Most of a source file is bodies, which need no scan.
     ends, starts, at, position = [], [], 0, 0
     for low, high in merged(secret_ranges(text)):
         starts.append(position + len(text[at:low].encode()))
@@ -53,3 +63,9 @@ def _split(data: bytes, spans: list[Span]) -> tuple[list[Span], list[Span]]:
         touches = following < len(starts) and starts[following] < span.end
         (secret if touches or unsafe.intersection((*span.trail, span.heading)) else clean).append(span)
     return clean, secret
+
+
+def _around(data: bytes, spans: list[Span]) -> str:
+    """Return the whole lines of all spans and of their context."""
+    lines = merged((data.rfind(b"\n", 0, max(0, span.start - CONTEXT_BYTES)) + 1, line_end(data, span.end)) for span in spans)
+    return b"".join(data[start:end] for start, end in lines).decode()

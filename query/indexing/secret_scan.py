@@ -81,7 +81,7 @@ KEY_BLOCK_CHARS_MAX = 20_000
 _IN_ADDRESS = r"(?i)[a-z][a-z0-9+.-]{1,20}://[^\s/:@'\"<>{}$]{0,100}:([^\s/'\"`]{3,200})@"
 _AUTHORIZATION = r"(?i)\b(?:bearer|basic|token)\s+([A-Za-z0-9+/_.~-]{20,500}={0,2})"
 _NAMED = (
-    r"(?i)(?:passw(?:or)?d|passwd|pwd|passphrase|secret|token|api[_-]?key|apikey|access[_-]?key|private[_-]?key|auth[_-]?key"
+    r"(?i)(?=[acepst])(?:passw(?:or)?d|pwd|passphrase|secret|token|api[_-]?key|apikey|access[_-]?key|private[_-]?key|auth[_-]?key"
     r"|signing[_-]?key|encryption[_-]?key|client[_-]?secret|credentials?)[\w-]{0,40}[\"'`]?\s{0,4}(?::=|=>|[:=])\s{0,4}"
     r"(?:\(\s{0,4})?[brfu]{0,2}([\"'`]?)([^\s\"'`]{8,500})\1"
 )
@@ -104,7 +104,7 @@ _LITERAL = (
 )
 """Places where any quoted value counts as a secret if it is a single word."""
 _ASSIGNED = (
-    r"(?i)(?:passw(?:or)?d|passphrase|secret|token|[_-](?:key|pass|pwd?|auth)|(?:api|access|secret|private) ?key)(?:\[\])?[\"'`*]{0,3}"
+    r"(?i)(?=[apst_-])(?:passw(?:or)?d|passphrase|secret|token|[_-](?:key|pass|pwd?|auth)|(?:api|access|secret|private) ?key)(?:\[\])?[\"'`*]{0,3}"
     r"(?:(?:\??:[ \t]{0,4}[\w&'\[\]|. ]{1,32}?| string)?[ \t]{0,40}[:?+]{0,2}=|[ \t]{0,40}[:|>\uff1a]\*{0,2}| is:?|[ \t](?=[ \t]{0,40}\"))"
     r"[ \t]{0,40}(?:b?[\"'`])?([!#-&(-;=?-_a-~]{6,200})"
 )
@@ -145,6 +145,7 @@ _RULES: tuple[tuple[str, list[bytes], Callable[[re.Match[str]], object]], ...] =
 )
 """Each expression, words of which every match has one in its first line, and the test of its value. An expression is
 compiled when it is first needed, and runs only on lines with such a word."""
+_WORDS = {word for _, words, _ in _RULES for word in words}
 _REACH = 80
 """Characters after such a line in which a value may begin."""
 _TOKEN_BYTES = bytes(ord("x" if chr(code).isalnum() or chr(code) in "_-./+=%&$:?" else " ") for code in range(256))
@@ -164,9 +165,10 @@ def secret_ranges(text: str) -> list[Range]:
     folded = text.encode("ascii", errors="replace").lower()
     found = list(_key_blocks(text))
     for run in re.finditer(rb"xxxxxxxxxxxxxxxx*", folded.translate(_TOKEN_BYTES)):
-        found.extend(match.span() for match in _compiled(_KNOWN).finditer(text, *run.span()))
-    for expression, words, is_secret in _RULES:
-        for start, end in merged(line for word in words if word in folded for line in _lines_with(folded, word)):
+        found += map(re.Match.span, _compiled(_KNOWN).finditer(text, *run.span()))
+    lines = {word: list(_lines_with(folded, word)) for word in _WORDS if word in folded}
+    for expression, words, is_secret in _RULES if lines else ():
+        for start, end in merged(line for word in words for line in lines.get(word, ())):
             found.extend(match.span() for match in _compiled(expression).finditer(text, start, end) if is_secret(match))
     return found
 
@@ -196,8 +198,13 @@ def _key_blocks(text: str) -> Iterator[Range]:
         yield match.start(), at
 
 
+def has_key_block(text: str) -> bool:
+    """Return whether a private key starts in a text; it is the only secret that reaches far beyond its first line."""
+    return _KEY_BLOCK.search(text) is not None
+
+
 def has_secret(text: str) -> bool:
-    """Return whether a short text, such as a heading or path, seems to contain a secret."""
+    """Return whether a text seems to contain a secret."""
     return bool(secret_ranges(text))
 
 

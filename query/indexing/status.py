@@ -44,7 +44,10 @@ def index_status(index_dir: Path, project: str, *, with_files: bool) -> dict[str
 
 def _left_out(ledger: Ledger) -> list[dict[str, Any]]:
     """List whole files, and then the quotes that are missing from indexed files."""
-    rows: list[dict[str, Any]] = [{"path": _printable(path), "reason": reason} for path, reason in sorted(ledger.left_out().items())]
+    rows: list[dict[str, Any]] = []
+    for path, reason in sorted(ledger.left_out().items()):
+        cause = ledger.read[path].cause if path in ledger.read else ""
+        rows.append({"path": _printable(path), "reason": reason} | ({"cause": cause} if cause else {}))
     for path, outcome in sorted(ledger.read.items()):
         if outcome.secret_lines:
             rows.append({"path": path, "reason": "secret", "spans": len(outcome.secret_lines), "lines": outcome.secret_lines})

@@ -7,6 +7,7 @@ from functools import partial
 from hypothesis import strategies as st
 
 from query.indexing.extract import formats
+from query.indexing.extract.manifests.facts import Malformed
 from query.search.spans import SPAN_BYTES_MAX
 from tests.fuzz.doors import Door
 from tests.unit.query.indexing.extract.samples import SAMPLES
@@ -17,8 +18,12 @@ def take_file(paths: tuple[str, ...], data: bytes) -> None:
     text = data.decode(errors="replace")
     data = text.encode()
     for path in paths:
+        try:
+            spans = formats.extract_untrusted(path, data, text)
+        except Malformed:
+            continue
         at = 0
-        for span in formats.extract_untrusted(path, data, text) or []:
+        for span in spans or []:
             assert at <= span.start < span.end <= min(len(data), span.start + SPAN_BYTES_MAX)
             data[span.start : span.end].decode()
             assert "\n" not in span.heading + "".join(span.trail)

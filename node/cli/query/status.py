@@ -85,6 +85,7 @@ def _show_left_out(console: Console, row: dict[str, Any], files_max: int | None)
             files = [one for one in row.get("left_out", ()) if one["reason"] == reason and ("spans" in one) == (noun == "quote")]
             for one in files[:files_max]:
                 lines = ",".join(map(str, one.get("lines", ())))
-                console.line(f"    {shown(one['path'])}{':' if lines else ''}{lines}")
+                cause = f", {shown(one['cause'])}" if "cause" in one else ""
+                console.line(f"    {shown(one['path'])}{':' if lines else ''}{lines}{cause}")
             if files_max and len(files) > files_max:
                 console.line(f"    and {len(files) - files_max} more (--all)")

@@ -69,7 +69,10 @@ def extract_untrusted(path: str, data: bytes, text: str) -> list[Span] | None:
         text: The same content, decoded.
 
     Returns:
-        The spans, which may be more than FILE_SPANS_MAX; None if the file cannot be parsed.
+        The spans, which may be more than FILE_SPANS_MAX; None if source code cannot be parsed.
+
+    Raises:
+        Malformed: A manifest has a syntax error.
     """
     name = format_of(path)
     if name is None:
@@ -110,7 +113,7 @@ def _text(path: str, data: bytes) -> list[Span]:
     return _document(markup, data) if markup else plain_text.extract_untrusted(data)
 
 
-def _manifest(name: str, data: bytes) -> list[Span] | None:
+def _manifest(name: str, data: bytes) -> list[Span]:
     from query.indexing.extract.manifests import ci_jobs, packages, targets
 
     if name in _TASKS.values():

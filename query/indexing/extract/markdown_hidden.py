@@ -27,10 +27,14 @@ _OPENING = re.compile(
     rb"(?P<fence>`{3,}+(?![^`\n]*+`)|~{3,}+)"
     rb"|(?P<definition>\[(?!\^)[^\]\n]{1,999}+\]:\s++\S++(?:\s++(?:\"[^\"]{0,999}+\"|'[^']{0,999}+'|\([^()]{0,999}+\)))?(?=[ \t]*+\n))"
     rb"|(?P<remark>\[[^\]\n]{0,999}+\]:[ \t]*+(?:#|<>)(?![\w-])))"
+    rb"|\n(?P<obsidian>%%(?=[ \t]*+\n))|%(?P<aside>(?<=[ \t]%)%[^%\n]{1,999}+%%)"
     rb"|\n(?P<line>%|\([^()\n]{1,200}+\)=[ \t]*+\n|\[\[?_?(?:TOC|toc)_?\]\]?[ \t]*+\n)"
     rb"|\n(?P<module>(?:import|export)[ \t{])"
     rb"|<(?P<html>!--)|<(?P<script>(?i:script|style)(?=[\s>]))"
-    rb"|\{(?P<jsx>(?:\{-?)?\s{0,40}+/\*)|\{(?P<liquid>%-? ?comment\b)|\{(?P<jinja>#-?\s)"
+    rb"|\{(?P<jsx>(?:\{-?)?\s{0,40}+/\*)|\{(?P<liquid>%-? ?comment\b)|\{(?P<jinja>#-?\s)|\{(?P<kramdown>::comment\})"
+    rb"|\{(?P<jsx_line>(?:\s{0,40}+//[^\n]{0,400}+){1,40}+\s{1,40}+\})"
+    rb"|<(?P<element>div|span|p|section|details|table|tr|ul|li|a)(?:\s++[\w-]++(?:=\"[^\"<>]*+\"|='[^'<>]*+')?){0,20}?"
+    rb"\s++(?:hidden(?=[\s>]|=[\"'])|style=[^<>=]{0,200}?display: ?[\"']?none)[^<>]*+(?<!/)>"
 )
 _CLOSING = {
     "html": re.compile(rb"-->"),
@@ -38,11 +42,14 @@ _CLOSING = {
     "jsx": re.compile(rb"\*/\s*+-?\}\}?"),
     "liquid": re.compile(rb"\{%-? ?endcomment ?-?%\}"),
     "jinja": re.compile(rb"#\}"),
+    "kramdown": re.compile(rb"\{:/(?:comment)?\}"),
+    "obsidian": re.compile(rb"%%"),
     "remark": re.compile(rb"(?=\n[ \t]*+\n)"),
     "module": re.compile(rb"(?=\n[ \t]*+\n(?![\s})\]]))"),
 }
 _BEFORE_SCRIPT = re.compile(rb"[\n>] {0,3}\Z")
 """Text before a ``<script>`` that runs; any other is named in a sentence, or stands in an indented example."""
+_COMMENT = re.compile(rb"<!--|\]:[ \t]*+(?:#|<>)")
 _IMPORT = re.compile(rb"import\s[^'\"`]{0,400}?\bfrom ['\"]")
 _DIRECTIVE = re.compile(rb"[ \t]*+(?:\{(?!code|r\b|python)([a-z-]++)\}|mdx-code-block)")
 _HIDDEN_DIRECTIVES = (b"toctree", b"contents", b"comment", b"todo", b"raw", b"include")
@@ -96,7 +103,7 @@ class _Lexer:
     def __init__(self, view: bytes, layout: Layout, *, is_mdx: bool) -> None:
         self._view, self._layout, self._is_mdx = view, layout, is_mdx
         self._padded = b"\n" + view + b"\n"
-        self._fence_end = 0
+        self._fence_end, self._is_in_doubt = 0, False
         self._hidden_until: dict[str | None, int] = {}
         self._unclosed: set[str] = set()
 
@@ -124,9 +131,13 @@ class _Lexer:
             return None
         if kind in self._unclosed or is_inline_code(self._padded, start + 1):
             return None
+        if kind in ("aside", "jsx_line"):
+            return start, found.end() - 1
+        if kind == "element":
+            return start, _element_end(view, start, found[kind])
         if closing := _CLOSING[kind].search(view, found.end() - 1):
             return start, closing.end()
-        if kind in ("script", "jinja", "liquid") or (kind == "jsx" and not self._is_mdx):
+        if kind in ("script", "jinja", "liquid", "obsidian") or (kind == "jsx" and not self._is_mdx):
             self._unclosed.add(kind)
             return None
         return start, len(view)
@@ -141,24 +152,40 @@ class _Lexer:
         start = found.start()
         if start < max([self._fence_end, *self._hidden_until.values()]):
             return found.end()
-        end, is_closed = _fence_end(self._view, start, found["margin"], found["fence"])
+        end, is_certain = _fence_end(self._view, start, found["margin"], found["fence"])
+        # After one doubtful block, a renderer may take each closing fence for an opening one.
+        self._is_in_doubt |= not is_certain
+        if self._is_in_doubt and _COMMENT.search(self._view, start, end):
+            is_certain = False
         self._fence_end = self._layout.fences[start] = end
         if directive := _DIRECTIVE.match(self._padded, found.end()):
             if directive[1] in _HIDDEN_DIRECTIVES:
                 self._layout.hidden.append((start, end))
             self._layout.hidden += (comment.span() for comment in _RST_COMMENT.finditer(self._view, start, end))
-        return end if is_closed and not directive else found.end()
+        return end if is_certain and not directive else found.end()
+
+
+def _element_end(view: bytes, start: int, name: bytes) -> int:
+    """Return the end of an HTML element, which may contain others of its name."""
+    depth = 0
+    for tag in re.compile(rb"<%s[\s>]|(</%s>)" % (name, name)).finditer(view, start):
+        depth += -1 if tag[1] else 1
+        if not depth:
+            return tag.end()
+    return len(view)
 
 
 def _fence_end(view: bytes, start: int, margin: bytes, fence: bytes) -> tuple[int, bool]:
-    """Return the end of a code block, and whether a fence closes it rather than the end of its list item, quote or file."""
-    at = line_end(view, start)
+    """Return the end of a code block, and whether all renderers agree: a fence closes it, and no line is indented too little."""
+    at, is_aligned = line_end(view, start), True
     column, is_quoted = len(margin.expandtabs()), b">" in margin
     while at < len(view):
         line = view[at : line_end(view, at)]
         words = line.strip(b" \t\n>" if is_quoted else None)
+        if words and column > 1 and (b">" not in line if is_quoted else indent_of(line) < column):
+            is_aligned = False
         if words.startswith(fence) and not words.strip(fence[:1]) and indent_of(line) < column + 4:
-            return at + len(line), True
+            return at + len(line), is_aligned
         if (is_quoted and not line.lstrip().startswith(b">")) or (not is_quoted and column > 1 and _leaves_item(line, column)):
             break
         at += len(line)

@@ -16,7 +16,7 @@ _OVERLINED = re.compile(rb"(" + _PUNCTUATION + rb")\1{2,}+[ \t]*+\n[ \t]*+(\S.*+
 _UNDERLINED = re.compile(rb"(\S.*+)\n((" + _PUNCTUATION + rb")\3*+)[ \t]*+$", re.MULTILINE)
 _HIDDEN = re.compile(
     rb"\n([ \t]*+(?:(?:[-*+]|[\d#]{1,3}\.) ++){0,3})\.\.(?=\s)[ \t]*+(?:"
-    rb"(?:toctree|contents|index|meta|raw|todo|comment|testsetup|testcleanup)::"
+    rb"(?i:toctree|contents|index|meta|raw|todo|comment|testsetup|testcleanup)::"
     rb"|image::\s++\S{0,200}(?:shields\.io|badge)"
     rb"|(?![\w:.+-]{1,80} ?::\s|_[^\n]{1,200}:\s|\[[\w#*.-]{1,80}\]\s))"
 )

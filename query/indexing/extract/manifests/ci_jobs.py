@@ -23,7 +23,7 @@ _EXPRESSION = re.compile(r" ?\(\$\{\{[^{}]*+\}\}\)| ?\$\{\{[^{}]*+\}\}")
 _BLANK = re.compile(rb"\s{1,200}+")
 
 
-def extract_untrusted(format_name: str, data: bytes) -> list[Span] | None:
+def extract_untrusted(format_name: str, data: bytes) -> list[Span]:
     """Extract the names of the jobs of a CI file.
 
     Args:
@@ -31,12 +31,13 @@ def extract_untrusted(format_name: str, data: bytes) -> list[Span] | None:
         data: Content of the file, at most 1 MiB, UTF-8.
 
     Returns:
-        Spans of kind ``fact`` in the file's order; None if the file is malformed.
+        Spans of kind ``fact`` in the file's order.
+
+    Raises:
+        Malformed: The file has a syntax error.
     """
     view = view_of(data)
     members = members_of("yaml", view)
-    if members is None:
-        return None
     service, as_key, as_value = _SERVICES[format_name]
     jobs: dict[str, Member] = {}
     for member in (member for member in members if len(member.path) <= FACT_DEPTH_MAX):

@@ -32,6 +32,10 @@ _PURPOSES = {
 }
 
 
+class Malformed(ValueError):
+    """A manifest whose keys cannot be told from its values; the arguments are the cause and its byte position."""
+
+
 def fact(view: bytes, heading: str, trail: tuple[str, ...], start: int, end: int) -> list[Span]:
     """Make the span of a fact; several if it is very long."""
     return [Span("fact", heading_text(heading), trail, *piece) for piece in cut(view, start, end)]

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
+from query.indexing.extract.manifests.facts import Malformed
 from query.indexing.extract.sections import indented_end, line_end
 
 DEPTH_MAX = 32
@@ -63,17 +64,10 @@ _SYNTAXES = {
 }
 
 
-class _Malformed(Exception):
-    """The scanner cannot tell keys from values any more."""
-
-
-def members_of(language: str, view: bytes) -> list[Member] | None:
-    """List the members of a ``toml``, ``json`` or ``yaml`` file in order; None if it is malformed."""
+def members_of(language: str, view: bytes) -> list[Member]:
+    """List the members of a ``toml``, ``json`` or ``yaml`` file in order, or raise Malformed."""
     scanner = _Scanner(view, language)
-    try:
-        {"toml": scanner.toml, "json": scanner.json, "yaml": scanner.yaml}[language]()
-    except _Malformed:
-        return None
+    {"toml": scanner.toml, "json": scanner.json, "yaml": scanner.yaml}[language]()
     return scanner.members
 
 
@@ -85,7 +79,7 @@ class _Scanner:
 
     def json(self) -> None:
         if self._peek() != b"{":
-            raise _Malformed
+            raise self._malformed("not a JSON object")
         self._collection((), 0)
 
     def toml(self) -> None:
@@ -122,20 +116,27 @@ class _Scanner:
             if scalar:
                 self._at = indented_end(view, self._at, max(parents[-1][0], margin.rfind(b"-"), 0))
 
+    def _malformed(self, cause: str) -> Malformed:
+        if self._at == len(self._view):
+            cause = "the file ends too early" if self._view.strip() else "the file is empty"
+        elif self._view.startswith((b"<<<<<<<", b"======="), self._at):
+            cause = "a merge conflict"
+        return Malformed(cause, self._at)
+
     def _peek(self) -> bytes:
         self._take(self._syntax.space)
         return self._view[self._at : self._at + 1]
 
     def _take(self, pattern: re.Pattern[bytes]) -> re.Match[bytes]:
         if not (found := pattern.match(self._view, self._at)):
-            raise _Malformed
+            raise self._malformed("a value was expected" if pattern is self._syntax.scalar else "a key was expected")
         self._at = found.end()
         return found
 
     def _path(self, parent: tuple[str, ...], key: bytes) -> tuple[str, ...]:
         path = (*parent, *(name.decode().strip("\"'")[:200] for name in self._syntax.name.findall(key)))
         if len(path) > DEPTH_MAX:
-            raise _Malformed
+            raise self._malformed("nested too deeply")
         return path
 
     def _pair(self, parent: tuple[str, ...], depth: int) -> None:
@@ -148,7 +149,7 @@ class _Scanner:
         between = self._view[key_end : self._at].strip()
         if between.startswith(b",") or first == b"}":
             if not self._is_yaml or start == key_end:
-                raise _Malformed
+                raise self._malformed("a value was expected")
             self.members.append(Member(path, start, key_end, None))
         elif first in (b"{", b"["):
             self.members.append(Member(path, start, key_end, None))
@@ -159,7 +160,7 @@ class _Scanner:
 
     def _collection(self, path: tuple[str, ...], depth: int) -> None:
         if depth >= DEPTH_MAX:
-            raise _Malformed
+            raise self._malformed("nested too deeply")
         closing = b"}" if self._view.startswith(b"{", self._at) else b"]"
         self._at += 1
         while self._peek() != closing:

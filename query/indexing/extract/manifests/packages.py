@@ -63,7 +63,7 @@ _OPENING = re.compile(rb"\s*+[\[{]\s*+")
 _CLOSING = re.compile(rb"[\s,]*+[\]}]")
 
 
-def extract_untrusted(format_name: str, data: bytes) -> list[Span] | None:
+def extract_untrusted(format_name: str, data: bytes) -> list[Span]:
     """Extract the facts of a package manifest.
 
     Args:
@@ -71,16 +71,16 @@ def extract_untrusted(format_name: str, data: bytes) -> list[Span] | None:
         data: Content of the file, at most 1 MiB, UTF-8.
 
     Returns:
-        Spans of kind ``fact`` that hold listed keys and their values, and nothing else of their lines; None if the file
-        is malformed.
+        Spans of kind ``fact`` that hold listed keys and their values, and nothing else of their lines.
+
+    Raises:
+        Malformed: The file has a syntax error.
     """
     view = view_of(data)
     if format_name == "gomod":
         lines = {found[found.lastindex or 0]: found.span() for found in _GO_LINE.finditer(view)}
         return [span for word, line in sorted(lines.items(), key=lambda item: item[1]) for span in fact(view, _GO_HEADINGS[word], (), *line)]
     members = members_of("json" if format_name == "npm" else "toml", view)
-    if members is None:
-        return None
     spans: list[Span] = []
     for path, first, last in _runs(format_name, view, members):
         start, end = members[first].start, members[last].end

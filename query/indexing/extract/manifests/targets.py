@@ -27,6 +27,8 @@ _ATTRIBUTE = re.compile(rb"\.PHONY[ \t]*+:[^;=]*+|\[(?:(?:doc|group|confirm)[(:]
 _PRIVATE = re.compile(rb"\[(?:[^\n]{0,200}, ?)?private[,\]]")
 _DISABLED = re.compile(rb"#++(?:!| ?\t| *+[@$]| *+(?:export )?[\w.-]++[ \t]*+[:?+!]{0,2}=)")
 """Recipe line or assignment that is commented out."""
+_DISABLED_RULE = re.compile(rb"#++ ?(?!usage|example)[a-z][\w.-]*+:")
+_INDENTED = re.compile(rb"#++ {3}")
 
 
 def extract_untrusted(format_name: str, data: bytes) -> list[Span]:
@@ -71,9 +73,18 @@ def _make_lines(view: bytes) -> Iterator[re.Match[bytes]]:
 
 def _described_from(above: list[re.Match[bytes]], start: int) -> int:
     """Return the start of the comment above a target, or the target's own start if it has none."""
-    for line in reversed(above) if len(above) <= COMMENT_LINES_MAX else ():
+    for line in reversed(_after_disabled_recipes(above)) if len(above) <= COMMENT_LINES_MAX else ():
         if _DISABLED.match(line[0]) or not (line[0].startswith(b"#") or _ATTRIBUTE.fullmatch(line[0])):
             break
         if line[0].strip(b"#-=* \t\n") and (b"#" in line[0] or not line[0].startswith(b".PHONY")):
             start = line.start()
     return start
+
+
+def _after_disabled_recipes(comment: list[re.Match[bytes]]) -> list[re.Match[bytes]]:
+    """Skip the indented lines at the start of a comment, and those below a rule that is commented out."""
+    first = 0
+    for at, line in enumerate(comment):
+        if _INDENTED.match(line[0]) and (at == first or _DISABLED_RULE.match(comment[at - 1][0])):
+            first = at + 1
+    return comment[first:]

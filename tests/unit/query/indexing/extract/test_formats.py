@@ -1,8 +1,10 @@
 import time
+from contextlib import suppress
 
 import pytest
 
 from query.indexing.extract.formats import allows_long_lines, extract_untrusted, format_of
+from query.indexing.extract.manifests.facts import Malformed
 from query.search.spans import FILE_SPANS_MAX, SPAN_BYTES_GOAL, SPAN_BYTES_MAX
 from tests.unit.query.indexing.extract.samples import SAMPLES, quotes
 
@@ -81,6 +83,7 @@ def test_attack_30_extraction_stops_at_the_limit_of_spans():
 
 FLOODS = {
     "a.mdx": ["#\n", "# a\n", "> ", "- ", "[", "![", "`", "```\n", "aa<!---->", "`<!--` ", "{# ", "<h1>", "\n", " ", "\x1b", "[a]: b\n", "import a\n", "aa:\n\n"],
+    "a.md": ["<p hidden>", "<p a ", " %%a", "%%\n", "{::comment}", "{//"],
     "a.rst": ["a\n=\n", "..\n", ".. _a: b\n", "a::\n\n", "|a", " ", ".. class:: a\n b\n", "="],
     "a.adoc": ["= a\n", "----\n", "[comment]\n", ":a: \\\n", "[", "```a\n"],
     "README": ["AAA\n\n", "1.1\n", "a ", "\x0c", "ก "],
@@ -98,7 +101,22 @@ def test_attack_30_floods_take_linear_time(path, unit):
     def cpu_s(size):
         text = unit * (size // len(unit.encode()))
         began = time.process_time()
-        assert all(span.end - span.start <= SPAN_BYTES_MAX for span in extract_untrusted(path, text.encode(), text) or [])
+        with suppress(Malformed):
+            assert all(span.end - span.start <= SPAN_BYTES_MAX for span in extract_untrusted(path, text.encode(), text) or [])
         return time.process_time() - began
 
     assert cpu_s(1 << 20) < 1 + 5 * 32 * cpu_s(1 << 15)
+
+
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [
+        ("a.rst", ".. TODO:: CANARY\n\nBoils.\n"),
+        ("a.mdx", "{\n  // CANARY\n}\n\nBoils.\n"),
+        ("Makefile", "# old: a\n#     scp a CANARY\n# Boils.\nnew:\n"),
+        ("justfile", "old:\n    a\n#    scp a CANARY\n# Usage:\n#    Boils.\nnew:\n"),
+    ],
+)
+def test_notes_and_disabled_recipes_are_not_quoted(path, text):
+    assert "CANARY" not in repr(quotes(path, text))
+    assert "Boils" in repr(quotes(path, text))

@@ -21,6 +21,11 @@ def test_comments_that_readers_see_are_quoted():
         "+++\nowner = 'CANARY'\n+++\nwords",
         "words\n\n[comment]: <> (CANARY (nested))",
         "```{eval-rst}\n.. CANARY\n```",
+        "1. ```\n2. words\n   more <!-- CANARY -->\n```",
+        "<div hidden>\n<div>a</div>\n\nCANARY\n</div>",
+        'a <span class="b" style="color: red; display: none">CANARY</span>',
+        "{::comment}\nCANARY\n{:/comment}",
+        "a %%CANARY%% b\n\n%%\nCANARY\n%%",
     ],
 )
 def test_odd_markdown_reveals_no_comment(text):
@@ -30,3 +35,8 @@ def test_odd_markdown_reveals_no_comment(text):
 def test_q5_an_mdx_page_is_quoted_without_its_code():
     page = "---\ntitle: Links\n---\nimport Tabs from '@theme/Tabs';\n\n# Batching\n\nSwitch batching off with `httpLink`.\n\n<Tabs />\n"
     assert quotes("links.mdx", page) == [("Links > Batching", "# Batching\n\nSwitch batching off with `httpLink`.")]
+
+
+def test_text_that_only_resembles_a_comment_is_quoted():
+    text = 'Write `%%` or 100%% and 5%%. <span class="a hidden b" aria-hidden="true">Words</span> and `<div hidden>`.'
+    assert quotes("a.md", f"<p hidden>a</p>\n\n{text}") == [("", text)]

@@ -1,6 +1,6 @@
 import pytest
 
-from query.indexing.extract.formats import extract_untrusted
+from query.indexing.screen import screen_untrusted
 from tests.unit.query.indexing.extract.samples import quotes
 
 QUOTES = {
@@ -38,9 +38,19 @@ def test_headings_have_the_words_of_questions():
 
 
 @pytest.mark.parametrize(
-    ("path", "text"),
-    [("package.json", '{"name": "a'), ("package.json", "[]"), ("package.json", '{"a":' * 5_000), ("Cargo.toml", "a." * 99 + "a=1"), (".travis.yml", "[" * 99)],
-    ids=["cut", "list", "deep", "long key", "deep list"],
+    ("path", "text", "cause"),
+    [
+        ("package.json", '\ufeff{\r\n"name": "a', "line 2: a value was expected"),
+        ("package.json", '{\n"name": "a"\n', "line 2: the file ends too early"),
+        ("package.json", "[]", "line 1: not a JSON object"),
+        ("package.json", "", "line 1: the file is empty"),
+        ("package.json", '{"a":' * 5_000, "line 1: nested too deeply"),
+        ("Cargo.toml", "a." * 99 + "a=1", "line 1: nested too deeply"),
+        ("Cargo.toml", "[package]\n<<<<<<< HEAD\n", "line 2: a merge conflict"),
+        (".travis.yml", "[" * 99, "line 1: nested too deeply"),
+    ],
+    ids=lambda value: value[:20],
 )
-def test_a_malformed_manifest_is_unparsable(path, text):
-    assert extract_untrusted(path, text.encode(), text) is None
+def test_a_malformed_manifest_names_line_and_cause(path, text, cause):
+    found = screen_untrusted(path, text.encode())
+    assert (found.reason, found.cause) == ("unparsable", cause)
