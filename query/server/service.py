@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -34,9 +32,6 @@ SEARCHES_MAX = 4
 """Searches that run at one time, each for another grant; further ones wait."""
 SEARCH_WAIT_S = 3.0
 """Time that a question waits for a free search, in seconds; then the token's holder gets a 429 and has to retry."""
-SHORT_SEARCH_S = 0.005
-"""Seconds for which the event loop stands still for a search; a longer search goes on beside it. SQLite hands the GIL
-over at every row, so a short search beside a running loop costs more than the wait."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,12 +106,10 @@ class QueryService:
         self._indexes = Indexes(index_dir, reranker)
         self._clock = clock
         self._slots = trio.CapacityLimiter(SEARCHES_MAX)
-        self._threads = ThreadPoolExecutor(SEARCHES_MAX)
         self._turns: WeakValueDictionary[bytes, trio.Lock] = WeakValueDictionary()
 
     def close(self) -> None:
         """Close all index files."""
-        self._threads.shutdown()
         self._indexes.close()
 
     async def admit_untrusted(self, client: Client, project: str | None, operation: str) -> Permit | NotFound | TryLater:
@@ -184,12 +177,8 @@ class QueryService:
     async def _read(self, grant: bytes, work: Callable[[], Result]) -> Result | None:
         """Read in a worker thread, one for each grant, so that no grant keeps others waiting; None if its turn did not come in time."""
         with trio.move_on_after(SEARCH_WAIT_S):
-            async with self._turns.setdefault(grant, trio.Lock()), self._slots:
-                running = self._threads.submit(work)
-                with suppress(TimeoutError):
-                    return running.result(SHORT_SEARCH_S)
-                with trio.CancelScope(shield=True):
-                    return await trio.to_thread.run_sync(running.result)
+            async with self._turns.setdefault(grant, trio.Lock()):
+                return await trio.to_thread.run_sync(work, limiter=self._slots)
         return None
 
 
