@@ -34,7 +34,7 @@ passed on, because the HTTP library would then write ``connection: close`` in an
 would reveal the difference."""
 
 _REQUEST_LINE = re.compile(rb"([A-Z]{1,16}) (/[\x21-\x7e]*) HTTP/1\.([01])\Z")
-_HEADER = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]{1,128}):[ \t]*([\x20-\x7e\t\x80-\xff]*)\Z")
+_HEADER = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]{1,128}):([\x20-\x7e\t\x80-\xff]*)\Z")
 _DOCUMENT = rb"/v1/projects/[a-z0-9._-]+/docs/[^?#]+"
 """The only path that may have escapes and punctuation, because it ends in a file's name."""
 _TARGET = re.compile(rb"(?:" + _DOCUMENT + rb"|/(?:[A-Za-z0-9._~-]+/)*[A-Za-z0-9._~-]*)(?:\?[\x21-\x7e]*)?\Z")
@@ -114,6 +114,10 @@ class Admitted:
 
     data: bytes
     used: int
+
+    def as_last(self) -> bytes:
+        """Return ``data`` for a request after whose response the connection is closed."""
+        return self.data.replace(b"\r\n", f"\r\n{CLOSE_HEADER}: 1\r\n".encode(), 1)
 
 
 @dataclass(frozen=True, slots=True)

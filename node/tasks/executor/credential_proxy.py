@@ -41,7 +41,7 @@ _OURS = frozenset(("host", "accept-encoding", "content-length", "cookie", "expec
 """Request headers that the proxy writes itself or drops; so are all that begin with ``proxy-``."""
 _OPENING = {"x-api-key": "", "authorization": "Bearer "}
 """Headers that carry a key, with the text before it."""
-_LINE = re.compile(r"([A-Za-z0-9!#$%&'*+.^_`|~-]{1,100}):[ \t]*([^\x00-\x08\x0a-\x1f\x7f]*)")
+_LINE = re.compile(r"([A-Za-z0-9!#$%&'*+.^_`|~-]{1,100}):[ \t]*+([^\x00-\x08\x0a-\x1f\x7f]*)")
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,3 +1,5 @@
+import time
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -15,6 +17,13 @@ from query.server.request_filter import (
 HOSTS = hosts_of("127.0.0.1")
 HEAD = b"POST /v1/projects/p/ask HTTP/1.1\r\nHost: 127.0.0.1:8787\r\n"
 GOOD = HEAD + b"Authorization: Bearer x\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}"
+
+
+def test_attack_9_a_header_of_blanks_takes_linear_time():
+    began_s = time.thread_time()
+    for blank in (b" ", b"\t") * 10:
+        assert admit_untrusted(HEAD + b"X:" + blank * 16_000 + b"\1\r\n\r\n", HOSTS) == Rejected()
+    assert time.thread_time() - began_s < 3, "about 5 ms; with quadratic backtracking 25 s"
 
 
 def test_a_valid_request_is_rebuilt():
