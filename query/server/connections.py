@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import logging
+import math
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, cast
 
@@ -17,11 +19,14 @@ from hypercorn.trio.tcp_server import TCPServer
 from hypercorn.trio.worker_context import WorkerContext
 from hypercorn.typing import ASGIReceiveCallable, ASGISendCallable, ASGISendEvent, ConnectionState, Scope
 
+from mesh.base.errors import OurFault
 from query.server.refusals import RefusalLog
 from query.server.request_filter import REFUSED, Admitted, Hosts, Rejected, admit_untrusted
 
 CONNECTIONS_MAX = 128
-"""Connections open at one time; a further one is closed at once."""
+"""Connections open at one time; at the limit, further ones wait until one has been answered or evicted."""
+EVICT_AFTER_S = 0.5
+"""Seconds without a complete request after which a connection is closed while the server is at CONNECTIONS_MAX."""
 REQUEST_TIME_S = 5.0
 """Time from the first byte of a request to its last, in seconds; a slower connection is closed."""
 IDLE_TIME_S = 15.0
@@ -36,6 +41,21 @@ LINGER_BYTES_MAX = 256 << 10
 RECEIVE_BYTES = 16 << 10
 
 _LOG = logging.getLogger(__name__)
+
+
+@dataclass(eq=False, slots=True)
+class _Connection:
+    """One open connection.
+
+    Attributes:
+        idle_since_s: Time since which the server waits for the client; infinite while a request is being answered.
+        scope: Cancels all its work. Without it, hypercorn would wait for its own idle limit after the client has left.
+        is_closing: Its next request is its last, because the server is full.
+    """
+
+    idle_since_s: float = field(default_factory=trio.current_time)
+    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
+    is_closing: bool = False
 
 
 class Connections:
@@ -59,31 +79,53 @@ class Connections:
         self._config.keep_alive_timeout = 10 * IDLE_TIME_S
         self._config.h11_max_incomplete_size = 2 * RECEIVE_BYTES
         self._context = WorkerContext(None)
-        self._open = 0
+        self._open: set[_Connection] = set()
+        self._one_closed = trio.Event()
 
     async def stop(self) -> None:
         """Close every connection as soon as it is idle."""
         await self._context.terminated.set()
 
-    async def handle(self, stream: trio.SocketStream) -> None:
-        """Serve one connection; its errors are logged and do not affect other connections.
+    async def run_accept(self, listener: trio.SocketListener, start: Callable[..., None]) -> None:
+        """Accept connections until cancelled; ``start`` runs each as a task that may outlast this call."""
+        async with listener:
+            while True:
+                try:
+                    stream = await listener.accept()
+                except OSError as error:
+                    self._refusals.add_fault(OurFault(f"no connection can be accepted: {error.strerror}"))
+                    await trio.sleep(EVICT_AFTER_S)
+                    continue
+                connection = _Connection()
+                self._open.add(connection)
+                start(self._handle, stream, connection)
+                await self._make_room()
 
-        Args:
-            stream: A newly accepted connection; it is always closed afterwards.
-        """
-        if self._open >= CONNECTIONS_MAX:
-            await trio.aclose_forcefully(stream)
-            return
-        self._open += 1
+    async def _make_room(self) -> None:
+        """Wait for a free place. Addresses play no part, because behind a proxy all clients have the same."""
+        while len(self._open) >= CONNECTIONS_MAX:
+            for connection in self._open:
+                connection.is_closing = True
+            idlest = min(self._open, key=lambda connection: connection.idle_since_s)
+            left_s = idlest.idle_since_s + EVICT_AFTER_S - trio.current_time()
+            if left_s <= 0:
+                idlest.scope.cancel()
+            self._one_closed = trio.Event()
+            with trio.move_on_after(left_s if 0 < left_s < EVICT_AFTER_S else EVICT_AFTER_S):
+                await self._one_closed.wait()
+
+    async def _handle(self, stream: trio.SocketStream, connection: _Connection) -> None:
+        """Serve one connection and close it; its errors are logged and do not affect other connections."""
         try:
-            with trio.CancelScope() as whole:
-                guarded = _GuardedStream(await self._secure(stream), stream.socket, self._hosts, self._refusals, whole.cancel)
+            with connection.scope:
+                guarded = _GuardedStream(await self._secure(stream), stream.socket, self._hosts, self._refusals, connection)
                 server = TCPServer(self._app, self._config, self._context, ConnectionState({}), cast("Any", guarded))
                 await server.run()
         except* (OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError, h11.ProtocolError) as lost:
             _LOG.info("a client's connection ended early: %s", type(lost.exceptions[0]).__name__)
         finally:
-            self._open -= 1
+            self._open.remove(connection)
+            self._one_closed.set()
             await trio.aclose_forcefully(stream)
 
     async def _secure(self, stream: trio.SocketStream) -> trio.abc.Stream:
@@ -124,15 +166,14 @@ class _GuardedStream:
         socket: Its socket, from which hypercorn reads the addresses.
         hosts: The allowed Host headers.
         refusals: Logs why requests were rejected.
-        end: Cancels all work for this connection. Without it, hypercorn would wait for its own idle limit after the
-            client has left, and the connection would count towards CONNECTIONS_MAX all that time.
+        connection: Its entry among the open connections.
     """
 
-    def __init__(self, stream: trio.abc.Stream, socket: trio.socket.SocketType, hosts: Hosts, refusals: RefusalLog, end: Callable[[], None]) -> None:
+    def __init__(self, stream: trio.abc.Stream, socket: trio.socket.SocketType, hosts: Hosts, refusals: RefusalLog, connection: _Connection) -> None:
         self._stream = stream
         self._hosts = hosts
         self._refusals = refusals
-        self._end = end
+        self._connection = connection
         self._buffer = b""
         self._rejected = False
         self._drained = trio.Event()
@@ -151,13 +192,14 @@ class _GuardedStream:
             verdict = admit_untrusted(self._buffer, self._hosts) if self._buffer else None
             if isinstance(verdict, Admitted):
                 self._buffer = self._buffer[verdict.used :]
-                return verdict.data
+                self._connection.idle_since_s = math.inf
+                return verdict.as_last() if self._connection.is_closing else verdict.data
             if isinstance(verdict, Rejected):
                 self._refusals.add(verdict.reason, verdict.detail)
                 self._rejected, self._buffer = True, b""
                 return REFUSED
             if not await self._receive_more():
-                self._end()
+                self._connection.scope.cancel()
                 return b""
         await self._drain()
         await self._closed.wait()
@@ -196,6 +238,7 @@ class _GuardedStream:
         """
         with trio.move_on_after(SEND_TIME_S, shield=True):
             await self._stream.send_all(data)
+            self._connection.idle_since_s = trio.current_time()
             return
         raise trio.BrokenResourceError
 

@@ -20,7 +20,7 @@ from query.server.address import FOLDER, PublicAddress
 from query.server.request_filter import Hosts, hosts_of
 
 LISTEN_DEFAULT = "127.0.0.1:8787"
-BACKLOG = 128
+BACKLOG = 1_024
 PEM_BYTES_MAX = 1 << 20
 """Bytes of a certificate or key file that are searched for its PEM block; without one there, it is refused."""
 

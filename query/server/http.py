@@ -8,7 +8,6 @@ apart. There are no CORS headers and no cookies.
 from __future__ import annotations
 
 import json
-import logging
 import re
 import time
 from collections.abc import Awaitable, Callable, Mapping
@@ -33,7 +32,6 @@ from query.server.request_filter import BODY_BYTES_MAX, CLOSE_HEADER, REFUSED_PA
 from query.server.routes import ROUTES, Route, parse_form_untrusted, parse_json_untrusted
 from query.server.service import Answered, Client, InvalidQuestion, NotFound, Outcome, QueryService, TryLater
 
-_LOG = logging.getLogger(__name__)
 _HEADERS = {"cache-control": "no-store", "x-content-type-options": "nosniff"}
 _NOT_FOUND = b'{"type":"about:blank","title":"Not Found","status":404}'
 _TOKEN = re.compile(rb"hmq_[a-z2-7]{16}_[0-9A-Za-z]{43}")
@@ -92,7 +90,7 @@ class _Views:
 
     async def mcp(self) -> Response:
         body, headers = await _body(), {name.lower(): value for name, value in request.headers.items()}
-        reply = await answer_untrusted(self._service, _client(body), headers, body)
+        reply = await answer_untrusted(self._service, self._refusals, _client(body), headers, body)
         if not isinstance(reply, tuple):
             return self._respond(reply)
         return _response(reply[0], b"" if reply[1] is None else _json(reply[1]), "application/json")
@@ -139,7 +137,7 @@ class _Views:
         if isinstance(outcome, InvalidQuestion):
             return _problem(outcome.status, outcome.message)
         if outcome.fault:
-            _LOG.error("a question could not be answered: %s (%s)", outcome.fault.message, outcome.fault.kind)
+            self._refusals.add_fault(outcome.fault)
         if outcome.reason:
             self._refusals.add(outcome.reason)
         return not_found()
@@ -156,8 +154,10 @@ async def _body() -> bytes:
 
 def _client(body: bytes = b"") -> Client:
     scope: Mapping[str, Any] = request.scope
-    refusal = _misplaced_token(body) or ("route" if scope["method"] == "POST" and scope["query_string"] else "")
-    return Client(request.headers.get("authorization"), request.remote_addr or "", refusal)
+    authorization = request.headers.get("authorization")
+    # With the header, a token in the body is only part of a question; the audit log blanks it.
+    refusal = _misplaced_token(b"" if authorization else body) or ("route" if scope["method"] == "POST" and scope["query_string"] else "")
+    return Client(authorization, request.remote_addr or "", refusal)
 
 
 def _misplaced_token(body: bytes) -> str:

@@ -6,6 +6,8 @@ import logging
 import time
 from collections import Counter
 
+from mesh.base.errors import MeshError
+
 REPEAT_S = 600.0
 """Seconds between two log lines with the same reason; requests refused in between are counted in the next line."""
 
@@ -24,6 +26,7 @@ _REASONS = {
     "unknown": "its token belongs to no grant",
     "bad_secret": "the secret in its token is wrong",
     "revoked": "its grant is revoked",
+    "rotated": "its token was replaced by a new one",
     "expired": "its grant has expired",
     "project": "its grant is for another project",
     "scope": "its grant lacks the scope",
@@ -45,10 +48,17 @@ class RefusalLog:
             reason: A key of ``_REASONS``.
             detail: Host or header name from the request, which the request filter has checked.
         """
+        self._count(reason, _REASONS.get(reason, reason).replace("{}", detail))
+
+    def add_fault(self, fault: MeshError) -> None:
+        """Count a request that failed because of this server, such as its full disk."""
+        self._count(f"fault {fault.kind}", "; ".join(filter(None, (fault.message, fault.hint))))
+
+    def _count(self, reason: str, text: str) -> None:
         self._counts[reason] += 1
         now_s = time.monotonic()
         if now_s < self._logged_s.get(reason, -REPEAT_S) + REPEAT_S:
             return
         self._logged_s[reason] = now_s
         count = self._counts.pop(reason)
-        _LOG.warning("%s refused: %s", "a request was" if count == 1 else f"{count} requests were", _REASONS.get(reason, reason).replace("{}", detail))
+        _LOG.warning("%s refused: %s", "a request was" if count == 1 else f"{count} requests were", text)

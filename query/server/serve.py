@@ -9,7 +9,6 @@ import signal
 import sys
 from collections.abc import Callable
 from contextlib import closing, suppress
-from functools import partial
 from pathlib import Path
 
 import trio
@@ -72,7 +71,7 @@ async def _serve(endpoint: Endpoint, register: Register, service: QueryService, 
     listener = trio.SocketListener(trio.socket.from_stdlib_socket(endpoint.listener))
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with trio.open_nursery() as connections, trio.open_nursery() as accepting:
-            accepting.start_soon(partial(trio.serve_listeners, server.handle, [listener], handler_nursery=connections))
+            accepting.start_soon(server.run_accept, listener, connections.start_soon)
             accepting.start_soon(register.run_upkeep)
             on_ready(endpoint)
             async for _ in signals:

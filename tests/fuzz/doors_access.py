@@ -17,6 +17,7 @@ from query.access.token import find_untrusted, mint
 from query.server.mcp.http import answer_untrusted
 from query.server.mcp.protocol import VERSION, Reply
 from query.server.mcp.tools import TOOLS
+from query.server.refusals import RefusalLog
 from query.server.service import Client, NotFound, QueryService
 from tests.fakes.mcp_messages import headers, message
 from tests.fuzz.doors import OPEN, Door
@@ -48,8 +49,8 @@ async def take_message(data: bytes) -> None:
     """Any message gets a reply that can be sent, and none without a token."""
     service, bearer = served()
     for given in (headers("tools/call", "search"), {"content-type": "application/json"}):
-        assert isinstance(await answer_untrusted(service, Client(None, ""), given, data), NotFound)
-        reply = await answer_untrusted(service, Client(bearer, ""), given, data)
+        assert isinstance(await answer_untrusted(service, RefusalLog(), Client(None, ""), given, data), NotFound)
+        reply = await answer_untrusted(service, RefusalLog(), Client(bearer, ""), given, data)
         assert isinstance(reply, Reply)
         json.dumps(reply.message, ensure_ascii=False, allow_nan=False).encode()
 

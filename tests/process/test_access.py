@@ -43,7 +43,7 @@ def curl_line(text):
 
 
 @needs("curl")
-def test_a_grant_from_its_printed_commands_to_its_revocation_without_a_node(node):
+def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_without_a_node(node):
     assert "did you mean kettle?" in access(node, "grant ketle", 5)["error"]["message"]
     with running(node.home) as server:
         words = node.words(*shlex.split("access grant --project kettle --label 'Acme review' --scopes project.query --expires 30d"))
@@ -101,6 +101,7 @@ def test_security_23_a_server_on_a_restored_database_refuses_what_ended_since(no
     node.up()
     until("the other machine knows", lambda: {row["label"]: row["state"] for row in access(other, "list")} == {"ana": "active", "bob": "revoked"})
     assert "served by mini" in access(other, "rotate ana", 2)["error"]["message"]
+    assert "until the node on mini learns this" in call_here(other.home, "access", "revoke", "ana").err
 
 
 @needs("curl", "caddy")

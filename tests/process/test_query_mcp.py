@@ -2,8 +2,11 @@
 
 import json
 import os
+import shutil
+import socket
 import subprocess
 import sys
+from datetime import UTC, datetime
 
 import pytest
 
@@ -11,10 +14,12 @@ from mesh.base.clock import read_clock
 from query.server.client_commands import client_commands, with_address
 from query.server.mcp.protocol import VERSION
 from query.server.mcp.tools import RESULT_BYTES_MAX, TOOLS
+from query.server.self_signed import keep_certificate
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.mcp_messages import headers, message
 from tests.fakes.query_server import index_files, running
-from tests.process.nodes import PROGRAM, ROOT
+from tests.process.nodes import PROGRAM, ROOT, free_port, until
+from tests.process.test_query_clients import NAME, PROXIES, need
 
 FACT = "Soak it in vinegar for 37 minutes."
 QUESTION = "how do I descale the kettle?"
@@ -195,6 +200,32 @@ def test_claude_code_asks_a_server_with_a_self_signed_certificate(tmp_path):
     with running(tmp_path, "--tls") as server, open_agents(tmp_path / "user") as agents:
         agents.environ["NODE_EXTRA_CA_CERTS"] = add_as_printed(agents, server)["certificate"]
         ask_through(agents, "claude")
+
+
+def is_listening(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@needs("claude")
+@pytest.mark.soak
+@pytest.mark.parametrize("proxy", sorted(PROXIES))
+def test_claude_code_asks_through_a_proxy_after_the_printed_command(tmp_path, proxy):
+    need(proxy)
+    index_files(tmp_path / "repository", FILES, tmp_path / "index")
+    port, (configuration, arguments) = free_port(), PROXIES[proxy]
+    certificate = keep_certificate(tmp_path / "tls", {"localhost"}, datetime.now(UTC)).certificate
+    with running(tmp_path, "--host-name", f"https://localhost:{port}") as server, open_agents(tmp_path / "user") as agents:
+        values = {"port": port, "upstream": server.port, "files": certificate.parent}
+        (tmp_path / "proxy.conf").write_text(configuration.replace(NAME, "localhost") % values)
+        with subprocess.Popen([shutil.which(proxy), *arguments.split()], cwd=tmp_path, env={"HOME": str(tmp_path)}) as process:
+            try:
+                until("the proxy listens", lambda: is_listening(port))
+                agents.environ["NODE_EXTRA_CA_CERTS"] = str(certificate)
+                assert f" https://localhost:{port}/mcp " in add_as_printed(agents, server)["mcp"]
+                ask_through(agents, "claude")
+            finally:
+                process.kill()
 
 
 @needs("claude", "codex")

@@ -185,7 +185,9 @@ def test_attack_19_a_token_outside_its_header_is_refused(server, send, token):
     for path in (f"/p/kettle?token={token}", f"/{token}", f"{BASE}/docs/%68{token[1:]}"):
         assert server.exchange(request(token, path, b"", method="GET")) == REFUSAL
     assert server.exchange(request(extra=f"Referer: http://localhost/?token={token}\r\nCookie: token={token}\r\n")) == REFUSAL
-    assert server.exchange(request(token, body=json.dumps({"question": token}).encode())) == REFUSAL
+    assert server.exchange(request(body=json.dumps({"question": "boil", "token": token}).encode())) == REFUSAL
+    for quoted in (token, UNKNOWN):
+        ok(server.ask(token, {"question": f"what is {quoted}?"}))
     assert "a token is in its URL" in server.log()
     assert token.split("_")[2] not in server.log() + repr(server.register.audit_rows(100))
 

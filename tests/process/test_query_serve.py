@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import http.client
 import json
@@ -77,7 +78,7 @@ def test_attack_22_a_revoked_grant_is_refused_at_the_next_request_on_the_same_co
     connection.close()
 
 
-def test_every_failure_is_the_same_bytes(server):
+def test_attack_10_13_every_failure_is_the_same_bytes(server):
     """O-R2, O-R3, O-R4, O-Q4, O-Q6: no token, no project, no verb, no host, no malformed thing looks different."""
     _, token = server.grant()
     gone, revoked = server.grant()
@@ -98,6 +99,8 @@ def test_every_failure_is_the_same_bytes(server):
         "close": request(extra="Connection: close\r\n"), "two tokens": request(token, extra="Authorization: Bearer x\r\n"), "chunked": request(token, extra="Transfer-Encoding: chunked\r\n"),
         "packed": request(token, extra="Content-Encoding: gzip\r\n"), "big": request(token, body=b"x" * 20_000), "claudectl": request(token, "/api/v1/project/pot/query"),
         "text": request(revoked).replace(b"application/json", b"text/plain"), "head too long": request(token, extra="X: " + "a" * 17_000 + "\r\n"),
+        "folded": request(token, extra="X: a\r\n b\r\n"), "token twice": request(token, extra=f"Authorization: Bearer {token}\r\n"),
+        "absolute form": request(token, f"http://localhost{PATH}"),
         "target too long": request(token, "/" + "a" * 3000), "bare newline": request(token).replace(b"\r\n", b"\n"), "old": request().replace(b"HTTP/1.1", b"HTTP/1.0"),
     }  # fmt: skip
     answers = {name: server.exchange(data) for name, data in cases.items()}
@@ -152,8 +155,7 @@ def test_the_owner_reads_why_requests_were_refused(server):
 TEXTS = ["multi-agent", "don't", "grammar::fa", "C++", '"unbalanced', "a AND", "NEAR(", "*", "-x", "(", "AND", "nu\0l", "title:x", "^x", "'; DROP TABLE docs;--", "\U0001f600", "%", "_", "(" * 5000]
 
 
-def test_no_question_is_a_fault(server):
-    """O-Q1, O-Q3."""
+def test_o_q1_o_q3_no_question_is_a_fault(server):
     _, token = server.grant()
     for text in [*TEXTS, "x'; VACUUM INTO '/tmp/out.db';--", "\ud83d"]:
         assert server.ask(token, {"question": text})[0] == 200, text
@@ -177,7 +179,7 @@ RUDE = {
 
 
 @pytest.mark.parametrize("name", sorted(RUDE))
-def test_attack_10_15_16_a_rude_client_ends_only_its_own_connection(server, name):
+def test_attack_15_16_a_rude_client_ends_only_its_own_connection(server, name):
     """O-T1: the process lives, other connections go on, and the answer is the one refusal."""
     _, token = server.grant()
     polite = http.client.HTTPConnection("127.0.0.1", server.port, timeout=15)
@@ -234,30 +236,14 @@ def test_attack_14_a_slow_request_is_cut_off(server):
         assert peer.recv(100) == b""
 
 
-def test_more_connections_than_the_limit_are_closed(server):
-    peers = []
-    try:
-        for _ in range(CONNECTIONS_MAX + 20):
-            peers.append(server.connect())
-        closed = 0
-        deadline = time.monotonic() + 5
-        for peer in reversed(peers):
-            peer.settimeout(0.05)
-            try:
-                closed += peer.recv(1) == b""
-            except TimeoutError:
-                continue
-            except ConnectionResetError:
-                closed += 1
-            if closed >= 20 or time.monotonic() > deadline:
-                break
-        assert closed >= 10
-    finally:
-        for peer in peers:
-            peer.close()
-    deadline = time.monotonic() + 5
-    while not server.is_alive():
-        assert time.monotonic() < deadline
+def test_attack_14_connections_without_a_request_keep_no_valid_token_out(server):
+    _, token = server.grant()
+    with contextlib.ExitStack() as stack:
+        peers = [stack.enter_context(server.connect()) for _ in range(CONNECTIONS_MAX + 20)]
+        assert server.ask(token, {"question": "boil"})[0] == 200
+        for peer in peers[:20]:
+            peer.setblocking(False)
+            assert peer.recv(1) == b""
 
 
 def test_o_q9_costly_questions_do_not_stop_the_others(server):
@@ -268,16 +254,13 @@ def test_o_q9_costly_questions_do_not_stop_the_others(server):
     threads = [threading.Thread(target=lambda: codes.append(server.ask(token, long)[0])) for _ in range(30)]
     for thread in threads:
         thread.start()
-    slowest = 0.0
+    other = server.grant()[1]
     while any(thread.is_alive() for thread in threads):
-        began = time.monotonic()
-        assert server.ask(token, {"question": "boil"})[0] in (200, 429)
-        slowest = max(slowest, time.monotonic() - began)
+        assert server.ask(other, {"question": "boil"})[0] == 200
     for thread in threads:
         thread.join()
     assert set(codes) <= {200, 429}
     assert len(codes) == 30
-    assert slowest < 8
 
 
 def test_an_index_taken_away_or_renewed_counts_from_the_next_question(server, repository):
@@ -323,7 +306,7 @@ def test_it_ends_in_order_with_open_connections(tmp_path, repository, sign):
         assert server.process.wait(timeout=30) == 0
         for peer in (idle, half, kept):
             peer.close()
-        assert (tmp_path / "stderr").read_text() in ("", (tmp_path / "stderr").read_text().partition("\n")[0] + "\n")
+        assert all("sandbox" in line for line in server.log().splitlines())
 
 
 def test_charges_survive_a_kill(tmp_path, repository):

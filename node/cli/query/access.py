@@ -226,6 +226,9 @@ def _revoke(arguments: argparse.Namespace, console: Console) -> int:
         console.json(found)
     else:
         console.line(f"revoked {shown(found['grant'])}")
+        if found.get("node"):
+            console.flush()
+            console.note(f"the token works until the node on {shown(found['node'])} learns this; if that is offline, revoke it there too")
     return 0
 
 

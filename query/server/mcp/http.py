@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping
 
 from query.access.grants import Permit
 from query.server.mcp.protocol import INVALID_REQUEST, Reply, Request, describe, error, parse_untrusted
 from query.server.mcp.tools import OPERATION_BYTES_MAX, failure
+from query.server.refusals import RefusalLog
 from query.server.service import Answered, Client, InvalidQuestion, NotFound, QueryService, TryLater
 
-_LOG = logging.getLogger(__name__)
 
-
-async def answer_untrusted(service: QueryService, client: Client, headers: Mapping[str, str], body: bytes) -> Reply | NotFound | TryLater:
+async def answer_untrusted(
+    service: QueryService, refusals: RefusalLog, client: Client, headers: Mapping[str, str], body: bytes
+) -> Reply | NotFound | TryLater:
     """Answer one ``POST /mcp`` about the project of the client's grant; without a valid token every message gives NotFound.
 
     Args:
         service: Authorises, charges and runs operations.
+        refusals: Logs the faults of which the client learns nothing.
         client: The sender.
         headers: The headers by their lower-case names.
         body: Any bytes.
@@ -43,6 +44,6 @@ async def answer_untrusted(service: QueryService, client: Client, headers: Mappi
     if not outcome.is_proven:
         return outcome
     if outcome.fault:
-        _LOG.warning("a tool call was not answered: %s", outcome.fault.message)
+        refusals.add_fault(outcome.fault)
         return request.reply(failure("the project's index is not available; tell its owner"))
     return request.reply(failure("the index has nothing with this path or id; list_topics shows what it has"))

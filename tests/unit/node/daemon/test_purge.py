@@ -28,6 +28,7 @@ def make(top: Path, *names: str) -> None:
         (["gate/rules.json", "config.toml", "journal.db", "run/makers"], ["tasks/a", "repos/b", "run/train.sh", "gate/main.c"]),
         (["mesh.db", "log/stderr.log", "config.toml.12.part", ".hive.db.12.copy", "hivemesh.mark.12"], ["mesh.db.backup", "config.toml.1"]),
         (["mesh.db", "mesh.db-wal", "log/node.log.1", "index/x.db"], ["my.db", "log/mine", "carry/shop/.env", "index/a.html"]),
+        (["mesh.db", "serve/key.pem", "serve/certificate.pem", "serve/address.json", "grants.head", "hivemesh.revoked"], ["serve/app.py"]),
         (["identity/node.key", f"tasks/{'a' * 16}-2/b", f"repos/{'a' * 26}/b"], ["identity/logo.svg", "tasks/todo/a", "repos/shop/a", "run2"]),
     ],
 )

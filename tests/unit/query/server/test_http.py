@@ -18,7 +18,7 @@ class Desk:
         self.outcome = outcome
         self.asked = []
 
-    async def run_untrusted(self, client, project, name, arguments):
+    async def run_untrusted(self, client, project, name, arguments, **_):
         self.asked.append((client.authorization, project, name, arguments))
         return self.outcome
 
@@ -60,6 +60,13 @@ async def test_a_server_fault_is_logged_but_looks_like_any_404(caplog):
     _, response, body = await call(NotFound(OurFault("disk is gone")))
     assert (response.status_code, body[:30]) == (404, b'{"type":"about:blank","title":')
     assert "disk is gone" in caplog.text
+
+
+async def test_a_lasting_fault_is_logged_once_for_many_requests(caplog):
+    client = make_app(Desk(NotFound(OurFault("disk is gone", hint="buy one"), is_proven=True)), RefusalLog()).test_client()
+    for path in ("/mcp", PATH) * 2:
+        await client.post(path, json={"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "project_status"}})
+        assert caplog.messages == ["a request was refused: disk is gone; buy one"]
 
 
 async def test_a_valid_token_gets_429_or_400_with_a_reason():
