@@ -337,7 +337,7 @@ async def open_node(
             nursery.start_soon(_run_sightings, discovery, gatehouse, overlay)
             nursery.start_soon(reach.run_look, overlay.network_changed)
             nursery.start_soon(_run_ending, ending, over)
-            access = AccessHandlers(replica, stores.grants, home)
+            access = AccessHandlers(replica, stores.grants, sealer, home, pairing.open)
             recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(_signed_until, replica, boot, started), partial(_resume, access, base.shares))
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
@@ -349,13 +349,13 @@ async def open_node(
             )  # fmt: skip
             move = MeshMove(identity, replica, keyring, overlay, partial(decide_move, Path(home.data_dir))).move
             letting_in = InviteHandlers(
-                identity.mesh, replica, pairing, discovery, reach.addresses, busy(runs), read_clock, _dial_join, move, over.set,
+                identity.mesh, replica, pairing, discovery, reach.addresses, busy(runs), read_clock, _dial_join, move, over.set, access.try_publish,
             )  # fmt: skip
             membership = MemberHandlers(
                 identity, replica, keyring, overlay, database, runs, read_clock, busy(runs), move, over.set,
             )  # fmt: skip
             nursery.start_soon(AuditAnchor(replica, stores.grants, sealer).run)
-            for run in (machines.forgotten.run, recovery.run, access.run_revocations, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
+            for run in (machines.forgotten.run, recovery.run, access.run, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
                 nursery.start_soon(run)
             itself = NodeHandlers(home, machines, sessions.watcher, runs.refresh_sandbox, partial(live.reload, overlay.speak), ending.set)
             verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)

@@ -19,7 +19,16 @@ from mesh.base.names import NodeId
 from mesh.link.ticks import next_tick
 from mesh.overlay.dial_policy import TokenBucket
 from mesh.records.kinds import PRESENCE
-from mesh.records.presence import GATHER_S, LINKS_MAX, TICK_S, LinkDamper, Presence, link_mark, period_s
+from mesh.records.presence import (
+    GATHER_S,
+    LINKS_MAX,
+    REVISION,
+    TICK_S,
+    LinkDamper,
+    Presence,
+    link_mark,
+    period_s,
+)
 from mesh.replica.replica import Replica
 
 ADDRESS_BYTES_MAX = 80
@@ -141,5 +150,6 @@ class PresencePublisher:
             tuple(link_mark(self._me, peer) for peer in stated)[:LINKS_MAX],
             running,
             slots,
+            REVISION,
         )
         return presence, min((wait_s for wait_s in waits_s.values() if wait_s > 0), default=float("inf"))

@@ -17,11 +17,13 @@ from functools import lru_cache
 from typing import Annotated
 
 from mesh.base.clock import Now
-from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted
+from mesh.base.codec import LATER, Count, Malformed, Range, Size, decode_untrusted
 from mesh.base.crypto import digest
 from mesh.base.names import NodeId
 from mesh.records.record import Record
 
+REVISION = 1
+"""Revision of the record formats that this version reads. From 1 on, the names in a grant may be encrypted."""
 PERIOD_S_MIN = 30.0
 """The shortest interval between two regular presence records of a machine; larger meshes use a longer one."""
 LIVE_PERIODS = 2.5
@@ -55,6 +57,7 @@ class Presence:
         period_s: Interval at which it publishes a presence when nothing changes.
         links: A 4-byte hash of every machine it is linked to, salted with its own id.
         running: Number of tasks it runs for others now.
+        revision: Its ``REVISION``; 0 for the first release.
     """
 
     boot: Annotated[bytes, Size(8, 8)]
@@ -65,6 +68,7 @@ class Presence:
     links: Annotated[tuple[Annotated[bytes, Size(4, 4)], ...], Count(LINKS_MAX)]
     running: Annotated[int, Range(0, 10_000)]
     slots: Annotated[int, Range(0, 10_000)]
+    revision: Annotated[int, Range(0, 65_535)] = field(default=0, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

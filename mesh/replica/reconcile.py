@@ -192,6 +192,38 @@ class _Rejected:
     until_ms: int | None
 
 
+@dataclass(slots=True)
+class _GrantsProgress:
+    """Progress of the sync of grants and revocations on one link.
+
+    Attributes:
+        own: This side's last digest of them.
+        theirs: The peer's last digest of them.
+        awaited: Names of the missing records that were offered since that digest.
+        overdue: Those offered before it. The next digest ends the wait for them, because they may have been replaced.
+    """
+
+    compared: bool = False
+    own: bytes = b""
+    theirs: bytes = b""
+    awaited: set[bytes] = field(default_factory=set)
+    overdue: set[bytes] = field(default_factory=set)
+
+    @property
+    def settled(self) -> bool:
+        return self.compared and not self.awaited and not self.overdue
+
+    def note_theirs(self, theirs: bytes) -> None:
+        self.theirs, self.compared = theirs, self.settled
+        self.overdue, self.awaited = self.awaited, set()
+
+    def note_own(self, own: bytes, *, is_open: bool) -> None:
+        self.own = own
+        if is_open and own == self.theirs:
+            self.compared = True
+            self.overdue.clear()
+
+
 class Reconciler:
     """One side of keeping two stores in sync over a link.
 
@@ -228,8 +260,7 @@ class Reconciler:
         self._comparison: _Comparison | None = None
         self._awaited: set[bytes] = set()
         self._in_sync: set[Category] = set()
-        self._grants_compared = False
-        self._grants_awaited: set[bytes] = set()
+        self._grants = _GrantsProgress()
 
     @property
     def control_settled(self) -> bool:
@@ -239,7 +270,7 @@ class Reconciler:
     @property
     def grants_settled(self) -> bool:
         """True if grants and revocations were compared on this link, and the missing ones have arrived."""
-        return self._grants_compared and not self._grants_awaited
+        return self._grants.settled
 
     # Digests ---------------------------------------------------------------------------------------------------
 
@@ -260,7 +291,9 @@ class Reconciler:
         over = [n for n, r in self._rejected.items() if r.until_ms is not None and r.until_ms <= now_ms]
         for name in over:
             del self._rejected[name]
-        return [Digests(tuple(self._digest(category) for category in CATEGORIES))]
+        digests = tuple(self._digest(category) for category in CATEGORIES)
+        self._grants.note_own(digests[Category.GRANTS.value], is_open=self._is_open(Category.GRANTS))
+        return [Digests(digests)]
 
     def _digest(self, category: Category) -> bytes:
         if not self._is_open(category):
@@ -275,12 +308,14 @@ class Reconciler:
 
         Answers with own digests, or starts to compare them, control records first.
         """
+        earlier = self._grants.own
+        self._grants.note_theirs(dict(zip(CATEGORIES, message.lanes, strict=False)).get(Category.GRANTS, b""))
         (own,) = self.start(now_ms, era)
         assert isinstance(own, Digests)
         differing = [category for category, mine, theirs in zip(CATEGORIES, own.lanes, message.lanes, strict=False) if mine != theirs]
         self._in_sync = set(CATEGORIES[: len(message.lanes)]).difference(differing)
-        self._grants_compared = self.grants_settled or (Category.GRANTS in self._in_sync and self._is_open(Category.GRANTS))
-        self._grants_awaited.clear()  # This comparison finds those again that are still missing.
+        if Category.GRANTS in self._in_sync and earlier not in (b"", self._grants.own):
+            differing.append(Category.GRANTS)  # The peer saw the earlier digest, and waits for a comparison.
         # A store may change between the two digests, so the other side answers every category once that the leading side compares.
         self._differing = differing if self._leads else list(CATEGORIES)
         self._comparison = None
@@ -310,7 +345,7 @@ class Reconciler:
     def _finish(self, category: Category) -> None:
         """End the comparison of a category, which is now in sync."""
         self._in_sync.add(category)
-        self._grants_compared |= category is Category.GRANTS
+        self._grants.compared |= category is Category.GRANTS
         self._comparison = None
 
     # Rounds ----------------------------------------------------------------------------------------------------
@@ -421,13 +456,14 @@ class Reconciler:
         """Note that the peer has records which are missing here and are now requested. Until those of the control category arrive, it does not count as in sync."""
         if category is Category.CONTROL and len(self._awaited) < OFFERED_MAX:
             self._awaited.update(names)
-        elif category is Category.GRANTS and len(self._grants_awaited) < OFFERED_MAX:
-            self._grants_awaited.update(names)
+        elif category is Category.GRANTS and len(self._grants.awaited) < OFFERED_MAX:
+            self._grants.awaited.update(names)
 
     def on_arrived(self, name: bytes) -> None:
         """Note that a missing record has arrived, from this peer or another one."""
         self._awaited.discard(name)
-        self._grants_awaited.discard(name)
+        self._grants.awaited.discard(name)
+        self._grants.overdue.discard(name)
 
     def on_wanted(self, names: Iterable[bytes]) -> None:
         """Forget refusals of records that the peer requests: it no longer has them, so they must not count as present."""

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import trio
@@ -18,16 +18,17 @@ from mesh.base.clock import Now, parse_duration_s, read_clock, rfc3339
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import GrantId, NodeId, base32, project_name
-from mesh.base.ports import Entry
-from mesh.records.kinds import GRANT, GRANT_REVOCATION, Role
-from mesh.records.schemas import ABOUT_BYTES_MAX, AboutBody
+from mesh.base.ports import Entry, Sealer
+from mesh.records.invite import OpenInvite
+from mesh.records.kinds import CERTIFICATE, GRANT, GRANT_REVOCATION, PRESENCE, Role
+from mesh.records.schemas import AboutBody
 from mesh.replica.replica import Replica
 from node.control.call import Call
 from node.home.paths import Home
+from node.share.grant_records import grant_of, make_room, needs_plain_names, seal_names, unseal_names
 from query.access.grant_store import Register
 from query.access.grants import GrantName, GrantRow, find_grant
 from query.access.messages import (
-    CONTENT_BYTES_MAX,
     PER_DAY_MAX,
     RATE_PER_MIN_MAX,
     Ending,
@@ -58,11 +59,15 @@ class AccessHandlers:
 
     Attributes:
         home: Has the indexes, the server's address and the revocation file; None for a register that is outside any home.
+        invites: Lists the open invites of this machine.
     """
 
     replica: Replica
     register: Register
+    sealer: Sealer
     home: Home | None = None
+    invites: Callable[[], Iterable[OpenInvite]] = tuple
+    _publishing: trio.Lock = field(default_factory=trio.Lock)
 
     async def grant(self, call: Call) -> object:
         """Create a grant; returns its token."""
@@ -72,6 +77,9 @@ class AccessHandlers:
         project = project_name((call.optional_text("child_project") or parent.project) if parent else call.text("project"))
         life_s, until_ms = (None, None) if expires is None else expiry_from(expires)
         await self._require_index(call, project)
+        await self._warn_of_clock(call, now)
+        async with self._publishing:
+            await make_room(self.replica)
         row, token = self.register.grant(
             project,
             call.texts("scopes", count_max=4) or (parent.scopes if parent and SCOPE_QUERY not in parent.scopes else [SCOPE_QUERY]),
@@ -84,8 +92,12 @@ class AccessHandlers:
             serve_at=url_from(url) if url is not None else parent.serve_at if parent else URL_DEFAULT,
             now=now,
         )
-        await self._publish_now()
+        await self.try_publish()
         return self._issued(self._addressed([row])[0], token)
+
+    async def _warn_of_clock(self, call: Call, now: Now) -> None:
+        if warning := self.register.clock_warning(now):
+            await call.event({"kind": "warning", "text": warning})
 
     async def _require_index(self, call: Call, project: str) -> None:
         """Refuse a project without an index, since every question about it gets status 404; only warn a caller who insists."""
@@ -104,8 +116,9 @@ class AccessHandlers:
         now, overlap, url = read_clock(), call.text("overlap"), call.optional_text("url", bytes_max=TEXT_BYTES_MAX)
         overlap_s = 0 if overlap in ("0", "0s", "0m", "0h", "0d") else parse_duration_s(overlap)
         url = None if url is None else url_from(url)
+        await self._warn_of_clock(call, now)
         row, token = self.register.rotate(self._own_grant(call.text("grant", bytes_max=TEXT_BYTES_MAX), now).grant, overlap_s, now)
-        await self._publish_now()
+        await self.try_publish()
         return self._issued(replace(row, serve_at=url) if url else self._addressed([row])[0], token)
 
     def _issued(self, row: GrantRow, token: str) -> dict[str, Any]:
@@ -133,6 +146,7 @@ class AccessHandlers:
     async def list_grants(self, call: Call) -> object:
         """List the grants of this machine and of the owner's other machines."""
         now = read_clock()
+        await self._warn_of_clock(call, now)
         wall_ms = self.register.believed_ms(now)
         here = [{**row.as_json(wall_ms), "node": None} for row in self._addressed(self.register.list())]
         return [*here, *(self._replicated(entry, body, now) for entry, body in self._replicated_grants(now))]
@@ -142,22 +156,22 @@ class AccessHandlers:
         me, stored = self.replica.me, {row.grant for row in self.register.list()}
         found: list[tuple[Entry, GrantBody]] = []
         for entry in self.replica.entries(GRANT):
-            if entry.owner != me.owner:
-                continue
-            try:
-                about = decode_untrusted(AboutBody, entry.body, bytes_max=512)
-                body = decode_untrusted(GrantBody, about.content, bytes_max=CONTENT_BYTES_MAX)
-            except Malformed:
+            if entry.owner != me.owner or (body := grant_of(entry)) is None:
                 continue
             # This machine deletes its own grants some time after they expire, which leaves their records.
             if not self._is_mine(entry) or (body.grant not in stored and body.expires_s * 1000 > now.wall_ms):
-                found.append((entry, body))
+                found.append((entry, unseal_names(body, entry.author, self.sealer)))
         return found
 
     def _is_mine(self, entry: Entry) -> bool:
         return self.replica.members_now.is_same_machine(entry.author, self.replica.me.node)
 
     def warnings(self) -> list[str]:
+        """Return the warnings about lost grants and about the clock."""
+        clock = self.register.clock_warning(read_clock())
+        return self._lost_warnings() + ([clock] if clock else [])
+
+    def _lost_warnings(self) -> list[str]:
         """Return one warning if grants are lost: created on this machine after the backup from which its grants database was restored."""
         revoked = self._revoked()
         lost = [body.label or base32(body.grant) for entry, body in self._replicated_grants(read_clock()) if self._is_mine(entry) and body.grant not in revoked]
@@ -219,7 +233,7 @@ class AccessHandlers:
             await self.replica.publish(GRANT_REVOCATION, body.grant, encode(AboutBody(body.serve_at, encode(RevocationBody(body.grant)))))
             return self._replicated(entry, body, now)
         row = self.register.revoke(base32(found.grant), now)
-        await self._publish_now()
+        await self.try_publish()
         return self._addressed([row])[0].as_json(now.wall_ms)
 
     def _merge_file(self) -> None:
@@ -229,13 +243,14 @@ class AccessHandlers:
         except MeshError as fault:
             log.warning("%s", fault.message)
 
-    async def _publish_now(self) -> None:
+    async def try_publish(self) -> None:
         """Publish new grants and revocations; on failure they still apply on this machine, and are published later."""
         self._merge_file()
         if not self.replica.may(Role.MEMBER):
             return  # A viewer may not publish records; its grants work on this machine only.
         try:
-            await self.publish()
+            async with self._publishing:
+                await self.publish()
         except MeshError as fault:
             log.warning("grants were not published: %s", fault.message)
 
@@ -249,9 +264,7 @@ class AccessHandlers:
         missing = (r for r in self.register.list() if r.grant not in present | new and r.state(now_ms) == "active")
         granted = [*granted, *missing]
         for row in granted:
-            content = encode(row.body(me))
-            assert len(content) <= ABOUT_BYTES_MAX
-            await self.replica.publish(GRANT, row.grant, encode(AboutBody(me, content)))
+            await self._publish_grant(row.body(me))
         for end in revoked:
             await self.replica.publish(GRANT_REVOCATION, end.grant, encode(AboutBody(me, encode(end))))
         published = set(self._own_rotations())
@@ -261,8 +274,36 @@ class AccessHandlers:
             if last and row.state(now_ms) == "active" and not any(one.grant == row.grant and one.rotated_ms >= last.rotated_ms for one in published):
                 await self.replica.publish(GRANT_REVOCATION, row.grant + b"rotation", encode(AboutBody(me, encode(last))))
         await self.register.mark_published([row.grant for row in granted], [end.grant for end in revoked])
+        await self._convert_records()
 
-    async def run_revocations(self) -> None:
+    def _hides_names(self) -> bool:
+        return not needs_plain_names(self.replica) or not all(invite.body.mine for invite in self.invites())
+
+    async def _publish_grant(self, body: GrantBody) -> None:
+        content = encode(seal_names(body, self.sealer) if self._hides_names() else body)
+        await self.replica.publish(GRANT, body.grant, encode(AboutBody(body.serve_at, content)))
+
+    async def _convert_records(self) -> None:
+        """Encrypt or decrypt the names in this machine's earlier records, those of ended grants too, as the mesh needs them now."""
+        me, hides = self.replica.me.node, self._hides_names()
+        for entry in reversed(self.replica.entries(GRANT)):
+            if entry.author == me and (body := grant_of(entry)) and bool(body.sealed) != hides:
+                plain = unseal_names(body, me, self.sealer)
+                if not plain.sealed:
+                    await self._publish_grant(plain)
+
+    async def run(self) -> None:
+        """Keep the register and the records in step, until cancelled."""
+        with self.replica.changes({CERTIFICATE, PRESENCE}) as changes:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._run_revocations)
+                hides = self._hides_names()
+                async for _ in changes:
+                    if hides != self._hides_names():
+                        hides = not hides
+                        await self.try_publish()
+
+    async def _run_revocations(self) -> None:
         """Apply received revocations of this machine's grants, until cancelled."""
         changes = self.replica.changes({GRANT_REVOCATION})
         while True:
@@ -272,7 +313,7 @@ class AccessHandlers:
             except MeshError as fault:
                 log.error("revocations could not be applied: %s", fault.message)
                 pause_s = RETRY_S
-            await self._publish_now()
+            await self.try_publish()
             with trio.move_on_after(pause_s):
                 await changes.receive()
 

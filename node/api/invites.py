@@ -65,6 +65,7 @@ class InviteHandlers:
         busy: Counts the unfinished tasks that this machine requested or runs.
         move: Stores a new identity, which is used after ``reopen``, and notifies the members of the old mesh.
         reopen: Restarts the parts of the node within the process.
+        hide_grants: Encrypts the names in this machine's grant records, once another person is invited.
     """
 
     mesh: MeshId
@@ -77,6 +78,7 @@ class InviteHandlers:
     dial_join: DialJoin
     move: Callable[[JoinCredentials], Awaitable[int]]
     reopen: Callable[[], None]
+    hide_grants: Callable[[], Awaitable[None]]
 
     async def invite(self, call: Call) -> object:
         """Create an invite; returns its link, and a code or phrase if requested."""
@@ -113,6 +115,8 @@ class InviteHandlers:
             life_s=life_s,
             asks=call.flag("approve"),
         )
+        if not body.mine:
+            await self.hide_grants()
         minted = await self.pairing.codes.mint(link, body.invite, address) if coded else None
         await self._warn(call, body, admin="admin" in words)
         return {

@@ -37,6 +37,7 @@ from mesh.records.schemas import ABOUT_BYTES_MAX, AboutBody
 from mesh.replica import store
 from mesh.replica.replica import Replica
 from node.messages.share import SHARES_MAX, AwaitShares, ShareKey
+from node.share.grant_records import make_room
 from node.share.levels import LEVELS
 
 RECORD_KINDS = frozenset({GRANT, GRANT_REVOCATION, CERTIFICATE, EXPULSION, LEAVING, ROTATION})
@@ -154,7 +155,7 @@ class ShareTable:
         """Share a project durably with the owner of a machine; returns the share, and those that it replaces.
 
         Raises:
-            Refused: There are too many shares.
+            Refused: There are too many shares, or shares and grants.
             OurFault: The disk cannot be written; nothing has changed.
         """
         async with self._writing:
@@ -162,6 +163,7 @@ class ShareTable:
             old = [share for share in present if (share.project, share.person) == (project, person.owner)]
             if len(present) - len(old) >= SHARES_MAX:
                 raise Refused(f"you have {SHARES_MAX} shares, which is the limit", reason="limit", hint="end one: hivemesh unshare PROJECT")
+            await make_room(self._replica)
             new = Share(_PREFIX + secrets.token_bytes(16), project, person.owner, person.owner_name, see, self._replica.now_ms())
             stored = self._stored.without([*(share.key for share in old), *(entry.key for entry in self._own(GRANT_REVOCATION))])
             if stored.since_restore is not None:

@@ -50,6 +50,7 @@ class GrantBody:
         serve_at: Id of the machine that answers the questions.
         label: The owner's name for the grant.
         parent: Id of the grant that it was derived from, or empty.
+        sealed: Project and label, encrypted for the owner's machines; their own fields are then placeholders.
     """
 
     grant: Annotated[bytes, Size(GRANT_ID_BYTES, GRANT_ID_BYTES)]
@@ -62,6 +63,7 @@ class GrantBody:
     serve_at: Annotated[bytes, Size(16, 16)]
     label: Annotated[str, Size(0, LABEL_BYTES_MAX)]
     parent: Annotated[bytes, Size(0, GRANT_ID_BYTES)] = field(default=b"", metadata=LATER)
+    sealed: Annotated[bytes, Size(0, 256)] = field(default=b"", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

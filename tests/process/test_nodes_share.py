@@ -15,7 +15,8 @@ from typing import Any
 import apsw
 import pytest
 
-from mesh.records.kinds import GRANT_REVOCATION
+from mesh.records.kinds import AUDIT_HEAD, GRANT, GRANT_REVOCATION
+from mesh.records.kinds import SESSION as SESSION_KIND
 from mesh.replica.store import records_of
 from node.cli.client import NodeError, call
 from node.home.paths import find_home
@@ -32,7 +33,7 @@ GUIDE = "# Shop\n\n## How prices are rounded\n\nPrices are whole cents, rounded 
 STATUS = {PROJECT, SESSION}
 DETAIL = STATUS | {"canary-title", "canary-folder", "canary-branch", "canary-model", "canary-command"}
 COST = DETAIL | {"987654321"}
-CANARIES = COST | {"canary-words", "canary-vault", "canary-quote"}
+CANARIES = COST | {"canary-words", "canary-vault", "canary-quote", "canary-label"}
 
 
 @dataclass
@@ -69,6 +70,16 @@ def asked(node: Node, project: str = PROJECT) -> Any:
         return error.exit_code, error.reason, error.message, error.hint
 
 
+def records(node: Node, kind: int) -> list[bytes]:
+    with closing(apsw.Connection(str(node.home / "mesh.db"), flags=apsw.SQLITE_OPEN_READONLY)) as reader:
+        reader.set_busy_timeout(20_000)
+        return [record.wire for record, _ in records_of(reader, kind, 0)]
+
+
+def grants(node: Node) -> list[tuple[str, str, str]]:
+    return sorted((row["project"], row["label"], row["state"]) for row in node.ask("access", "list"))
+
+
 def is_restored(node: Node) -> bool:
     return json.loads((node.home / "hivemesh.mark").read_text())["restored"]
 
@@ -99,10 +110,11 @@ def make_world(network: Network) -> World:
         node.facts = node.first_line()
     for name in (PROJECT, "vault"):
         mini.run("query", "index", str(shop), "--project", name)
+    op(mini, "access.grant", project=PROJECT, label="canary-label")
     network.pair(laptop, mini)
     network.pair(laptop, desk, "--for", "ben")
     until("all are linked", lambda: mini.sees(desk) and desk.sees(mini))
-    until("Ana sees every canary", lambda: canaries(fleet(laptop)) == CANARIES - {"canary-quote"})
+    until("Ana sees every canary", lambda: canaries(fleet(laptop)) == CANARIES - {"canary-quote", "canary-label"})
     return World(laptop, mini, desk, agent)
 
 
@@ -126,6 +138,13 @@ def fresh(tmp_path: Path) -> Iterator[World]:
         made = make_world(network)
         change(made, "share", person="ben")
         yield made
+
+
+def test_security_33_another_person_stores_records_of_grants_and_sessions_without_their_names(world: World) -> None:
+    until("the records have arrived", lambda: records(world.desk, GRANT) and records(world.desk, SESSION_KIND))
+    (row,) = until("Ana's other machine lists the grant", lambda: op(world.laptop, "access.list"))
+    assert (row["project"], row["label"]) == (PROJECT, "canary-label")
+    assert (op(world.desk, "access.list"), canaries(world.desk.bytes_at_rest())) == ([], set())
 
 
 def test_security_33_each_level_shows_its_fields_and_unshare_ends_it_at_the_next_request(world: World) -> None:
@@ -264,17 +283,53 @@ def test_a_released_version_is_named_and_carries_the_end_of_a_share(fresh: World
     assert "an older version runs on old" in laptop.run("share", PROJECT, "--with", "ben").err
     assert laptop.fault("query", "ask", PROJECT, QUESTION, "--node", "old", code=5)["reason"] == "version"
     assert canaries(fleet(fresh.desk)) == STATUS
-    assert old.ask("access", "list") == laptop.ask("access", "list") == []
+    until("it lists the grant, and no share", lambda: grants(old) == [("(encrypted)", "", "active")])
     for node in (fresh.desk, fresh.mini, laptop):
         node.end()
     shutil.copy(laptop.home / "mesh.db", tmp_path / "backup")
     laptop.up()
     until("they are linked", lambda: laptop.sees(old))
     laptop.run("unshare", PROJECT)
-    with closing(apsw.Connection(str(old.home / "mesh.db"), flags=apsw.SQLITE_OPEN_READONLY)) as reader:
-        until("it has both revocations", lambda: len(records_of(reader, GRANT_REVOCATION, 0)) == 2)
+    until("it has both revocations", lambda: len(records(old, GRANT_REVOCATION)) == 2)
     laptop.end()
     shutil.copy(tmp_path / "backup", laptop.home / "mesh.db")
     laptop.up()
     until("it resumes by the released version", lambda: not is_restored(laptop))
     assert op(laptop, "share.list") == []
+
+
+@pytest.mark.soak
+def test_a_released_version_lists_and_revokes_grants_and_has_their_names_until_a_person_is_invited(tmp_path: Path) -> None:
+    released = Installation(tmp_path / "installed", RELEASED[0])
+    with open_network(tmp_path) as network:
+        laptop, old, desk = network.node("laptop").up(), released.given_to(network.node("old")).up(), network.node("desk").up()
+        grant = laptop.ask("access", "grant", PROJECT, "--no-index", "--label", "canary-label")["grant"]
+        laptop.ask("access", "rotate", grant)
+        network.pair(laptop, old)
+        until("it has the rotation", lambda: records(old, GRANT_REVOCATION))
+        until("it has the names", lambda: grants(old) == [(PROJECT, "canary-label", "active")])
+        link = laptop.ask("invite", "--for", "ben")["link"]
+        assert canaries(records(laptop, GRANT)) == set()
+        until("it has lost the names", lambda: grants(old) == [("(encrypted)", "", "active")])
+        desk.ask("join", link)
+        laptop.ask("share", PROJECT, "--with", "ben")
+        until("all have the audit head", lambda: records(old, AUDIT_HEAD) and records(desk, AUDIT_HEAD), 150)
+        assert (len(records(old, GRANT)), len(records(desk, GRANT)), grants(old)) == (2, 2, [("(encrypted)", "", "active")])
+        old.ask("access", "revoke", grant)
+        until("it is revoked", lambda: grants(laptop) == [(PROJECT, "canary-label", "revoked")])
+        assert canaries(desk.bytes_at_rest()) == set()
+
+
+@pytest.mark.soak
+def test_shares_end_when_their_machine_leaves_and_do_not_come_back_with_it(fresh: World) -> None:
+    laptop, mini = fresh.laptop, fresh.mini
+    op(mini, "share", project="vault", person="ben")
+    until("the laptop has both", lambda: len(op(laptop, "share.list")) == 2)
+    mini.run("leave", "--yes")
+    until("its share has ended", lambda: [row["project"] for row in op(laptop, "share.list")] == [PROJECT])
+    assert mini.ask("share", "list") == []
+    laptop.network.pair(laptop, mini)
+    until("Ben sees the laptop's share", lambda: [row["project"] for row in fleet(fresh.desk)] == [PROJECT])
+    laptop.run("leave", "--yes")
+    until("that has ended too", lambda: op(mini, "share.list") == [])
+    assert (fleet(fresh.desk), asked(fresh.desk)[1]) == ([], "not_found")

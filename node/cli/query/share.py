@@ -55,7 +55,7 @@ def _share(arguments: argparse.Namespace, console: Console) -> int:
         if found["sessions"]:
             console.note(f"{project} has no index on this machine; to make one, in its repository: hivemesh query index")
         else:
-            console.warn(f"warning: no session, and no index on this machine, is of {project} yet; check the name: hivemesh fleet --all")
+            console.warn(f"warning: {project} has no sessions yet, and no index on this machine; check the name: hivemesh fleet --all")
     if pending := _machines(found, "pending"):
         console.warn(f"warning: not confirmed by {pending}; the change applies there after the next sync")
     if old := _machines(found, "old_version"):

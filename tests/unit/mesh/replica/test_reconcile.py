@@ -579,3 +579,40 @@ def test_announcements_name_each_record_once_within_messages(count: int):
     told = announcements(Category.HIVE, [n.to_bytes(NAME_BYTES, "big") for n in range(count)])
     assert [int.from_bytes(name, "big") for have in told for name in have.names] == list(range(count))
     assert all(len(MESSAGES.encode(have)) <= MESSAGE_BYTES_MAX for have in told)
+
+
+def deliver(messages: list[Message], receiver: Side, sender: Side) -> None:
+    while messages:
+        messages = [answer for message in messages for answer in receiver.take(message, {})]
+        receiver, sender = sender, receiver
+
+
+def test_grants_settle_if_the_stores_become_equal_between_the_two_digests():
+    one, two = pair({}, {Category.GRANTS: {item(1)}})
+    digests = one.start()
+    one.shelf.held[Category.GRANTS].add(item(1))
+    deliver(digests, two, one)
+    assert (one.core.grants_settled, two.core.grants_settled) == (True, True)
+
+
+def test_equal_grants_settle_when_the_answering_side_opens_them_late():
+    one, two = pair({}, {})
+    two.opens = [Category.CONTROL]
+    level(one, two)
+    assert (one.core.grants_settled, two.core.grants_settled) == (False, False)
+    two.opens = CATEGORIES
+    deliver(two.start(), one, two)
+    assert (one.core.grants_settled, two.core.grants_settled) == (True, True)
+
+
+def test_grants_do_not_settle_by_digests_that_are_processed_after_a_later_offer():
+    one, two = pair({}, {Category.GRANTS: {item(1)}})
+    (digests,) = two.start()
+    (ranges,) = one.take(digests, {})
+    offer, last = two.take(ranges, {})
+    for message in (offer, digests, last):
+        one.take(message, {})
+    assert not one.core.grants_settled
+    two.shelf.held[Category.GRANTS] = {item(2)}
+    level(one, two)
+    assert one.core.grants_settled, "a record that was replaced is not awaited for ever"

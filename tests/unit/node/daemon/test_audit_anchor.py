@@ -22,7 +22,7 @@ async def test_security_23_the_mesh_shows_a_cut_log_and_ends_a_rotated_secret_ag
         backup = {file: file.read_bytes() for file in tmp_path.glob("grants.*")}
         with closing(Register(path)) as register:
             new = register.rotate(row.grant, 0, now)[1]
-            await AccessHandlers(one.replica, register).publish()
+            await AccessHandlers(one.replica, register, one.sealer).publish()
             await AuditAnchor(one.replica, register, one.sealer).check(is_due=True)
         replayed = replace(row.rotation, rotated_ms=now.wall_ms + 1000)
         await until(lambda: two.replica.entries(AUDIT_HEAD))
@@ -32,8 +32,8 @@ async def test_security_23_the_mesh_shows_a_cut_log_and_ends_a_rotated_secret_ag
             file.write_bytes(content)
         with closing(Register(path)) as register:
             assert (await outcome(register, old, now), register.verify_audit(now).cuts) == ("ok", [])
-            await AccessHandlers(one.replica, register).publish()
-            await AccessHandlers(one.replica, register).apply()
+            await AccessHandlers(one.replica, register, one.sealer).publish()
+            await AccessHandlers(one.replica, register, one.sealer).apply()
             assert [await outcome(register, token, now) for token in (old, new)] == ["rotated", "ok"]
             for _ in range(2):
                 await AuditAnchor(one.replica, register, one.sealer).check(is_due=False)

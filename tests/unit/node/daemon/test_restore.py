@@ -43,12 +43,12 @@ async def open_recovery(machine: Machine, register: Register) -> AsyncIterator[R
     """The part as the node composes it, running."""
     keeper = RestoreMarkFile(machine.folder / "mark", base32(machine.id), [machine.database.path, register._database.path])
     machine.replica.raise_newest(keeper.mark.newest)
-    access = AccessHandlers(machine.replica, register)
+    access = AccessHandlers(machine.replica, register, machine.sealer)
     recovery = RestoreRecovery(keeper, machine.replica, register, machine.overlay.links, lambda: machine.replica.newest, access.apply)
     machine.pairing._suspended = lambda: recovery.suspended
     async with trio.open_nursery() as nursery:
         nursery.start_soon(recovery.run)
-        nursery.start_soon(access.run_revocations)
+        nursery.start_soon(access.run)
         yield recovery
         nursery.cancel_scope.cancel()
 
@@ -129,18 +129,18 @@ async def test_grants_that_a_backup_lacks_are_lost_and_can_be_revoked(tmp_path: 
     """Also with another machine of the owner, which lists them as active until then."""
     folder, now = tmp_path / "one", read_clock()
     async with open_machine(folder, founder()) as one, open_machine(tmp_path / "two", await one.invited("two")) as two:
-        register, far = Register(folder / "grants.db"), AccessHandlers(two.replica, Register(tmp_path / "two" / "grants.db"))
+        register, far = Register(folder / "grants.db"), AccessHandlers(two.replica, Register(tmp_path / "two" / "grants.db"), two.sealer)
         register.grant("p", ["query"], label="before", life_s=3600, now=now)
         register.close()
         backup(folder, "grants.db")
         register = Register(folder / "grants.db")
         register.grant("p", ["query"], label="after", life_s=3600, now=now)
-        await AccessHandlers(one.replica, register).publish()
-        assert AccessHandlers(one.replica, register).warnings() == []
+        await AccessHandlers(one.replica, register, one.sealer).publish()
+        assert AccessHandlers(one.replica, register, one.sealer).warnings() == []
         register.close()
         restore(folder, "grants.db")
         register = Register(folder / "grants.db")
-        access = AccessHandlers(one.replica, register)
+        access = AccessHandlers(one.replica, register, one.sealer)
 
         async def states(handlers: AccessHandlers) -> dict[str, tuple[str, str | None]]:
             return {row["label"]: (row["state"], row["node"]) for row in await handlers.list_grants(None)}  # type: ignore[arg-type,attr-defined]
@@ -173,7 +173,7 @@ async def test_a_revoked_grant_stays_revoked_when_its_register_came_back(tmp_pat
         register = Register(folder / "grants.db")
         async with open_recovery(one, register):
             register.revoke(base32(row.grant), now)
-            await AccessHandlers(one.replica, register).publish()
+            await AccessHandlers(one.replica, register, one.sealer).publish()
         register.close()
         restore(folder, "grants.db")
         register = Register(folder / "grants.db")
