@@ -67,7 +67,7 @@ def split_question(text: str, *, is_whole: bool = False) -> list[list[str]]:
 
 def loanwords(text: str) -> list[str]:
     """Return each longer katakana word as the phrase of its bigrams, without the long vowel that only some write at its end."""
-    words = [word.rstrip("\u30fc") for word in _KATAKANA.findall(text)]
+    words = dict.fromkeys(word.rstrip("\u30fc") for word in _KATAKANA.findall(text))
     return [" ".join(_pieces(word[:16], last=False)) for word in words if len(word) > 2]
 
 

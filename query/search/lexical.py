@@ -126,7 +126,7 @@ class LexicalSearch:
 
     def _stem(self, word: str) -> str:
         stems = list(self._stemmer(word.encode(), _FTS5_TOKENIZE_QUERY, None)) if word.isascii() else []
-        stem = str(stems[0][2]) if stems else word
+        stem = str(stems[0][-1]) if stems else word
         while not word.startswith(stem):
             stem = stem[:-1]
         return stem or word

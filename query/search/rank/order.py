@@ -29,6 +29,8 @@ TRAIL_WEIGHT = 0.5
 """Weight of the share of the question that stands in the headings above."""
 HEADING_WEIGHT = 0.5
 """Weight of the share of the heading that the question contains."""
+TITLE_WEIGHT = 0.5
+"""Further weight of a heading that is the question."""
 PAIR_WEIGHT = 1.3
 """Weight of the share of neighbouring words of the question that are also neighbours in the text."""
 PAIRS_MAX = 12
@@ -142,6 +144,8 @@ class Ranker:
                 named += needle in heading
         if named:
             boost += HEADING_WEIGHT * named / max(named, parts)
+            if one.kind == "section" and named == len(self._plan.claims) >= parts - (named > 1):
+                boost += TITLE_WEIGHT
         for first, second, pair in self._pairs:
             if first & held and second & held and pair in text:
                 boost += self._pair_boost

@@ -33,6 +33,10 @@ ABSENT_SHARE = 0.8
 """Claim of a word that is nowhere in the index, relative to one that a single span contains."""
 ABSENT_NAME_SHARE = 3.0
 """The same for a proper name or a version, for which a text would not use another word."""
+LOANWORD_SPANS_MIN = 20
+"""Spans with a katakana word from which it is looked up whole only; a rarer one may be a compound that is also written apart."""
+SMALL_SPANS = 400
+"""Size of an index below which a single unknown word claims less: a few pages lack most words of the language."""
 
 
 class Clause(NamedTuple):
@@ -45,6 +49,7 @@ class Clause(NamedTuple):
         word: The word of the question, if it is a single one.
         is_name: It is a proper name or a version.
         is_message: It is a piece of a pasted message.
+        bigrams: The pieces of a katakana word.
     """
 
     phrases: tuple[str, ...]
@@ -53,6 +58,7 @@ class Clause(NamedTuple):
     word: str = ""
     is_name: bool = False
     is_message: bool = False
+    bigrams: tuple[str, ...] = ()
 
 
 class Plan(NamedTuple):
@@ -94,7 +100,7 @@ def clauses_of(text: str, terms: Sequence[Term], literals: Sequence[Literal], sh
         factor = NAME_WEIGHT if term.word in names else FRAMING_WEIGHT if term.is_framing else 1.0
         claim = 0.0 if factor != 1 and has_subject else term.weight
         clauses.append(Clause(tuple(phrases), term.weight * factor, claim, term.word, term.typed in proper and not shingles))
-    clauses += [Clause((f'"{phrase}"',), LOANWORD_WEIGHT, 1.0) for phrase in loanwords(text)[:4]]
+    clauses += [Clause((f'"{phrase}"',), LOANWORD_WEIGHT, 1.0, bigrams=tuple(phrase.split())) for phrase in loanwords(text)[:4]]
     clauses += [Clause((f'"{phrase}"',), SHINGLE_WEIGHT, is_message=True) for phrase in shingles]
     room = PHRASES_MAX
     return [clause for clause in clauses if (room := room - len(clause.phrases)) >= 0]
@@ -103,9 +109,12 @@ def clauses_of(text: str, terms: Sequence[Term], literals: Sequence[Literal], sh
 def plan_of(clauses: Sequence[Clause], terms: Sequence[Term], counts: Mapping[str, int], spans: int) -> Plan:
     """Weigh clauses by their rarity; ``counts`` says for each phrase how many of the index's ``spans`` contain it."""
     borders = _word_borders(terms, counts)
+    unknown = sum(bool(clause.claim) and not any(map(counts.get, clause.phrases)) for clause in clauses)
+    absent = ABSENT_SHARE * (min(1.0, (spans + 1) / SMALL_SPANS) if unknown == 1 else 1.0)
     lookups: list[tuple[str, float]] = []
     words, claims, pieces = {}, [], []
-    for clause in clauses:
+    holdings = {}
+    for clause in _whole_loanwords(clauses, counts):
         holding = min(spans, sum(counts[phrase] for phrase in clause.phrases))
         rare = rarity(spans, holding or 1)
         mask, worth = 0, clause.weight * rare**RARITY_POWER
@@ -116,9 +125,9 @@ def plan_of(clauses: Sequence[Clause], terms: Sequence[Term], counts: Mapping[st
         if clause.is_message:
             pieces.append(mask)
         if clause.word and mask:
-            words[clause.word] = (mask, worth)
+            words[clause.word], holdings[clause.word] = (mask, worth), holding
         if clause.claim and clause.word not in borders:
-            claims.append((mask, clause.claim * rare * (1.0 if mask else ABSENT_NAME_SHARE if clause.is_name else ABSENT_SHARE)))
+            claims.append((mask, clause.claim * rare * (1.0 if mask else ABSENT_NAME_SHARE if clause.is_name else absent)))
     weight = sum(share for _, share in words.values()) or rarity(spans, 1)
     claimed = sum(share for _, share in claims)
     return Plan(
@@ -126,13 +135,23 @@ def plan_of(clauses: Sequence[Clause], terms: Sequence[Term], counts: Mapping[st
         {word: (mask, share / weight) for word, (mask, share) in words.items()},
         [(mask, share / claimed) for mask, share in claims],
         sum(pieces) if 2 * pieces.count(0) <= len(pieces) else 0,
-        _common(words, counts),
+        _common(words, holdings),
     )
+
+
+def _whole_loanwords(clauses: Sequence[Clause], counts: Mapping[str, int]) -> Sequence[Clause]:
+    """Replace the bigrams of each usual katakana word by the word, which saves most lookups of a Japanese question."""
+    for usual in [one for one in clauses if one.bigrams and counts[one.phrases[0]] >= LOANWORD_SPANS_MIN]:
+        weight = math.sqrt(len(usual.bigrams))
+        word = usual.bigrams[0][0] + "".join(pair[1:] for pair in usual.bigrams)
+        rest = [one for one in clauses if one is not usual and one.word not in usual.bigrams]
+        clauses = [*rest, Clause(usual.phrases, weight, weight, word)]
+    return clauses
 
 
 def _common(words: Mapping[str, tuple[int, float]], counts: Mapping[str, int]) -> int:
     """Return the mask of the commonest words, within COMMON_SHARE and RARE_SPANS_MIN."""
-    ordered = sorted(((counts.get(f'"{word}"', 0), mask, worth) for word, (mask, worth) in words.items()), reverse=True)
+    ordered = sorted(((counts[word], mask, worth) for word, (mask, worth) in words.items()), reverse=True)
     matches, room = sum(one[0] for one in ordered), COMMON_SHARE * sum(one[2] for one in ordered)
     common = 0
     for count, mask, worth in ordered:

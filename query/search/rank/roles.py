@@ -168,7 +168,7 @@ def _section_roles(path: str, headings: Sequence[str], start: int, text: str) ->
         named = _HEADINGS[name].search(title)
         if not is_home and (not named or page in ("license", "contributing")):
             continue
-        place = 1.0 if is_home else 0.62
+        place = 1.0 if is_home else 0.9 if named and named[0] == title and "run" in title else 0.62
         has_sign = convention.text is not None and re.search(convention.text, lower, re.ASCII) is not None
         whole = place * (1.0 if has_sign else 0.75 if convention.text else 0.92)
         if named:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable
 
 _WORD = re.compile(r"[a-z]{4,30}")
-_MISSING_CHARS_MIN = 6
+_MISSING_CHARS_MIN = 5
 _REPLACED_CHARS_MIN = 7
 """Least lengths of a word for these slips; shorter words differ from other real words by one letter."""
 

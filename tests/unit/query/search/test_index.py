@@ -15,7 +15,7 @@ from query.search import index as index_module
 from query.search.index import Index, IndexMeta, NoIndex, index_path
 from query.search.lexical import CANDIDATES_MAX
 from query.search.question import question_untrusted
-from query.search.rank.plan import PHRASES_MAX
+from query.search.rank.plan import LOANWORD_SPANS_MIN, PHRASES_MAX
 from query.search.spans import Span
 
 META = IndexMeta("p", "c" * 40, "/nowhere", 0)
@@ -50,6 +50,16 @@ def test_a_quote_carries_its_citation(tmp_path):
 
 def test_even_an_index_of_one_span_answers(tmp_path):
     assert ask(make(tmp_path / "p.db", file_of("a.md", ("One", "boil the water"))), "how to boil water?") == ["boil the water"]
+
+
+def test_one_unknown_word_does_not_silence_a_small_project(tmp_path):
+    index = make(tmp_path / "p.db", file_of("a.md", ("Prices", "prices are whole cents"), ("Tax", "added to prices")))
+    assert ask(index, "how is a price computed?", 1) == ["prices are whole cents"]
+
+
+def test_a_usual_katakana_word_is_matched_whole(tmp_path):
+    pages = [("A", f"サーバの起動 {n}") for n in range(LOANWORD_SPANS_MIN - 1)] + [("B", "サーバの設定"), ("C", "サービスとオーバの設定")]
+    assert ask(make(tmp_path / "p.db", file_of("a.md", *pages)), "サーバーを設定するには？", 1) == ["サーバの設定"]
 
 
 def test_nothing_relevant_is_no_answer(tmp_path):

@@ -46,6 +46,11 @@ def test_a_role_is_strongest_at_the_root_and_with_a_command():
     assert strength("README.md") > strength("packages/a/README.md") > strength("CHANGELOG.md") == 0
 
 
+def test_a_heading_that_is_the_question_beats_a_command_elsewhere():
+    named = roles_of("docs/TESTING.md", "section", ["Run the tests"], 0, "pytest")
+    assert named["test"] > roles_of("README.md", "section", ["Use it"], 0, "pytest")["test"]
+
+
 def test_literals_and_messages_are_recognised():
     found = [(one.kind, one.text) for one in literals_of("is Pool::new() in src/lib.rs built-in since v1.2.0?")]
     assert found == [("version", "1.2.0"), ("symbol", "pool::new"), ("symbol", "src/lib.rs"), ("compound", "built-in")]
