@@ -10,8 +10,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from mesh.base.clock import read_clock
 from tests.fakes.agents import needs
 from tests.fakes.commands import call_here
+from tests.fakes.grants import later
 from tests.fakes.query_server import index_files, running
 from tests.process.nodes import free_port, open_network, until
 
@@ -74,13 +76,18 @@ def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_witho
         assert (explained["reason"], explained["refusals"][0]["reason"]) == ("rotated", "rotated")
         assert node.fault("access", "rotate", "bob", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
 
+        server.register.revoke(apart.stdout[4:20], later(read_clock(), 86_400_000))
+        assert "access reset-clock" in call_here(node.home, "access", "list").err
+        assert "access reset-clock" in call_here(node.home, "--json", "status").out
+
         node.end()
         for refused in (("revoke", "bob"), ("audit", "--accept"), ("reset-clock",)):
             assert node.fault("access", *refused, code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+        assert [bool(access(node, "reset-clock")["reset_from"]) for _ in range(2)] == [True, False]
         assert server.ask(child["token"], ASK)[0] == 200
         assert access(node, "revoke -", stdin=rotated["token"])["state"] == "revoked"
         assert server.ask(child["token"], ASK)[0] == 404
-        assert sorted(row["state"] for row in access(node, "list")) == ["active", "active", "revoked", "revoked"]
+        assert sorted(row["state"] for row in access(node, "list")) == ["active", "revoked", "revoked", "revoked"]
         assert access(node, "audit --verify")["ok"]
     assert old.split("_")[2].encode() not in node.bytes_at_rest()
 
