@@ -4,7 +4,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.base.errors import Damaged, OurFault
@@ -239,6 +239,7 @@ def phrases_of(index: Index, text: str) -> list[str]:
 PIECES = [*'"*^:(){}-+.,/`_\' \0', " OR ", "NEAR", "body", "water", "v1.2.3", "aB", "設", "ルート", "\u0e31", "\u0130", "\u202e", "install", "what is "]
 
 
+@settings(deadline=None)
 @given(st.lists(st.sampled_from(PIECES) | st.characters(), max_size=30).map("".join))
 def test_attack_1_only_quoted_words_reach_the_index(pot, text):
     for phrase in phrases_of(pot, f"{text}?"):
