@@ -176,7 +176,7 @@ def _element_end(view: bytes, start: int, name: bytes) -> int:
 
 
 def _fence_end(view: bytes, start: int, margin: bytes, fence: bytes) -> tuple[int, bool]:
-    """Return the end of a code block, and whether all renderers agree: a fence closes it, and no line is indented too little."""
+    """Return the end of a code block, and whether all renderers agree: a fence closes it, and all lines are aligned with it."""
     at, is_aligned = line_end(view, start), True
     column, is_quoted = len(margin.expandtabs()), b">" in margin
     while at < len(view):
@@ -185,7 +185,7 @@ def _fence_end(view: bytes, start: int, margin: bytes, fence: bytes) -> tuple[in
         if words and column > 1 and (b">" not in line if is_quoted else indent_of(line) < column):
             is_aligned = False
         if words.startswith(fence) and not words.strip(fence[:1]) and indent_of(line) < column + 4:
-            return at + len(line), is_aligned
+            return at + len(line), is_aligned and indent_of(line) <= max(3, column)
         if (is_quoted and not line.lstrip().startswith(b">")) or (not is_quoted and column > 1 and _leaves_item(line, column)):
             break
         at += len(line)

@@ -21,7 +21,7 @@ _LICENCE = re.compile(
 )
 _LICENCE_START = re.compile(rb"\W*+(?:Copyright\b|SPDX-|Licensed (?:under|to)|(?:The )?MIT License)")
 _HIDDEN = re.compile(rb"[*/!.][ \t]{0,9}[@\\](?:private|protected|internal|ignore|hidden|hide|(?:api|access) private)\b")
-_NOTE = re.compile(rb"(?://|/\*|#)\s{0,40}+(?:TODO|FIXME|XXX|HACK)\b")
+_NOTE = re.compile(rb"(?://|/\*|#)\s{0,40}+(?![A-Z][a-z]++ )(?i:todo|fixme|xxx|hack)\b")
 _CODE_START = re.compile(rb"/[/*](?![/*!])\s*+(?:[\w:<>*&]++ ){0,4}[*&]?[\w:]++\([^\n]{0,400}?(?:\);|\) ?\{[^\n]*+)[ \t\r]*+(?:\n|\*/|\Z)")
 _CODE_END = re.compile(rb"(?:\n[ \t]*+// ?\};?|\n\};?\s*+\*/)\s*+\Z")
 """First and last line of code that is commented out; an example in a comment is announced or indented."""
@@ -32,7 +32,7 @@ LICENCE_PROBE_BYTES = 1_200
 
 
 def is_noise(data: bytes, comment: Range) -> bool:
-    """Return whether a comment is a licence header, a TODO note, code that is commented out, or a rule without words."""
+    """Return whether a comment is a licence header, a to-do note, code that is commented out, or a rule without words."""
     start, end = comment
     if _NOTE.match(data, start, end) or _CODE_START.match(data, start, end):
         return True
@@ -52,7 +52,7 @@ def hides(data: bytes, comment: Range) -> bool:
 
 
 def before_notes(data: bytes, signature: Range) -> Range:
-    """Cut a signature off at a TODO note, or at the doc comment of a member that is declared private."""
+    """Cut a signature off at a to-do note, or at the doc comment of a member that is declared private."""
     start, end = signature
     if (tag := _HIDDEN.search(data, start, end)) and (opening := data.rfind(b"/**", start, tag.end())) >= 0:
         end = opening

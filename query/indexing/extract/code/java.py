@@ -55,12 +55,12 @@ class Java(Reader):
         return Declaration((self.field(node, "name"),), end, lists, Bare.DROPPED if "@Override" in modifiers else Bare.QUOTED, self._start(node))
 
     def _start(self, node: Node) -> int:
-        """Return the start of a signature: after the last comment among its modifiers, and the last annotation with code."""
+        """Return the start of a signature: after the last comment among its annotations, and the last annotation with code."""
         first, *rest = node.children
         start = node.start_byte
         for part, following in itertools.pairwise([*first.children, *rest] if first.type == "modifiers" else ()):
             if part.type in COMMENTS or _STATEMENT.match(self.text(part)):
                 start = following.start_byte
-            elif part.start_byte >= first.end_byte:
+            elif part.type == "public" or part.start_byte >= first.end_byte:
                 break
         return start

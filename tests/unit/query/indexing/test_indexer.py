@@ -1,6 +1,7 @@
 import hashlib
 import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import HealthCheck, given, settings
@@ -8,8 +9,11 @@ from hypothesis import strategies as st
 
 from mesh.base.errors import Usage
 from query.indexing import screen
-from query.indexing.indexer import index_repository
+from query.indexing.indexer import index_repository, remove_index
+from query.indexing.status import index_status
 from query.search.index import Index
+from query.semantic.vectors import DIMENSIONS, vectors_path
+from tests.fakes.indexes import commit
 
 
 def spans_of(path: str) -> list[tuple]:
@@ -142,3 +146,25 @@ def test_a_repository_without_commits_is_a_usage_error(tmp_path, run_git):
 def test_bad_project_names_are_refused(kettle, tmp_path, name):
     with pytest.raises(Usage):
         index_repository(kettle, name, tmp_path / "index")
+
+
+def test_o_q7_vectors_go_when_a_file_is_ignored_and_when_the_index_is_removed(tmp_path, monkeypatch):
+    def embed(text):
+        return (b"P" if "private" in text else b"O") * DIMENSIONS
+
+    monkeypatch.setattr("query.semantic.extra.is_installed", lambda _: True)
+    monkeypatch.setattr("query.semantic.extra.Models", lambda *_, **__: SimpleNamespace(embed=embed))
+    for files, is_stored in (({"a.md": "The private plan.", "b.md": "The open guide."}, True), ({".queryignore": "a.md"}, False)):
+        commit(tmp_path / "r", files)
+        index_repository(tmp_path / "r", "p", tmp_path / "index")
+        stored = vectors_path(tmp_path / "index", "p").read_bytes()
+        assert (embed("open") in stored, embed("private") in stored) == (True, is_stored)
+    remove_index(tmp_path / "index", "p")
+    assert list((tmp_path / "index").iterdir()) == []
+
+
+def test_the_status_names_the_error_in_a_manifest(tmp_path):
+    commit(tmp_path / "r", {"package.json": "{\n<<<<<<< HEAD\n"})
+    index_repository(tmp_path / "r", "p", tmp_path / "index")
+    left_out = index_status(tmp_path / "index", "p", with_files=True)["left_out"]
+    assert left_out == [{"path": "package.json", "reason": "unparsable", "cause": "line 2: a merge conflict"}]

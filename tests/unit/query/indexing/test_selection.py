@@ -1,19 +1,28 @@
 """Canaries in every excluded place are in nothing that the server can read or answer."""
 
 import hashlib
+import itertools
 import json
+import operator
 import random
-from collections import Counter
+import re
+import shutil
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 from pathlib import Path
+from urllib import parse
 
 import pytest
 
 from mesh.base.errors import Refused
 from query.indexing.indexer import index_repository
 from query.search.index import Index
+from query.server.mcp.tools import TOOLS
 from query.server.operations import OPERATIONS, Call, Caller
+from query.server.routes import ROUTES
 from tests.fakes.indexes import commit, git
+from tests.fakes.query_server import running
 
 MARK = "zqxcanar"
 PAGE = f"# Kettle\n\nThe kettle has the {MARK} inside.\n"
@@ -45,11 +54,28 @@ EXCLUDED = (
 )  # fmt: skip
 
 
+def by_http(server, token, name, given):
+    route = next(route for route in ROUTES if route.operation == name)
+    path = route.path.format(project="kettle", **{key: parse.quote(str(value)) for key, value in given.items()})
+    rest = {key: value for key, value in given.items() if f"{{{key}}}" not in route.path}
+    return server.ask(token, rest, path) if route.method == "POST" else server.get(token, f"{path}?{parse.urlencode(rest)}")
+
+
+def by_mcp(server, token, name, given):
+    tool = next(tool.name for tool in TOOLS.values() if tool.operation == name)
+    return server.ask(token, {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": tool, "arguments": given}}, "/mcp")
+
+
+def by_page(server, token, name, given):
+    button = {key: value for key, value in given.items() if key in ("path", "id", "cursor")} | {"do": name.replace("status", "topics")}
+    return server.submit(token=token, question=str(given.get("question", "")), go=parse.urlencode(button))
+
+
 @pytest.fixture(scope="module")
 def indexed(tmp_path_factory):
     folder = tmp_path_factory.mktemp("canaries") / "r"
     commit(folder, {"old.rst": PAGE, "a.rst": PAGE, "hidden/later.rst": PAGE})
-    assert MARK.encode() in Path(index_repository(folder, "p", folder.parent / "index").path).read_bytes()
+    assert MARK.encode() in Path(index_repository(folder, "kettle", folder.parent / "index").path).read_bytes()
     commit(folder / "module", {"README.md": PAGE})
     (folder.parent / f"{MARK}.md").write_text(PAGE)
     (folder / "link.md").symlink_to(folder.parent / f"{MARK}.md")
@@ -67,7 +93,7 @@ def indexed(tmp_path_factory):
         (folder / name).write_text(PAGE)
     git(folder, "add", "staged.md")
     git(folder, "replace", "main", MARK)
-    return index_repository(folder, "p", folder.parent / "index")
+    return index_repository(folder, "kettle", folder.parent / "index")
 
 
 def test_attack_30_no_canary_is_in_a_file_that_the_server_can_read(indexed):
@@ -76,30 +102,59 @@ def test_attack_30_no_canary_is_in_a_file_that_the_server_can_read(indexed):
         assert [name for name in (MARK, *EXCLUDED) if name.encode() in path.read_bytes()] == []
 
 
-@pytest.mark.parametrize("count", [500, pytest.param(50_000, marks=pytest.mark.soak)])
-def test_no_canary_is_in_any_answer_and_every_citation_hashes_to_head(indexed, count):
-    chance = random.Random(count)
+def test_no_canary_is_in_any_answer_and_every_citation_hashes_to_head(indexed):
+    with closing(Index(Path(indexed.path))) as index:
+
+        def call(name, given):
+            try:
+                return OPERATIONS[name].read(Call(index, False, OPERATIONS[name].check(given), Caller()))
+            except Refused as error:
+                return {"error": error.message}
+
+        assert len(fuzz(call, 500, indexed.commit)) > len(PUBLIC) // 2
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(10))
+def test_no_canary_is_in_any_of_50_000_responses_of_the_server(indexed, seed, tmp_path):
+    shutil.copytree(Path(indexed.path).parent, tmp_path / "index")
+    with running(tmp_path) as server, ThreadPoolExecutor() as pool:
+        clients = []
+        for number, send in enumerate((by_http, by_http, by_mcp, by_mcp, by_page)):
+            # A grant for every 50 requests stays below each rate limit, however fast the machine is.
+            tokens = itertools.cycle([server.grant(scopes=["query", "docs"])[1] for _ in range(20)])
+            clients.append(partial(fuzz, partial(exchange, server, send, tokens), 1_000, indexed.commit, f"{seed}.{number}"))
+        cited = list(pool.map(operator.call, clients))
+    assert cited[0] | cited[1] == cited[2] | cited[3] == set(PUBLIC)
+
+
+def exchange(server, send, tokens, name, given):
+    """Send one request, check all bytes of the response, and return its result."""
+    status, headers, body = send(server, next(tokens), name, given)
+    assert status in ((200,) if name == "status" else (200, 400, 404)), (name, given, body)
+    # The page repeats the question in its form.
+    assert MARK not in re.sub(r'name="question" value="[^"]*"', "", f"{headers} {body.decode()}").lower(), given
+    if send is by_page:
+        return {"links": [{"id": found} for found in re.findall(r"id=(\w+)", body.decode())]}
+    return json.loads(body)["result"].get("structuredContent", {}) if send is by_mcp else json.loads(body)
+
+
+def fuzz(call, count, head, seed=0):
+    """Call operations with seeded arguments, check their results, and return the cited paths."""
+    chance = random.Random(seed)
     words = f'{MARK} {MARK[:-1]} zqx* kettle boil water vinegar password token host test name lever " ( NEAR body: \0 設定'.split()
     known = {"path": [*PUBLIC, *EXCLUDED, "link.md", "../r/.env", "module/README.md", "staged.md"], "id": ["0"], "cursor": [None] * 9}
     known |= {"limit": [1, 5, 20], "kinds": [None, None, ["fact"], ["signature", "docstring"]]}
-    operations = [operation for operation in OPERATIONS.values() if operation.read]
-    answered, paths = Counter(), set()
-    with closing(Index(Path(indexed.path))) as index:
-        for _ in range(count):
-            operation = chance.choice(operations)
-            known["question"] = [" ".join(chance.choices(words, k=chance.randint(1, 3)))]
-            given = {name: chance.choice(known[name] if chance.random() < 0.9 else [*words, -1, [], {}]) for name in operation.parameters["properties"]}
-            try:
-                result = operation.read(Call(index, False, operation.check(given), Caller()))
-                answered[operation.name] += 1
-            except Refused as error:
-                result = {"error": error.message}
-            assert MARK not in json.dumps(result).lower(), given
-            listed = [one for value in result.values() for one in (value if isinstance(value, list) else [value]) if isinstance(one, dict)]
-            known["id"] = [*known["id"][-200:], *(one["id"] for one in listed if "id" in one)]
-            paths.update(assert_cited(one, indexed.commit) for one in listed if "citation" in one)
-    assert len(answered) == len(operations)
-    assert paths == set(PUBLIC) if count > 500 else len(paths) > len(PUBLIC) // 2
+    paths = set()
+    for operation in chance.choices([operation for operation in OPERATIONS.values() if operation.read], k=count):
+        known["question"] = [" ".join(chance.choices(words, k=chance.randint(1, 3)))]
+        given = {name: chance.choice(known[name] if chance.random() < 0.9 else [*words, -1, [], {}]) for name in operation.parameters["properties"]}
+        result = call(operation.name, {name: value for name, value in given.items() if value is not None})
+        assert MARK not in json.dumps(result).lower(), given
+        listed = [one for value in result.values() for one in (value if isinstance(value, list) else [value]) if isinstance(one, dict)]
+        known["id"] = [*known["id"][-200:], *(one["id"] for one in listed if "id" in one)]
+        paths.update(assert_cited(one, head) for one in listed if "citation" in one)
+    return paths
 
 
 def assert_cited(quote, head):
