@@ -67,7 +67,7 @@ def test_every_module_has_a_test():
 def test_signatures_are_made_for_a_registered_purpose_only():
     """A signature without a context would be valid for everything."""
     for module in MODULES:
-        if module == ROOT / "mesh/base/crypto.py":
+        if module in (ROOT / "mesh/base/crypto.py", ROOT / "query/server/self_signed.py"):  # The second signs X.509, with a key of its own.
             continue
         for call in re.findall(r"\.sign\(([^,)]*)", module.read_text()):
             assert call.startswith(("Context.", "kind", "context", "CERTIFICATE", "kinds.")), f"{module}: sign({call}"
