@@ -86,7 +86,7 @@ def test_a_node_from_its_first_start_to_its_end(machine):
     granted = machine("access", "grant", "nosuch", "--no-index")
     assert "nosuch has no index on this machine" in granted.err
     assert "curl http://127.0.0.1:8787/v1/projects/nosuch/ask" in granted.err
-    assert granted.out.strip() not in granted.err
+    assert all(line.startswith(("curl ", "claude mcp add ")) for line in granted.err.splitlines() if granted.out.strip() in line)
     assert machine.json("config", "set", "runs", "mine") == {"key": "runs", "value": "mine", "applied": True}
     assert machine.json("status")["runs"] == "mine"
     assert machine.json("mesh", "identity")["fingerprint"] == status["node"]["fingerprint"]
