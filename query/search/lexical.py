@@ -97,7 +97,7 @@ class LexicalSearch:
             clauses = clauses_of(text, terms, literals, shingles, self._names)
             counts = self._count(clauses)
         plan = plan_of(clauses, terms, counts, self._spans)
-        ranker = Ranker(text, plan, {word: self._stem(word) for word in plan.words}, literals, intent)
+        ranker = Ranker(text, plan, {word: self._stem(word) for word in {*plan.words, *(term.word for term in terms)}}, literals, intent)
         candidates = self._fetch(plan, intent, question.kinds, RESCORED if wanted <= RESCORED else CANDIDATES_MAX)
         ordered = ranker.order(candidates[:RESCORED])
         is_answer = ranker.is_answer(ordered)

@@ -41,7 +41,7 @@ avoid keep prevent put take turn
 app application code codebase library package program project repo repository service software system tool
 approach details kind overview part parts place purpose sort summary way ways
 best currently different exactly new possible several together
-方法 방법
+方法 仕方 手順 方 使 行 知 分 방법
 """
 _FRAMING = frozenset(_FRAMING_TEXT.split())
 """Words that frame a question without being its subject, one group a line: how something is arranged or done, verbs of

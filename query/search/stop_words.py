@@ -15,6 +15,9 @@ where whether which while who whom why will with within without would you your y
 another anything aren didn doesn else every everything inside instead isn like really shouldn someone something still won
 """
 _ENGLISH = frozenset(_ENGLISH_TEXT.split())
+_GRAMMAR_TEXT = "a an and can do does how i in is it my of s t the to what"
+MINOR_WORDS = _ENGLISH.difference(_GRAMMAR_TEXT.split())
+"""Stop words that still help to order the spans that other words found."""
 _OTHERS = [
     frozenset(text.split())
     for text in (

@@ -14,7 +14,7 @@ _CHARS_MAX = 200
 _OTHER_WORDS_MAX = 2
 _ANY = (
     r"crate|module|framework|cli|command|steps?|instructions?|guide|locally|local|machine|computer|like|first|right|recommended|easiest|s"
-    r"|プロジェクト|ライブラリー?|ツール|ソフトウェア|リポジトリー?|ドキュメント|サイト|方法|手順|必要|项目|需要|[使知方这]"
+    r"|プロジェクト|ライブラリー?|フレームワーク|ツール|ソフトウェア|リポジトリー?|ドキュメント|サイト|方法|手順|必要|项目|需要|仕方|[使知方这]"
 )
 _RUNTIME = r"python|node(?:\.?js)?|rustc?|go(?:lang)?|java|jdk|ruby|php|typescript|compiler|toolchain|runtime"
 _SYSTEM = r"mac(?:os)?|osx|linux|windows|ubuntu|debian|fedora|pip|npm|yarn|pnpm|cargo|(?:home)?brew|conda|maven|gradle"
@@ -32,19 +32,20 @@ _TABLE = {
     "requirements": (
         rf"\bmsrv|requirements|prerequisites|\b(?:{_RUNTIME})\b.*\bversion|\bversions? of (?:{_RUNTIME})\b|\b(?:minimum|oldest) (?:\w+ )?(?:{_RUNTIME})\b"
         r"|\bversions?\b.*\b(?:support|requir|need)|(?:support|requir|minimum).*\bversion|(?:必要|対応|サポート|node).*バージョン|バージョン.*(?:必要|対応|サポート)"
-        rf"|\b(?:which|what) (?:{_RUNTIME})\b|\b(?:support|need|require|work with|run on)s? (?:{_RUNTIME}) v?\d|動作環境|前提条件|版本要求",
+        rf"|\b(?:which|what) (?:{_RUNTIME})\b|\b(?:support|need|require|work with|run on)s? (?:{_RUNTIME}) v?\d"
+        r"|動作環境|前提条件|(?:システム|動作)要件|版本要求",
         rf"{_RUNTIME}|msrv|requir\w+|prerequisites|versions?|support\w*|minim\w+|oldest|lowest|least|needed|compatible|runs?|build|compile"
-        r"|v?\d+|officially|still|バージョン|対応|サポート|動作|環境|前提|条件|最低|以上|版本|要求",
+        r"|v?\d+|officially|still|バージョン|対応|サポート|動作|環境|前提|条件|最低|以上|システム|版本|要[件求]?",
     ),
     "install": (
         r"\binstal|\bdownload|\badd\b.*\b(?:project|dependency|dependencies|app|cargo)\b|\bset ?up\b|\bset (?:it|this) up"
-        r"|\b(?:get|depend on) it\b|インストール|導入|安装|설치",
-        rf"instal\w*|download|add|depend\w*|toml|binary|latest|{_SYSTEM}|インストール|導入|安装|설치",
+        r"|\b(?:get|depend on) it\b|インストール|セットアップ|導入|安装|설치",
+        rf"instal\w*|download|add|depend\w*|toml|binary|latest|{_SYSTEM}|インストール|セットアップ|導入|安装|설치",
     ),
     "start": (
         r"\bget(?:ting)? started|\bquick ?start|\bhello world|\b(?:minimal|simple|basic) (?:example|usage)|\bhow (?:do i|to) (?:start|begin|use)\b"
-        r"|始め|使い方|はじめ|入門|入门",
-        r"start\w*|begin|quick\w*|hello|world|minimal|simple|basic|example|usage|始|入門|入门",
+        r"|始め|使い方|最初に|はじめ|入門|入门",
+        r"start\w*|begin|quick\w*|hello|world|minimal|simple|basic|example|usage|始|最初|入門|入门",
     ),
     "contribute": (
         r"\bcontribut|\b(?:submit|send|open)\b.*\b(?:pull request|patch|pr)\b|\bhelp out|\bget involved"
@@ -57,7 +58,7 @@ _TABLE = {
         rf"build|compile|sources?|{_SYSTEM}",
     ),
     "security": (r"\breport.*\b(?:security|vulnerab)|脆弱性.*報告", r"report\w*|security|vulnerab\w+|issues?|bugs?|problems?|脆弱性|報告"),
-    "bugs": (r"\b(?:report|file|open) (?:an? )?(?:bug|issue)", r"report|file|open|found|bugs?|issues?"),
+    "bugs": (r"\b(?:report|file|open) (?:an? )?(?:bug|issue)|(?:バグ|不具合).*報告", r"report|file|open|found|bugs?|issues?|バグ|不具合|報告"),
     "help": (r"\bget (?:help|support)|\bask (?:for help|(?:a )?questions?)", r"help|support|ask|questions?"),
     "version": (
         r"\b(?:current|latest|newest) (?:version|release)|\bversion is (?:it|this)|最新.*バージョン",
@@ -75,6 +76,8 @@ _TABLE = {
 _VAGUE = frozenset({"about", "start", "build", "version", "features"})
 """Intents whose patterns also occur in all sorts of other questions."""
 _TRIGGERS = {name: re.compile(trigger, re.ASCII) for name, (trigger, _) in _TABLE.items()}
+_ANY_TRIGGER = re.compile(f"[^a-z](?:{'|'.join(trigger for trigger, _ in _TABLE.values())})", re.ASCII | re.MULTILINE)
+"""All patterns, tried only at the starts of words: a fast way to rule out most English questions."""
 _QUALIFIER = re.compile(rf"\b(?:{_RUNTIME}|{_SYSTEM}|pull request)\b", re.ASCII)
 
 
@@ -98,6 +101,8 @@ def intent_of(text: str, names: frozenset[str]) -> Intent | None:
         return None
     text = " ".join(text.lower().replace("\u2019", "'").split())
     asked = " ".join("it" if word.rstrip("?") in names else word for word in text.split())
+    if asked.isascii() and not _ANY_TRIGGER.search(f"\n{asked}"):
+        return None
     found = []
     for name in [name for name, trigger in _TRIGGERS.items() if trigger.search(asked)]:
         rest = re.sub(rf"(?:(?<![a-z])|(?![a-z]))(?:{_TABLE[name][1]}|{_ANY})(?:(?<![a-z])|(?![a-z]))", " ", text, flags=re.ASCII)

@@ -12,40 +12,58 @@ import re
 import unicodedata
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
+from operator import itemgetter
 from typing import NamedTuple
 
-from query.search.bigrams import has_run
+from query.search.bigrams import has_run, is_run
 from query.search.literals import VERSION, Literal
+from query.search.question import camel_parts
 from query.search.rank.intents import Intent
 from query.search.rank.plan import Plan
 from query.search.rank.priors import PATH_WEIGHTS, path_classes
+from query.search.stop_words import MINOR_WORDS, stop_words
 
-RESCORED = 12
+RESCORED = 16
 """Candidates that the second stage orders; further ones follow them in the order of the first."""
-LEAD_CHARS = 220
-LEAD_WEIGHT = 0.4
-"""Weight of the share of the question that stands in the first LEAD_CHARS of a span."""
-TRAIL_WEIGHT = 0.5
-"""Weight of the share of the question that stands in the headings above."""
-HEADING_WEIGHT = 0.5
+READ_CHARS = 1_200
+"""Start of a span that the second stage reads; words after it count only in the first stage."""
+LEAD_CHARS = 250
+"""Position in a span at which a word counts half as much as at its start."""
+STEM_WEIGHT = 0.7
+FORM_WEIGHT = 1.0
+"""Weights of the share of the question that stands early in a span: in any form, and in the form that was typed."""
+MINOR_WEIGHT = 0.8
+MINOR_HEADING_WEIGHT = 0.5
+"""Weights of stop words such as "own" or "before": for their share of the question in a text, and for one in a heading."""
+ABBREVIATION_WEIGHT = 1.5
+"""Weight of the share of the question's words that a heading shortens, as ``max_len`` does "maximum length"."""
+FILE_POWER = 0.2
+"""Exponent of the support that a span gets from the other candidates of its file."""
+HEADING_WEIGHT = 0.3
 """Weight of the share of the heading that the question contains."""
 TITLE_WEIGHT = 0.5
 """Further weight of a heading that is the question."""
-PAIR_WEIGHT = 1.3
+PAIR_WEIGHT = 1.2
 """Weight of the share of neighbouring words of the question that are also neighbours in the text."""
 PAIRS_MAX = 12
 EXACT_FACTOR = 3.0
 OTHER_SCRIPT_FACTOR = 0.6
-REPEAT_FACTOR = 0.6
-"""Factor for each better span of the same section."""
+REPEAT_FACTOR = 0.5
+NAMESAKE_FACTOR = 0.6
+"""Factors for each better span of the same section, and for each with the same heading in any file."""
 ROLE_SCORE = 100.0
 """Score of a role of strength 1 for a question that is nothing but an intent; words alone score far less."""
-COVERAGE_MIN = 0.3
-"""Least share of the question's claims that one of the JUDGED best spans must contain; below it there is no answer."""
-UNKNOWN_WEIGHT = 0.5
-"""Factor by which the share of words that the project never uses raises COVERAGE_MIN."""
-JUDGED = 5
+COVERAGE_BASE = -2.85
+UNKNOWN_WEIGHT = 1.6
+FAMILIARITY_WEIGHT = 0.5
+"""Terms of the share of the question's claims that an answer must contain. It rises with the share of words that the project
+never uses, and falls with ``Plan.familiarity``. Fitted by logistic regression on questions with and without an answer."""
+COVERAGE_MIN, COVERAGE_MAX = 0.1, 0.8
+"""Bounds of that share."""
+JUDGED = 10
+"""Best spans that decide whether there is an answer."""
 
+_SCORE = itemgetter(0)
 _PLAIN = bytes(byte if byte > 127 or chr(byte).isalnum() else 32 for byte in range(256)).lower()
 _NAME_PARTS = re.compile(rb"[A-Z]?[a-z]{2,}|[A-Z]{2,}|[\x80-\xff]{1,4}")
 _SEPARATOR = re.compile(r"::|[.#/]")
@@ -72,7 +90,7 @@ class Ranker:
     Args:
         text: The question in normal form.
         plan: Its plan.
-        stems: For each word of the plan, the beginning that its inflections share.
+        stems: For each word of the question and of the plan, the beginning that its inflections share.
         literals: Its literals.
         intent: Its intent, if any.
     """
@@ -80,9 +98,13 @@ class Ranker:
     def __init__(self, text: str, plan: Plan, stems: Mapping[str, str], literals: Sequence[Literal], intent: Intent | None) -> None:
         self._plan, self._literals = plan, literals
         self._intent = intent if intent is not None and intent.is_whole else None
-        self._words = [(mask, share, _needle(stems[word])) for word, (mask, share) in plan.words.items()]
-        self._is_unspaced = has_run(text)
+        self._words = [(share, _needle(stems[word]), *_forms(word)) for word, (_, share) in plan.words.items()]
+        self._is_ascii, self._is_unspaced = text.isascii(), has_run(text)
         words = _plain(text).split()[: PAIRS_MAX + 1]
+        self._minor = [f" {word} " for word in dict.fromkeys(words) if word in MINOR_WORDS]
+        self._minor_boost = MINOR_WEIGHT / max(1, len(self._minor) + len(stems))
+        self._abbreviations = {stem[:end] for stem in stems.values() for end in range(3, len(stem))} - stop_words(()) - set(stems)
+        self._abbreviation_boost = ABBREVIATION_WEIGHT / max(3, len(stems))
         masks = {word: mask for word, (mask, _) in plan.words.items()}
         self._pairs = [
             (masks.get(first, -1), masks.get(second, -1), f" {first} {stems.get(second, second + ' ')}")
@@ -96,21 +118,22 @@ class Ranker:
 
     def order(self, candidates: Sequence[Candidate]) -> list[tuple[float, Candidate]]:
         """Order the first stage's candidates, without copies; the start of the order does not depend on their number."""
-        scored = sorted(((self._score(one), one) for one in candidates[:RESCORED]), key=_best_first)
-        sections: dict[tuple[str, str, str], int] = {}
+        best = candidates[:RESCORED]
+        scored = sorted(zip(map(self._score, best, _supports(best)), best, strict=True), key=_SCORE, reverse=True)
+        namesakes: dict[str, list[tuple[str, str]]] = {}
         for at, (score, one) in enumerate(scored):
-            before = sections.get((one.path, one.trail, one.heading), 0)
-            sections[one.path, one.trail, one.heading] = before + 1
-            if before:
-                scored[at] = (score * REPEAT_FACTOR**before, one)
-        scored.sort(key=_best_first)
+            if better := namesakes.setdefault(one.heading or one.path, []):
+                scored[at] = (score * NAMESAKE_FACTOR ** len(better) * REPEAT_FACTOR ** better.count((one.path, one.trail)), one)
+            better.append((one.path, one.trail))
+        scored.sort(key=_SCORE, reverse=True)
         scored += [(min(one.score, scored[-1][0]), one) for one in candidates[RESCORED:]]
-        kept, texts, titles = [], set(), set()
+        kept = []
+        texts: dict[str, list[str]] = {}
         for score, one in scored:
-            if (one.heading, one.text) not in texts and not (one.heading in titles and "old" in path_classes(one.path)):
+            seen = texts.setdefault(one.heading, [])
+            if not seen or (one.text not in seen and "old" not in path_classes(one.path)):
                 kept.append((score, one))
-                texts.add((one.heading, one.text))
-                titles.add(one.heading)
+                seen.append(one.text)
         return kept
 
     def is_answer(self, ordered: Sequence[tuple[float, Candidate]]) -> bool:
@@ -120,7 +143,9 @@ class Ranker:
             return False
         if best and self.is_exact(best[0]):
             return True
-        least = COVERAGE_MIN + UNKNOWN_WEIGHT * sum(share for mask, share in self._plan.claims if not mask)
+        unknown = sum(share for mask, share in self._plan.claims if not mask)
+        least = COVERAGE_BASE + UNKNOWN_WEIGHT * unknown - FAMILIARITY_WEIGHT * self._plan.familiarity
+        least = min(max(least, COVERAGE_MIN), COVERAGE_MAX)
         return any(sum(share for mask, share in self._plan.claims if mask & one.mask) >= least for one in best)
 
     def is_exact(self, best: Candidate) -> bool:
@@ -129,28 +154,40 @@ class Ranker:
             return True
         return bool(best.mask & self._plan.message) or any(self._exactness(literal, best) >= EXACT_FACTOR for literal in self._literals)
 
-    def _score(self, one: Candidate) -> float:
-        text = _plain(one.text)
+    def _score(self, one: Candidate, support: float) -> float:
         if self._intent is not None and one.role:
-            text += _plain(one.heading)
-            is_other = not all(_needle(word[:4]) in text for word in self._intent.qualifiers)
+            is_other = not all(_needle(word[:4]) in _plain(f"{one.text} {one.heading}") for word in self._intent.qualifiers)
             return ROLE_SCORE * one.role * (0.7 if is_other else 1.0) * self._language(one)
-        heading, trail, parts = _headings(one.kind, one.heading, one.trail)
-        lead, held = heading + text[:LEAD_CHARS], one.mask
+        heading, names, parts = _name(one.kind, one.heading)
+        text = heading + _plain(one.text[:READ_CHARS], self._is_ascii)
+        boost = self._word_boost(text, heading, parts, one.kind == "section")
+        for form in self._minor:
+            if form in text:
+                boost += self._minor_boost + MINOR_HEADING_WEIGHT * (form in heading)
+        if not self._abbreviations.isdisjoint(names):
+            boost += self._abbreviation_boost * len(self._abbreviations.intersection(names))
+        for first, second, pair in self._pairs:
+            if first & one.mask and second & one.mask and pair in text:
+                boost += self._pair_boost
+        score = one.score * support * math.exp(boost)
+        if self._is_unspaced or not heading.isascii():
+            score *= self._language(one)
+        return score * max(self._exactness(literal, one) for literal in self._literals) if self._literals else score
+
+    def _word_boost(self, text: str, heading: str, parts: int, is_section: bool) -> float:
+        """Weigh the places and forms of the question's words in a plain text that starts with its heading of ``parts`` words."""
         boost, named = 0.0, 0
-        for mask, share, needle in self._words:
-            if mask & held:
-                boost += share * (LEAD_WEIGHT * (needle in lead) + TRAIL_WEIGHT * (needle in trail))
-                named += needle in heading
+        for share, needle, form, plural in self._words:
+            if (at := text.find(needle)) >= 0:
+                boost += STEM_WEIGHT * share / (1 + at / LEAD_CHARS)
+                named += at < len(heading)
+                if (is_section and plural in heading) or (at := text.find(form, at - 1 if at else 0)) >= 0:
+                    boost += FORM_WEIGHT * share / (1 + at / LEAD_CHARS)
         if named:
             boost += HEADING_WEIGHT * named / max(named, parts)
-            if one.kind == "section" and named == len(self._plan.claims) >= parts - (named > 1):
+            if is_section and named == len(self._plan.claims) >= parts - (named > 1):
                 boost += TITLE_WEIGHT
-        for first, second, pair in self._pairs:
-            if first & held and second & held and pair in text:
-                boost += self._pair_boost
-        score = one.score * math.exp(boost) * self._language(one)
-        return score * max(self._exactness(literal, one) for literal in self._literals) if self._literals else score
+        return boost
 
     def _language(self, one: Candidate) -> float:
         """Prefer text in the script of the question; for its readers a translation is as good as the original."""
@@ -176,24 +213,40 @@ class Ranker:
         return math.pow(EXACT_FACTOR, share * (1.5 if ours[-len(theirs) :] == theirs[-len(ours) :] else 0.5))
 
 
-def _best_first(entry: tuple[float, Candidate]) -> tuple[float, str, int]:
-    return -entry[0], entry[1].path, entry[1].start
+def _supports(best: Sequence[Candidate]) -> list[float]:
+    """Compute a factor for each candidate from the others of its file: a page about the subject matches in many places."""
+    files: dict[str, float] = {}
+    squares = [(one.path, (one.score / best[0].score) ** 2) for one in best]
+    for path, square in squares:
+        files[path] = files.get(path, 1.0) + square
+    return [(files[path] - square) ** FILE_POWER for path, square in squares]
 
 
-@lru_cache(1024)
-def _headings(kind: str, heading: str, trail: str) -> tuple[str, str, int]:
-    """Return a span's own name and the headings above it as plain texts, and the number of words in the name."""
+@lru_cache(4096)
+def _name(kind: str, heading: str) -> tuple[str, list[str], int]:
+    """Return a span's own name as a plain text and as words, both with the parts of camel case, and its length in words."""
     own = heading if kind == "section" else heading.partition(" (")[0] if kind == "fact" else _SEPARATOR.split(heading)[-1]
-    return _plain(own), _plain(trail), len(_NAME_PARTS.findall(_folded(own).encode()))
+    plain = _plain(f"{own} {camel_parts(own)}")
+    return plain, plain.split(), len(_NAME_PARTS.findall(_folded(own).encode()))
 
 
 def _folded(text: str) -> str:
     return unicodedata.normalize("NFC", text)
 
 
-def _plain(text: str) -> str:
-    """Turn a text into lower-case words between blanks, in which a search for substrings is far faster than a tokenizer."""
-    return f" {text if text.isascii() else _folded(text).lower()} ".encode().translate(_PLAIN).decode()
+def _plain(text: str, is_for_ascii: bool = False) -> str:
+    """Turn a text into lower-case words between blanks, in which a search for substrings is far faster than a tokenizer.
+
+    Other characters are left undecoded if only ASCII will be searched for.
+    """
+    if is_for_ascii or text.isascii():
+        return f" {text} ".encode().translate(_PLAIN).decode("latin-1")
+    return f" {_folded(text).lower()} ".encode().translate(_PLAIN).decode()
+
+
+def _forms(word: str) -> tuple[str, str]:
+    """Return the substrings that show a word as it was typed, and the plural that a heading would have."""
+    return word if is_run(word) else f" {word} ", f" {word[:-1]}ies " if word.endswith("y") and word[-2:-1] not in "aeou" else f" {word}s "
 
 
 def _needle(stem: str) -> str:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from query.search.bigrams import loanwords
+from query.search.bigrams import has_run, loanwords
 from query.search.literals import Literal
 from query.search.question import Term, camel_parts
 
@@ -19,7 +19,7 @@ PHRASES_MAX = 48
 COMMON_SHARE = 0.4
 """Share of a question's weight that its commonest words may have together and be scored only in spans that also have a
 rarer one. They cause most of the work, and a span with nothing else is hardly among the best."""
-RARE_SPANS_MIN = 50
+RARE_SPANS_MIN = 30
 """Matches that the rarer words must have for that."""
 RARITY_POWER = 0.7
 """Flattens the rarity of words: the rarest word of a question is often just the asker's own way to put it."""
@@ -37,6 +37,8 @@ LOANWORD_SPANS_MIN = 20
 """Spans with a katakana word from which it is looked up whole only; a rarer one may be a compound that is also written apart."""
 SMALL_SPANS = 400
 """Size of an index below which a single unknown word claims less: a few pages lack most words of the language."""
+LARGE_SPANS = 3_000
+"""Size of an index from which an unknown word gets no stranger with further growth."""
 
 
 class Clause(NamedTuple):
@@ -70,6 +72,7 @@ class Plan(NamedTuple):
         claims: Masks with their shares of what an answer should contain; the mask of an unknown word is 0.
         message: Mask of the pieces of a pasted message; 0 unless the index has at least half of them.
         common: Mask of the words that do not make a span a candidate, see COMMON_SHARE.
+        familiarity: Mean logarithm of the share of spans that contain a word; low for a question about another subject.
     """
 
     lookups: list[tuple[str, float]]
@@ -77,6 +80,7 @@ class Plan(NamedTuple):
     claims: list[tuple[int, float]]
     message: int
     common: int
+    familiarity: float
 
 
 def clauses_of(text: str, terms: Sequence[Term], literals: Sequence[Literal], shingles: Sequence[str], names: frozenset[str]) -> list[Clause]:
@@ -92,7 +96,8 @@ def clauses_of(text: str, terms: Sequence[Term], literals: Sequence[Literal], sh
         if literal.kind == "symbol" and literal.text not in names:
             clauses.append(Clause((f"{{heading path}}: {spellings[0]}",), 1.0))
     has_subject = bool(clauses) or any(not term.is_framing and term.word not in names for term in terms)
-    proper = set() if text.isupper() or text.istitle() else set(re.findall(r"(?<=[^.?!:] )[A-Z]\w+|^[A-Z]\w+(?= ?[^ -~])", text, re.ASCII))
+    is_capitalised = (text.isupper() or text.istitle()) and not has_run(text)
+    proper = set() if is_capitalised else set(re.findall(r"(?<=[^.?!:] )[A-Z]\w+|^[A-Z]\w+(?= ?[^ -~])", text, re.ASCII))
     for term in terms:
         phrases = [f'"{term.word}" *' if term.run is not None and len(term.word) == 1 else f'"{term.word}"']
         if parts := camel_parts(term.typed).lower():
@@ -112,7 +117,7 @@ def plan_of(clauses: Sequence[Clause], terms: Sequence[Term], counts: Mapping[st
     unknown = sum(bool(clause.claim) and not any(map(counts.get, clause.phrases)) for clause in clauses)
     absent = ABSENT_SHARE * (min(1.0, (spans + 1) / SMALL_SPANS) if unknown == 1 else 1.0)
     lookups: list[tuple[str, float]] = []
-    words, claims, pieces = {}, [], []
+    words, claims, uses, pieces = {}, [], [], []
     holdings = {}
     for clause in _whole_loanwords(clauses, counts):
         holding = min(spans, sum(counts[phrase] for phrase in clause.phrases))
@@ -127,6 +132,7 @@ def plan_of(clauses: Sequence[Clause], terms: Sequence[Term], counts: Mapping[st
         if clause.word and mask:
             words[clause.word], holdings[clause.word] = (mask, worth), holding
         if clause.claim and clause.word not in borders:
+            uses.append((holding, clause.claim))
             claims.append((mask, clause.claim * rare * (1.0 if mask else ABSENT_NAME_SHARE if clause.is_name else absent)))
     weight = sum(share for _, share in words.values()) or rarity(spans, 1)
     claimed = sum(share for _, share in claims)
@@ -136,7 +142,15 @@ def plan_of(clauses: Sequence[Clause], terms: Sequence[Term], counts: Mapping[st
         [(mask, share / claimed) for mask, share in claims],
         sum(pieces) if 2 * pieces.count(0) <= len(pieces) else 0,
         _common(words, holdings),
+        _familiarity(uses, spans),
     )
+
+
+def _familiarity(uses: Sequence[tuple[int, float]], spans: int) -> float:
+    """Compute ``Plan.familiarity`` from the number of spans and the claim of each word."""
+    spans = max(spans, SMALL_SPANS)
+    floor = 1 / min(spans, LARGE_SPANS)
+    return sum(claim * math.log(holding / spans + floor) for holding, claim in uses) / (sum(claim for _, claim in uses) or 1.0)
 
 
 def _whole_loanwords(clauses: Sequence[Clause], counts: Mapping[str, int]) -> Sequence[Clause]:

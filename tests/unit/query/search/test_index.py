@@ -57,9 +57,43 @@ def test_one_unknown_word_does_not_silence_a_small_project(tmp_path):
     assert ask(index, "how is a price computed?", 1) == ["prices are whole cents"]
 
 
+@pytest.mark.parametrize(
+    ("question", "rival", "right"),
+    [
+        ("what is a generator?", ("A", "the general idea"), ("B", "the generator idea")),
+        ("which water?", ("A", "cold and clear water"), ("B", "water cold and clear")),
+        ("what is the maximum heat?", ("lowHeat", "in degrees"), ("maxHeat", "in degrees")),
+        ("what comes after it boils?", ("Before", "it boils"), ("After", "it boils")),
+    ],
+    ids=["form", "position", "abbreviation", "stop word"],
+)
+def test_the_second_stage_decides_between_equal_scores(tmp_path, question, rival, right):
+    index = make(tmp_path / "p.db", file_of("a.md", rival, right))
+    assert index.search(question_untrusted(question))[0].heading == f"Top > {right[0]}"
+
+
+def test_a_page_about_the_subject_goes_first_and_a_repeated_heading_last(tmp_path):
+    page = file_of("b.md", ("A", "water two"), ("B", "water six"))
+    index = make(tmp_path / "p.db", file_of("a.md", ("A", "water one")), page, file_of("c.md", ("C", "water ten")))
+    assert ask(index, "water") == ["water two", "water six", "water ten", "water one"]
+
+
+def test_an_unknown_word_is_forgiven_only_beside_usual_words(tmp_path):
+    texts = [*["boil water"] * 40, *["clean the pot"] * 1000, "a guitar"]
+    index = make(tmp_path / "p.db", file_of("a.md", *[("H", text) for text in texts]))
+    assert ask(index, "how do I boil water quickly?") == ["boil water"]
+    assert ask(index, "how do I tune a guitar?") == []
+    assert ask(index, "guitar") == ["a guitar"]
+
+
 def test_a_usual_katakana_word_is_matched_whole(tmp_path):
     pages = [("A", f"サーバの起動 {n}") for n in range(LOANWORD_SPANS_MIN - 1)] + [("B", "サーバの設定"), ("C", "サービスとオーバの設定")]
     assert ask(make(tmp_path / "p.db", file_of("a.md", *pages)), "サーバーを設定するには？", 1) == ["サーバの設定"]
+
+
+def test_an_unknown_name_decides_a_japanese_question(tmp_path):
+    index = make(tmp_path / "p.db", file_of("a.md", ("A", "サーバの設定")))
+    assert ask(index, "Kafka のサーバを設定するには？") == []
 
 
 def test_nothing_relevant_is_no_answer(tmp_path):
