@@ -61,9 +61,10 @@ SIGN_IN = _document(
     "Sign in",
     '<main><h1>Ask about a project</h1><form method="post"><label for="token">Your token</label><div class="row">'
     '<input id="token" name="token" type="password" autocomplete="current-password" placeholder="hmq_\u2026" required autofocus'
-    r' pattern="\s*hmq_\w{16}_\w{43}_\w{6}\s*" title="A token starts with hmq_ and has 71 characters."><button>Sign in</button></div></form></main>'
-    "<footer><p>The project's owner gives out tokens. A wrong link, and a wrong, expired or revoked token, all get \u201cNot Found\u201d.</p>"
-    f"<p>So does a page that you opened more than {TICKET_LIFE_S // 3600} hours ago, or before the server restarted. Then open the link again.</p></footer>",
+    r' pattern="\s*hmq_\w{16}_\w{43}_\w{6}\s*" title="A token starts with hmq_ and has 71 characters."><button>Sign in</button></div></form>'
+    '<p>If the next page shows only a line of code with <code>"Not Found"</code> and <code>404</code>, the link is wrong, or the token is'
+    " wrong, expired or revoked. Go back and paste it again, or ask the project's owner for a new one.</p></main>"
+    f"<footer>The same line appears {TICKET_LIFE_S // 3600} hours after you sign in, or after the server restarts. Then open the link again.</footer>",
 )
 """The only page without a token: the same for every project name, existing or not."""
 
