@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import os
+import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
@@ -41,6 +42,8 @@ PARENTS_MAX = 3
 """Grants above a derived grant; a longer chain is refused."""
 ANSWERS_WAITING_MAX = 64
 """Summaries of answers that wait in memory; then they are written at once."""
+GATHER_S = 0.02
+"""Seconds that a request waits for others to share its transaction, while the server is busy; an idle one does not wait."""
 UPKEEP_S = 1.0
 """Seconds after a request until a server has recorded its answer and synchronised the database with the disk."""
 KEEP_EXPIRED_MS = 400 * grants.DAY_MS
@@ -53,6 +56,7 @@ _LOG = logging.getLogger(__name__)
 class _Batch:
     """Requests that are decided in one transaction, and its result."""
 
+    done: trio.Event
     attempts: list[tuple[AccessAttempt, Now]] = field(default_factory=list)
     decided: list[Permit | Denied] | MeshError | None = None
 
@@ -87,7 +91,7 @@ class Register:
         self._entropy = entropy
         self._cursor_key = derive(self._pepper, "cursor")
         self._meter = Meter(self._pepper, self._log)
-        self._batch = _Batch()
+        self._batch: _Batch | None = None
         self._answers: list[audit.Answer] = []
         self._used: trio.Event | None = None
 
@@ -347,11 +351,15 @@ class Register:
         """
         import trio
 
-        batch, place = self._batch, len(self._batch.attempts)
+        batch = self._batch = self._batch or _Batch(trio.Event())
+        place = len(batch.attempts)
         batch.attempts.append((attempt, now))
-        await trio.lowlevel.cancel_shielded_checkpoint()
-        if batch is self._batch:
-            self._batch = _Batch()
+        if place:
+            await batch.done.wait()
+        else:
+            await _yield_while_busy()
+            self._batch = None
+            batch.done.set()  # The others resume after the transaction, also if it raises.
             try:
                 batch.decided = self._write(now, lambda connection: [self._meter.decide(connection, one, at.wall_ms) for one, at in batch.attempts])
             except MeshError as error:
@@ -444,6 +452,17 @@ class Register:
     def accept_cuts(self, now: Now) -> None:
         """Record that the owner knows of the cuts so far, so that they no longer fail a check."""
         self._write(now, lambda connection: self._log.append(connection, now.wall_ms, b"", "", audit.ACCEPT))
+
+
+async def _yield_while_busy() -> None:
+    """Let other tasks run until none is ready, for at most GATHER_S; it cannot be cancelled."""
+    import trio
+
+    end_s, idle_passes = time.monotonic() + GATHER_S, 0
+    # One look is not enough: it misses the tasks that follow this one in the same pass, whose order is random.
+    while idle_passes < 5 and time.monotonic() < end_s:
+        await trio.lowlevel.cancel_shielded_checkpoint()
+        idle_passes = 0 if trio.lowlevel.current_statistics().tasks_runnable else idle_passes + 1
 
 
 def _inode(path: Path) -> int | None:

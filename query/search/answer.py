@@ -8,6 +8,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+import msgspec
+
 from query.search.index import Index, IndexMeta
 from query.search.injection import is_suspicious
 from query.search.question import Question
@@ -56,7 +58,7 @@ def answer(
     while True:
         if cursor_of is not None and (found.has_more or max(len(answers), 1) < len(found.quotes)):
             body["next_cursor"] = cursor_of(question.offset + max(len(answers), 1))
-        if len(json.dumps(body)) + _LATE_BYTES <= bytes_max or not (answers or topics):
+        if _fits(body, bytes_max - _LATE_BYTES) or not (answers or topics):
             break
         if len(answers) == 1 and first is not None and _can_shorten(first):
             first = _shortened(first)
@@ -69,6 +71,12 @@ def answer(
 def topic_of(quote: Quote) -> dict[str, Any]:
     """Return the JSON form of a span that is only pointed to."""
     return {"id": quote.id, "heading": quote.heading, "path": quote.path, "line": quote.lines[0]}
+
+
+def _fits(body: dict[str, Any], bytes_max: int) -> bool:
+    """Check the size with blanks and ASCII escapes. They at most triple the compact form, except for DEL, and that is far faster to make."""
+    compact = msgspec.json.encode(body)
+    return (3 * len(compact) <= bytes_max and b"\x7f" not in compact) or len(json.dumps(body)) <= bytes_max
 
 
 def _can_shorten(quote: Quote) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable
+from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -33,6 +34,7 @@ class Stamp(NamedTuple):
     files: dict[str, str]
 
 
+@lru_cache(64)
 def stamp_path(index_dir: Path, project: str) -> Path:
     """Return the path of a project's stamp."""
     return index_dir / f"{project}.head"

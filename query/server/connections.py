@@ -8,7 +8,6 @@ import ssl
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any, cast
 
 import h11
@@ -17,7 +16,7 @@ from hypercorn.app_wrappers import ASGIWrapper
 from hypercorn.config import Config
 from hypercorn.trio.tcp_server import TCPServer
 from hypercorn.trio.worker_context import WorkerContext
-from hypercorn.typing import ASGIReceiveCallable, ASGISendCallable, ASGISendEvent, ConnectionState, Scope
+from hypercorn.typing import ConnectionState
 
 from mesh.base.errors import OurFault
 from query.server.refusals import RefusalLog
@@ -72,7 +71,7 @@ class Connections:
         self._refusals = refusals
         self._tls = tls
         self._hosts = hosts
-        self._app = ASGIWrapper(partial(_shielded, app))
+        self._app = ASGIWrapper(app)
         self._config = Config()
         self._config.include_server_header = False
         self._config.include_date_header = False
@@ -144,20 +143,6 @@ class Connections:
         raise trio.BrokenResourceError
 
 
-async def _shielded(app: Any, scope: Scope, receive: ASGIReceiveCallable, send: ASGISendCallable) -> None:
-    """Run the application with ``send`` calls that its own end cannot cancel.
-
-    Quart-trio cancels itself as soon as a response is complete. That would interrupt the clean-up of hypercorn after
-    the last ``send``, and connections that should close would stay open.
-    """
-
-    async def send_whole(event: ASGISendEvent) -> None:
-        with trio.CancelScope(shield=True):
-            await send(event)
-
-    await app(scope, receive, send_whole)
-
-
 class _GuardedStream:
     """Stream for hypercorn that passes on only filtered requests and limits the time of every operation.
 
@@ -184,7 +169,6 @@ class _GuardedStream:
         """Wait for the next complete request and return its rebuilt bytes; empty at the end of the connection.
 
         Raises:
-            trio.BrokenResourceError: The connection broke.
             trio.ClosedResourceError: The connection was closed by this process.
         """
         del max_bytes
@@ -198,9 +182,11 @@ class _GuardedStream:
                 self._refusals.add(verdict.reason, verdict.detail)
                 self._rejected, self._buffer = True, b""
                 return REFUSED
-            if not await self._receive_more():
-                self._connection.scope.cancel()
-                return b""
+            with suppress(trio.BrokenResourceError):
+                if await self._receive_more():
+                    continue
+            self._connection.scope.cancel()
+            return b""
         await self._drain()
         await self._closed.wait()
         return b""

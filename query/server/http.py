@@ -13,11 +13,13 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from http import HTTPStatus
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import unquote_to_bytes
 
 import msgspec
-from quart import Response, request
+import quart
+import trio
+from hypercorn.typing import ASGIReceiveCallable, ASGISendCallable, ASGISendEvent, Scope
 from quart_trio import QuartTrio
 from werkzeug.exceptions import HTTPException
 
@@ -33,8 +35,34 @@ from query.server.routes import ROUTES, Route, parse_form_untrusted, parse_json_
 from query.server.service import Answered, Client, InvalidQuestion, NotFound, Outcome, QueryService, TryLater
 
 _HEADERS = {"cache-control": "no-store", "x-content-type-options": "nosniff"}
-_NOT_FOUND = b'{"type":"about:blank","title":"Not Found","status":404}'
 _TOKEN = re.compile(rb"hmq_[a-z2-7]{16}_[0-9A-Za-z]{43}")
+_ASK = next(route for route in ROUTES if route.name == "ask")
+_ASK_PATH = re.compile(_ASK.path.format(project="([^/]+)"))
+
+
+class _Request:
+    """A whole request, from its ASGI scope; the names of ``headers`` are in lower case."""
+
+    def __init__(self, scope: Mapping[str, Any], body: bytes) -> None:
+        self.scope, self.body = scope, body
+        self.headers: dict[str, str] = {name.decode(): value.decode("latin-1") for name, value in scope["headers"]}
+        self.remote: str = (scope.get("client") or [""])[0]
+
+
+class _Reply(NamedTuple):
+    """A whole response; ``extra`` are its own headers."""
+
+    status: int
+    body: bytes
+    content_type: str
+    extra: dict[str, str] | None = None
+
+    def headers(self, request: _Request) -> dict[str, str]:
+        closing = {"connection": "close"} if CLOSE_HEADER in request.headers else {}
+        return _HEADERS | (self.extra or {}) | closing | {"content-type": self.content_type, "content-length": str(len(self.body))}
+
+
+_NOT_FOUND = _Reply(404, b'{"type":"about:blank","title":"Not Found","status":404}', "application/problem+json", {"connection": "close"})
 
 
 def make_app(service: QueryService, refusals: RefusalLog) -> QuartTrio:
@@ -49,9 +77,9 @@ def make_app(service: QueryService, refusals: RefusalLog) -> QuartTrio:
     app.url_map.merge_slashes = False
     views = _Views(service, refusals)
 
-    def add(method: str, path: str, view: Callable[..., Awaitable[Response]]) -> None:
+    def add(method: str, path: str, view: Callable[..., Awaitable[_Reply]]) -> None:
         rule = path.replace("{path}", "<path:path>").replace("{", "<").replace("}", ">")
-        app.add_url_rule(rule, f"{method} {path}", view, methods=[method], provide_automatic_options=False)
+        app.add_url_rule(rule, f"{method} {path}", partial(_through_quart, view), methods=[method], provide_automatic_options=False)
 
     for route in ROUTES:
         add(route.method, route.path, partial(views.operation, route))
@@ -62,8 +90,52 @@ def make_app(service: QueryService, refusals: RefusalLog) -> QuartTrio:
     add("POST", "/mcp", views.mcp)
     add("GET", "/mcp", views.mcp_session)
     add("DELETE", "/mcp", views.mcp_session)
-    app.register_error_handler(HTTPException, views.failed)
+    app.register_error_handler(HTTPException, partial(_through_quart, views.failed))
+    app.asgi_app = partial(_ask_directly, views, partial(_shielded, app.asgi_app))  # type: ignore[method-assign]
     return app
+
+
+async def _through_quart(view: Callable[..., Awaitable[_Reply]], *arguments: object, **in_path: str) -> quart.Response:
+    request = _Request(quart.request.scope, bytes(await quart.request.body))
+    reply = await view(request, *arguments, **in_path)
+    return quart.Response(reply.body, reply.status, reply.headers(request))
+
+
+async def _shielded(app: Any, scope: Scope, receive: ASGIReceiveCallable, send: ASGISendCallable) -> None:
+    """Run Quart with ``send`` calls that its own end cannot cancel.
+
+    Quart-trio cancels itself as soon as a response is complete. That would interrupt the clean-up of hypercorn after
+    the last ``send``, and connections that should close would stay open.
+    """
+
+    async def send_whole(event: ASGISendEvent) -> None:
+        with trio.CancelScope(shield=True):
+            await send(event)
+
+    await app(scope, receive, send_whole)
+
+
+async def _ask_directly(
+    views: _Views, others: Callable[..., Awaitable[None]], scope: Mapping[str, Any], receive: ASGIReceiveCallable, send: ASGISendCallable
+) -> None:
+    """ASGI middleware that calls the view of ``ask`` without Quart's tasks and contexts, which cost half as much as a search."""
+    found = _ASK_PATH.fullmatch(scope["path"]) if scope.get("method") == _ASK.method else None
+    if found is None:
+        return await others(scope, receive, send)
+    request, reply, has_more = _Request(scope, b""), _NOT_FOUND, True
+    while has_more:
+        event = await receive()
+        if event["type"] != "http.request":
+            return None
+        request.body += event["body"]
+        has_more = event["more_body"]
+    try:
+        reply = await views.operation(_ASK, request, found[1])
+    finally:
+        # A programming error gets the 404 too, and hypercorn logs it.
+        headers = [(name.encode(), value.encode()) for name, value in reply.headers(request).items()]
+        await send({"type": "http.response.start", "status": reply.status, "headers": headers})
+        await send({"type": "http.response.body", "body": reply.body, "more_body": False})
 
 
 class _Views:
@@ -74,40 +146,39 @@ class _Views:
         self._refusals = refusals
         self._forms = FormReader()
 
-    async def operation(self, route: Route, project: str | None = None, **in_path: str) -> Response:
-        body = await _body()
-        return self._respond(await self._service.run_untrusted(_client(body), project, route.operation, _arguments(route, body, in_path)))
+    async def operation(self, route: Route, request: _Request, project: str | None = None, **in_path: str) -> _Reply:
+        arguments = _arguments(route, request, in_path)
+        return self._respond(await self._service.run_untrusted(_client(request), project, route.operation, arguments))
 
-    async def openapi(self) -> Response:
-        permit = await self._service.admit_untrusted(_client(), None, "openapi")
+    async def openapi(self, request: _Request) -> _Reply:
+        permit = await self._service.admit_untrusted(_client(request), None, "openapi")
         return self._respond(Answered(openapi_document()) if isinstance(permit, Permit) else permit)
 
-    async def llms(self) -> Response:
-        outcome = await self._service.run_untrusted(_client(), None, "topics", {})
+    async def llms(self, request: _Request) -> _Reply:
+        outcome = await self._service.run_untrusted(_client(request), None, "topics", {})
         if not isinstance(outcome, Answered):
             return self._respond(outcome)
-        return _response(200, llms_text(outcome.body, outcome.scopes), "text/plain; charset=utf-8")
+        return _Reply(200, llms_text(outcome.body, outcome.scopes).encode(), "text/plain; charset=utf-8")
 
-    async def mcp(self) -> Response:
-        body, headers = await _body(), {name.lower(): value for name, value in request.headers.items()}
-        reply = await answer_untrusted(self._service, self._refusals, _client(body), headers, body)
+    async def mcp(self, request: _Request) -> _Reply:
+        reply = await answer_untrusted(self._service, self._refusals, _client(request), request.headers, request.body)
         if not isinstance(reply, tuple):
             return self._respond(reply)
-        return _response(reply[0], b"" if reply[1] is None else _json(reply[1]), "application/json")
+        return _Reply(reply[0], b"" if reply[1] is None else _json(reply[1]), "application/json")
 
-    async def mcp_session(self) -> Response:
+    async def mcp_session(self, request: _Request) -> _Reply:
         """Tell a client with a valid token that there are no streams or sessions; it would take a 404 for a lost session."""
-        permit = await self._service.admit_untrusted(_client(), None, "mcp")
+        permit = await self._service.admit_untrusted(_client(request), None, "mcp")
         return _problem(405, "MCP is served by POST only", {"allow": "POST"}) if isinstance(permit, Permit) else self._respond(permit)
 
-    async def sign_in(self, project: str) -> Response:
+    async def sign_in(self, request: _Request, project: str) -> _Reply:
         """Send the constant form; nobody keeps a connection without a token."""
-        return await self._refuse() if _client().refusal else _html(200, page.SIGN_IN, {"connection": "close"})
+        return await self._refuse(request) if _client(request).refusal else _html(200, page.SIGN_IN, {"connection": "close"})
 
-    async def page(self, project: str) -> Response:
-        form = self._forms.read_untrusted(await _body(), int(time.time()))
+    async def page(self, request: _Request, project: str) -> _Reply:
+        form = self._forms.read_untrusted(request.body, int(time.time()))
         # Unlike other POSTs it may have a query string: mail and chat programs append theirs to a link, and the form keeps it.
-        client = Client(f"Bearer {form.token}", request.remote_addr or "", _misplaced_token(form.question.encode()))
+        client = Client(f"Bearer {form.token}", request.remote, _misplaced_token(request, form.question.encode()))
         outcome = await self._service.run_untrusted(client, project, form.operation, form.arguments)
         if isinstance(outcome, Answered):
             return _html(200, page.result_page(project, form, outcome.body, outcome.scopes))
@@ -119,19 +190,19 @@ class _Views:
             return _html(400, page.error_page(project, form, "this is not in the index; its file may have changed"))
         return self._respond(outcome)
 
-    async def failed(self, error: HTTPException) -> Response:
+    async def failed(self, request: _Request, error: HTTPException) -> _Reply:
         """Return the 404 for every error of the web framework, which has logged its own faults already."""
-        return await self._refuse() if error.code in (404, 405) and request.path != REFUSED_PATH else not_found()
+        return await self._refuse(request) if error.code in (404, 405) and request.scope["path"] != REFUSED_PATH else _NOT_FOUND
 
-    async def _refuse(self) -> Response:
+    async def _refuse(self, request: _Request) -> _Reply:
         """Refuse a request that has no operation; a token in its URL has leaked, which belongs in the audit log."""
-        if reason := _misplaced_token(b""):
-            await self._service.admit_untrusted(_client(), None, "route")
+        if reason := _misplaced_token(request, b""):
+            await self._service.admit_untrusted(_client(request), None, "route")
         return self._respond(NotFound(reason=reason or "route"))
 
-    def _respond(self, outcome: Outcome) -> Response:
+    def _respond(self, outcome: Outcome) -> _Reply:
         if isinstance(outcome, Answered):
-            return _response(200, _json(outcome.body), "application/json")
+            return _Reply(200, _json(outcome.body), "application/json")
         if isinstance(outcome, TryLater):
             return _problem(429, _wait_text(outcome), {"retry-after": str(outcome.retry_after_s)})
         if isinstance(outcome, InvalidQuestion):
@@ -140,27 +211,18 @@ class _Views:
             self._refusals.add_fault(outcome.fault)
         if outcome.reason:
             self._refusals.add(outcome.reason)
-        return not_found()
+        return _NOT_FOUND
 
 
-def not_found() -> Response:
-    """Create the 404 response that is used for every refused request."""
-    return Response(_NOT_FOUND, 404, {**_HEADERS, "connection": "close"}, content_type="application/problem+json")
-
-
-async def _body() -> bytes:
-    return bytes(await request.body)
-
-
-def _client(body: bytes = b"") -> Client:
-    scope: Mapping[str, Any] = request.scope
+def _client(request: _Request) -> Client:
+    scope = request.scope
     authorization = request.headers.get("authorization")
     # With the header, a token in the body is only part of a question; the audit log blanks it.
-    refusal = _misplaced_token(b"" if authorization else body) or ("route" if scope["method"] == "POST" and scope["query_string"] else "")
-    return Client(authorization, request.remote_addr or "", refusal)
+    refusal = _misplaced_token(request, b"" if authorization else request.body)
+    return Client(authorization, request.remote, refusal or ("route" if scope["method"] == "POST" and scope["query_string"] else ""))
 
 
-def _misplaced_token(body: bytes) -> str:
+def _misplaced_token(request: _Request, body: bytes) -> str:
     """Return the reason to refuse a request with a token where logs keep it, or an empty text."""
     scope = request.scope
     if _TOKEN.search(unquote_to_bytes(scope["raw_path"] + b"?" + scope["query_string"])):
@@ -168,14 +230,14 @@ def _misplaced_token(body: bytes) -> str:
     return "token_in_body" if _TOKEN.search(body) else ""
 
 
-def _arguments(route: Route, body: bytes, in_path: dict[str, str]) -> dict[str, Any] | InvalidQuestion:
+def _arguments(route: Route, request: _Request, in_path: dict[str, str]) -> dict[str, Any] | InvalidQuestion:
     try:
         if route.method == "GET":
-            given = parse_form_untrusted(request.query_string)
+            given = parse_form_untrusted(request.scope["query_string"])
             return InvalidQuestion("a field is given twice") if given.keys() & in_path else given | in_path
-        if request.mimetype != "application/json":
+        if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
             return InvalidQuestion("the header Content-Type must be application/json", 415)
-        return parse_json_untrusted(body)
+        return parse_json_untrusted(request.body)
     except BadQuestion as error:
         return InvalidQuestion(error.message)
 
@@ -186,10 +248,10 @@ def _wait_text(outcome: TryLater) -> str:
     return f"{outcome.message}; try again in {-(-wait_s // size)} {unit}"
 
 
-def _problem(status: int, detail: str, headers: dict[str, str] | None = None) -> Response:
+def _problem(status: int, detail: str, headers: dict[str, str] | None = None) -> _Reply:
     """Create an error response as in RFC 9457."""
     problem = {"type": "about:blank", "title": HTTPStatus(status).phrase, "status": status, "detail": detail}
-    return _response(status, _json(problem), "application/problem+json", headers)
+    return _Reply(status, _json(problem), "application/problem+json", headers)
 
 
 def _json(value: dict[str, Any]) -> bytes:
@@ -200,10 +262,5 @@ def _json(value: dict[str, Any]) -> bytes:
         return json.dumps(value).encode()
 
 
-def _html(status: int, text: str, headers: dict[str, str] | None = None) -> Response:
-    return _response(status, text, "text/html; charset=utf-8", page.HEADERS | (headers or {}))
-
-
-def _response(status: int, body: str | bytes, content_type: str, headers: dict[str, str] | None = None) -> Response:
-    closing = {"connection": "close"} if CLOSE_HEADER in request.headers else {}
-    return Response(body, status, _HEADERS | (headers or {}) | closing, content_type=content_type)
+def _html(status: int, text: str, headers: dict[str, str] | None = None) -> _Reply:
+    return _Reply(status, text.encode(), "text/html; charset=utf-8", page.HEADERS | (headers or {}))

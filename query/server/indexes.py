@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import logging
 import threading
+import time
+from collections.abc import Callable
+from functools import lru_cache, partial
 from pathlib import Path
 
 from mesh.base.errors import Damaged
 from mesh.base.names import project_name
+from mesh.base.readonly_db import READ_STEPS
 from query.search.index import Index, NoIndex, Reranker, index_path
 from query.search.question import BadQuestion
 from query.search.stale import is_stale
@@ -15,6 +19,8 @@ from query.server.operations import OPERATIONS, Call, Caller, Result
 
 IDLE_INDEXES_MAX = 8
 """Open index files kept for further operations; beyond it the least recently used is closed."""
+QUICK_SPANS_MAX = 10_000
+"""Spans of an index in which most searches take a few milliseconds; a larger one is searched only in threads."""
 
 _LOG = logging.getLogger(__name__)
 _Version = tuple[int, ...]
@@ -31,9 +37,11 @@ class Indexes:
 
     def __init__(self, folder: Path, reranker: Reranker | None = None) -> None:
         self._folder = folder
+        self._path_of = lru_cache(IDLE_INDEXES_MAX)(partial(index_path, folder))
         self._reranker = reranker
         self._lock = threading.Lock()
         self._idle: list[tuple[_Version, Index]] = []
+        self._is_small: dict[str, bool] = {}
 
     def close(self) -> None:
         """Close all index files that are not in use."""
@@ -41,7 +49,11 @@ class Indexes:
             while self._idle:
                 self._idle.pop()[1].close()
 
-    def run_untrusted(self, project: str, name: str, arguments: object, caller: Caller) -> Result:
+    def is_quick(self, project: str) -> bool:
+        """Return whether searches use no model, and the project's index was small when it was last opened."""
+        return self._reranker is None and self._is_small.get(project, False)
+
+    def run_untrusted(self, project: str, name: str, arguments: object, caller: Caller, end_s: float | None = None) -> Result:
         """Run one operation. Blocks.
 
         Args:
@@ -49,6 +61,7 @@ class Indexes:
             name: Name of the operation.
             arguments: Any decoded JSON.
             caller: The party that asks.
+            end_s: Time on the monotonic clock at which statements end with ReadTooLong, if before their own limit.
 
         Raises:
             BadQuestion: The operation or an argument is invalid.
@@ -62,6 +75,7 @@ class Indexes:
         checked = operation.check(arguments)
         version, index = self._take(project_name(project))
         try:
+            _interrupt_when(index, None if end_s is None else lambda: time.monotonic() > end_s)
             return operation.read(Call(index, is_stale(self._folder, index.meta), checked, caller))
         finally:
             with self._lock:
@@ -71,7 +85,7 @@ class Indexes:
 
     def _take(self, project: str) -> tuple[_Version, Index]:
         """Take an open index whose file has not been replaced, or open the current file."""
-        path = index_path(self._folder, project)
+        path = self._path_of(project)
         version = _version_of(path)
         with self._lock:
             for entry in self._idle[::-1]:
@@ -88,7 +102,13 @@ class Indexes:
             raise Damaged(f"the index file {path.name} belongs to another project", path=str(path), hint="build it again: hivemesh query index PATH")
         if not index.meta.is_current:
             _LOG.warning("an older version built the index of %s, so it finds less: build it again", project)
+        self._is_small[project] = index.meta.spans <= QUICK_SPANS_MAX
         return version, index
+
+
+def _interrupt_when(index: Index, is_late: Callable[[], bool] | None) -> None:
+    """Set or remove a second progress handler, beside that of the index's own time limit."""
+    index.read(lambda connection: connection.set_progress_handler(is_late, READ_STEPS, id=_interrupt_when))
 
 
 def _version_of(path: Path) -> _Version:

@@ -5,6 +5,7 @@ It imports neither the indexer nor git nor a parser of documents, and only ``mes
 
 from __future__ import annotations
 
+import gc
 import signal
 import sys
 from collections.abc import Callable
@@ -73,6 +74,9 @@ async def _serve(endpoint: Endpoint, register: Register, service: QueryService, 
         async with trio.open_nursery() as connections, trio.open_nursery() as accepting:
             accepting.start_soon(server.run_accept, listener, connections.start_soon)
             accepting.start_soon(register.run_upkeep)
+            # Collections skip the libraries' objects, and come after most requests have freed their own.
+            gc.freeze()
+            gc.set_threshold(10_000)
             on_ready(endpoint)
             async for _ in signals:
                 break

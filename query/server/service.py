@@ -32,6 +32,12 @@ SEARCHES_MAX = 4
 """Searches that run at one time, each for another grant; further ones wait."""
 SEARCH_WAIT_S = 3.0
 """Time that a question waits for a free search, in seconds; then the token's holder gets a 429 and has to retry."""
+INLINE_CHARS_MAX = 200
+"""Characters of a question that is first tried in the event loop; a longer one goes to a thread."""
+INLINE_S = 0.01
+"""Seconds of one search in the event loop; then it is interrupted, and starts again in a thread."""
+INLINE_PASS_S = 0.05
+"""Seconds of all searches in one pass of the event loop; further ones go to threads."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +113,7 @@ class QueryService:
         self._clock = clock
         self._slots = trio.CapacityLimiter(SEARCHES_MAX)
         self._turns: WeakValueDictionary[bytes, trio.Lock] = WeakValueDictionary()
+        self._inline_s = 0.0
 
     def close(self) -> None:
         """Close all index files."""
@@ -139,8 +146,9 @@ class QueryService:
         If cancelled: the request may have been charged; a running search ends within its own time limit.
         """
         began_s, operation, token = time.monotonic(), OPERATIONS[name], open_untrusted(client.authorization)
+        subject = _subject(arguments)
         permit = await self._authorise(
-            AccessAttempt(token, project, operation.scope or None, _subject(arguments), client.remote, name, operation.is_free, client.refusal)
+            AccessAttempt(token, project, operation.scope or None, subject, client.remote, name, operation.is_free, client.refusal)
         )
         if not isinstance(permit, Permit):
             return permit
@@ -151,7 +159,9 @@ class QueryService:
                 operation.check(arguments)
                 return Answered(describe_grant(permit), permit.scopes)
             caller = Caller(bytes_max, permit, self._register.cursor_mac, began_s)
-            body = await self._read(permit.grant, partial(self._indexes.run_untrusted, permit.project, name, arguments, caller))
+            work = partial(self._indexes.run_untrusted, permit.project, name, arguments, caller)
+            is_short = name == "ask" and len(subject) <= INLINE_CHARS_MAX and self._indexes.is_quick(permit.project)
+            body = (await self._read_inline(work) if is_short else None) or await self._read(permit.grant, work)
         except (BadQuestion, ReadTooLong) as error:
             return InvalidQuestion(error.message)
         except MeshError as error:
@@ -173,6 +183,20 @@ class QueryService:
             return NotFound(reason=attempt.refusal or (verdict.reason if attempt.token else "no_token"))
         period = "today" if verdict.reason.endswith("budget") else "this minute"
         return TryLater(verdict.retry_after_s, f"this token has used up its requests for {period}")
+
+    async def _read_inline(self, work: Callable[[float], Result]) -> Result | None:
+        """Read in the event loop, because a thread doubles the cost of a short search; None if the time did not suffice."""
+        if self._inline_s >= INLINE_PASS_S:
+            return None
+        began_s = time.monotonic()
+        try:
+            return work(began_s + INLINE_S)
+        except ReadTooLong:
+            return None
+        finally:
+            self._inline_s += time.monotonic() - began_s
+            await trio.lowlevel.cancel_shielded_checkpoint()
+            self._inline_s = 0.0
 
     async def _read(self, grant: bytes, work: Callable[[], Result]) -> Result | None:
         """Read in a worker thread, one for each grant, so that no grant keeps others waiting; None if its turn did not come in time."""

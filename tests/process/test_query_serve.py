@@ -9,6 +9,7 @@ import json
 import os
 import signal
 import socket
+import struct
 import subprocess
 import threading
 import time
@@ -32,6 +33,7 @@ def repository(tmp_path_factory) -> Path:
     folder = tmp_path_factory.mktemp("r") / "kettle"
     folder.mkdir()
     (folder / "guide.md").write_text(GUIDE)
+    (folder / "en.md").write_text("# Multi-agent notes\nDon't use C++ for grammar::fa parsing on 2026-12-15.\n")
     git = ["git", "-c", "user.name=t", "-c", "user.email=t@example.test", "-C", str(folder)]
     for arguments in (["init", "-q"], ["add", "-A"], ["commit", "-q", "-m", "x"]):
         subprocess.run([*git, *arguments], check=True)
@@ -152,13 +154,22 @@ def test_the_owner_reads_why_requests_were_refused(server):
     assert "its grant is for another project" in said
 
 
-TEXTS = ["multi-agent", "don't", "grammar::fa", "C++", '"unbalanced', "a AND", "NEAR(", "*", "-x", "(", "AND", "nu\0l", "title:x", "^x", "'; DROP TABLE docs;--", "\U0001f600", "%", "_", "(" * 5000]
+FOUND = ["multi-agent", "don't", "grammar::fa", "2026-12-15", "C++"]
+TEXTS = [
+    '"unbalanced', "a AND", "NEAR(", "*", "-x", "(", "AND", "a OR OR b", "health.base", "a/b", "@x", "nu\0l", "title:x", "^x",
+    "'; DROP TABLE docs;--", "\U0001f600", "%", "_", "(" * 5000,
+]  # fmt: skip
 
 
 def test_o_q1_o_q3_no_question_is_a_fault(server):
     _, token = server.grant()
     for text in [*TEXTS, "x'; VACUUM INTO '/tmp/out.db';--", "\ud83d"]:
         assert server.ask(token, {"question": text})[0] == 200, text
+    for text in FOUND:
+        assert [one["citation"]["path"] for one in json.loads(server.ask(token, {"question": text})[2])["answers"]] == ["en.md"], text
+    assert [server.ask(token, {"question": text})[0] for text in ("", " ")] == [400, 400]
+    for text in ("a" * 100_000, " OR ".join(["a*"] * 3000)):
+        assert server.exchange(request(token, body=json.dumps({"question": text}).encode())) == server.exchange(request())
     for limit in ("x", -1, 1e9, None, [], "1; DROP"):
         assert server.ask(token, {"question": "boil", "limit": limit})[0] == 400
 
@@ -261,6 +272,33 @@ def test_o_q9_costly_questions_do_not_stop_the_others(server):
         thread.join()
     assert set(codes) <= {200, 429}
     assert len(codes) == 30
+
+
+FAULTY = """
+import trio
+from query.server.service import QueryService
+async def run(self, client, project, *_):
+    assert project != "bug"
+    print("waits", flush=True)
+    try:
+        await trio.sleep_forever()
+    finally:
+        print("ended", flush=True)
+QueryService.run_untrusted = run
+"""
+
+
+def test_o_q9_a_closed_or_reset_connection_ends_its_request_and_a_bug_gets_the_404(tmp_path):
+    with running(tmp_path, prelude=FAULTY) as faulty:
+        for resets in (0, 1):
+            with faulty.connect() as peer:
+                peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
+                peer.sendall(request())
+                assert faulty.process.stdout.readline() == "waits\n"
+            assert faulty.process.stdout.readline() == "ended\n"
+        for path in ("/v1/projects/bug/ask", "/api/v1/project/bug/query"):
+            assert faulty.exchange(request(path=path)) == faulty.exchange(request(path="/none"))
+        assert faulty.log().count("AssertionError") == 2
 
 
 def test_an_index_taken_away_or_renewed_counts_from_the_next_question(server, repository):

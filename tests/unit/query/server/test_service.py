@@ -2,6 +2,7 @@ import json
 import os
 import threading
 from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -143,6 +144,7 @@ async def test_o_q9_a_grant_has_one_search_at_a_time_and_a_client_that_left_has_
         return find(self, question)
 
     monkeypatch.setattr(Index, "find", slow_find)
+    monkeypatch.setattr(rooms, "INLINE_CHARS_MAX", 0)
     monkeypatch.setattr(rooms, "SEARCH_WAIT_S", 600)
     async with trio.open_nursery() as nursery:
         try:
@@ -156,6 +158,43 @@ async def test_o_q9_a_grant_has_one_search_at_a_time_and_a_client_that_left_has_
         finally:
             release.set()
     assert searched == ["slow", BODY["question"]]
+
+
+async def test_o_q9_only_short_searches_stay_in_the_event_loop(service, register, folder, noon, monkeypatch):
+    header, loop, places, find = grant(register, noon, rate_per_min=100), threading.get_ident(), [], Index.find
+    expected = ask_local(folder, "kettle", BODY["question"], 5)["answers"]
+
+    def noting_find(self, question):
+        places.append("loop" if threading.get_ident() == loop else "thread")
+        return find(self, question)
+
+    async def check(asked, body):
+        assert (await ask(asked, header, "kettle", body)).body["answers"] == expected
+
+    async def places_of(asked=service, body=BODY, count=1):
+        places.clear()
+        async with trio.open_nursery() as nursery:
+            for _ in range(count):
+                nursery.start_soon(check, asked, body)
+        return places
+
+    monkeypatch.setattr(Index, "find", noting_find)
+    monkeypatch.setattr(rooms, "SEARCH_WAIT_S", 600)
+    monkeypatch.setattr(rooms, "INLINE_S", 600)
+    monkeypatch.setattr(rooms, "INLINE_PASS_S", 1e-9)
+    assert await places_of() == ["thread"], "the size of the index is not known yet"
+    assert await places_of() == ["loop"]
+    assert await places_of(body={"question": BODY["question"] + " " * 200}) == ["thread"]
+    assert (await places_of(count=12)).count("thread") >= 6
+    monkeypatch.setattr(rooms, "INLINE_S", -1)
+    monkeypatch.setattr(indexes, "READ_STEPS", 1)
+    assert await places_of() == ["loop", "thread"]
+    model = SimpleNamespace(rerank=lambda connection, question, lexical, is_answer: lexical)
+    for reranker, spans_max in ((model, 10_000), (None, 1)):
+        monkeypatch.setattr(indexes, "QUICK_SPANS_MAX", spans_max)
+        with closing(QueryService(register, folder, lambda: noon, reranker)) as slow:
+            await places_of(slow)
+            assert await places_of(slow) == ["thread"]
 
 
 async def test_attack_19_a_token_in_a_url_is_audited(service, register, noon):
