@@ -58,8 +58,8 @@ def test_every_module_has_a_test():
             continue
         dotted = name[:-3].replace("/", ".")
         parent, stem = dotted.rsplit(".", 1)
-        imported = rf"\b{re.escape(dotted)}\b|from {re.escape(parent)} import [^\n]*\b{stem}\b"
-        if not re.search(rf"test_(\w+_)?{stem}\.py", tests) and not re.search(imported, bodies):
+        imported = (rf"{re.escape(dotted)}\b", rf"from {re.escape(parent)} import [^\n]*\b{stem}\b")
+        if not re.search(rf"test_(\w+_)?{stem}\.py", tests) and not any(re.search(pattern, bodies) for pattern in imported):
             missing.append(name)
     assert not missing, "modules that no test names"
 

@@ -78,11 +78,15 @@ class ForkServer:
         try:
             self._socket.sendmsg([mark], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", files))])
             answer = self._socket.recv(ANSWER_BYTES_MAX)
-            if not answer:
-                raise OSError(errno.EPIPE, "the fork server ended")
+        except ConnectionError:  # It ended with the request unread; after reading it, the answer would be empty.
+            self.close()
+            return 0
         except OSError:
             self.close()
             raise
+        if not answer:
+            self.close()
+            raise OSError(errno.EPIPE, "the fork server ended")
         # A negative number: the system does not allow this kind of fork.
         return max(0, int(answer))
 

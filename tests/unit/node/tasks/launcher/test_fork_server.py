@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import socket
 import sys
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, closing
@@ -78,6 +79,25 @@ async def test_executors_outlive_the_fork_server_and_later_ones_are_spawned(tmp_
         (tmp_path / "first/tree/go").touch()
     assert (exit_code(tmp_path / "first"), exit_code(tmp_path / "second")) == (4, 5)
     await until_ready(server)
+
+
+@pytest.mark.parametrize("call", ["sendmsg", "recv"])
+async def test_a_task_is_spawned_if_the_fork_server_dies_without_reading_its_request(tmp_path: Path, server: ForkServer, monkeypatch, call: str):
+    await until_ready(server)
+    os.kill(server._pid, signal.SIGSTOP)
+    os.waitid(os.P_PID, server._pid, os.WSTOPPED)
+    connection, original = server._socket, getattr(socket.socket, call)
+
+    def after_its_death(self, *arguments):
+        if self is connection:
+            os.kill(server._pid, signal.SIGKILL)
+            os.waitid(os.P_PID, server._pid, os.WEXITED | os.WNOWAIT)
+        return original(self, *arguments)
+
+    monkeypatch.setattr(socket.socket, call, after_its_death)
+    async with running(tmp_path / "task", "exit 5", server):
+        pass
+    assert exit_code(tmp_path / "task") == 5
 
 
 async def test_a_fork_server_that_does_not_answer_is_replaced(tmp_path: Path, server: ForkServer):
