@@ -27,6 +27,9 @@ PART_ROLE_SCORE = 0.5
 """Score that a role of strength 1 adds if the question asks more than its intent."""
 ROLES_MAX = 10
 """Strongest spans of a role that become candidates."""
+FREQUENT_SPANS_MIN = 10
+FREQUENT_MAX = 512
+"""Phrases in at least FREQUENT_SPANS_MIN spans whose counts an open index remembers; further ones are counted each time."""
 
 _FTS5_TOKENIZE_QUERY = 1
 _COUNT = "SELECT json_group_array((SELECT count(*) FROM words WHERE words MATCH phrase.value)) FROM json_each(?) AS phrase"
@@ -82,6 +85,7 @@ class LexicalSearch:
         stated = connection.execute("SELECT substr(name, 6) FROM role WHERE name GLOB 'name *' LIMIT 16") if self._is_full else ()
         self._names = frozenset([*re.findall(r"[^\W_]+", project), *(name for (name,) in stated)])
         self._stemmer = connection.fts5_tokenizer("porter", ["ascii"])
+        self._frequent: dict[str, int] = {}
 
     def rank(self, question: Question, wanted: int) -> Ranking:
         """Order the spans for a question: at least ``wanted`` if so many match, and at most CANDIDATES_MAX."""
@@ -111,8 +115,13 @@ class LexicalSearch:
         return list(self._connection.execute(statement)) if self._is_full else []
 
     def _count(self, clauses: Sequence[Clause]) -> dict[str, int]:
-        phrases = [phrase for clause in clauses for phrase in clause.phrases]
-        return dict(zip(phrases, json.loads(self._connection.execute(_COUNT, (json.dumps(phrases),)).get), strict=True))
+        counts = {phrase: self._frequent.get(phrase, 0) for clause in clauses for phrase in clause.phrases}
+        if phrases := [phrase for phrase, count in counts.items() if not count]:
+            for phrase, count in zip(phrases, json.loads(self._connection.execute(_COUNT, (json.dumps(phrases),)).get), strict=True):
+                counts[phrase] = count
+                if count >= FREQUENT_SPANS_MIN and len(self._frequent) < FREQUENT_MAX:
+                    self._frequent[phrase] = count
+        return counts
 
     def _corrections(self, clauses: Sequence[Clause], counts: dict[str, int]) -> dict[str, str]:
         unknown = [one.word for one in clauses if one.claim and not any(map(counts.get, one.phrases)) and is_correctable(one.word)]
