@@ -85,7 +85,7 @@ async def test_executors_outlive_the_fork_server_and_later_ones_are_spawned(tmp_
 async def test_a_task_is_spawned_if_the_fork_server_dies_without_reading_its_request(tmp_path: Path, server: ForkServer, monkeypatch, call: str):
     await until_ready(server)
     os.kill(server._pid, signal.SIGSTOP)
-    os.waitid(os.P_PID, server._pid, os.WSTOPPED)
+    await trio.to_thread.run_sync(os.waitid, os.P_PID, server._pid, os.WSTOPPED)
     connection, original = server._socket, getattr(socket.socket, call)
 
     def after_its_death(self, *arguments):
