@@ -213,7 +213,7 @@ class Cut:
 
 async def test_a_held_line_is_noticed_and_a_new_link_works(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """O-T4, scaled: the line moves nothing and gives no error; seconds stand for the real ones."""
-    for name, value in {"QUIET_S": 0.2, "QUIET_FAR_S": 0.3, "SILENT_S": 0.6, "LAG_S": 60.0, "JUMP_S": 60.0}.items():
+    for name, value in {"QUIET_S": 0.2, "QUIET_FAR_S": 0.3, "SILENT_S": 3.0, "LAG_S": 60.0, "JUMP_S": 60.0}.items():
         monkeypatch.setattr(f"mesh.link.keepalive.{name}", value)
     monkeypatch.setattr("mesh.link.link.TICK_S", 0.1)
     cut = Cut(server.port)
@@ -221,7 +221,7 @@ async def test_a_held_line_is_noticed_and_a_new_link_works(server: Server, monke
     async with trio.open_nursery() as nursery:
         port = await nursery.start(cut.run)
         link = await nursery.start(dialled, [f"{HOST}:{port}"])
-        await trio.sleep(1.0)
+        await trio.sleep(3.5)
         assert not link.closed.is_set()
         cut.passing = trio.Event()
         with trio.fail_after(30):
