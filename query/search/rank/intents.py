@@ -27,7 +27,7 @@ _TABLE = {
     "test": (
         r"\b(?:runs?|running|execute)\b.*\btests?\b|\btests?\b.*\b(?:run|executed)\b|\btest (?:suite|runner|it|this|the project|my changes?)\b"
         r"|\b(?:it|project) tested|テスト.*(?:実行|走)|运行测试",
-        r"run\w*|execute\w*|tests?|tested|unit|suite|whole|full|changes?|contribut\w+|テスト|実行|走|运行|测试",
+        r"run\w*|build|execute\w*|tests?|tested|unit|suite|whole|full|changes?|contribut\w+|テスト|実行|走|运行|测试",
     ),
     "requirements": (
         rf"\bmsrv|requirements|prerequisites|\b(?:{_RUNTIME})\b.*\bversion|\bversions? of (?:{_RUNTIME})\b|\b(?:minimum|oldest) (?:\w+ )?(?:{_RUNTIME})\b"
@@ -35,12 +35,17 @@ _TABLE = {
         rf"|\b(?:which|what) (?:{_RUNTIME})\b|\b(?:support|need|require|work with|run on)s? (?:{_RUNTIME}) v?\d"
         r"|動作環境|前提条件|(?:システム|動作)要件|版本要求",
         rf"{_RUNTIME}|msrv|requir\w+|prerequisites|versions?|support\w*|minim\w+|oldest|lowest|least|needed|compatible|runs?|build|compile"
-        r"|v?\d+|officially|still|バージョン|対応|サポート|動作|環境|前提|条件|最低|以上|システム|版本|要[件求]?",
+        r"|v?\d+|officially|still|バージョン|対応|サポート|動作?|実行|環境|前提|条件|最低|以上|システム|版本|要[件求]?",
     ),
     "install": (
         r"\binstal|\bdownload|\badd\b.*\b(?:project|dependency|dependencies|app|cargo)\b|\bset ?up\b|\bset (?:it|this) up"
         r"|\b(?:get|depend on) it\b|インストール|セットアップ|導入|安装|설치",
         rf"instal\w*|download|add|depend\w*|toml|binary|latest|{_SYSTEM}|インストール|セットアップ|導入|安装|설치",
+    ),
+    "uninstall": (r"\buninstal|\b(?:remove|delete) it\b|アンインストール", rf"uninstal\w*|remove|delete|completely|{_SYSTEM}|アンインストール"),
+    "upgrade": (
+        r"\bupgrad|\bupdate (?:it|to)\b|アップグレード|バージョンアップ",
+        rf"upgrad\w+|update|latest|newe(?:r|st)|version|release|{_SYSTEM}|アップグレード|バージョンアップ|最新版?",
     ),
     "start": (
         r"\bget(?:ting)? started|\bquick ?start|\bhello world|\b(?:minimal|simple|basic) (?:example|usage)|\bhow (?:do i|to) (?:start|begin|use)\b"
@@ -49,9 +54,9 @@ _TABLE = {
     ),
     "contribute": (
         r"\bcontribut|\b(?:submit|send|open)\b.*\b(?:pull request|patch|pr)\b|\bhelp out|\bget involved"
-        r"|貢献|コントリビュ|翻訳.*(?:参加|協力|手伝)|贡献|기여",
+        r"|貢献|コントリビュ|(?:翻訳|開発).*(?:参加|協力|手伝)|贡献|기여",
         r"contribut\w+|submit|send|open|pull|request|patch|pr|guidelines?|start\w*|changes?|fix|help|accept\w*|welcome|become|involved"
-        r"|貢献|コントリビュー(?:ト|ション)|翻訳|参加|協力|手伝|贡献|기여",
+        r"|貢献|コントリビュー(?:ト|ション)|開発|翻訳|参加|協力|手伝|贡献|기여",
     ),
     "build": (
         r"\b(?:build|compile)\b.*\b(?:it|this|project|sources?)\b|^how (?:do i|to) (?:build|compile)\b",
@@ -73,7 +78,7 @@ _TABLE = {
     ),
 }
 """For each intent: a pattern that its questions contain, and the words that they may consist of."""
-_VAGUE = frozenset({"about", "start", "build", "version", "features"})
+_VAGUE = frozenset({"about", "start", "build", "version", "features", "uninstall", "upgrade"})
 """Intents whose patterns also occur in all sorts of other questions."""
 _TRIGGERS = {name: re.compile(trigger, re.ASCII) for name, (trigger, _) in _TABLE.items()}
 _ANY_TRIGGER = re.compile(f"[^a-z](?:{'|'.join(trigger for trigger, _ in _TABLE.values())})", re.ASCII | re.MULTILINE)

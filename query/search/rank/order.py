@@ -157,7 +157,7 @@ class Ranker:
     def _score(self, one: Candidate, support: float) -> float:
         if self._intent is not None and one.role:
             is_other = not all(_needle(word[:4]) in _plain(f"{one.text} {one.heading}") for word in self._intent.qualifiers)
-            return ROLE_SCORE * one.role * (0.7 if is_other else 1.0) * self._language(one)
+            return ROLE_SCORE * one.role * (0.5 if is_other else 1.0) * self._language(one)
         heading, names, parts = _name(one.kind, one.heading)
         text = heading + _plain(one.text[:READ_CHARS], self._is_ascii)
         boost = self._word_boost(text, heading, parts, one.kind == "section")

@@ -13,6 +13,7 @@ from typing import NamedTuple
 from query.search.bigrams import has_run, loanwords
 from query.search.literals import Literal
 from query.search.question import Term, camel_parts
+from query.search.rank.spelling import other_spelling
 
 PHRASES_MAX = 48
 """Phrases that are looked up for one question; further ones are ignored."""
@@ -102,6 +103,8 @@ def clauses_of(text: str, terms: Sequence[Term], literals: Sequence[Literal], sh
         phrases = [f'"{term.word}" *' if term.run is not None and len(term.word) == 1 else f'"{term.word}"']
         if parts := camel_parts(term.typed).lower():
             phrases.append(f'"{parts}"')
+        if other := other_spelling(term.word):
+            phrases.append(f'"{other}"')
         factor = NAME_WEIGHT if term.word in names else FRAMING_WEIGHT if term.is_framing else 1.0
         claim = 0.0 if factor != 1 and has_subject else term.weight
         clauses.append(Clause(tuple(phrases), term.weight * factor, claim, term.word, term.typed in proper and not shingles))

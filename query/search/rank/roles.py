@@ -52,6 +52,8 @@ _CONVENTIONS = {
         r"(?:basic |quick |how to )?instal\w*|download|set(?:ting)? ?up|インストール(?:方法)?|導入|安装|설치",
         _INSTALLS,
     ),
+    "uninstall": _Convention("readme install", r"(?:how to )?uninstal\w*|アンインストール"),
+    "upgrade": _Convention("readme install", r"(?:how to )?upgrad\w+|^updating$|self update|アップグレード|バージョンアップ"),
     "start": _Convention(
         "readme install intro",
         r"get(?:ting)? started|quick ?start|(?:basic )?usage|(?:a )?(?:simple |minimal |basic )?example|hello world|クイックスタート|はじめに|使い方|快速上手",
@@ -64,7 +66,7 @@ _CONVENTIONS = {
     "requirements": _Convention(
         "readme install intro",
         r"(?:system )?requirements|prerequisites|msrv|(?:minimum|supported) (?:\w+ ){0,2}versions?|(?:python|node js|node|rust|go) (?:versions?|support)"
-        r"|compatibility|動作環境|前提条件",
+        r"|compatibility|動作環境|前提条件|(?:システム|動作)要件",
         _VERSIONS,
     ),
     "license": _Convention(
@@ -74,7 +76,7 @@ _CONVENTIONS = {
     ),
     "contribute": _Convention(
         "readme contributing",
-        r"(?:how to )?contribut(?:e|ing|ions?)|submitting (?:a )?(?:changes|code|pull request)|貢献(?:する|方法)?|コントリビュー\S*|贡献",
+        r"(?:how to )?contribut(?:e|ing|ions?)|submitting (?:a )?(?:changes|code|pull request)|貢献(?:する|方法)?|開発(?:に|への)?参加(?:する)?|コントリビュー\S*|贡献",
     ),
     "build": _Convention(
         "readme contributing install",
@@ -111,6 +113,10 @@ _WHOLE_PAGES = {
     "install": ("install", 0.62),
 }
 """Roles of the start of a page."""
+_SUBJECT_PAGE = re.compile(
+    r"(?i)(?:^|/)(?:(?P<uninstall>uninstal\w*)|(?P<upgrade>upgrad(?:e|ing)|self.update)|(?P<requirements>(?:system.)?requirements?|prerequisites))\.\w+$"
+)
+"""Further pages whose name is the role of their start."""
 _HEADINGS = {name: re.compile(rf"(?<![a-z])(?:{one.heading})(?![a-z])") for name, one in _CONVENTIONS.items()}
 _ANY_HEADING = re.compile("|".join(one.heading for one in _CONVENTIONS.values()) + "|what is|about")
 _DEFINITION = re.compile(
@@ -159,6 +165,8 @@ def _fact_roles(path: str, heading: str, text: str) -> Iterator[tuple[str, float
 
 def _section_roles(path: str, headings: Sequence[str], start: int, text: str) -> Iterator[tuple[str, float]]:
     page, title = _page(path)[0], _title(headings[-1])
+    if start < _TOP_BYTES // 10 and (titled := _SUBJECT_PAGE.search(path)):
+        yield str(titled.lastgroup), 0.8
     if page is None and not (_ANY_HEADING.match(title) or "licen" in title or not title.isascii()):
         return
     lower = text.lower()

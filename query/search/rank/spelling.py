@@ -13,6 +13,24 @@ _WORD = re.compile(r"[a-z]{4,30}")
 _MISSING_CHARS_MIN = 5
 _REPLACED_CHARS_MIN = 7
 """Least lengths of a word for these slips; shorter words differ from other real words by one letter."""
+_VARIANTS = [
+    (re.compile(rf"({before})(?:({british})|{american})({after})"), british, american)
+    for before, british, american, after in (
+        ("col|behavi|flav|fav|hon|neighb", "our", "or", "[a-z]*"),
+        ("[a-z]{3,}[iy]", "s", "z", "e[drs]?|ers|ing|able|ations?"),
+        ("licen|defen", "c", "s", "e[ds]?"),
+        ("cent|fib|met", "re", "er", "s?"),
+        ("catalog|dialog", "ue", "", "s?"),
+    )
+]
+
+
+def other_spelling(word: str) -> str | None:
+    """Return the American spelling of a British word, or the reverse; it need not be a real word."""
+    for pattern, british, american in _VARIANTS:
+        if found := pattern.fullmatch(word):
+            return found[1] + (american if found[2] else british) + found[3]
+    return None
 
 
 def heading_words(heading: str) -> list[str]:
