@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 import subprocess
@@ -51,6 +52,12 @@ def pytest_configure(config: pytest.Config) -> None:
         folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", f"hivemesh-agents-{which}")
         subprocess.run(["npm", "install", "--prefix", folder, "--no-audit", "--no-fund", "--loglevel", "error", *AGENTS[which]], check=True)
         os.environ["HIVEMESH_AGENTS"] = str(folder)
+
+
+def pytest_collection_finish() -> None:
+    """Keep the collected tests out of later garbage collections, each of which would stall a running test for most of a second."""
+    gc.collect()
+    gc.freeze()
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

@@ -122,6 +122,7 @@ async def test_a_slow_client_is_disconnected(monkeypatch: pytest.MonkeyPatch) ->
                             pass
                     except trio.BrokenResourceError:
                         continue
+        monkeypatch.undo()
         await link_works(machines, port)
 
 
@@ -153,7 +154,7 @@ async def test_handlers_that_fail_in_any_way_end_only_their_connection(
 
 async def test_a_joiner_counts_as_a_stranger_until_its_first_message_is_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
     """Silent connections end with the time limit of a handshake, and others can join meanwhile."""
-    monkeypatch.setattr("mesh.link.listener.HANDSHAKE_S", 0.5)
+    monkeypatch.setattr("mesh.link.listener.HANDSHAKE_S", 2.0)
     monkeypatch.setattr("mesh.link.transport.CLOSE_S", 0.1)
     silent, joined = [], []
 
@@ -161,12 +162,12 @@ async def test_a_joiner_counts_as_a_stranger_until_its_first_message_is_accepted
         silent.append(pipe)
         if len(silent) > SILENT:
             admitted()
-            await trio.sleep(1.0)
+            await trio.sleep(2.5)
             joined.append(pipe)
         await trio.sleep_forever()
 
     request = head("/join", Host="127.0.0.1")
-    monkeypatch.setattr("mesh.link.listener.JOIN_S", 1.5)
+    monkeypatch.setattr("mesh.link.listener.JOIN_S", 4.5)
     async with open_port(Machines(), join=join) as port, trio.open_nursery() as nursery:
         for _ in range(SILENT):
             nursery.start_soon(ask, port, request)

@@ -271,11 +271,12 @@ async def test_a_caller_that_reads_nothing_does_not_block_others(tmp_path):
 
 
 async def test_oversized_and_half_open_requests_are_ended(tmp_path, monkeypatch):
-    monkeypatch.setattr(control, "REQUEST_S", 0.2)
     async with serving(tmp_path, {"echo": echo}) as address:
         got = await say(address, b"x" * (REQUEST_BYTES_MAX + 100_000))
         assert json.loads(got)["error"]["kind"] == "refused"
-        assert await say(address, b'{"v":1,') == b"", "a request that never ends"
+        with monkeypatch.context() as patch:
+            patch.setattr(control, "REQUEST_S", 0.5)
+            assert await say(address, b'{"v":1,') == b"", "a request that never ends"
         assert await say(address, b'{"v":1,', half=True) == b""
         assert await ask(address, "echo") == {"result": {}}
 

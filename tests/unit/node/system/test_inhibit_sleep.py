@@ -72,7 +72,8 @@ async def test_many_short_tasks_are_one_wish(tmp_path: Path, monkeypatch: pytest
     assert said(tmp_path) == ["on", "off"], "and it ends with the node"
 
 
-async def test_a_system_that_refuses_is_asked_once_and_the_reason_is_kept(tmp_path: Path):
+async def test_a_system_that_refuses_is_asked_once_and_the_reason_is_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(room, "REFUSED_S", DEADLINE_S)
     awake = SleepInhibitor(["sh", "-c", f"echo x >> {tmp_path}/said; echo 'Failed to connect\033 to bus' >&2; exit 1"], os.environ)
     with trio.fail_after(DEADLINE_S):
         async with trio.open_nursery() as nursery:
