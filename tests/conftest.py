@@ -55,7 +55,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_finish() -> None:
-    """Keep the collected tests out of later garbage collections, each of which would stall a running test for most of a second."""
+    """Keep the collected tests out of later garbage collections, each of which would stall a running test."""
     gc.collect()
     gc.freeze()
 
