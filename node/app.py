@@ -53,10 +53,10 @@ from node.api.access import AccessHandlers
 from node.api.callers import Callers
 from node.api.events import EventHandlers, record_task
 from node.api.fleet import FleetHandlers
-from node.api.hive import HiveHandlers
 from node.api.inbox import open_inbox
 from node.api.invites import InviteHandlers
 from node.api.key_rotation import KeyRotationHandlers
+from node.api.learning import NodeParts, open_learning
 from node.api.machines import MachineHandlers
 from node.api.members import MemberHandlers
 from node.api.move import MeshMove
@@ -471,22 +471,15 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         hooks.observe(shown.conversations.hook_rows.observe)
         callers = Callers(watcher, replica, runs.task)
         sharing = ShareHandlers(replica, overlay, base.shares, fleet, journal, base.home.index_dir, callers.task_project)
-        knowledge = HiveHandlers(curator, watcher, trio.Lock())
         for run in (shown.run, callers.run, sharing.run, partial(last_look.run, watcher.list_since)):
             nursery.start_soon(run)
         nursery.start_soon(SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
-        nursery.start_soon(knowledge.run_learning, watcher.changes())
         sender = Notices(base32(replica.me.node), base.home.notices_file, fleet.rows, say.delivery.queue, os.environ, read_clock)
         nursery.start_soon(sender.run, watcher.changes, partial(replica.changes, {SESSION, PRESENCE}))
         verbs = {
             "fleet": fleet.fleet,
             "fleet.looked": fleet.looked,
             **shown.by_name(),
-            "hive.status": knowledge.status,
-            "hive.lessons": knowledge.lessons,
-            "hive.show": knowledge.show,
-            "hive.learn": knowledge.learn,
-            "hive.forget": knowledge.forget,
             **TaskHandlers(replica, runs, notices, watcher.listed, EditGate(base.home.gate_dir, watcher, journal)).by_name(),
             **inbox.by_name(),
             **EventHandlers(journal, replica).by_name(),
@@ -494,7 +487,10 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **say.by_name(),
             **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
-        yield _Sessions(watcher, callers, verbs, _joined(rules_file.warnings, sender.warnings, sharing.warnings))
+        parts = NodeParts(base.home, base.live, replica, overlay, base.sealer, base.shares, journal, watcher, hooks, inbox, runs, callers)
+        async with open_learning(curator, parts) as learning:
+            warnings = _joined(rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings)
+            yield _Sessions(watcher, callers, {**verbs, **learning.verbs}, warnings)
         nursery.cancel_scope.cancel()
 
 

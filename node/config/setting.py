@@ -29,7 +29,10 @@ RULES_MAX = 2_000
 PATHS_MAX = 32
 """Files and folders in one setting; more are refused."""
 
-Kind = Literal["text", "switch", "number", "choice", "addresses", "address or off", "folders", "paths", "places", "policy", "rules", "variables", "machines", "names"]
+Kind = Literal[
+    "text", "line", "switch", "number", "choice", "addresses", "address or off", "folders", "paths", "places", "policy", "rules",
+    "variables", "machines", "names", "words",
+]  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,11 +89,15 @@ def _expected(setting: Setting) -> str:
         return "one of " + ", ".join(setting.choices)
     if setting.kind == "number":
         return f"a whole number from {setting.low} to {setting.high}"
+    if setting.choices:
+        return "a list of " + ", ".join(setting.choices)
     return _EXPECTED[setting.kind]
 
 
 _EXPECTED = {
     "switch": "true or false",
+    "line": f"one line of at most {PATH_BYTES_MAX} bytes",
+    "words": f"a list of at most {PATHS_MAX} names without blanks",
     "text": f"text of at most {NAME_BYTES_MAX} bytes",
     "addresses": f"HOST:PORT, or a list of at most {ADDRESSES_MAX} of them; :PORT is every interface",
     "address or off": "HOST:PORT with an address of this machine, or off",
@@ -217,6 +224,21 @@ def _check_names(setting: Setting, raw: object) -> Value | None:
     return list(texts) if all(isinstance(text, str) and _NAME.fullmatch(text) for text in texts) else None
 
 
+def _check_words(setting: Setting, raw: object) -> Value | None:
+    texts = [raw] if isinstance(raw, str) else raw
+    if not isinstance(texts, list) or len(texts) > PATHS_MAX or not all(isinstance(text, str) and _WORD.fullmatch(text) for text in texts):
+        return None
+    if not setting.choices:
+        return list(texts)
+    words = [text.lower().replace("-", "_") for text in texts]
+    return words if set(words) <= set(setting.choices) else None
+
+
+def _check_line(setting: Setting, raw: object) -> Value | None:
+    return raw.strip() if isinstance(raw, str) and raw.isprintable() and len(raw.encode()) <= PATH_BYTES_MAX else None
+
+
+_WORD = re.compile(r"[\w.:-]{1,64}", re.ASCII)
 _NAME = re.compile(r"(?!.{200})(~/)?(?!\.{1,2}(/|$)|\.git(/|$))[\w.+@-]+(/(?!\.{1,2}(/|$))[\w.+@-]+)*", re.ASCII)
 _MACHINE = re.compile(r"([^~]{1,63}~)?[a-z2-7]{26}")
 _CHECKS = {
@@ -234,10 +256,12 @@ _CHECKS = {
     "variables": _check_variables,
     "machines": _check_machines,
     "names": _check_names,
+    "words": _check_words,
+    "line": _check_line,
 }
 SINGLE_WORDS = ("switch", "number", "choice", "address or off")
 """Kinds of settings whose value is one word or number; letter case and quotation marks make no difference."""
-LISTS = ("addresses", "paths", "places", "policy", "rules", "variables", "machines", "names")
+LISTS = ("addresses", "paths", "places", "policy", "rules", "variables", "machines", "names", "words")
 """Kinds of settings that contain a list of values."""
 
 

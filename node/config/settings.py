@@ -20,6 +20,7 @@ from node.home.paths import Home
 from node.tasks.policy.rules import PolicyRule, read_line
 
 _GIB = 1 << 30
+_CLASSES = ("best_practice", "technique", "workflow_pattern")
 
 SETTINGS: tuple[Setting, ...] = (
     Setting("name", "text", "", "Name of this machine; empty uses the host name."),
@@ -115,6 +116,17 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("sessions.listed_h", "number", 24, "Hours after its last activity during which a session is listed.", 1, 720),
     Setting("sessions.answer_from", "machines", [], "Machines that may allow the prompts of sessions here and speak to them; empty means none.", stops=True),
     Setting("sessions.codex_wait_s", "number", 2, "Seconds that Codex waits for an answer from another machine before it shows its own dialog.", 0, 600),
+    Setting(
+        "gate.mode", "choice", "advise", "Use of lessons at permission prompts: off, advise, or auto (lines that you accepted answer).",
+        choices=("off", "advise", "auto"),
+    ),
+    Setting("hive.lessons", "switch", True, "Give lessons to new sessions and to delegated agents."),
+    Setting("hive.share_categories", "words", list(_CLASSES), "Classes of lessons that may leave this machine.", choices=_CLASSES, stops=True),
+    Setting("hive.exclude_tools", "words", [], "Tools whose lessons never leave this machine.", stops=True),
+    Setting("hive.max_units", "number", 10_000, "Lessons of this machine that are in use; the weakest further ones are archived.", 1, 10_000),
+    Setting("hive.max_prompt_units", "number", 5, "Lessons that one session or delegated agent gets.", 0, 50),
+    Setting("brain.url", "line", "", "Address of an OpenAI-compatible API whose model advises at permission prompts; empty uses none."),
+    Setting("brain.model", "line", "", "Name of the model at brain.url."),
     Setting("query.allowed_hosts", "places", [], "Further host names that requests to query serve may be for, such as that of a TLS proxy in front of it."),
     Setting("log.level", "choice", "info", "Lowest level of messages that are logged.", choices=("debug", "info", "warning", "error")),
     Setting("log.bytes_max", "number", 32 << 20, "Total size of all log files, in bytes.", 1 << 20, _GIB),
@@ -170,6 +182,14 @@ class Settings:
     sessions_listed_h: int
     sessions_answer_from: tuple[str, ...]
     sessions_codex_wait_s: int
+    gate_mode: str
+    hive_lessons: bool
+    hive_share_categories: tuple[str, ...]
+    hive_exclude_tools: tuple[str, ...]
+    hive_max_units: int
+    hive_max_prompt_units: int
+    brain_url: str
+    brain_model: str
     query_allowed_hosts: tuple[str, ...]
     log_level: str
     log_bytes_max: int
@@ -232,7 +252,7 @@ def _with_types(values: Mapping[str, Value], environ: Mapping[str, str], warning
         elif setting.kind == "policy":
             assert isinstance(value, list)
             typed[setting.field] = tuple(read_line(text) for text in value)
-        elif setting.kind in ("paths", "places", "rules", "variables", "machines", "names"):
+        elif setting.kind in LISTS:
             assert isinstance(value, list)
             typed[setting.field] = tuple(value)
         else:

@@ -160,7 +160,7 @@ FIELDS = [
     ("hivemesh hive status", "hive.knowledge.curator", "status"),
     ("hivemesh hive lessons", "hive.knowledge.lessons", "shown"),
     ("hivemesh hive show", "hive.knowledge.curator", "show"),
-    ("hivemesh hive learn", "node.api.hive", "_counts"),
+    ("hivemesh hive learn", "node.api.hive.lessons", "_counts"),
     ("hivemesh access grant", "query.access.grants", "_public"),
     ("hivemesh access list", "query.access.grants", "as_json"),
     ("hivemesh query ask", "query.search.answer", "cited"),

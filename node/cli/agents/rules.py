@@ -13,9 +13,9 @@ from typing import Any
 
 from mesh.base.errors import OurFault, Refused, Usage
 from node.api.rules import CAUTIOUS, LINE_BYTES_MAX, add_line, own_lines
-from node.cli.agents.gate import compiled_rules, current_folder, declare_question
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
+from node.cli.gate.ask import compiled_rules, current_folder, declare_question
 from node.cli.node.offline_change import open_change, write_journal
 from node.config.file import read_keys
 from node.config.settings import remove_from_setting

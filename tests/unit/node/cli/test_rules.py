@@ -1,4 +1,4 @@
-"""``rules`` and ``gate ask`` while no node runs (``node.api.rules``, ``node.cli.agents.gate``, ``node.cli.node.offline_change``)."""
+"""``rules`` and ``gate ask`` while no node runs (``node.api.rules``, ``node.cli.gate.ask``, ``node.cli.node.offline_change``)."""
 
 import json
 import shlex

@@ -27,9 +27,8 @@ _VERDICTS = {
 _SOURCES = {"rule": "your rules", "repository": "the repository's rules", "danger": "the danger table"}
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``gate``."""
-    inner = parser.add_subparsers(metavar="COMMAND", required=True)
+def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Declare the subcommands of this module."""
     declare_question(inner.add_parser("ask", help="show what the gate decides about a tool call in this folder, and why"))
 
 

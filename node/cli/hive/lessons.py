@@ -15,9 +15,8 @@ HEADS = (
 )  # fmt: skip
 
 
-def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``hive``."""
-    inner = parser.add_subparsers(metavar="status|lessons|show|learn|forget", required=True)
+def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Declare the subcommands of this module."""
     inner.add_parser("status", help="count the decisions and lessons on this machine").set_defaults(act=_fields, verb="hive.status")
     lessons = inner.add_parser("lessons", aliases=["knowledge"], help="list all lessons, strongest first")
     lessons.set_defaults(act=_lessons)

@@ -15,6 +15,7 @@ from hive.unit import APPROVE, DENY, Observation
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Damaged, OurFault
 from node.control.call import Call
+from node.control.server import VerbHandler
 from node.sessions.transcripts.store import PromptDecision
 from node.sessions.watcher import Watcher
 
@@ -36,6 +37,10 @@ class HiveHandlers:
     curator: Curator
     watcher: Watcher
     taking: trio.Lock
+
+    def by_name(self) -> dict[str, VerbHandler]:
+        """Return the handlers by the names of their operations."""
+        return {"hive.status": self.status, "hive.lessons": self.lessons, "hive.show": self.show, "hive.learn": self.learn, "hive.forget": self.forget}
 
     async def status(self, call: Call) -> object:
         """Count the decisions and lessons."""

@@ -1,0 +1,1 @@
+"""Pure functions that find failures, corrections and outcomes in an agent's work."""

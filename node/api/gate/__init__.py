@@ -1,0 +1,1 @@
+"""Handlers of ``gate`` and ``stats``."""

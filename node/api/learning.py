@@ -1,0 +1,62 @@
+"""Connects the hive to the node's sessions, hooks, inbox and tasks."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+
+import trio
+
+from hive.knowledge.curator import Curator
+from mesh.base.ports import Channels, Sealer
+from mesh.replica.replica import Replica
+from node.api.callers import Callers
+from node.api.hive.lessons import HiveHandlers
+from node.api.inbox import InboxHandlers
+from node.config.live import LiveSettings
+from node.control.server import VerbHandler
+from node.home.paths import Home
+from node.hooks.server import Hooks
+from node.journal.journal import Journal
+from node.sessions.watcher import Watcher
+from node.share.table import ShareTable
+from node.tasks.api import Tasks
+
+
+@dataclass(frozen=True, slots=True)
+class NodeParts:
+    """The parts of the node that the hive is connected to; it is not passed beyond this module."""
+
+    home: Home
+    live: LiveSettings
+    replica: Replica
+    channels: Channels
+    sealer: Sealer
+    shares: ShareTable
+    journal: Journal
+    watcher: Watcher
+    hooks: Hooks
+    inbox: InboxHandlers
+    runs: Tasks
+    callers: Callers
+
+
+@dataclass(frozen=True, slots=True)
+class Learning:
+    """The handlers of ``hive``, ``gate`` and ``stats``, and the sources of their warnings in ``status``."""
+
+    verbs: dict[str, VerbHandler] = field(default_factory=dict)
+    warnings: list[Callable[[], tuple[str, ...]]] = field(default_factory=list)
+
+
+@asynccontextmanager
+async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Learning]:
+    """Learn from sessions and use the lessons during the block."""
+    learning = Learning()
+    async with trio.open_nursery() as nursery:
+        lessons = HiveHandlers(curator, node.watcher, trio.Lock())
+        nursery.start_soon(lessons.run_learning, node.watcher.changes())
+        learning.verbs.update(lessons.by_name())
+        yield learning
+        nursery.cancel_scope.cancel()

@@ -1,0 +1,17 @@
+"""``gate``: sets the gate's mode, and explains and reviews its decisions."""
+
+from __future__ import annotations
+
+import argparse
+
+from node.cli.gate import ask
+
+SUBCOMMANDS = (ask,)
+"""Modules of the subcommands, in the order of the help."""
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``gate``."""
+    inner = parser.add_subparsers(metavar="COMMAND", required=True)
+    for module in SUBCOMMANDS:
+        module.add_to(inner)
