@@ -1,0 +1,1 @@
+"""Learning from this machine's sessions and tasks."""
