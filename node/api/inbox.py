@@ -33,6 +33,7 @@ from node.messages.tasks import REASON_BYTES_MAX, WaitingBody
 from node.sessions.sharing.session_records import remote_bodies_untrusted
 from node.sessions.watcher import Watcher
 from node.tasks.api import Tasks
+from node.tasks.inbox.history import is_standing
 from node.tasks.inbox.inbox import InboxItem
 from node.tasks.inbox.prompt_format import read_answer
 
@@ -104,7 +105,7 @@ class InboxHandlers:
                 whole = self._shown.get((item.node, item.body.digest)) or (await self._whole(item) if whole_bytes else None)
             if whole is not None:
                 self._shown[item.node, item.body.digest] = whole
-                items[at] = InboxItem(item.node, replace(whole, of_session=item.body.of_session))
+                items[at] = InboxItem(item.node, replace(whole, of_session=item.body.of_session, advice=item.body.advice))
 
         with trio.move_on_after(FETCH_S):
             async with trio.open_nursery() as nursery:
@@ -143,7 +144,7 @@ class InboxHandlers:
         return row
 
     def _agents_row(self, call: Call, item: InboxItem) -> dict[str, object]:
-        """Return an item as an agent sees it: texts only of its own project, and never secrets or the content of files."""
+        """Return an item as an agent sees it: texts only of its own project, and never advice, secrets or the content of files."""
         more = item.body.of_session
         readable = more is not None and call.may_read(more.project)
         if item.body.task is not None:
@@ -151,10 +152,10 @@ class InboxHandlers:
                 readable = may_read_task(call, self.runs, self.runs.task(base32(item.body.task)))
         if item.node == self.replica.me.node and (own := self.sessions.item(item.body.request)):
             item = InboxItem(item.node, own.published())
-        row = self._row(item) | {"can_answer": False, "how": "only a person can answer this", "open": None, "digest": ""}
+        row = self._row(item) | {"can_answer": False, "how": "only a person can answer this", "open": None, "digest": "", "advice": None}
         if not readable:
             return row | {"what": "(another project)", "command": "", "cwd": None, "why": None, "complete": False}
-        return row | {"command": "", "complete": False} if row["form"] == "diff" else row
+        return row | {"command": "", "complete": False} if row["form"] == "diff" or is_standing(item.body) else row
 
     async def hooks(self, call: Call) -> object:
         """List the owner's machines, each with ``hooks``: true, false, or null if it did not answer."""

@@ -5,6 +5,7 @@ A hook can end at any moment. So an answer gets its rule and its row in the jour
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Protocol
 
@@ -14,7 +15,7 @@ from mesh.base.errors import Damaged, OurFault, Refused, Usage
 from mesh.base.names import NodeId
 from mesh.base.ports import Directory, Member
 from node.gate.always import exact_rule
-from node.hooks.event import HookReply
+from node.hooks.event import HookEvent, HookReply
 from node.inbox.answers import check_session_answer, hook_reply
 from node.inbox.call_text import PLAN_TOOL, CallText
 from node.inbox.open_items import LIFE_MS, OpenItem, OpenItems
@@ -54,6 +55,7 @@ class AnswerHandler:
         self._rights = rights
         self._under_way: dict[bytes, trio.Event] = {}
         self._passes: dict[bytes, tuple[OpenItem, int]] = {}
+        self.listeners: list[Callable[[HookEvent, bool, str], None]] = []
 
     async def use_pass(self, asked: OpenItem) -> HookReply | None:
         """Use up the earlier answer to a call; returns None if there is none, or its time is over, or its files have changed."""
@@ -86,6 +88,8 @@ class AnswerHandler:
     async def _apply(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> Answered | None:
         me, allowed = self._directory.me, answer.decision == ALLOW
         self._check(one, answer, answerer)
+        if one.settle is not None:
+            return await self._settle(one, one.settle, answer, answerer)
         line = _always(one, allowed) if answer.always else one.line if allowed else ""
         written = line if answerer.node == me.node else ""
         if allowed:
@@ -98,6 +102,9 @@ class AnswerHandler:
             self._rights.add_rule(written)  # No hook can end here, so a failure leaves the item open.
         if not await self._deliver(one, allowed, answer.reason if speaks else ""):
             return None
+        if one.call is not None:
+            for listener in self.listeners:
+                listener(one.call, allowed, answer.reason if speaks else "")
         notes = await self._record(one, answer, answerer) + _notes(one, allowed)
         if written and one.mode == DIALOG:
             try:
@@ -109,6 +116,18 @@ class AnswerHandler:
         if line and not written:
             notes.append(self._propose(one, line, answerer))
         return Answered(True, "", written, "; ".join(notes))
+
+    async def _settle(self, one: OpenItem, settle: Callable[[bool], Awaitable[str]], answer: AnswerBody, answerer: Member) -> Answered:
+        one.settling = True
+        try:
+            with trio.CancelScope(shield=True):
+                note = await settle(answer.decision == ALLOW)
+        finally:
+            one.settling = False
+        if not one.closed.is_set():
+            self._items.close(one)
+        notes = "; ".join(filter(None, (note, *await self._record(one, answer, answerer))))
+        return Answered(True, "", "", notes if answerer.node == self._directory.me.node else "")
 
     async def _record(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> list[str]:
         """Write an answer's row; if the disk refuses it, the row is queued and a note for the person is returned."""
@@ -129,6 +148,7 @@ class AnswerHandler:
         if fresh.files == one.files or one.closed.is_set() or one.mode != fresh.mode:
             return
         self._journal.record("inbox.expired", **item_fields(one.item.published()), reason="changed")
+        fresh.advise(one.item.body.advice)
         one.item, one.files = fresh.item, fresh.files
         if one.call.tool == PLAN_TOOL:  # The event has the old plan.
             self._items.close(one)

@@ -80,7 +80,7 @@ def check_session_answer(item: Item, answer: AnswerBody, me: Member, answerer: M
     if answer.digest not in (item.body.digest, item.cut_digest):
         raise Refused("the request differs from what was shown; look at it again", reason="changed")
     if allowed and remote and request.mode == PROPOSAL:
-        raise Refused(f"a rule can be accepted only on {me.name}; type there: hivemesh allow {short}", reason="local_only")
+        raise Refused(f"a proposal can be accepted only on {me.name}; type there: hivemesh allow {short}", reason="local_only")
     if refusal is not None and (allowed or request.mode == PROBLEM):
         raise refusal
     if allowed and remote and request.withheld:

@@ -55,7 +55,7 @@ class Item:
 
     def _cut(self, body: WaitingBody) -> WaitingBody:
         head = replace(body, what=truncate(body.what, WHAT_BYTES_MAX), command="")
-        room = BODY_BYTES_MAX - len(encode(head)) - 2  # The length of a longer text takes two more bytes.
+        room = BODY_BYTES_MAX - len(encode(replace(head, advice=None))) - 2  # The length of a longer text takes two more bytes.
         cut = replace(head, command=truncate(body.command, min(SHOWN_BYTES_MAX, room)))
         return body if cut == body and body.complete else replace(cut, complete=False, digest=self.cut_digest)
 
@@ -71,7 +71,8 @@ def make_item(kind: str, session: str, call: CallText, request: SessionRequest, 
         nonce: 48 random bytes: the item's id, and a key that keeps withheld secrets from being guessed by the digest.
         now_ms: Wall clock time.
     """
-    what = f"{request.agent} {call.action}" + f" in {request.project}" * bool(request.project) + f" ({request.folder})" * bool(request.folder)
+    place = f" in {request.project}" * bool(request.project) + f" ({request.folder})" * bool(request.folder)
+    what = f"{request.agent} {call.action}{place}" if request.agent else call.action
     shown = escaped_exactly(what), escaped_lines(call.text)
     size = sum(len(text.encode()) for text in shown)
     withheld = "size" if size > WHOLE_BYTES_MAX else "secret" if contains_secret(what) or contains_secret(call.text) else ""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -18,7 +18,7 @@ from node.inbox.dialog import dialog_stands, locate, read_status
 from node.inbox.digests import call_digest, files_digest, text_before
 from node.inbox.item import Item, make_item
 from node.journal.journal import Journal
-from node.messages.inbox import PASS, PROPOSAL, THERE, SessionRequest
+from node.messages.inbox import PASS, PROPOSAL, THERE, ItemAdvice, SessionRequest
 from node.sessions.transcripts.workspace import read_place
 from node.sessions.watcher import Watcher
 from node.tasks.inbox.history import item_fields
@@ -40,9 +40,12 @@ class OpenItem:
 
     Attributes:
         call: The hook's event; None for an item that no hook brought.
-        bound: Digest of the call.
+        bound: Digest of the call or proposal.
         files: Digest of its files when they were shown.
-        line: The rule of a proposal.
+        line: The rule that an answer with ``--always`` proposed.
+        settle: Applies the answer to any other proposal.
+        settling: That function runs.
+        published: Other machines list it.
         appeared: Claude Code has reported a dialog since the prompt began.
         shared: Another dialog of its session stood at the same time, so the session's status says little about this one.
         shown_ms: Time since which it has its mode.
@@ -54,6 +57,9 @@ class OpenItem:
     bound: bytes = b""
     files: bytes = b""
     line: str = ""
+    settle: Callable[[bool], Awaitable[str]] | None = None
+    settling: bool = False
+    published: bool = True
     appeared: bool = False
     shared: bool = False
     shown_ms: int = 0
@@ -63,6 +69,10 @@ class OpenItem:
     def change(self, **fields: Any) -> None:
         """Change fields of its request."""
         self.item = replace(self.item, request=replace(self.item.request, **fields))
+
+    def advise(self, advice: ItemAdvice | None) -> None:
+        """Set its advice."""
+        self.item = replace(self.item, body=replace(self.item.body, advice=advice))
 
     @property
     def mode(self) -> str:
@@ -175,7 +185,7 @@ class OpenItems:
         """Close the items whose dialog has closed or whose time is over."""
         for one in list(self._open):
             if one.mode in LIFE_MS:
-                if self.now_ms() >= one.item.request.until_ms:
+                if one.settle is None and self.now_ms() >= one.item.request.until_ms:
                     self.expire(one, "timed_out")
             elif one.call is not None and (stands := dialog_stands(read_status(one.call, self._claude_dirs), one.call)) is not None:
                 if not stands and (one.appeared or not one.call.subagent):

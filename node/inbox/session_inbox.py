@@ -6,8 +6,8 @@ The items are published and answered through :class:`node.tasks.inbox.inbox.Inbo
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
-from dataclasses import replace
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import trio
@@ -19,9 +19,10 @@ from node.inbox.answer_handler import AnswerHandler, Rights
 from node.inbox.dialog import call_key, closes
 from node.inbox.item import Item
 from node.inbox.open_items import LIFE_MS, OpenItem, OpenItems
+from node.inbox.proposals import Proposals
 from node.inbox.upkeep import Upkeep
 from node.journal.journal import Journal
-from node.messages.inbox import DIALOG, PASS, THERE
+from node.messages.inbox import DIALOG, PASS, THERE, ItemAdvice
 from node.messages.tasks import AnswerBody, Answered, WaitingBody
 from node.sessions.watcher import Watcher
 from node.tasks.inbox.waiting_records import WaitingRecords
@@ -30,6 +31,27 @@ CALLS_MAX = 256
 """Recent tool calls whose ids are remembered for their prompts."""
 APPEAR_S = 0.25
 """Time in which the dialog of a sub-agent of Claude Code appears, if it does so while the hook waits."""
+LATER_S = 1.5
+"""Time for which a slow opinion may hold back a dialog that appears only after the hook; then it is dropped."""
+
+
+@dataclass(frozen=True, slots=True)
+class Opinion:
+    """The gate's part in a prompt.
+
+    Attributes:
+        advice: Shown with the item.
+        reply: Answers the prompt in place of the person.
+        later: Gets a slower opinion, while the person can already answer.
+    """
+
+    advice: ItemAdvice | None = None
+    reply: HookReply | None = None
+    later: Callable[[], Awaitable[Opinion]] | None = None
+
+
+async def _no_opinion(event: HookEvent) -> Opinion:
+    return Opinion()
 
 
 class SessionInbox:
@@ -43,6 +65,9 @@ class SessionInbox:
         codex_wait_s: Returns the setting ``sessions.codex_wait_s``.
         claude_dirs: Claude Code's folders.
         clock: Reads this machine's clocks.
+
+    Attributes:
+        consider: Returns the gate's opinion about a call that waits for a person; set by the gate.
     """
 
     def __init__(
@@ -61,6 +86,18 @@ class SessionInbox:
         self._items = OpenItems(watcher, journal, claude_dirs, clock)
         self._answers = AnswerHandler(self._items, directory, watcher, journal, rights)
         self._upkeep = Upkeep(self._items, watcher, rights.session_answerers)
+        self._watcher = watcher
+        self._automatic: list[Callable[[HookEvent], None]] = []
+        self.proposals = Proposals(self._items, directory.me.node)
+        self.consider: Callable[[HookEvent], Awaitable[Opinion]] = _no_opinion
+
+    def on_answer(self, listener: Callable[[HookEvent, bool, str], None]) -> None:
+        """Call a function with the call, the yes or no and the words of each answer that a person gave in the inbox."""
+        self._answers.listeners.append(listener)
+
+    def on_automatic(self, listener: Callable[[HookEvent], None]) -> None:
+        """Call a function with each prompt that the gate answers."""
+        self._automatic.append(listener)
 
     def waiting(self) -> list[WaitingBody]:
         """List the open items; long ones are cut."""
@@ -103,8 +140,14 @@ class SessionInbox:
             wait_s = max(wait_s, APPEAR_S) if event.subagent else math.inf
         deadline = trio.current_time() + wait_s - (self._items.now_ms() - event.at_ms) / 1000
         event = replace(event, call_id=event.call_id or self._call_ids.get(call_key(event), ""))
+        opinion = await self.consider(event)
+        if opinion.reply is not None:
+            return self._answered_by_gate(event, opinion.reply)
+        if opinion.later is not None and wait_s < LATER_S:
+            deadline, wait_s = deadline + LATER_S - wait_s, LATER_S
         mode = DIALOG if wait_s and event.complete else THERE
         one = await self._items.read(event, mode, event.at_ms + int(wait_s * 1000) if 0 < wait_s < math.inf else 0)
+        one.advise(opinion.advice)
         self._items.close_ended()
         for other in self._items.of(one.session, DIALOG, THERE):
             if other.call is None:
@@ -112,8 +155,34 @@ class SessionInbox:
             elif event.agent == "claude":
                 one.shared = other.shared = True
         if self._items.add(one) and mode == DIALOG:
-            await self._wait_answer(one, deadline)
+            async with trio.open_nursery() as nursery:
+                if opinion.later is not None:
+                    nursery.start_soon(self._add_later, one, event, opinion.later)
+                await self._wait_answer(one, deadline)
+                nursery.cancel_scope.cancel()
         return one.reply
+
+    def _answered_by_gate(self, event: HookEvent, reply: HookReply) -> HookReply:
+        for listener in self._automatic:
+            listener(event)
+
+        def taken(got: bool) -> None:
+            if got and not self._items.of((event.agent, event.session), DIALOG, THERE):
+                self._watcher.prompt_answered(event.agent, event.session)
+            if reply.on_taken is not None:
+                reply.on_taken(got)
+
+        return replace(reply, on_taken=taken)
+
+    async def _add_later(self, one: OpenItem, event: HookEvent, later: Callable[[], Awaitable[Opinion]]) -> None:
+        opinion = await later()
+        self._items.close_ended()
+        if opinion.reply is not None and not one.closed.is_set():
+            one.reply = self._answered_by_gate(event, opinion.reply)
+            self._items.expire(one, "gate_answered")
+        elif opinion.advice is not None:
+            one.advise(opinion.advice)
+            self._items.wake()
 
     async def _wait_answer(self, one: OpenItem, deadline: float) -> None:
         """Wait until an item closes; after the deadline only if its dialog stands, and else leave the answer to that dialog."""
@@ -145,6 +214,7 @@ class SessionInbox:
         one = await self._items.read(event, PASS, self._items.now_ms() + LIFE_MS[PASS])
         if reply := await self._answers.use_pass(one):
             return reply
+        one.advise((await self.consider(event)).advice)
         for other in self._items.of(one.session, PASS):
             if (other.bound, other.files) == (one.bound, one.files):
                 one = other

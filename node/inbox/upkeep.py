@@ -93,11 +93,11 @@ class Upkeep:
             self._follow_sessions()
             self._items.changed = trio.Event()
             answerers = tuple(node[:4] for node in self._answerers()[:ANSWERERS_MAX])
-            wanted = {one.item.body.request: one.item for one in self._items}
+            wanted = {one.item.body.request: one.item for one in self._items if one.published}
             for request, item in wanted.items():
                 state, at_ms = published.get(request, (None, 0))
-                if state != (item.request, answerers) or abs(self._items.now_ms() - at_ms) >= REFRESH_MS:
-                    published[request] = (item.request, answerers), self._items.now_ms()
+                if state != (item.request, item.body.advice, answerers) or abs(self._items.now_ms() - at_ms) >= REFRESH_MS:
+                    published[request] = (item.request, item.body.advice, answerers), self._items.now_ms()
                     await records.publish(item.published(answerers))
             for request in published.keys() - wanted.keys():
                 del published[request]
@@ -107,7 +107,8 @@ class Upkeep:
     async def _wait_change(self) -> None:
         """Wait until the items need a check; a dialog that stands for hours costs only the reading of one small file."""
         unsettled = self._unlisted_since or any(self._items.now_ms() - one.shown_ms < 2 * SETTLE_MS for one in self._items)
-        with trio.move_on_after(LOOK_S if unsettled else REST_S if any(self._items) else math.inf):
+        rest_s = min((REFRESH_MS / 1000 if one.settle else REST_S for one in self._items), default=math.inf)
+        with trio.move_on_after(LOOK_S if unsettled else rest_s):
             while not self._items.changed.is_set():
                 with trio.move_on_after(LOOK_S if any(one.mode == DIALOG for one in self._items) else math.inf):
                     await self._items.changed.wait()

@@ -16,6 +16,9 @@ FIELD_BYTES_MAX = 256
 """Bytes of an item's folder, of the gate's reason and of the command that opens its session; the rest is cut off."""
 ANSWERERS_MAX = 32
 """Machines of ``sessions.answer_from`` that an item lists; further ones can answer, but their inbox does not say so."""
+REASONS_MAX = 8
+"""Reasons of an item's advice; further ones are left out."""
+SCORE_ZERO = 1 << 30
 
 DIALOG = "dialog"
 """Mode of an item whose agent's hook waits for the answer."""
@@ -62,6 +65,34 @@ class SessionRequest:
     text_bytes: Annotated[int, Range(0, 1 << 31)] = 0
     withheld: _Word = ""
     answerers: Annotated[tuple[Annotated[bytes, Size(4, 4)], ...], Count(ANSWERERS_MAX)] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class AdviceReason:
+    """One reason of an advice; ``lesson`` and ``owner`` are empty if no lesson is behind it."""
+
+    lesson: Annotated[str, Size(0, 32)]
+    owner: Annotated[str, Size(0, 64)]
+    text: _Field
+
+
+@dataclass(frozen=True, slots=True)
+class ItemAdvice:
+    """The advice that an item's machine gives to the person who answers it.
+
+    Attributes:
+        advice: ``allow``, ``deny``, ``ask``, or ``none`` if the reasons only annotate.
+        score: The score in thousandths, plus SCORE_ZERO.
+    """
+
+    advice: _Word
+    score: Annotated[int, Range(0, 2 * SCORE_ZERO)]
+    because: Annotated[tuple[AdviceReason, ...], Count(REASONS_MAX)]
+
+    def json(self) -> dict[str, object]:
+        """Convert it to the object of ``hive advise``."""
+        because = [{"lesson": one.lesson or None, "owner": one.owner or None, "text": one.text} for one in self.because]
+        return {"advice": self.advice, "score": (self.score - SCORE_ZERO) / 1000, "because": because}
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from typing import Annotated
 
 from mesh.base.codec import LATER, Count, Range, Registry, Size
 from node.messages.agents import AgentReport, AgentSpec
-from node.messages.inbox import SessionRequest
+from node.messages.inbox import ItemAdvice, SessionRequest
 from node.messages.transfer import (
     PackChunk,
     PackEnd,
@@ -338,6 +338,7 @@ class WaitingBody:
         digest: Hash of the complete request.
         since_ms: Time of the request.
         of_session: Further fields if an ordinary session asks, else None.
+        advice: The hive's advice, or None; only the owner's machines get it.
     """
 
     kind: Annotated[str, Size(1, 16)]
@@ -351,6 +352,7 @@ class WaitingBody:
     digest: Annotated[bytes, Size(32, 32)]
     since_ms: WallMs
     of_session: SessionRequest | None = field(default=None, metadata=LATER)
+    advice: ItemAdvice | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from mesh.base.names import base32
 from mesh.base.ports import Member
 from node.journal.journal import Journal
+from node.messages.inbox import PROPOSAL
 from node.messages.tasks import AnswerBody, WaitingBody
 from node.tasks.inbox.answer_rules import ALLOW, AnswerRejected
 from node.tasks.policy.rules import duration_text
@@ -19,25 +20,32 @@ ENDINGS = {
     "session_ended": "its session ended",
     "timed_out": "nobody answered in time",
     "changed": "a file that it covers changed",
+    "gate_answered": "the gate answered it",
     "withdrawn": "it was withdrawn",
     "node_stopped": "the node of its machine stopped",
 }
 """Reasons for which an item ends without an answer from the inbox, each with its words for a late answer."""
 
 
+def is_standing(body: WaitingBody) -> bool:
+    """Return whether an item is a proposal of the node itself, which belongs to no session and has no time limit."""
+    return body.kind == PROPOSAL and body.session is None
+
+
 def item_fields(body: WaitingBody) -> dict[str, object]:
     """Return the fields that all journal rows of an item have."""
     more = body.of_session
+    # The content of files and what nobody has accepted stay out of the journal, which agents can read.
+    command = "" if is_standing(body) else body.command.partition("\n")[0] if more and more.form == "diff" else body.command
     return {
         "id": base32(body.request),
         "kind": body.kind,
-        "agent": more.agent if more else None,
+        "agent": (more.agent or None) if more else None,
         "session": body.session,
         "project": (more.project or None) if more else None,
         "task": base32(body.task) if body.task else None,
         "what": body.what,
-        # The content of files stays out of the journal, which agents can read.
-        "command": body.command.partition("\n")[0] if more and more.form == "diff" else body.command,
+        "command": command,
     }
 
 
@@ -63,10 +71,12 @@ async def late_answer(journal: Journal, request: bytes, now_ms: Callable[[], int
     """Return the rejection that says how an item ended; None if the journal has no end of it in the last day."""
     await journal.flush()
     since_ms, item = now_ms() - ANSWERED_MS, base32(request)
-    for row in journal.latest("inbox.expired", since_ms=since_ms, id=item):
+    answers = journal.latest("inbox.answered", since_ms=since_ms, id=item)
+    # A proposal can have been open before under the same id.
+    for row in journal.latest("inbox.expired", since_ms=answers[0].at_ms if answers else since_ms, id=item):
         ending = ENDINGS.get(row.fields["reason"], ENDINGS["withdrawn"])
         return AnswerRejected("too_late", f"too late: {ending}, {ago(now_ms() - row.at_ms)}")
-    for row in journal.latest("inbox.answered", since_ms=since_ms, id=item):
+    for row in answers:
         word = "denied" if row.fields["answer"] == "deny" else "answered" if row.fields["text"] else "allowed"
         return AnswerRejected("answered", f"too late: already {word} on {row.fields['from']}, {ago(now_ms() - row.at_ms)}")
     return None

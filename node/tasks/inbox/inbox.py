@@ -95,7 +95,7 @@ class InboxItem:
             "what": body.what,
             "command": body.command,
             "digest": body.digest.hex(),
-            "advice": None,
+            "advice": body.advice.json() if body.advice else None,
             "since": rfc3339(body.since_ms),
             "complete": body.complete,
             "requester": base32(body.requester) if body.requester else None,

@@ -28,6 +28,13 @@ RETRY_S = 10.0
 _log = logging.getLogger(__name__)
 
 
+def encode_fitting(body: WaitingBody) -> bytes:
+    """Encode a request with as much of its advice as its record has room for."""
+    while len(plain := encode(body)) > BODY_BYTES_MAX and (advice := body.advice) is not None:
+        body = dataclasses.replace(body, advice=dataclasses.replace(advice, because=advice.because[:-1]) if advice.because else None)
+    return plain
+
+
 class WaitingRecords:
     """Publishes, withdraws and reads the records of open requests.
 
@@ -65,8 +72,9 @@ class WaitingRecords:
         """Write a request's record; with the setting ``answer_from`` each machine in it gets its own copy of a task's request."""
         context = self._context
         for reader in (body.of_session is None and context.settings.answer_from) or (None,):
+            plain = encode_fitting(body if reader is None or context.is_mine(reader) else dataclasses.replace(body, advice=None))
             try:
-                await context.records.publish(WAITING_KIND, body.request + (reader or b""), context.sealer.seal(encode(body), reader))
+                await context.records.publish(WAITING_KIND, body.request + (reader or b""), context.sealer.seal(plain, reader))
             except (Refused, OurFault) as error:
                 _log.warning("the inbox item %s could not be published to all machines: %s", base32(body.request), error)
                 self._retry_later(body.request, error)
@@ -114,4 +122,4 @@ class WaitingRecords:
         if body.request != entry.key[:REQUEST_BYTES]:
             return None
         # Another person can address a record to this machine, and must not pass it off as one of the owner's sessions.
-        return body if entry.author == context.me or context.is_mine(entry.author) else dataclasses.replace(body, of_session=None)
+        return body if entry.author == context.me or context.is_mine(entry.author) else dataclasses.replace(body, of_session=None, advice=None)
