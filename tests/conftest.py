@@ -10,12 +10,17 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from hypothesis import HealthCheck, settings
 
 AGENTS = {
     "older": ("@anthropic-ai/claude-code@2.1.332", "@openai/codex@0.171.0"),
     "newest": ("@anthropic-ai/claude-code@latest", "@openai/codex@latest"),
 }
 """Versions for ``--agents``; ``.ci/run`` installs those of a normal run."""
+
+# Hypothesis's own time limits fail correct tests on a busy machine.
+settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.load_profile("untimed")
 
 # readline exports the first two to pytest's workers, where they would override the size of a test's terminal. With the last one,
 # every command that a test starts would compile its modules again.

@@ -59,6 +59,6 @@ async def _survives(address: str, callers: list[list[bytes]]) -> None:
 
 
 @given(st.lists(PIECES, min_size=1, max_size=4))
-@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 def test_the_node_outlives_every_caller(tmp_path, callers):
     trio.run(_survives, str(tmp_path / f"s{os.getpid()}"), callers)

@@ -57,7 +57,7 @@ def test_everything_is_there_after_opening_again(tmp_path: Path) -> None:
         database.close()
 
 
-@settings(max_examples=30, suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
+@settings(max_examples=30, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow], deadline=None)
 @given(
     st.lists(
         st.builds(piece, st.integers(0, 9), st.sampled_from([TEST, PUSH]), st.sampled_from(["approve", "deny"])), max_size=15

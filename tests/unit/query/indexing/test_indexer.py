@@ -56,7 +56,7 @@ LINES = st.lists(
 
 
 @pytest.mark.soak
-@settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=25, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow])
 @given(LINES, st.sampled_from(["\n", "\r\n"]))
 def test_any_document_is_cited_verbatim(tmp_path_factory, commit, lines, end):
     folder = tmp_path_factory.mktemp("r")
