@@ -23,5 +23,7 @@ async def test_input_for_other_tasks_is_refused(tmp_path: Path):
             for key in (task.key, plain.key):
                 channel = await rogue.open(PURPOSE_INPUT, TASK_MESSAGES.encode(Input(key.task, key.attempt)))
                 assert await channel.receive() is None
-            await asks.cancel(task.key)
-            await asks.cancel(plain.key)
+            # Executors outlive their node, and one that is still starting gets its cancel only once it runs.
+            for key in (plain.key, task.key):
+                await asks.cancel(key)
+                await asks.wait_final(key)
