@@ -301,12 +301,32 @@ def test_the_readme_begins_with_two_plain_blocks():
     assert "n == 2" in runner, "the runner takes the command of the second block"
 
 
+def anchors(text: str) -> set[str]:
+    """The anchors that GitHub gives to the headings of a page."""
+    found: set[str] = set()
+    for heading in re.findall(r"(?m)^#{1,6} +(.+)", re.sub(r"(?ms)^```.*?^```", "", text)):
+        slug = re.sub(r"\]\([^)]*\)|[^\w -]", "", heading.strip().lower()).replace(" ", "-")
+        anchor, repeats = slug, 0
+        while anchor in found:
+            repeats += 1
+            anchor = f"{slug}-{repeats}"
+        found.add(anchor)
+    return found
+
+
+def test_anchors_are_made_of_headings_outside_of_code():
+    assert anchors("# 3. `up --name`, [too](a.md)\n## Use\n```sh\n# comment\n```\n## Use\n") == {"3-up---name-too", "use", "use-1"}
+
+
 @pytest.mark.parametrize("page", PAGES, ids=[str(page.relative_to(ROOT)) for page in PAGES])
 def test_links_and_paths_lead_somewhere(page: Path):
     text = page.read_text()
-    for target in re.findall(r"\]\(([^)#\s]+)(?:#[^)]*)?\)", text):
+    for target, anchor in re.findall(r"\]\(([^)#\s]*)(?:#([^)]*))?\)", text):
         if "://" not in target and not target.startswith("mailto:"):
-            assert (page.parent / target).exists(), f"{page.name} links to {target}"
+            linked = page.parent / target if target else page
+            assert linked.exists(), f"{page.name} links to {target}"
+            if anchor and linked.suffix == ".md":
+                assert anchor in anchors(linked.read_text()), f"{page.name} links to {target}#{anchor}, which is no heading"
     for path in re.findall(r"`((?:docs|tests|mesh|node|hive|query)/[A-Za-z0-9_./-]*)`", text):
         assert (ROOT / path).exists(), f"{page.name} speaks of {path}"
 
