@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from mesh.base.errors import Usage
 from node.cli.console import Console, shown
 
 
@@ -24,6 +25,7 @@ def _ask(arguments: argparse.Namespace, console: Console) -> int:
     from query.indexing.ask_local import ask_local
     from query.semantic.extra import load_reranker
 
+    arguments.question = _decoded(arguments.question)
     notes: list[str] = []
     if arguments.node is not None:
         found = ask_node(arguments, console)
@@ -38,3 +40,11 @@ def _ask(arguments: argparse.Namespace, console: Console) -> int:
     for note in notes:
         console.note(shown(note))
     return 0
+
+
+def _decoded(question: str) -> str:
+    """Read as UTF-8 the bytes of an argument that the locale could not decode."""
+    try:
+        return question.encode(errors="surrogateescape").decode()
+    except UnicodeError:
+        raise Usage("the question is neither UTF-8 nor in the encoding of the locale", hint="set LANG to match the terminal") from None

@@ -36,6 +36,14 @@ def test_warnings_corrections_and_topics_are_printed(home):
     assert "a.md:1  Water" in call_here(home, "query", "ask", "pot", "boil eggs in Paris").err
 
 
+def test_a_question_that_the_locale_cannot_decode_is_read_as_utf_8_or_refused(home):
+    utf_8, other = ("お湯".encode(name).decode("ascii", "surrogateescape") for name in ("utf-8", "euc-jp"))
+    assert "沸かします" in call_here(home, "query", "ask", "pot", utf_8).out
+    refused = call_here(home, "query", "ask", "pot", other)
+    assert refused.code == 2
+    assert "UTF-8" in refused.err
+
+
 def test_eval_prints_figures_and_misses(home, tmp_path):
     file = tmp_path / "q.json"
     assert "cannot be read" in call_here(home, "query", "eval", str(file)).err
