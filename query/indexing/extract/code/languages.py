@@ -29,7 +29,7 @@ LANGUAGES = {
 _BY_EXTENSION = {extension: language for language, row in LANGUAGES.items() for extension in row[3].split()}
 _TEST_FILE = re.compile(
     r"(?:^|/)(?:__tests__/|__mocks__/|testdata/|src/test/|conftest\.py$|tests/(?:.*/)?tests\.py$|test_[^/]*\.(?:py|c|cc|cpp)$)"
-    r"|[_-](?:unit)?test\.(?:py|go|c|cc|cpp)$|\.(?:test|spec|test-d)\.[cm]?[jt]sx?$"
+    r"|[_-](?:unit)?test\.(?:py|go|c|cc|cpp)$|\.(?:test|spec|test-d)\.[cm]?[jt]sx?$|^tests?/|/tests/.*\.rs$"
 )
 
 

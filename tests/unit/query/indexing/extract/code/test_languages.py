@@ -136,6 +136,8 @@ def test_disabled_code_and_notes_are_told_from_documentation(path, text):
 def test_files_are_recognised_by_name():
     assert [language_of(path) for path in ("a/B.PY", "a.d.mts", "go", "a.rs/b")] == ["python", "dts", None, None]
     assert all(map(is_test_code, ("a/test_b.py", "a_test.go", "a.spec.tsx", "a/src/test/B.java", "conftest.py", "tests/a/tests.py")))
+    assert all(map(is_test_code, ("crates/a/tests/support/server.rs", "test/helper.js", "tests/utils.py")))
+    assert not any(map(is_test_code, ("tests/README.md", "src/test.rs", "packages/test/index.ts", "contests/a.rs")))
     assert not any(map(is_test_code, ("django/test/client.py", "jinja2/tests.py", "latest.go", "testdata/README.md")))
 
 
