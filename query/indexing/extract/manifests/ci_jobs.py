@@ -44,7 +44,7 @@ def extract_untrusted(format_name: str, data: bytes) -> list[Span]:
         keys = "/".join(key.replace("/", " ") for key in member.path)
         if member.start == member.end or "<<" in member.path or not re.fullmatch(as_key if member.value is None else as_value, keys):
             continue
-        name = member.path[-1] if member.value is None else _EXPRESSION.sub("", member.value).strip("\"' ")
+        name = member.path[-1] if member.value is None else _display_name(member.value)
         job = jobs.get(member.path[-2]) if member.value and len(member.path) > 1 else None
         if job and _BLANK.fullmatch(view, job.end, member.start):
             key = member.path[-2]
@@ -56,3 +56,11 @@ def extract_untrusted(format_name: str, data: bytes) -> list[Span]:
             break
     trail = (f"CI jobs (continuous integration, {service})",)
     return [span for name, job in jobs.items() for span in fact(view, f"CI job {name}", trail, job.start, job.end)]
+
+
+def _display_name(value: str) -> str:
+    """Return a job's name without its expressions and the separators that they leave; empty if no word remains."""
+    name, count = _EXPRESSION.subn("", value)
+    if not count:
+        return name.strip("\"' ")
+    return name.strip("\"' |/:,-") if re.search(r"(?<!\.)[^\W\d_]", name) else ""

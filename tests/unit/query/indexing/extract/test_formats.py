@@ -120,3 +120,9 @@ def test_attack_30_floods_take_linear_time(path, unit):
 def test_notes_and_disabled_recipes_are_not_quoted(path, text):
     assert "CANARY" not in repr(quotes(path, text))
     assert "Boils" in repr(quotes(path, text))
+
+
+@pytest.mark.parametrize(("name", "heading"), [("${{ os }} | 1.${{ go }}.x", "unit"), ("${{ os }} / C++ - ${{ v }}", "unit: C++"), ("R", "unit: R")])
+def test_the_heading_of_a_job_has_no_remains_of_expressions(name, heading):
+    text = f"jobs:\n  unit:\n    name: '{name}'\n"
+    assert [span.heading for span in extract_untrusted(".github/workflows/a.yml", text.encode(), text)] == [f"CI job {heading}"]
