@@ -136,8 +136,11 @@ class FakeRecords:
                 except (trio.WouldBlock, trio.BrokenResourceError):
                     continue
 
-    def entries(self, kind: int) -> list[Entry]:
-        found = [e for (_, k, _), e in self.registers.items() if k == kind and e.body]
+    def revisions(self, kind: int) -> dict[NodeId, int]:
+        return {n.node: hash(tuple(e.record_id for e in self.entries(kind, n.node))) for n in self.node.mesh.nodes}
+
+    def entries(self, kind: int, author: NodeId | None = None) -> list[Entry]:
+        found = [e for (a, k, _), e in self.registers.items() if k == kind and e.body and author in (None, a)]
         return sorted(found, key=lambda e: (e.version, e.record_id), reverse=True)
 
     def withdrawn(self, kind: int) -> dict[bytes, int]:

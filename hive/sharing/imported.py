@@ -1,0 +1,51 @@
+"""The units in ``hive.db`` that came from files. They are never published, and never added to this machine's counters."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+
+from hive.unit import TIME_MS_MAX, Unit, decode_unit_untrusted, encode_unit
+from mesh.base.codec import Malformed
+from mesh.base.db import Connection
+from mesh.base.errors import Refused
+
+IMPORTED = bytes(16)
+"""Author and owner of all imported units: a file proves nothing about its origin, so all files together are one source."""
+IMPORTED_MAX = 10_000
+"""Imported lessons on one machine; a file that would bring more is refused."""
+SCHEMA = "CREATE TABLE imported (key BLOB PRIMARY KEY, unit BLOB NOT NULL) WITHOUT ROWID;"
+
+
+def stored(connection: Connection) -> dict[bytes, bytes]:
+    """Return the encoded units by topic key."""
+    return {row[0]: row[1] for row in connection.execute("SELECT key, unit FROM imported")}
+
+
+def decoded(rows: Mapping[bytes, bytes]) -> dict[bytes, Unit]:
+    """Decode stored units; invalid ones are left out."""
+    found = {}
+    for key, data in rows.items():
+        with suppress(Malformed):
+            found[key] = decode_unit_untrusted(data, TIME_MS_MAX)
+    return found
+
+
+def put(connection: Connection, units: Mapping[bytes, Unit]) -> int:
+    """Store units in place of earlier ones of their topics; returns how many are new or different.
+
+    Raises:
+        Refused: There would be more than IMPORTED_MAX.
+    """
+    earlier = stored(connection)
+    if len(earlier.keys() | units.keys()) > IMPORTED_MAX:
+        hint = "remove the earlier ones: hivemesh hive import --clear"
+        raise Refused(f"a machine keeps at most {IMPORTED_MAX} imported lessons", reason="limit", hint=hint)
+    changed = [(key, data) for key, unit in units.items() if (data := encode_unit(unit)) != earlier.get(key)]
+    connection.executemany("INSERT OR REPLACE INTO imported VALUES (?,?)", changed)
+    return len(changed)
+
+
+def delete(connection: Connection, keys: Collection[bytes]) -> None:
+    """Delete the units of some topics."""
+    connection.executemany("DELETE FROM imported WHERE key=?", [(key,) for key in keys])
