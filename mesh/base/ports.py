@@ -90,8 +90,12 @@ class Records(Protocol):
         """Withdraw a record of this machine by an empty version of it, a tombstone; does nothing where there is no such record."""
         ...
 
-    def entries(self, kind: int) -> list[Entry]:
-        """List the valid, unexpired records of one kind by current members, newest version first."""
+    def entries(self, kind: int, author: NodeId | None = None) -> list[Entry]:
+        """List the valid, unexpired records of one kind by current members, or by one of them, newest version first."""
+        ...
+
+    def revisions(self, kind: int) -> dict[NodeId, int]:
+        """Return a number for each machine that changes whenever its ``entries`` of a kind may have, except by expiry."""
         ...
 
     def withdrawn(self, kind: int) -> dict[bytes, int]:

@@ -145,6 +145,7 @@ class GroupKeys:
 
     def _note_gain(self, gates: Sequence[bytes], fleet: Sequence[bytes]) -> None:
         self.reload_group_keys()
+        self._replica.revise_all()
         # A sender may wake up once for several new keys, so earlier ones stay in the list.
         fresh = (*map(network_key_commitment, gates), *map(group_key_commitment, fleet))
         self.recent = tuple(dict.fromkeys((*fresh, *self.recent)))[:KEYS_MAX]

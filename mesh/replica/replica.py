@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import statistics
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -27,7 +28,7 @@ from mesh.records.certificates import Certified, Genesis
 from mesh.records.kinds import CERTIFICATE, EXPULSION, PRESENCE, ROTATION, Category, Role, rule_of
 from mesh.records.members import Members
 from mesh.records.presence import SeenPresence
-from mesh.records.record import Record, Verdict, admit, check_rights, make, parse_untrusted
+from mesh.records.record import Record, Verdict, admit, check_rights, make, parse_untrusted, quota_group
 from mesh.records.schemas import BODIES
 from mesh.replica import store
 from mesh.replica.category_index import CategoryIndexes
@@ -112,6 +113,8 @@ class Replica:
         self.own_came_back = False
         """True if a peer sent back a record of this machine that is missing here, so the database is an old copy."""
         self._watchers = KindWatchers()
+        self._revisions: Counter[tuple[int, NodeId]] = Counter()
+        self._common_revision = 0
         self._presence_in, self.presences = trio.open_memory_channel[Record](PRESENCES_WAITING_MAX)
         self._push_in, self.pushed = trio.open_memory_channel[Push](PUSHES_WAITING_MAX)
         self.members_now = self._compute_members()
@@ -243,24 +246,33 @@ class Replica:
         """Sign a record without storing it; the caller stores it in its own transaction."""
         return make(self._identity.node, self._identity.mesh, kind, key, self._issue(), body)
 
-    def entries(self, kind: int) -> list[Entry]:
-        """List the valid, unexpired records of one kind by current members, greatest version first."""
+    def revisions(self, kind: int) -> dict[NodeId, int]:
+        """Return a number for each machine that changes whenever its ``entries`` of a kind may have, except by expiry."""
+        return {node: self._common_revision + self._revisions[quota_group(kind), node] for node in self.members_now.certificates}
+
+    def revise_all(self) -> None:
+        """Change all revisions, because the members or the keys that decrypt their records have changed."""
+        self._common_revision += 1
+        self.wake({kinds.LESSON, kinds.ACCEPTANCE})
+
+    def entries(self, kind: int, author: NodeId | None = None) -> list[Entry]:
+        """List the valid, unexpired records of one kind by current members, or by one of them, greatest version first."""
         found: list[Entry] = []
-        for record, received_ms in store.records_of(self._database.reader, kind, self._read_clock().wall_ms):
-            author = self.members_now.author(record.author)
-            if author is None or author.expelled or not record.body:
+        for record, received_ms in store.records_of(self._database.reader, kind, self._read_clock().wall_ms, author):
+            signer = self.members_now.author(record.author)
+            if signer is None or signer.expelled or not record.body:
                 continue
-            if check_rights(record, author, self.members_now.author, BODIES) is not Verdict.ADMIT:
+            if check_rights(record, signer, self.members_now.author, BODIES) is not Verdict.ADMIT:
                 continue
             found.append(
-                Entry(record.author, author.owner, record.kind, record.key, record.version, record.record_id, record.body, received_ms)
+                Entry(record.author, signer.owner, record.kind, record.key, record.version, record.record_id, record.body, received_ms)
             )
         return found
 
     def withdrawn(self, kind: int) -> dict[bytes, int]:
         """List the records of one kind that this machine has withdrawn: record key to the version of the tombstone."""
         me, reader = self._identity.node_id, self._database.reader
-        found = {r.key: r.version for r, _ in store.records_of(reader, kind, self._read_clock().wall_ms) if r.author == me and not r.body}
+        found = {r.key: r.version for r, _ in store.records_of(reader, kind, self._read_clock().wall_ms, me) if not r.body}
         # A key rotation withdraws everything that the old key published, and the new key publishes it again.
         return {} if store.own_records(reader, me, (ROTATION,)) else found
 
@@ -363,7 +375,9 @@ class Replica:
             self.members_now = self._compute_members()
             # If an admin issues an invalid new certificate for this machine, it keeps using the last valid one.
             self._own_held = self.members_now.certificates.get(self._identity.node_id, self._own_held)
+            self.revise_all()
         for record in records:
+            self._revisions[quota_group(record.kind), record.author] += 1
             if record.kind == PRESENCE and record.author != self._identity.node_id:
                 self._directory.record_presence(record, now.wall_ms, now.steady_s)
             if record.kind == PRESENCE:

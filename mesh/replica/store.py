@@ -132,11 +132,12 @@ def _is_stored(connection: Connection, record: Record) -> bool:
     return connection.execute("SELECT 1 FROM record WHERE id=?", (record.record_id,)).fetchone() is not None
 
 
-def records_of(connection: Connection, kind: int, now_ms: int) -> list[tuple[Record, int]]:
-    """List the unexpired records of one kind with their time of arrival, greatest version first."""
+def records_of(connection: Connection, kind: int, now_ms: int, author: NodeId | None = None) -> list[tuple[Record, int]]:
+    """List the unexpired records of one kind, by all authors or one, with their time of arrival, greatest version first."""
+    which, values = ("kind=?", (kind,)) if author is None else ("author=? AND kind=?", (author, kind))
     rows = connection.execute(
-        "SELECT wire, received_ms FROM record WHERE kind=? AND (expires_ms IS NULL OR expires_ms>?) ORDER BY version DESC, id DESC",
-        (kind, now_ms),
+        f"SELECT wire, received_ms FROM record WHERE {which} AND (expires_ms IS NULL OR expires_ms>?) ORDER BY version DESC, id DESC",
+        (*values, now_ms),
     )
     return [(record, row[1]) for row in rows if (record := _readable(row[0])) is not None]
 
