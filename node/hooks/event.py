@@ -64,7 +64,7 @@ class HookReply:
     """The node's reply to a hook that waits.
 
     Attributes:
-        verdict: ``allow``, ``deny``, or ``none`` to leave the decision to the agent.
+        verdict: ``allow``, ``deny``, ``none`` to leave the decision to the agent, or ``advise`` to also show the text to the person.
         text: Reason of a denial, or a message for the agent at the end of a turn.
         tool_input: Input that replaces the call's own, with the answers to a question.
         on_taken: Called once: with True if the hook got this reply, with False if it had stopped waiting.

@@ -39,7 +39,8 @@ class TaskHook(Hook):
         import subprocess
 
         self._watchdog.stop()
-        question = dumps({"tool_name": self._report["tool"], "tool_input": self._fields.get("tool_input"), "reason": reason})
+        call = {"tool_name": self._report["tool"], "tool_input": self._fields.get("tool_input"), "cwd": self._report["cwd"]}
+        question = dumps({**call, "reason": reason, "decision": self._report["decision"]["decision"]})
         asked = subprocess.run(command, input=question.encode(), capture_output=True, check=True)
         answer = loads(asked.stdout)["hookSpecificOutput"]["decision"]
         if answer["behavior"] == "allow":

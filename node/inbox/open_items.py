@@ -46,6 +46,7 @@ class OpenItem:
         settle: Applies the answer to any other proposal.
         settling: That function runs.
         published: Other machines list it.
+        on_close: Called when it closes.
         appeared: Claude Code has reported a dialog since the prompt began.
         shared: Another dialog of its session stood at the same time, so the session's status says little about this one.
         shown_ms: Time since which it has its mode.
@@ -60,6 +61,7 @@ class OpenItem:
     settle: Callable[[bool], Awaitable[str]] | None = None
     settling: bool = False
     published: bool = True
+    on_close: Callable[[], None] | None = None
     appeared: bool = False
     shared: bool = False
     shown_ms: int = 0
@@ -173,6 +175,8 @@ class OpenItems:
         """Close an item, which ends the wait of its hook."""
         self._open.remove(one)
         one.closed.set()
+        if one.on_close is not None:
+            one.on_close()
         self.wake()
 
     def expire(self, one: OpenItem, reason: str) -> None:

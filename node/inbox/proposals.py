@@ -14,7 +14,7 @@ from mesh.base.names import NodeId, base32
 from node.inbox.call_text import CallText
 from node.inbox.item import make_item
 from node.inbox.open_items import OpenItem, OpenItems
-from node.messages.inbox import PROPOSAL, SessionRequest
+from node.messages.inbox import PROPOSAL, ItemAdvice, SessionRequest
 
 PROPOSALS_MAX = 12
 """Open proposals of this machine; a further one is not opened."""
@@ -31,6 +31,7 @@ class Proposal:
         settle: Applies the yes or no, and returns a note for the person; after a ``MeshError`` the item stays open.
         form: ``text`` or ``diff``.
         published: The owner's other machines list it, and may deny it.
+        advice: The evidence for it, which may change while the id stays.
     """
 
     key: str
@@ -40,6 +41,7 @@ class Proposal:
     project: str = ""
     form: str = "text"
     published: bool = True
+    advice: ItemAdvice | None = None
 
 
 class Proposals:
@@ -55,15 +57,16 @@ class Proposals:
         content = digest(self._me, *(text.encode(errors="surrogatepass") for text in texts), person=b"hivemesh-propose")
         if (same := self._find(proposal.key)) is not None and same.bound == content:
             same.settle = proposal.settle
-            if same.published != proposal.published:
+            if (same.published, same.item.body.advice) != (proposal.published, proposal.advice):
+                same.advise(proposal.advice)
                 same.published = proposal.published
                 self._items.wake()
             return self.id_of(proposal.key)
         text, request = CallText(proposal.what, proposal.form, proposal.text), SessionRequest(PROPOSAL, "", proposal.project)
         make = partial(make_item, PROPOSAL, "", text, request, nonce=secrets.token_bytes(48), now_ms=self._items.now_ms())
         item = await trio.to_thread.run_sync(make)
-        if not item.request.withheld or not proposal.published:  # Else other machines could guess a secret by the id.
-            item = replace(item, body=replace(item.body, request=content[:16]))
+        guessable = item.request.withheld == "secret" and proposal.published
+        item = replace(item, body=replace(item.body, request=item.body.request if guessable else content[:16], advice=proposal.advice))
         self.withdraw(proposal.key)
         if sum(one.settle is not None for one in self._items) < PROPOSALS_MAX:
             self._items.add(OpenItem(item, ("", proposal.key), bound=content, settle=proposal.settle, published=proposal.published))

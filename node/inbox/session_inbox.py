@@ -43,11 +43,13 @@ class Opinion:
         advice: Shown with the item.
         reply: Answers the prompt in place of the person.
         later: Gets a slower opinion, while the person can already answer.
+        on_close: Called when the item closes.
     """
 
     advice: ItemAdvice | None = None
     reply: HookReply | None = None
     later: Callable[[], Awaitable[Opinion]] | None = None
+    on_close: Callable[[], None] | None = None
 
 
 async def _no_opinion(event: HookEvent) -> Opinion:
@@ -148,6 +150,7 @@ class SessionInbox:
         mode = DIALOG if wait_s and event.complete else THERE
         one = await self._items.read(event, mode, event.at_ms + int(wait_s * 1000) if 0 < wait_s < math.inf else 0)
         one.advise(opinion.advice)
+        one.on_close = opinion.on_close
         self._items.close_ended()
         for other in self._items.of(one.session, DIALOG, THERE):
             if other.call is None:
@@ -160,7 +163,8 @@ class SessionInbox:
                     nursery.start_soon(self._add_later, one, event, opinion.later)
                 await self._wait_answer(one, deadline)
                 nursery.cancel_scope.cancel()
-        return one.reply
+        advice = one.item.body.advice
+        return HookReply("advise", advice.sentence()) if advice and not one.closed.is_set() else one.reply
 
     def _answered_by_gate(self, event: HookEvent, reply: HookReply) -> HookReply:
         for listener in self._automatic:

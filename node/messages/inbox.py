@@ -89,6 +89,11 @@ class ItemAdvice:
     score: Annotated[int, Range(0, 2 * SCORE_ZERO)]
     because: Annotated[tuple[AdviceReason, ...], Count(REASONS_MAX)]
 
+    def sentence(self) -> str:
+        """Format it as one line for the agent's terminal."""
+        opening = "HiveMesh" if self.advice == "none" else f"HiveMesh advises {self.advice}"
+        return f"{opening}: {'; '.join(one.text for one in self.because[:3])}"
+
     def json(self) -> dict[str, object]:
         """Convert it to the object of ``hive advise``."""
         because = [{"lesson": one.lesson or None, "owner": one.owner or None, "text": one.text} for one in self.because]

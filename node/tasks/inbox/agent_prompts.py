@@ -8,7 +8,8 @@ import os
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Protocol
 
 import trio
 
@@ -19,6 +20,7 @@ from node.hooks.decisions import record_decision
 from node.hooks.event import parse_report_untrusted
 from node.hooks.protocol import DECIDED
 from node.journal.journal import Journal
+from node.messages.inbox import ItemAdvice
 from node.messages.tasks import RECORD_BYTES_MAX, AnswerRecord, WaitingBody
 from node.system.open_at import open_file, open_inner, read_file
 from node.tasks.inbox.prompt_format import (
@@ -64,6 +66,19 @@ class OpenPrompt:
     task: Task
     name: str
     since_ms: int
+    advice: ItemAdvice | None = None
+
+
+class TaskGate(Protocol):
+    """The gate's part in the prompts of tasks."""
+
+    async def advise_task(self, prompt: OpenPrompt) -> ItemAdvice | None:
+        """Record a new prompt, and return the advice on it."""
+        ...
+
+    def task_answered(self, prompt: OpenPrompt, allowed: bool) -> None:
+        """Record a person's answer."""
+        ...
 
 
 class AgentPrompts:
@@ -81,6 +96,7 @@ class AgentPrompts:
         self._open: dict[bytes, OpenPrompt] = {}
         self._repeated: dict[tuple[Key, str, str], tuple[bool, str]] = {}
         self._unrecorded: deque[tuple[Key, AnswerRecord]] = deque()
+        self.gate: TaskGate | None = None
 
     def waiting(self, *, full: bool = False) -> list[WaitingBody]:
         """List the open prompts as inbox items."""
@@ -97,7 +113,8 @@ class AgentPrompts:
     def body(self, one: OpenPrompt, *, full: bool = False) -> WaitingBody:
         """Build the inbox item of a prompt."""
         requester = self._context.directory.member(one.task.key.requester)
-        return question_body(one.question, one.task, requester.name if requester else "a machine", one.since_ms, full=full)
+        body = question_body(one.question, one.task, requester.name if requester else "a machine", one.since_ms, full=full)
+        return replace(body, advice=one.advice)
 
     def excluded_machine(self, one: OpenPrompt) -> NodeId:
         """Return the machine that may not answer: the agent's requester, since it must not approve its own task.
@@ -127,6 +144,8 @@ class AgentPrompts:
         text, asked = truncate(words, RECORD_BYTES_MAX), truncate(one.question.command, RECORD_BYTES_MAX)
         record = AnswerRecord(request, allowed, truncate(machine, 64), text, asked, self._context.now_ms(), offset)
         self._unrecorded.append((one.task.key, record))
+        if machine and self.gate is not None:
+            self.gate.task_answered(one, allowed)
         if always:
             self._repeated[one.task.key, one.question.tool, one.question.command] = allowed, words
         self._write(one.task, one.name, encode_answer(one.question, allowed, words))
@@ -180,7 +199,7 @@ class AgentPrompts:
             while True:
                 with suppress(OSError):
                     self._record_decisions(task)
-                    self._scan(task, handled)
+                    await self._scan(task, handled)
                 await self._record_answers()
                 mine = {request for request, one in self._open.items() if one.task.key == task.key}
                 for request in [request for request in republish_s if request not in mine]:
@@ -198,7 +217,7 @@ class AgentPrompts:
                 self._record_decisions(task)
             del self._decisions[task.key]
             with trio.CancelScope(shield=True):
-                for request in republish_s:
+                for request in {*republish_s, *(request for request, one in self._open.items() if one.task.key == task.key)}:
                     self._open.pop(request, None)
                     await withdraw(request)
                 await self._record_answers()
@@ -215,7 +234,7 @@ class AgentPrompts:
                         event = parse_report_untrusted(data, self._context.now_ms()).event
                         record_decision(self._journal, event, task=task.text_id, project=task.spec.project)
 
-    def _scan(self, task: Task, handled: set[str]) -> None:
+    async def _scan(self, task: Task, handled: set[str]) -> None:
         """Read new prompts, drop those that the agent no longer waits for, and deny those that waited too long."""
         context = self._context
         with self._folder(task) as at, os.scandir(at) as entries:
@@ -232,9 +251,9 @@ class AgentPrompts:
                 if len(handled) > ASKED_MAX:
                     self._write(task, name, encode_answer(None, False, f"the agent asked more than {ASKED_MAX} times, which is the limit"))
                 else:
-                    self._add(task, name, read_file(at, name + ASKED, QUESTION_BYTES_MAX + 1))
+                    await self._add(task, name, read_file(at, name + ASKED, QUESTION_BYTES_MAX + 1))
 
-    def _add(self, task: Task, name: str, data: bytes) -> None:
+    async def _add(self, task: Task, name: str, data: bytes) -> None:
         try:
             question = read_question_untrusted(data, name, task)
         except Malformed as fault:
@@ -244,4 +263,8 @@ class AgentPrompts:
             self._write(task, name, encode_answer(question, *repeated))
             return
         _log.info("the agent of task %s waits for a person's answer (%s)", task.text_id, question.kind)
-        self._open[question.request] = OpenPrompt(question, task, name, self._context.now_ms())
+        one = OpenPrompt(question, task, name, self._context.now_ms())
+        if self.gate is not None and question.tool_input is None:
+            self._record_decisions(task)  # The gate's decision to ask comes before its prompt.
+            one = replace(one, advice=await self.gate.advise_task(one))
+        self._open[question.request] = one

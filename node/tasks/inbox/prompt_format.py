@@ -16,6 +16,9 @@ from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped_exactly
+from node.agents.transcript import encodable
+from node.hooks.protocol import TEXT_CHARS_MAX
+from node.hooks.report import text_of
 from node.messages.tasks import SHOWN_BYTES_MAX, WHAT_BYTES_MAX, WaitingBody
 from node.tasks.state.task import Task, truncate
 
@@ -42,6 +45,9 @@ class AgentQuestion:
         digest: Digest of everything that was read.
         tool_input: Input of a question that needs text as an answer; None for a permission.
         why: The gate's reason for asking, as the task states it; escaped and cut.
+        subject: Its command line, path or URL, not escaped.
+        folder: The agent's folder, as the task states it.
+        decision: Id of the gate's decision to ask, as the task states it.
     """
 
     request: bytes
@@ -50,6 +56,9 @@ class AgentQuestion:
     digest: bytes
     tool_input: Mapping[str, Any] | None = None
     why: str = ""
+    subject: str = ""
+    folder: str = ""
+    decision: str = ""
 
     @property
     def kind(self) -> str:
@@ -87,7 +96,9 @@ def read_question_untrusted(data: bytes, name: str, task: Task) -> AgentQuestion
         raise Malformed("the request of the agent names no tool")
     seen = digest(data, name.encode("utf-8", "replace"), task.key.requester, task.key.task, b"%d" % task.key.attempt, person=b"hivemesh-step")
     why = escaped_exactly(reason[:WHY_CHARS_MAX]) if isinstance(reason := found.get("reason"), str) else ""
-    return AgentQuestion(seen[:16], escaped_exactly(tool), escaped_exactly(command), seen, given if needs_text else None, why)
+    subject = text_of(given, "command", "file_path", "notebook_path", "path", "url") if isinstance(given, dict) else ""
+    stated = map(encodable, (subject, text_of(found, "cwd")[:TEXT_CHARS_MAX], text_of(found, "decision")[:16]))
+    return AgentQuestion(seen[:16], escaped_exactly(tool), escaped_exactly(command), seen, given if needs_text else None, why, *stated)
 
 
 def _format_questions(questions: Any) -> str:
