@@ -16,7 +16,7 @@ from node.agents.transcript import encodable, fit
 _TASK_STATES = ("queued", "offered", "asking", "accepted", "starting", "running", "done", "failed", "cancelled", "timed_out", "refused", "lost")
 EVENTS = (
     *("session.started", "session.status", "session.ended"),
-    *("gate.decided", "rule.added", "rule.removed"),
+    *("gate.decided", "gate.amended", "gate.mode", "rule.added", "rule.removed"),
     *("inbox.asked", "inbox.answered", "inbox.expired"),
     *("say.queued", "say.handed", "say.delivered", "say.dropped"),
     *("share.added", "share.removed", "share.asked"),
