@@ -9,6 +9,7 @@ from hive.commands.placeholders import is_unknown
 
 SHELLS = ("sh", "bash", "zsh", "dash", "ksh", "ash", "fish", "csh", "tcsh")
 FETCHERS = ("curl", "wget", "fetch", "http", "https", "xh", "nc", "ncat", "socat")
+DATABASE_CLIENTS = ("psql", "mysql", "mariadb", "sqlite3", "duckdb", "clickhouse-client", "sqlcmd", "cqlsh", "mongo", "mongosh")
 RESERVED_WORDS = ("if", "then", "elif", "else", "fi", "for", "while", "until", "do", "done", "case", "{", "}", "!", "repeat", "coproc")
 
 
@@ -28,6 +29,7 @@ class Invocation:
         wrapper: The command that starts it with some of its own words.
         wraps: It starts commands that are listed on their own.
         transparent: A wrapper such as ``timeout``, which adds no effect to the commands that it starts.
+        globs: The shell may replace one of its words by names of files.
     """
 
     def __init__(self, words: list[str], folder: str, stdin: str | None = None, assignments: list[str] | None = None) -> None:
@@ -46,6 +48,12 @@ class Invocation:
         self.wrapper: Invocation | None = None
         self.wraps = False
         self.transparent = False
+        self.globs = False
+
+    @property
+    def has_effect(self) -> bool:
+        """It does more than start other commands, so it needs an ``allow`` line of its own."""
+        return bool(not self.transparent or self.assignments or self.reads or self.writes)
 
 
 def joined(folder: str, path: str) -> str:

@@ -7,6 +7,10 @@ secret has no pattern. A denial may cover more, see :func:`hive.commands.command
 
 Two tool calls match the same pattern if :func:`pattern_of` gives the same result for both. Hand-written patterns obey
 the same rules.
+
+A line of several commands teaches a pattern for each (:func:`taught_patterns`). Those also generalise the commands of
+``hive.commands.plain_programs``. Stored lessons fix the meaning of ``pytest *``, so such a pattern is written ``pytest -... *``, where
+``-...`` stands for the options of that table.
 """
 
 from __future__ import annotations
@@ -17,6 +21,7 @@ import unicodedata
 
 from hive.commands import command_pattern as commands
 from hive.commands.command_pattern import escape, is_open, segments
+from hive.commands.parts import OTHER, Part, is_listed, parts_of, pattern_text
 from hive.commands.placeholders import covers
 from hive.redaction.redact import PLACEHOLDERS, redact, strip_hidden
 
@@ -27,6 +32,8 @@ SUBJECT_CHARS_MAX = 8192
 """Characters of a command line, path or URL that a pattern is made from; nothing is learned from a longer one."""
 WILDCARDS_MAX = 8
 """Wildcards in one pattern; with more, a command is learned as its exact text and a hand-written pattern is refused."""
+WIDE_END = " -... *"
+"""End of a pattern that covers a command's harmless options and plain operands."""
 
 _TOOLS = {
     "exec_command": "Bash", "shell": "Bash", "local_shell": "Bash", "local_shell_call": "Bash", "run_shell_command": "Bash",
@@ -75,11 +82,8 @@ def pattern_of(tool: str, subject: str, *, folder: str = "", denied: bool = Fals
         A pattern of at most PATTERN_BYTES_MAX bytes. None if the subject is empty, too long or not in NFC, contains a
         secret or hidden characters, or has several lines that cannot be parsed.
     """
-    tool = tool_name(tool)
-    if not subject or len(subject) > SUBJECT_CHARS_MAX or not unicodedata.is_normalized("NFC", subject):
-        return None
-    clean = redact(subject)
-    if strip_hidden(subject) != subject or any(word in clean for word in PLACEHOLDERS):
+    tool, clean = tool_name(tool), _clean(subject)
+    if clean is None:
         return None
     kind = kind_of(tool)
     if kind == "command":
@@ -91,6 +95,68 @@ def pattern_of(tool: str, subject: str, *, folder: str = "", denied: bool = Fals
     else:
         pattern = escape(clean, space=False)
     return None if pattern is None or pattern_problem(tool, pattern) or redact(pattern) != pattern else pattern
+
+
+def taught_patterns(tool: str, subject: str, *, folder: str = "", denied: bool = False) -> list[str]:
+    """List the patterns that an answer counts for; the arguments are those of :func:`pattern_of`.
+
+    A yes counts for each command of a line, the main one first. A no counts for the one command that outranks the others, and
+    otherwise for the line as a whole.
+    """
+    parts = sorted(_separate_parts(tool, subject, folder), key=lambda part: -part.rank)
+    if denied:
+        parts = parts[:1] if len({part.pattern for part in parts if part.rank == parts[0].rank}) == 1 else []
+    found = [lesson_pattern(part, denied=denied) for part in parts]
+    if not found or (len(found) == 1 and parts[0].rank == OTHER and _is_whole(parts[0], subject)):
+        found = [pattern_of(tool, subject, folder=folder, denied=denied)]
+    return list(dict.fromkeys(filter(None, found)))
+
+
+def covering_patterns(tool: str, subject: str, *, folder: str = "", denied: bool = False) -> list[list[str]]:
+    """List, for each command of a line, the learned patterns that cover it, the narrowest first; empty if it cannot be split."""
+    found = ((pattern_of(tool, _text(part), denied=denied), _wide_pattern(part)) for part in _separate_parts(tool, subject, folder))
+    return [list(dict.fromkeys(filter(None, patterns))) for patterns in found]
+
+
+def split_commands(line: str, folder: str = "") -> list[str]:
+    """Split a line into the texts of its commands; empty unless each means the same without the others."""
+    return [_text(part) for part in _separate_parts("Bash", line, folder)]
+
+
+def lesson_pattern(part: Part, *, denied: bool = False) -> str | None:
+    """Choose the pattern of the lesson in which an answer to one command counts."""
+    narrow = pattern_of("Bash", _text(part), denied=denied)
+    return narrow if (narrow and wildcards(narrow)) or part.words == part.pattern[:-1] else _wide_pattern(part) or narrow
+
+
+def _separate_parts(tool: str, line: str, folder: str) -> list[Part]:
+    clean = _clean(line) if kind_of(tool) == "command" else None
+    parts = parts_of(clean, redact(folder)) if clean else []
+    return parts if all(part.alone for part in parts) else []
+
+
+def _is_whole(part: Part, line: str) -> bool:
+    """Check that a part is all of its line but for quotes, so that its lesson keeps the line's spelling."""
+    return re.sub(r"""[\s'"\\]""", "", redact(line)) == re.sub(r"""[\s'"\\]""", "", _text(part))
+
+
+def _text(part: Part) -> str:
+    return pattern_text(part.words)
+
+
+def _wide_pattern(part: Part) -> str | None:
+    if part.rank == OTHER or part.pattern[-1] != "*":
+        return None
+    pattern = " ".join(part.pattern[:-1]) + WIDE_END
+    return None if pattern_problem("Bash", pattern) else pattern
+
+
+def _clean(subject: str) -> str | None:
+    """Redact a subject; None if nothing may be learned from it."""
+    if not subject or len(subject) > SUBJECT_CHARS_MAX or not unicodedata.is_normalized("NFC", subject):
+        return None
+    clean = redact(subject)
+    return None if strip_hidden(subject) != subject or any(word in clean for word in PLACEHOLDERS) else clean
 
 
 def _command_pattern(line: str, denied: bool) -> str | None:
@@ -147,7 +213,8 @@ def pattern_problem(tool: str, pattern: str) -> str | None:
         return "it has too many wildcards or a broken escape"
     kind = kind_of(tool)
     if kind == "command":
-        return commands.command_problem(pattern)
+        is_wide = pattern.endswith(WIDE_END) and is_listed(pattern.removesuffix(WIDE_END) + " *")
+        return None if is_wide else commands.command_problem(pattern)
     if kind == "url":
         return None if _URL.match(pattern.split("*", 1)[0]) else "it names no host"
     if kind == "path":
@@ -193,6 +260,8 @@ def matches(pattern: str, tool: str, subject: str, *, folder: str = "", denied: 
         return seen == pattern
     kind = kind_of(tool)
     if kind == "command":
+        if pattern.endswith(WIDE_END):
+            return [_wide_pattern(part) for part in _separate_parts(tool, subject, folder)] == [pattern]
         if denied and pattern_of(tool, subject, denied=True) == pattern:
             return True
         return commands.command_covered(pattern, redact(subject))

@@ -292,6 +292,7 @@ class _Walker:
             has_braces = any("{" in part.text and not part.quoted for part in word)
             words += [expander.text(word)] if declares and not has_braces else expander.fields(word)
         command = Invocation(words, state[_FOLDER], self.stdin)
+        command.globs = any(map(is_glob, words)) and any(map(_has_glob, node.words))
         self._redirect(node, expander, command)
         if command.words == ["exec"] and command.stdin is not self.stdin and command.stdin:
             self.reading.problem = "it replaces the shell's input"
@@ -347,6 +348,7 @@ class _Walker:
             self._child_shell(command, state, code, arguments)
         elif inners := started_by(command):
             command.wraps, inners[0].wrapper = True, command
+            inners[0].globs = command.globs
             outcomes = [self._start(inner, state) for inner in inners]
             if command.program in ("command", "builtin", "time", "noglob"):
                 return outcomes[0]
@@ -469,6 +471,11 @@ def _may_fail(redirect: tuple[str, str, Word]) -> bool:
     """Return whether a redirection may fail, so that its command does not run."""
     _, operator, target = redirect
     return not operator.startswith("<<") and [part.text for part in target] not in (["/dev/null"], ["1"], ["2"])
+
+
+def _has_glob(word: Word) -> bool:
+    """Check for an unquoted wildcard, except in grep's ``--include=*.py``, which stays that option whatever it matches."""
+    return any(not part.quoted and mark in part.text for part in word for mark in "*?[") and not word[0].text.startswith("--include=")
 
 
 def _array(words: list[str]) -> str:

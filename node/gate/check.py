@@ -22,7 +22,16 @@ _DAMAGED = "its file of compiled rules is damaged or missing"
 
 
 def check_call(
-    gate_dir: str, compiled: dict[str, Any] | None, *, agent: str, session: str, cwd: str, tool: str, tool_input: object, remember: bool = True
+    gate_dir: str,
+    compiled: dict[str, Any] | None,
+    *,
+    agent: str,
+    session: str,
+    cwd: str,
+    tool: str,
+    tool_input: object,
+    remember: bool = True,
+    facts: dict[str, Any] | None = None,
 ) -> dict[str, Any]:
     """Decide about a tool call; blocks while it reads files, and once per commit for git.
 
@@ -35,6 +44,7 @@ def check_call(
         tool: The agent's name of the tool.
         tool_input: The tool's arguments; any JSON value.
         remember: Store the lines and repositories that the call meets.
+        facts: The session's figures in place of the stored ones, and perhaps the local ``hour``.
 
     Returns:
         The decision as JSON values. ``reason`` is the sentence for dialog and agent; ``subject`` is not redacted.
@@ -49,7 +59,7 @@ def check_call(
         began_in = call.finder.nearest(resolved(start))
         if not call.tree.git_dir or not is_within(call.tree.common_dir, os.path.dirname(began_in.common_dir)):
             call.own_top = began_in.top
-    decided = Decider(call, own, repositories, agent, lambda: read_session_facts(gate_dir, agent, session)).decide()
+    decided = Decider(call, own, repositories, agent, lambda: read_session_facts(gate_dir, agent, session) if facts is None else facts).decide()
     if compiled is None and decided["verdict"] != "deny":
         decided = outcome("ask", "rule", [("rules.json", _DAMAGED)], f"{_DAMAGED}. `hivemesh up` or `hivemesh config reload` writes it again.")
     return {

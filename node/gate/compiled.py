@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 FORMAT = 1
-FACTS = ("status", "health", "cost_usd", "context_pct", "errors", "conflict")
+FACTS = ("status", "health", "cost_usd", "context_pct", "errors", "conflict", "recent_errors")
 
 
 def compile_rules(
@@ -79,12 +79,18 @@ def write_session_facts(gate_dir: str, sessions: Mapping[tuple[str, str], Mappin
         OurFault: The file cannot be written.
     """
     fields = {f"{agent} {session}": {name: row.get(name) for name in FACTS} for (agent, session), row in sessions.items()}
-    _write(f"{gate_dir}/facts.json", fields, durable=False)
+    _write(f"{gate_dir}/facts.json", {**fields, "writer": os.getpid()}, durable=False)
 
 
 def read_session_facts(gate_dir: str, agent: str, session: str) -> dict[str, Any]:
-    """Read the last figures of a session; empty if there are none."""
-    return dict((read_object(f"{gate_dir}/facts.json") or {}).get(f"{agent} {session}", {}))
+    """Read the last figures of a session; empty if there are none, and with ``stale`` if the node that wrote them has ended."""
+    stored = read_object(f"{gate_dir}/facts.json") or {}
+    facts = dict(stored.get(f"{agent} {session}", {}))
+    try:
+        os.kill(stored["writer"], 0)
+    except (KeyError, OSError):
+        return facts and {**facts, "stale": True}
+    return facts
 
 
 def _write(path: str, fields: dict[str, Any], *, durable: bool) -> None:

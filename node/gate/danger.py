@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 
 from hive.commands.file_arguments import DELETES_TREE, MOVES, NAMES, READS_TREE, WRITES
-from hive.commands.invocation import SHELLS, Invocation
+from hive.commands.invocation import DATABASE_CLIENTS, SHELLS, Invocation
 from hive.commands.placeholders import DOWNLOAD, TEXT, fits, is_unknown
 from hive.commands.wrappers import code_of
 from node.gate.call import Access, Call
@@ -113,7 +113,6 @@ KEYS = (
     ".codex/auth.json", "Library/Keychains", ".pgpass", ".my.cnf", ".vault-token",
 )  # fmt: skip
 """Keys and credentials, below the user's home."""
-DATABASE_CLIENTS = ("psql", "mysql", "mariadb", "sqlite3", "duckdb", "clickhouse-client", "sqlcmd", "cqlsh", "mongo", "mongosh")
 _PUBLIC = ("*.pub", "*/.ssh/known_hosts", "*/.ssh/config", "*/.aws/config")
 _DEVICES = ("sd", "hd", "vd", "xvd", "nvme", "mmcblk", "disk", "rdisk", "mapper", "dm-", "md", "loop", "mem", "kmem")
 _TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm", "/private/tmp", "/private/var/tmp", "/private/var/folders")

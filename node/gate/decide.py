@@ -27,7 +27,8 @@ MATCH_CPU_S = 0.15
 """Processor seconds for matching one call; after them it asks."""
 QUOTED_CHARS_MAX = 200
 """Characters of a rule's text in a reason; the rest is cut."""
-_CONDITIONS = frozenset((*FACTS, "agent", "project", "branch"))
+_FIGURES = frozenset((*FACTS, "cost_usd_below", "recent_errors_below", "hours"))
+_SCOPES = frozenset(("project", "branch", "not_branch"))
 _OPENINGS = {"deny": "HiveMesh denied this call", "ask": "HiveMesh asks about this call", "allow": "HiveMesh allowed this call"}
 
 
@@ -59,6 +60,7 @@ class Decider:
         self._facts: dict[str, Any] | None = None
         self._met: dict[tuple[str, int], list[Rule]] = {}
         self._scopes: list[dict[str, str | None]] = []
+        self._plain: dict[Invocation, list[str] | None] = {}
         self._allowing = [rule for rule in compiled["rules"] if rule["action"] == "allow"]
         sql = [Invocation(words[:16], "/") for command in call.commands for words in statements(command)[:200]]
         self._commands = call.commands + [statement for statement in sql if len(statement.words) > 1]
@@ -162,12 +164,11 @@ class Decider:
 
     def _applies(self, rule: Rule) -> bool:
         """Check the conditions on the session. Caution needs one of the call's projects to fit, ``allow`` all of them."""
-        names = _CONDITIONS & rule.keys()
-        if rule.get("agent", self._agent) != self._agent or not all(self._has_fact(name, rule[name]) for name in FACTS if name in names):
+        if rule.get("agent", self._agent) != self._agent or not all(self._has_fact(name, rule[name]) for name in _FIGURES & rule.keys()):
             return False
-        if not (scoped := names & {"project", "branch"}):
+        if not (scoped := _SCOPES & rule.keys()):
             return True
-        fitting = [all(scope[name] is not None and fits(rule[name], scope[name] or "") for name in scoped) for scope in self._scope()]
+        fitting = [all(_is_in_scope(name, rule[name], scope) for name in scoped) for scope in self._scope()]
         if rule["action"] != "allow":
             return any(fitting)
         return fitting[0] if rule.get("exact") == "yes" else all(fitting)
@@ -184,6 +185,13 @@ class Decider:
     def _has_fact(self, name: str, wanted: str) -> bool:
         if self._facts is None:
             self._facts = self._read_facts()
+        if name == "hours":
+            first, end = map(int, wanted.split("-"))
+            hour = self._facts.get("hour", time.localtime().tm_hour)
+            return hour is not None and bool(first <= hour < end if first < end else not end <= hour < first)
+        if name.endswith("_below"):  # an old figure may have grown since
+            figure = None if self._facts.get("stale") else self._facts.get(name.removesuffix("_below"))
+            return figure is not None and figure < float(wanted)
         health = [word.partition(":")[0] for word in self._facts.get("health") or ()]
         if name == "conflict":
             return bool(self._facts) and ("conflict" in health or bool(self._facts.get(name))) == (wanted == "yes")
@@ -195,7 +203,7 @@ class Decider:
 
     def _allowance(self) -> dict[str, Any] | None:
         call, used = self._call, []
-        parts: list[Invocation | Access | None] = [*(c for c in call.commands if not c.transparent or c.assignments or c.reads or c.writes)]
+        parts: list[Invocation | Access | None] = [command for command in call.commands if command.has_effect]
         for part in parts or call.accesses or [None]:
             self._check_time()
             rule = next((rule for rule in self._allowing if self._allows(rule, part)), None)
@@ -228,6 +236,8 @@ class Decider:
         pattern = rule["words"][0]
         if pattern[0].isalnum() and pattern[0].lower() not in self._programs:
             return False
+        if rule.get("plain") == "yes":
+            return bool(pattern == self._plain_pattern(command))
         pattern, outer = self._with_home(pattern), command
         while not allows_command(pattern, outer):
             if outer.wrapper is None:
@@ -237,10 +247,26 @@ class Decider:
         is_named = at > 0 and outer.words[at:] == command.words and pattern[len(outer.assignments) + at :][:1] not in ([], ["*"])
         return outer is command or is_named
 
+    def _plain_pattern(self, command: Invocation) -> list[str] | None:
+        from node.gate.plain import plain_pattern  # slow to import
+
+        if command not in self._plain:
+            self._plain[command] = plain_pattern(self._call, command)
+        return self._plain[command]
+
     def _allows_path(self, rule: Rule, access: Access) -> bool:
         if is_unknown(access.real) or self._call.tool == "exec":
             return False
+        if rule.get("plain") == "yes":
+            from node.gate.plain import allows_file  # slow to import
+
+            return self._places.holds(rule["path"], access.real) and allows_file(rule["path"], self._call, access)
         return self._is_exact_path(rule, access) if rule.get("exact") == "yes" else self._places.holds(rule["path"], access.real)
+
+
+def _is_in_scope(name: str, wanted: str, scope: dict[str, str | None]) -> bool:
+    value = scope[name.removeprefix("not_")]
+    return value is not None and fits(wanted, value) != name.startswith("not_")
 
 
 def _names_tool(rule: Rule, names: set[str]) -> bool:

@@ -26,18 +26,21 @@ HEALTH = ("context", "loop", "errors", "spike", "no_edits", "rereads", "cache", 
 
 _FACTS = ("status", "health", "cost_usd", "context_pct", "errors", "conflict")
 _SCOPE = ("project", "branch", "agent")
-_CONDITIONS = ("tool", "command", "path", "url", *_SCOPE, *_FACTS)
+_CIRCUMSTANCES = ("not_branch", "cost_usd_below", "recent_errors", "recent_errors_below", "hours")
+_CONDITIONS = ("tool", "command", "path", "url", *_SCOPE, *_FACTS, *_CIRCUMSTANCES)
 _NAMES = {
     "deny": (*_CONDITIONS, "exact", "say"),
     "ask": (*_CONDITIONS, "exact", "say"),
-    "allow": (*_CONDITIONS, "exact", "say", "danger"),
+    "allow": (*_CONDITIONS, "exact", "say", "danger", "plain"),
     "when": (*_FACTS, *_SCOPE, "for", "times", "then"),
 }
 _YES_OR_NO = ("yes|no", "yes or no")
 _FORMS = {
     "status": ("|".join(STATUSES), f"one of {', '.join(STATUSES)}"),
     "health": ("|".join(HEALTH), f"one of {', '.join(HEALTH)}"),
-    "cost_usd": (r"[0-9]{1,7}(\.[0-9]{1,6})?", "an amount such as 5 or 2.50"),
+    **dict.fromkeys(("cost_usd", "cost_usd_below"), (r"[0-9]{1,7}(\.[0-9]{1,6})?", "an amount such as 5 or 2.50")),
+    **dict.fromkeys(("recent_errors", "recent_errors_below"), ("10|[0-9]", "a whole number from 0 to 10")),
+    "hours": (r"0?(1?[0-9]|2[0-3])-(?!0?\1\Z)0?(1?[0-9]|2[0-4])", "two different hours such as 9-18 or 22-6"),
     "context_pct": (r"100|[0-9]{1,2}", "a whole number from 0 to 100"),
     "errors": (r"[0-9]{1,6}", "a whole number"),
     "times": (r"[1-9][0-9]{0,5}", "a whole number above 0"),
@@ -46,6 +49,7 @@ _FORMS = {
     "agent": ("claude|codex|gemini|opencode", "claude, codex, gemini or opencode"),
     "conflict": _YES_OR_NO,
     "exact": _YES_OR_NO,
+    "plain": _YES_OR_NO,
     "danger": _YES_OR_NO,
 }
 """Pairs whose case means nothing: the valid values as a regular expression, and in words."""
@@ -240,7 +244,14 @@ def _check_together(action: str, pairs: dict[str, str]) -> None:
         raise ValueError("path knows only /, *, ** and ~; write a line for each alternative")
     if "exact" in pairs and not pairs.keys() & {"command", "path", "url"}:
         raise ValueError("exact needs command=, path= or url=")
+    if pairs.get("plain") == "yes" and (not pairs.keys() & {"command", "path"} or "yes" in (pairs.get("exact"), pairs.get("danger"))):
+        raise ValueError("plain needs command= or path=, and goes with neither exact nor danger")
     if action == "allow" and len(pairs.keys() & {"command", "path", "url"}) > 1:
         raise ValueError("allow takes only one of command=, path= and url=")
     if "command" in pairs and pairs.get("exact") != "yes" and len(pattern_commands(pairs["command"])) > 1 and action == "allow":
         raise ValueError("allow names one command; write a line for each, or add exact=yes")
+    if pairs.get("plain") == "yes" and "*" in pairs.get("command", ""):
+        from hive.commands.parts import is_listed  # slow to import
+
+        if not is_listed(" ".join(pattern_commands(pairs["command"])[0])):
+            raise ValueError("with plain=yes, * may only follow a command whose harmless options are known, as in `pytest *`")

@@ -1,0 +1,85 @@
+"""Checks that a command's arguments are plain: listed options, and paths inside the work tree that are neither hidden nor sensitive."""
+
+from __future__ import annotations
+
+import re
+
+from hive.commands.command_pattern import is_sensitive
+from hive.commands.placeholders import fits
+from hive.commands.plain_programs import CONTROL_FILES
+
+_NAME = re.compile(r"[\w\[(][\w.,+@ \[\]()-]*+")
+_VALUE = re.compile(r"\+?\w[\w.,-]*+(?:::\w*+)*+")
+_REVISION = re.compile(r"\w[\w~^-]*+(?:(?:/|\.{1,3})\w[\w~^-]*+)*+")
+_LINES = re.compile(r"[0-9]+(?:,(?:[0-9]+|\$))?p")
+
+
+def below(path: str, folder: str, top: str) -> str | None:
+    """Make a path relative to the work tree's top; None if it lies outside or has ``..``, which a link can lead anywhere."""
+    whole = path if path.startswith("/") else f"{folder}/{path}"
+    names = [name for name in whole[len(top) :].split("/") if name not in ("", ".")]
+    return "/".join(names) if top.strip("/") and (whole + "/").startswith(top + "/") and ".." not in names else None
+
+
+def is_plain_path(inside: str | None, *, written: bool = False) -> bool:
+    """Check a result of :func:`below`: no part is hidden or sensitive, or, if it is written, one of ``CONTROL_FILES``."""
+    if not inside:
+        return inside is not None
+    names = inside.lower().split("/")
+    if is_sensitive(inside) or not all(map(_NAME.fullmatch, names)):
+        return False
+    return not written or not (names[0] == "hooks" or any(fits(pattern, name) for name in names for pattern in CONTROL_FILES))
+
+
+def kept_options(row: str, words: list[str], folder: str, top: str) -> list[str] | None:
+    """Check arguments against a row of ``hive.commands.plain_programs``; returns the options that stay in the pattern, or None."""
+    known, rest = set(row.split()), words[::-1]
+    kept: set[str] = set()
+    operands: list[str] = []
+    while rest:
+        word = rest.pop()
+        if not word.startswith("-"):
+            operands.append(word)
+        elif "!" + word in known:
+            kept.add(word)
+        elif not _take_option(known, word, rest, is_late="--" in words[: len(words) - len(rest) - 1]):
+            return None
+    if "LINES" in known and not (operands and _LINES.fullmatch(operands[0])):
+        return None
+    operands = operands[bool(known & {"SEARCH", "LINES"}) :]
+    return sorted(kept) if all(_is_operand(known, word, folder, top) for word in operands) else None
+
+
+def _take_option(known: set[str], word: str, rest: list[str], *, is_late: bool) -> bool:
+    """Check one word of options, and take its value from the rest. After ``--`` a text may be read as a path, so it must not look like one."""
+    if (word in known and word[-1] not in "=:#") or ("-#" in known and word[1:].isdecimal()):
+        return True
+    if word.startswith("--") or "WORDS" in known:
+        name, attached, value = word.partition("=")
+    else:
+        at = next((at for at in range(1, len(word)) if not word[at].isalnum() or "-" + word[at] not in known), 0)
+        if not at:
+            return word != "-"
+        name, value = "-" + word[at], word[at + 1 :]
+        attached = value
+    if not attached:
+        value = rest.pop() if rest else "-"
+    if name + ":" in known:
+        selects_files = name in ("-g", "--glob", "--include")
+        is_odd_path = value.startswith(("/", ".")) or "/." in value or is_sensitive(value)
+        return not value.startswith(("-", "@")) and not ((is_late or selects_files) and is_odd_path)
+    return name + "=" in known and _VALUE.fullmatch(value) is not None and not is_sensitive(value)
+
+
+def _is_operand(known: set[str], word: str, folder: str, top: str) -> bool:
+    if "TEXTS" in known:
+        return True
+    if "NAMES" in known:
+        return _VALUE.fullmatch(word) is not None
+    if "REVISIONS" in known and _REVISION.fullmatch(word):
+        return not is_sensitive(word)
+    if "PACKAGES" in known:
+        return word.startswith(".") and is_plain_path(below(word.removesuffix("/..."), folder, top))
+    path, _, test = word.partition("::")
+    takes_paths = bool(known & {"PATHS", "FILES", "SEARCH", "LINES", "REVISIONS"})
+    return takes_paths and "/" not in test and is_plain_path(below(path, folder, top), written="FILES" in known)
