@@ -29,6 +29,7 @@ QUESTION_TOOLS = frozenset({"AskUserQuestion", "ExitPlanMode", "request_user_inp
 
 _EDIT_TOOLS = frozenset({"Edit", "MultiEdit", "Write", "NotebookEdit", "replace", "write_file", "edit", "multiedit", "write"})
 _PATCH_TOOLS = frozenset({"apply_patch", "patch", "exec_command"})
+_OLD, _NEW = ("old_string", "oldString"), ("new_string", "newString", "content", "new_source")
 _PATCH_PATH = re.compile(r"^\*\*\* (?:(?:Add|Update|Delete) File|Move to): ([^\r\n]+)", re.MULTILINE)
 
 
@@ -44,7 +45,10 @@ def tool_call(call_id: str, tool: str, arguments: dict[str, Any]) -> ToolCall:
 
 
 def _first(arguments: dict[str, Any], *keys: str) -> str:
-    return next((text for key in keys if (text := word(arguments.get(key), EDIT_CHARS_MAX))), "")
+    for key in keys:
+        if text := word(arguments.get(key), EDIT_CHARS_MAX):
+            return text
+    return ""
 
 
 def _patch(tool: str, arguments: dict[str, Any]) -> str:
@@ -65,6 +69,16 @@ def edited_paths(tool: str, arguments: dict[str, Any]) -> tuple[str, ...]:
     return ()
 
 
+def replaced_text(tool: str, arguments: dict[str, Any]) -> tuple[str, str]:
+    """Return the text that an edit removes, and the text that it adds."""
+    if tool in _PATCH_TOOLS:
+        lines = _patch(tool, arguments).splitlines()
+        return "\n".join(line[1:] for line in lines if line.startswith("-")), "\n".join(line[1:] for line in lines if line.startswith("+"))
+    if edits := objects(arguments.get("edits")):
+        return "\n".join(_first(edit, *_OLD) for edit in edits), "\n".join(_first(edit, *_NEW) for edit in edits)
+    return _first(arguments, *_OLD), _first(arguments, *_NEW)
+
+
 def diff_of(tool: str, arguments: dict[str, Any]) -> str | None:
     """Return the change that a call makes, as lines with ``+`` and ``-``, not redacted; None if it edits no file."""
     if tool not in _EDIT_TOOLS and not _patch(tool, arguments):
@@ -77,8 +91,8 @@ def diff_of(tool: str, arguments: dict[str, Any]) -> str | None:
 def _diff_lines(arguments: dict[str, Any]) -> Iterator[str]:
     edits = arguments.get("edits")
     for edit in map(mapping, edits[:CALLS_MAX] if type(edits) is list else [arguments]):
-        old = _first(edit, "old_string", "oldString").splitlines()
-        new = _first(edit, "new_string", "newString", "content", "new_source").splitlines()
+        old = _first(edit, *_OLD).splitlines()
+        new = _first(edit, *_NEW).splitlines()
         yield from itertools.islice(difflib.unified_diff(old[:DIFF_LINES_MAX], new[:DIFF_LINES_MAX], lineterm=""), 2, None)
         if max(len(old), len(new)) > DIFF_LINES_MAX:
             yield "…"

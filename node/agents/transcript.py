@@ -157,6 +157,10 @@ class ToolResult:
         text: Start of the output, not redacted.
         subagent: Id of the sub-agent that the call started.
         ran: False if the agent dropped the call before its hooks, as with invalid input or an unknown tool.
+        output: The whole output, not redacted.
+        complete: It ran to its end: it was not refused, stopped, or left running in the background.
+        attributed: The line says who allowed the call.
+        feedback: The words that the user typed with a No.
     """
 
     call_id: str
@@ -165,6 +169,10 @@ class ToolResult:
     text: str = ""
     subagent: str | None = None
     ran: bool = True
+    output: str = field(default="", compare=False, repr=False)
+    complete: bool = field(default=True, compare=False)
+    attributed: bool = field(default=False, compare=False)
+    feedback: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True, slots=True)

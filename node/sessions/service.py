@@ -16,7 +16,7 @@ from node.hooks.plugins.receipts import installed_since_ms
 from node.hooks.server import Hooks
 from node.journal.journal import Journal
 from node.sessions.history import SessionHistory
-from node.sessions.status.summary import SessionBody, published
+from node.sessions.status.summary import SessionState, published
 from node.sessions.watcher import Watcher, run_watch
 
 FACTS_PAUSE_S = 0.1
@@ -45,7 +45,7 @@ async def _run_facts(watcher: Watcher, gate_dir: str) -> None:
     written = None
     with watcher.changes() as changes:
         async for _ in changes:
-            while (facts := {(s.body.agent, s.body.session): _facts(s.body) for s in published(watcher.listed())}) != written:
+            while (facts := {(s.body.agent, s.body.session): _facts(s) for s in published(watcher.listed())}) != written:
                 try:
                     await trio.to_thread.run_sync(write_session_facts, gate_dir, facts)
                     written = facts
@@ -54,12 +54,14 @@ async def _run_facts(watcher: Watcher, gate_dir: str) -> None:
                 await trio.sleep(FACTS_PAUSE_S if written is facts else RETRY_S)
 
 
-def _facts(body: SessionBody) -> dict[str, object]:
+def _facts(state: SessionState) -> dict[str, object]:
+    body = state.body
     return {
         "status": body.status,
         "health": list(body.health),
         "cost_usd": None if body.cost_micro is None else body.cost_micro / 1_000_000,
         "context_pct": body.context_pct,
         "errors": body.errors,
+        "recent_errors": state.recent_errors,
         "conflict": "conflict" in body.health,
     }

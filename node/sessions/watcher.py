@@ -81,6 +81,9 @@ class Watcher:
         clock: Reads this machine's clocks.
         gemini_dirs: Gemini CLI's folders.
         opencode_dirs: Folders with opencode's database.
+
+    Attributes:
+        on_read: Called after each pass that has stored something or ended a long scan.
     """
 
     def __init__(
@@ -112,12 +115,23 @@ class Watcher:
         self._due = trio.Event()
         self._unread: set[Key] = set()
         self.disk_trouble = ""
+        self.on_read: Callable[[], None] = lambda: None
         self._load_since(self._listing.oldest_ms(clock().wall_ms))
 
     @property
     def trouble(self) -> str:
         """Reason why sessions are missing from the list, or empty: an error of the disk, or a transcript that is left out."""
         return self.disk_trouble or self._transcripts.trouble
+
+    @property
+    def database(self) -> Database:
+        """``sessions.db``."""
+        return self._database
+
+    @property
+    def progress(self) -> tuple[int, int] | None:
+        """The number of transcripts that are read, and of all; None if the last pass left nothing to read."""
+        return self._transcripts.progress
 
     def listed(self) -> list[SessionState]:
         """Return the sessions as of the last pass: running ones, and those active in the last ``listed_h`` hours."""
@@ -241,7 +255,10 @@ class Watcher:
             now = self._clock()
             self._unread.clear()
             look = await self._look(now) if self._take_due(now) else None
+            scanning = self.progress is not None
             read = await self._transcripts.read(now)
+            if read.files or scanning:
+                self.on_read()
             oldest_ms = self._listing.oldest_ms(now.wall_ms)
             touched = {key for key, last_ms in read.touched.items() if last_ms >= oldest_ms or self._listing.knows(key)}
             if read.deleted:

@@ -142,8 +142,8 @@ class Claude:
         }
         self.add("assistant", message=message, requestId=f"req_{name}", **more)
 
-    def result(self, call_id: str, text: str = "ok", **more: Any) -> None:
-        block = {"type": "tool_result", "tool_use_id": call_id, "content": text, "is_error": False}
+    def result(self, call_id: str, text: str = "ok", *, failed: bool = False, **more: Any) -> None:
+        block = {"type": "tool_result", "tool_use_id": call_id, "content": text, "is_error": failed}
         self.add("user", message={"role": "user", "content": [block]}, **({"toolUseResult": {"stdout": text}} | more))
 
     def approved(self, call_id: str, source: str = "user_temporary", **more: Any) -> None:

@@ -94,7 +94,8 @@ async def test_sessions_in_terminals_with_titles_refusals_and_failures(real):
     assert (fork.failure, real.tokens("opencode", OPENCODE_FORK)) == ("stub says 401", (0, 0, 0, 0))
     assert (refused.event, refused.errors, refused.costs[0].micro) == ("interrupted", 0, 12_552)
     answers = store.decisions_waiting(real.database.reader, 9)
-    assert {(one.subject, one.verdict) for one in answers} == {("touch x", "deny"), ("touch y", "approve")}
+    assert {(one.subject, one.verdict) for one in answers if one.agent != "opencode"} == {("touch x", "deny"), ("touch y", "approve")}
+    assert [(one.subject, one.verdict) for one in answers if one.agent == "opencode"] == [("touch z", "deny")]
     assert len(store.sessions_since(real.database.reader, 0, 99)) == 9
 
 

@@ -8,16 +8,16 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from msgspec import UNSET
 from msgspec.structs import replace
 
 from node.agents.calls import tool_call
-from node.agents.claude.records import Record, Reference, load_record_untrusted
+from node.agents.claude.records import Block, Record, Reference, load_record_untrusted
 from node.agents.transcript import (
     CALLS_MAX,
+    LINE_BYTES_MAX,
     MODELS_MAX,
     PROSE_CHARS_MAX,
     TEXT_CHARS_MAX,
@@ -29,6 +29,7 @@ from node.agents.transcript import (
     Row,
     StatedCost,
     TokenUsage,
+    ToolCall,
     ToolResult,
     count,
     instant_ms,
@@ -58,6 +59,10 @@ _INTERRUPTED = "[Request interrupted"
 _DENIED = ("User rejected tool use", "Error: The user doesn't want to proceed with this tool use.")
 """Start of a tool's result after a person's No, in the versions since 2.1 and before."""
 _NOT_RUN = ("<tool_use_error>", "The user doesn't want", _INTERRUPTED)
+_REFUSED = re.compile(
+    r"Permission (?:to use|for this|denied by)|Claude requested permission|PreToolUse:|The user doesn't|(?:Exit code \d+\n)?\[Request interrupted"
+)
+_BACKGROUND = ("Command running in background", "Command was manually backgrounded")
 _USER_SOURCES = frozenset({"user_temporary", "user_permanent"})
 _LIMIT_TEXT = re.compile(r"(?:usage|session|weekly|[0-9]+-hour) limit|hit your limit", re.IGNORECASE)
 _LIMIT_RESET = re.compile(r"\|([0-9]{10})\b")
@@ -104,10 +109,14 @@ class Skimmer:
     """Faster parser of one transcript, which leaves out the tool calls that no person has answered.
 
     Tokens, turns, times and answers come out as from :func:`parse_line_untrusted`; edits, errors and open calls do not.
+
+    Args:
+        left_out: Gets each such call with its result, the time and the working folder.
     """
 
-    def __init__(self) -> None:
-        self._calls: deque[Record] = deque(maxlen=CALLS_MAX)
+    def __init__(self, left_out: Callable[[ToolCall, ToolResult, int, str | None], None]) -> None:
+        self._left_out = left_out
+        self._calls: dict[str | None, tuple[Record, Block]] = {}
         self._counted: object = None
         self._last: Record | None = None
 
@@ -117,24 +126,28 @@ class Skimmer:
             return ()
         message = record.message
         block = message.content[0] if isinstance(message.content, list) and len(message.content) == 1 else None
-        if block and block.type == "tool_use" and (message.id, message.model, message.usage) == self._counted:
-            self._calls.append(record)
-            self._last = record
-            return ()
-        if block and block.type == "tool_result":
-            if _verdict(record) is None:
+        if record.type == "assistant":
+            for one in message.content[:CALLS_MAX] if isinstance(message.content, list) else ():
+                if one.type == "tool_use":
+                    self._calls[one.id] = record, one
+            counted, self._counted = self._counted, (message.id, message.model, message.usage)
+            if block and block.type == "tool_use" and counted == self._counted:
                 self._last = record
                 return ()
-            asked = [call for call in self._calls if isinstance(blocks := call.message.content, list) and blocks[0].id == block.tool_use_id]
-            rows = [replace(_reply(call), message_id=None) for call in asked[-1:]]
-            return [*rows, row] if (row := _parse(record)) else ()
-        if record.type == "assistant":
-            self._counted = (message.id, message.model, message.usage)
+        elif block and block.type == "tool_result":
+            asked, use = self._calls.pop(block.tool_use_id, (None, None))
+            if _verdict(record) is None:
+                self._last = record
+                if use and use.id and use.name:
+                    self._left_out(tool_call(use.id, use.name, mapping(use.input)), _result(record, block), _time(record) or 0, record.cwd)
+                return ()
+            if asked and (row := _parse(record)):
+                return replace(_reply(asked), message_id=None, text=""), row
         return (row,) if (row := _parse(record)) else ()
 
     def last_ms(self) -> int:
         """Return the time of the last line that was left out, or 0."""
-        return (_row(Kind.CONTEXT, self._last).at_ms or 0) if self._last else 0
+        return (_time(self._last) or 0) if self._last else 0
 
 
 def _record(line: bytes) -> Record | None:
@@ -150,12 +163,16 @@ def _parse(record: Record) -> Row | None:
     return read(record) if read else None
 
 
+def _time(record: Record) -> int | None:
+    at_ms = int(record.timestamp.timestamp() * 1000 + 0.5) if record.timestamp else -1
+    return at_ms if 0 <= at_ms < 1 << 47 else None
+
+
 def _row(kind: Kind, record: Record, text: str = "") -> Row:
     """Create a row with the fields that all kinds of lines have in common."""
-    at_ms = int(record.timestamp.timestamp() * 1000 + 0.5) if record.timestamp else -1
     return Row(
         kind,
-        at_ms if 0 <= at_ms < 1 << 47 else None,
+        _time(record),
         session=record.session_id,
         cwd=record.cwd or None,
         branch=record.git_branch or None,
@@ -222,6 +239,8 @@ def _verdict(record: Record) -> str | None:
     """
     result = record.tool_use_result
     denied = type(result) is str and result.startswith(_DENIED)
+    if not denied and record.permission_decision is None and record.tool_denial_kind is UNSET:
+        return None
     if record.entrypoint != "cli" and not (denied and record.entrypoint is UNSET):
         return None
     decision = mapping(record.permission_decision)
@@ -244,12 +263,21 @@ def _user_line(record: Record) -> Row | None:
     row, alone = _row(Kind.RESULTS, record), len(answered) == 1
     verdict = _verdict(record) if alone else None
     started = record.tool_use_result.agent_id if alone and isinstance(record.tool_use_result, Reference) else None
-    for block in answered:
-        if block.tool_use_id:
-            text, failed = text_of(block.content, TEXT_CHARS_MAX), block.is_error is True
-            ran = not (failed and text.startswith(_NOT_RUN))
-            row.results += (ToolResult(block.tool_use_id, verdict, failed, text, started, ran),)
+    row.results = tuple(_result(record, block, verdict, started) for block in answered if block.tool_use_id)
     return row
+
+
+def _result(record: Record, block: Block, verdict: str | None = None, started: str | None = None) -> ToolResult:
+    output, failed = text_of(block.content, LINE_BYTES_MAX), block.is_error is True
+    result = ToolResult(block.tool_use_id or "", verdict, failed, output[:TEXT_CHARS_MAX], started, True, output)
+    result.attributed = record.permission_decision is not None
+    result.complete = record.tool_denial_kind is UNSET and not output.startswith(_BACKGROUND)
+    if failed:
+        result.ran = not output.startswith(_NOT_RUN)
+        result.complete &= mapping(record.permission_decision).get("decision") in (None, "accept") and not _REFUSED.match(output)
+    if verdict == "deny":
+        result.feedback = output.partition("the user said:\n")[2].partition("\n\nNote: ")[0]
+    return result
 
 
 def _prompt(record: Record, text: str) -> Row | None:

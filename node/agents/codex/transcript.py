@@ -18,6 +18,7 @@ from mesh.base.clock import parse_rfc3339_ms
 from node.agents.calls import tool_call
 from node.agents.transcript import (
     CALLS_MAX,
+    LINE_BYTES_MAX,
     PATH_CHARS_MAX,
     PROSE_CHARS_MAX,
     TEXT_CHARS_MAX,
@@ -70,6 +71,7 @@ _STILL_RUNS = re.compile(r"^Wall time: ([0-9]{1,6}(?:\.[0-9]{1,9})?) seconds\nPr
 _FAILED = re.compile(
     r"(?:Chunk ID: .*\n)?(?:Wall time: .*\n)?(?:Process exited with code|Exit code:) -?[1-9]|Script failed|apply_patch verification failed"
 )
+_REFUSED = re.compile(r"[^\n]{0,200}?(?:rejected|blocked by|Rejected\()")
 _NOT_RUN = ("unsupported call", "failed to parse function arguments")
 _TERMINAL = "codex-tui"
 """Originator of a session in a terminal; through Codex's background server its source is ``vscode``."""
@@ -220,6 +222,7 @@ def _output(call_id: str, output: Any, at_ms: int | None) -> Row:
     failed = stopped or dropped or _FAILED.match(text) is not None
     # Hooks are called for the tools in a script, and not for the script.
     result = ToolResult(call_id, "deny" if stopped else None, failed, text, ran=not (dropped or text.startswith("Script ")))
+    result.output, result.complete = text_of(output, LINE_BYTES_MAX), not (runs or dropped or _REFUSED.match(text))
     return Row(Kind.RESULTS, at_ms, results=(result,), ran_ms=int(float(runs[1]) * 1000) if runs else None)
 
 
@@ -326,8 +329,8 @@ def _command_run(call_id: str, item: dict[str, Any], payload: dict[str, Any], at
     waited = None if begun is None or done is None or ran_ms is None else done - begun - ran_ms
     command = item.get("command")
     text = word(command[-1], TEXT_CHARS_MAX) if type(command) is list and command else None
-    output = word(item.get("aggregated_output"), TEXT_CHARS_MAX) or ""
-    result = ToolResult(call_id, "deny" if declined else None, declined or item.get("status") == "failed", output)
+    output = word(item.get("aggregated_output"), LINE_BYTES_MAX) or ""
+    result = ToolResult(call_id, "deny" if declined else None, declined or item.get("status") == "failed", output[:TEXT_CHARS_MAX], output=output)
     return Row(Kind.RAN, at_ms, results=(result,), waited_ms=waited, text=text or "")
 
 

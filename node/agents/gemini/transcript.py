@@ -14,6 +14,7 @@ from typing import Any
 from mesh.base.clock import parse_rfc3339_ms
 from node.agents.calls import tool_call
 from node.agents.transcript import (
+    LINE_BYTES_MAX,
     PATH_CHARS_MAX,
     PROSE_CHARS_MAX,
     TEXT_CHARS_MAX,
@@ -136,4 +137,5 @@ def _result(call_id: str, call: dict[str, Any]) -> ToolResult:
     output = response.get("error") or response.get("output")
     failed = call["status"] != "success" or (type(output) is str and _EXIT_CODE.search(output[-200:]) is not None)
     text = word(call.get("resultDisplay"), TEXT_CHARS_MAX) or word(output, TEXT_CHARS_MAX) or ""
-    return ToolResult(call_id, "deny" if call["status"] == "cancelled" else None, failed, text, word(call.get("agentId"), 64))
+    verdict, whole = "deny" if call["status"] == "cancelled" else None, word(output, LINE_BYTES_MAX) or ""
+    return ToolResult(call_id, verdict, failed, text, word(call.get("agentId"), 64), output=whole.removeprefix("Output: "))

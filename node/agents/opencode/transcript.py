@@ -13,6 +13,7 @@ from typing import Any
 
 from node.agents.calls import tool_call
 from node.agents.transcript import (
+    LINE_BYTES_MAX,
     PATH_CHARS_MAX,
     PROSE_CHARS_MAX,
     TEXT_CHARS_MAX,
@@ -125,6 +126,8 @@ def _tool(part: dict[str, Any], at_ms: int | None) -> list[Row]:
     verdict = "deny" if error.startswith(("The user rejected", "The user dismissed")) else None
     text = error or word(state.get("output"), TEXT_CHARS_MAX) or ""
     result = ToolResult(call_id, verdict, status == "error" or bool(count(more.get("exit"))), text, word(more.get("sessionId"), 64))
+    result.output, result.complete = word(state.get("output"), LINE_BYTES_MAX) or error, not error.startswith(("The user ", "Tool execution"))
+    result.feedback = error.partition("feedback: ")[2] if verdict else ""
     return [call, Row(Kind.RESULTS, instant_ms(times.get("end"), 1) or at_ms, results=(result,))]
 
 

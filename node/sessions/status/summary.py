@@ -136,6 +136,7 @@ class SessionState:
     started_ms: int = 0
     pid: int | None = None
     hooks_only: bool = False
+    recent_errors: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,9 +213,8 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
     )
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
         body = _with_subagents(body, subagents, SUBAGENTS_MAX)
-    return SessionState(
-        body, facts.alive, facts.status.source, facts.helpers, facts.bad_lines, cost.unpriced, facts.started_ms, facts.pid, facts.hooks_only
-    )
+    local = (facts.started_ms, facts.pid, facts.hooks_only, facts.seen.tracker.errors.bit_count())
+    return SessionState(body, facts.alive, facts.status.source, facts.helpers, facts.bad_lines, cost.unpriced, *local)
 
 
 def _subagent_body(sub: Subagent, text: Callable[[str | None, str], str | None]) -> SubagentBody:

@@ -23,6 +23,7 @@ from node.sessions.transcripts import store
 from node.sessions.transcripts.read_ahead import ReadAhead
 from node.sessions.transcripts.reader import CONTENT_FAULTS, ReadOutcome, TranscriptFile, read_first, read_new
 from node.sessions.transcripts.scan import TranscriptScan, roots
+from node.sessions.transcripts.sightings import CallOutcome, Origin
 from node.sessions.transcripts.store import (
     FileReading,
     Key,
@@ -31,6 +32,7 @@ from node.sessions.transcripts.store import (
     StoredSession,
     StoredSubagent,
 )
+from node.sessions.transcripts.stored_text import redacted_name, redacted_subject
 from node.sessions.transcripts.transcript_state import VERSION, Redact
 from node.sessions.transcripts.workspace import read_place
 
@@ -82,6 +84,9 @@ class Transcripts:
         redact: Removes secrets and personal data from a text; called in a worker thread.
         gemini_dirs: Gemini CLI's folders.
         opencode_dirs: Folders with opencode's database.
+
+    Attributes:
+        progress: The number of transcripts that are read, and of all; None if the last pass left nothing to read.
     """
 
     def __init__(
@@ -102,6 +107,7 @@ class Transcripts:
         self._stale: set[Key] = set()
         self._outdated: set[str] = set()
         self._old_files = 0
+        self.progress: tuple[int, int] | None = (0, 0)
         self._ahead = ReadAhead()
         self._place_of = functools.lru_cache(PASS_FILES_MAX)(read_place)
 
@@ -168,6 +174,7 @@ class Transcripts:
             self._scan.note_read(position.path, position.size, position.mtime_ns, position.inode, more=read.more)
             key = position.agent, position.session
             touched[key] = max(touched.get(key, 0), position.last_ms)
+        self.progress = self._scan.progress if self._scan.waiting else None
         if not self._scan.waiting:
             self._old_files = 0
             self._place_of.cache_clear()
@@ -213,6 +220,8 @@ class Transcripts:
             try:
                 if position is None:
                     read = ready.get(found) or self._first_reader(budget_bytes, old_ms)(found, place_of=self._place_of)
+                elif position.size == 0 and position.state.version != VERSION:  # After an upgrade.
+                    read = self._first_reader(budget_bytes, old_ms)(found, position, place_of=self._place_of)
                 else:
                     read = read_new(found, position, budget_bytes, self._redact, self._place_of)
                 reading = None if read is None else self._reading_of(read)
@@ -240,22 +249,31 @@ class Transcripts:
             log.error("%s: %r", text, error)
 
     def _reading_of(self, read: ReadOutcome) -> FileReading:
-        project = read.position.state.project
-        decisions = () if project is None else tuple(self._decisions_of(read, project))
-        return FileReading(read.position, read.fresh, read.usages, decisions)
+        position, state = read.position, read.position.state
+        if state.project is None:
+            return FileReading(position, read.fresh, read.usages, ())
+        origin = Origin(position.agent, position.session, state.project, self._place_of(state.folder).top or state.folder or "")
+        outcomes = [CallOutcome(position.agent, position.session, *outcome) for outcome in read.outcomes]
+        decisions, fixes = tuple(self._decisions_of(read, state.project)), [origin.fix(fix) for fix in read.fixes]
+        return FileReading(position, read.fresh, read.usages, decisions, origin.stored(read.sightings), fixes, outcomes)
 
     def _decisions_of(self, read: ReadOutcome, project: str) -> Iterable[PromptDecision]:
         for answer in read.answers:
             yield PromptDecision(
-                source_id=store.source_id(read.position.agent, answer.call_id),
+                source_id=store.source_id(read.position.agent, answer.hook_id),
                 agent=read.position.agent,
                 session=read.position.session,
                 project=project,
                 cwd=fit(answer.cwd or "", 4_096),
                 tool=fit(answer.tool, 800),
-                subject=fit(self._redact(answer.subject), 2_048),
+                subject=redacted_subject(answer.subject, self._redact),
                 verdict=answer.verdict,
                 at_ms=answer.at_ms,
+                call_id=answer.hook_id,
+                branch=redacted_name(answer.branch, self._redact),
+                cost_micro=answer.cost_micro,
+                errors=answer.errors,
+                former_id=b"" if answer.call_id == answer.hook_id else store.source_id(read.position.agent, answer.call_id),
             )
 
     async def _store(self, readings: list[FileReading], gone: list[str], moved: list[tuple[str, str]], now: Now) -> int:

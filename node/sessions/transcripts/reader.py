@@ -10,20 +10,24 @@ from __future__ import annotations
 import glob
 import hashlib
 import io
+import itertools
 import os
 import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import BinaryIO, cast
 
 import msgspec
 
+from hive.observation.tracker import Fix, Sighting
+from hive.unit import Outcome
 from mesh.base.clock import parse_rfc3339_ms
 from mesh.base.errors import PeerFault
 from node.agents.claude.transcript import Skimmer
 from node.agents.formats import FORMATS
+from node.agents.pricing import PRICES, ModelTotal, cost_of
 from node.agents.transcript import LINE_BYTES_MAX, BadLine, Row, TokenUsage, load_object_untrusted, salvage
 from node.sessions.transcripts import opencode_db
 from node.sessions.transcripts.store import ReadPosition
@@ -93,6 +97,7 @@ class ReadOutcome:
     Attributes:
         bytes_read: Bytes read from disk.
         more: The file has more to read than the budget allowed.
+        outcomes: Id of a call, its outcome, the time, and whether it is unattributed.
     """
 
     position: ReadPosition
@@ -102,6 +107,9 @@ class ReadOutcome:
     bytes_read: int
     lines: int
     more: bool
+    sightings: Sequence[Sighting] = ()
+    fixes: Sequence[Fix] = ()
+    outcomes: Sequence[tuple[str, Outcome, int, bool]] = ()
 
 
 @dataclass(slots=True)
@@ -121,6 +129,8 @@ class _Progress:
     bad: int = 0
     oversized: int = 0
     last_ms: int = 0
+    priced: int = 0
+    cost_micro: int | None = 0
 
     def take(self, lines: list[bytes]) -> None:
         """Process complete lines; an invalid one is counted, and a complete record after an incomplete one is used."""
@@ -146,11 +156,30 @@ class _Progress:
             row.at_ms = None
         answer = self.reducer.apply(row)
         if answer is not None:
-            self.answers.append(answer)
+            self.answers.append(replace(answer, cost_micro=self._cost_micro()))
         if (usage := row.usage) is not None and self.reducer.counts(row):
             known = self.usages.get(usage.message_id)
             if known is None or usage.output >= known.output:
                 self.usages[usage.message_id] = usage if usage.model else msgspec.structs.replace(usage, model=self.reducer.model or "unknown")
+
+    def _cost_micro(self) -> int | None:
+        """Return the cost of the replies of this reading so far."""
+        new = itertools.islice(reversed(self.usages.values()), len(self.usages) - self.priced)
+        cost = cost_of([ModelTotal(u.model, u.input, u.output, u.cache_read, u.write_5m, u.write_1h) for u in new], PRICES).micro
+        self.priced = len(self.usages)
+        self.cost_micro = None if cost is None or self.cost_micro is None or self.reducer.totals else self.cost_micro + cost
+        return self.cost_micro
+
+    def outcome(self, position: ReadPosition, fresh: bool, bytes_read: int, lines: int, more: bool) -> ReadOutcome:
+        """Return the result; that of a brief reading has no ``ok`` of a call that no person answered."""
+        tracker, answered = self.reducer.tracker, {answer.hook_id for answer in self.answers}
+        outcomes = [
+            (call_id, outcome, at_ms, call_id in tracker.unattributed)
+            for call_id, (outcome, at_ms) in tracker.outcomes.items()
+            if outcome != "ok" or call_id in answered or not self.skimmer
+        ]
+        usages, answers = tuple(self.usages.values()), tuple(self.answers)
+        return ReadOutcome(position, fresh, usages, answers, bytes_read, lines, more, tracker.sightings, tracker.fixes, outcomes)
 
     def skip(self, ends: bytes) -> None:
         """Count a line that is too long; its time is read if it is near the start or end of the line."""
@@ -216,21 +245,22 @@ def read_new(
 
     if found.agent == opencode_db.AGENT:
         return _read_messages(found, position, budget_bytes, freeze)
-    skimmer = Skimmer() if brief and found.agent == "claude" else None
     with open_transcript(found.path) as file:
         try:
-            return None if file is None else _read(file, found, position, budget_bytes, freeze, skimmer)
+            return None if file is None else _read(file, found, position, budget_bytes, freeze, brief)
         except OSError:
             return None
 
 
-def read_first(found: TranscriptFile, *, budget_bytes: int, redact: Redact, place_of: PlaceOf, brief_before_ms: int) -> ReadOutcome | None:
-    """Read a transcript for the first time; briefly if it is small and older than a time, since redacting texts takes as long as the rest."""
+def read_first(
+    found: TranscriptFile, outdated: ReadPosition | None = None, *, budget_bytes: int, redact: Redact, place_of: PlaceOf, brief_before_ms: int
+) -> ReadOutcome | None:
+    """Read a transcript from its start; briefly if it is small and older than a time, since redacting texts takes as long as the rest."""
     if brief_before_ms and found.inode != 0 and found.size <= BRIEF_BYTES_MAX and not found.path.endswith(".zst"):
-        read = read_new(found, None, budget_bytes, redact, place_of, brief=True)
+        read = read_new(found, outdated, budget_bytes, redact, place_of, brief=True)
         if read is not None and read.position.last_ms < brief_before_ms:
             return read
-    return read_new(found, None, budget_bytes, redact, place_of)
+    return read_new(found, outdated, budget_bytes, redact, place_of)
 
 
 @contextmanager
@@ -281,11 +311,11 @@ def _read_messages(found: TranscriptFile, position: ReadPosition | None, budget_
         found.path, found.agent, *_session_of(found, progress.reducer), 0, 0, 0 if read.more else found.size, found.mtime_ns,
         read.cursor[0], False, 0, b"", read.cursor[1], start.bad + read.bad, 0, progress.reducer.last_ms or 0, freeze(progress.reducer),
     )  # fmt: skip
-    return ReadOutcome(position, fresh, tuple(progress.usages.values()), (), read.bytes_read, read.messages, read.more)
+    return progress.outcome(position, fresh, read.bytes_read, read.messages, read.more)
 
 
 def _read(
-    file: BinaryIO, found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, freeze: _Freeze, skimmer: Skimmer | None
+    file: BinaryIO, found: TranscriptFile, position: ReadPosition | None, budget_bytes: int, freeze: _Freeze, brief: bool
 ) -> ReadOutcome:
     status = os.fstat(file.fileno())
     head = _at(file, 0, HEAD_BYTES)
@@ -295,7 +325,9 @@ def _read(
         checked += min(position.offset, TAIL_BYTES)
     start = _START if fresh or position is None else position
     latest_ms = max(status.st_mtime_ns, status.st_ctime_ns) // 1_000_000 + AHEAD_MS_MAX
-    progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper), latest_ms, skimmer)
+    reducer = TranscriptReducer(found.agent, start.state, helper=found.helper)
+    skimmer = Skimmer(reducer.tracker.skimmed) if brief and found.agent == "claude" else None
+    progress = _Progress(reducer, latest_ms, skimmer)
     sidecar = _sidecar(found)
     if sidecar:  # Before the lines for its working folder, and after them because it is newer.
         progress.apply(sidecar)
@@ -303,7 +335,6 @@ def _read(
     if sidecar:
         progress.apply(sidecar)
     more = more and not (offset >= PACKED_BYTES_MAX and isinstance(file, zstd.ZstdFile))
-    reducer = progress.reducer
     moment_ms = max(start.last_ms, progress.last_ms, reducer.last_ms or 0, skimmer.last_ms() if skimmer else 0) or status.st_mtime_ns // 1_000_000
     session, helper = _session_of(found, reducer)
     tail_bytes = min(offset, TAIL_BYTES)
@@ -326,8 +357,7 @@ def _read(
         last_ms=moment_ms,
         state=freeze(reducer),
     )
-    usages = tuple(progress.usages.values())
-    return ReadOutcome(position, fresh, usages, tuple(progress.answers), count + checked + tail_bytes, progress.lines, more)
+    return progress.outcome(position, fresh, count + checked + tail_bytes, progress.lines, more)
 
 
 def _sidecar(found: TranscriptFile) -> Row | None:

@@ -116,6 +116,11 @@ class TranscriptScan:
         return bool(self._queue or self._taken)
 
     @property
+    def progress(self) -> tuple[int, int]:
+        """The number of transcripts that are read, and of all."""
+        return max(0, self._count - len(self._queue) - len(self._taken)), self._count
+
+    @property
     def trouble(self) -> str:
         """Reason why transcripts are not listed, or empty."""
         return min(self._troubles.copy().values(), default="")

@@ -12,20 +12,23 @@ import functools
 import hashlib
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from operator import itemgetter
 from typing import Any
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.db import Connection
-from node.agents.pricing import ModelTotal
+from node.agents.pricing import PRICES, ModelTotal, cost_of
 from node.agents.transcript import Kind, TokenUsage
+from node.sessions.transcripts import sightings
 from node.sessions.transcripts.transcript_state import STATE_BYTES_MAX, VERSION, TranscriptState
 
 KEEP_D = 90
 """Days that sessions without transcripts, and answers that the hive has stored, are kept in the database."""
 DECISIONS_MAX = 10_000
 """Answers by the user waiting to be stored by the hive; beyond it the oldest are dropped."""
+LIVE_MS = 3_600_000
+"""Age up to which the outcome of a call is passed on although no person answered it."""
 DAY_MS = 86_400_000
 Key = tuple[str, str]
 """Names of an agent and its session."""
@@ -60,7 +63,16 @@ SCHEMA = (
         at_ms INTEGER NOT NULL, taken_ms INTEGER) STRICT;
     CREATE INDEX decisions_waiting ON decisions(seq) WHERE taken_ms IS NULL;
     """,
+    f"""
+    ALTER TABLE decisions ADD COLUMN call_id TEXT NOT NULL DEFAULT '';
+    ALTER TABLE decisions ADD COLUMN branch TEXT NOT NULL DEFAULT '';
+    ALTER TABLE decisions ADD COLUMN cost_micro INTEGER;
+    ALTER TABLE decisions ADD COLUMN errors INTEGER;
+    {sightings.TABLES}
+    UPDATE files SET size=0 WHERE gone_ms IS NULL;
+    """,
 )
+"""The second step resets the sizes, so that all transcripts are read again for what they teach."""
 
 
 @dataclass(slots=True)
@@ -102,6 +114,8 @@ class PromptDecision:
         source_id: 16 bytes that identify the tool call, so that copies of a transcript do not count twice.
         subject: The command, file path or URL, redacted.
         verdict: ``approve`` or ``deny``.
+        errors: Number of recent errors before the call.
+        former_id: The source id under which an older version may have stored it.
     """
 
     source_id: bytes
@@ -113,6 +127,11 @@ class PromptDecision:
     subject: str
     verdict: str
     at_ms: int
+    call_id: str = ""
+    branch: str = ""
+    cost_micro: int | None = None
+    errors: int | None = None
+    former_id: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +147,9 @@ class FileReading:
     fresh: bool
     usages: tuple[TokenUsage, ...]
     decisions: tuple[PromptDecision, ...]
+    seen: Sequence[sightings.Stored] = ()
+    fixes: Sequence[tuple[bytes, str, str]] = ()
+    outcomes: Sequence[sightings.CallOutcome] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -355,7 +377,7 @@ def is_gone(connection: Connection, path: str) -> bool:
     return bool(connection.execute("SELECT gone_ms IS NOT NULL FROM files WHERE path=?", (_stored(path),)).get)
 
 
-def commit_readings(connection: Connection, readings: Iterable[FileReading], now_ms: int) -> tuple[int, set[Key]]:
+def commit_readings(connection: Connection, readings: Sequence[FileReading], now_ms: int) -> tuple[int, set[Key]]:
     """Store the results of one pass; the caller's transaction makes that atomic.
 
     Args:
@@ -373,7 +395,11 @@ def commit_readings(connection: Connection, readings: Iterable[FileReading], now
         file_id, position = _put_file(connection, reading), reading.position
         replies += [(message_key(position.agent, position.session, usage.message_id), file_id, position, usage) for usage in reading.usages]
         for decision in reading.decisions:
-            found += _put_decision(connection, decision)
+            found += put_decision(connection, decision if reading.fresh else with_stored_cost(connection, decision))
+    sightings.put_sightings(connection, [row for one in readings for row in one.seen], [fix for one in readings for fix in one.fixes])
+    outcomes = (outcome for one in readings for outcome in one.outcomes)
+    wanted = [one for one in outcomes if one.at_ms > now_ms - LIVE_MS or has_decision(connection, source_id(one.agent, one.call_id))]
+    sightings.put_outcomes(connection, wanted)
     for reply in _put_new_usages(connection, replies):
         losers |= _put_usage(connection, *reply)
     if found:
@@ -483,16 +509,44 @@ def _forget_usage(connection: Connection, file_id: int) -> None:
     connection.execute("DELETE FROM messages WHERE file=?", (file_id,))
 
 
-def _put_decision(connection: Connection, decision: PromptDecision) -> int:
-    connection.execute(
-        "INSERT OR IGNORE INTO decisions(source, agent, session, project, cwd, tool, subject, verdict, at_ms) "
-        "VALUES(?,?,?,?,?,?,?,?,?)",
-        (
-            decision.source_id, decision.agent, decision.session, decision.project, decision.cwd, decision.tool,
-            decision.subject, decision.verdict, decision.at_ms,
-        ),
-    )  # fmt: skip
-    return connection.changes()
+_DECISION_COLUMNS = "source, agent, session, project, cwd, tool, subject, verdict, at_ms, call_id, branch, cost_micro, errors"
+
+
+def has_decision(connection: Connection, source: bytes) -> bool:
+    """Return whether a decision is stored, waiting or taken."""
+    return bool(connection.execute("SELECT 1 FROM decisions WHERE source=?", (source,)).get)
+
+
+def with_stored_cost(connection: Connection, decision: PromptDecision) -> PromptDecision:
+    """Add the cost of the replies that are stored for its session to that of a decision."""
+    stored = cost_of(totals_of(connection, decision.agent, decision.session), PRICES).micro
+    return replace(decision, cost_micro=None if stored is None or decision.cost_micro is None else stored + decision.cost_micro)
+
+
+def put_decision(connection: Connection, one: PromptDecision) -> int:
+    """Store a decision; returns 0 if its call has one already, else 1."""
+    if one.former_id and has_decision(connection, one.former_id):
+        return 0
+    head = (one.source_id, one.agent, one.session, one.project, one.cwd, one.tool, one.subject, one.verdict, one.at_ms)
+    context = (one.call_id, one.branch, one.cost_micro and min(one.cost_micro, 1 << 53), one.errors)
+    connection.execute(f"INSERT OR IGNORE INTO decisions({_DECISION_COLUMNS}) VALUES({','.join('?' * 13)})", (*head, *context))
+    new = connection.changes()
+    if new and one.call_id and one.agent == "codex":
+        connection.execute("DELETE FROM decisions WHERE source=? AND at_ms<=?", (_unidentified(one), one.at_ms))
+        if connection.changes():
+            take_decisions(connection, [one.source_id], one.at_ms)
+            return 0
+    return new
+
+
+def _unidentified(one: PromptDecision) -> bytes:
+    return source_id(one.agent, f"{one.session} unidentified")
+
+
+def expect_unidentified(connection: Connection, one: PromptDecision) -> None:
+    """Have the next answer in a session's transcript skipped, because the node answered a call whose id it never got (Codex)."""
+    put_decision(connection, replace(one, source_id=_unidentified(one)))
+    take_decisions(connection, [_unidentified(one)], one.at_ms)
 
 
 def _bound_decisions(connection: Connection, now_ms: int) -> None:
@@ -506,18 +560,14 @@ def _bound_decisions(connection: Connection, now_ms: int) -> None:
 
 def decisions_waiting(connection: Connection, limit: int) -> list[PromptDecision]:
     """List the decisions that the hive has not stored yet, oldest first."""
-    rows = connection.execute(
-        "SELECT source, agent, session, project, cwd, tool, subject, verdict, at_ms FROM decisions "
-        "WHERE taken_ms IS NULL ORDER BY seq LIMIT ?",
-        (limit,),
-    )
+    rows = connection.execute(f"SELECT {_DECISION_COLUMNS} FROM decisions WHERE taken_ms IS NULL ORDER BY seq LIMIT ?", (limit,))
     return [PromptDecision(*row) for row in rows]
 
 
 def take_decisions(connection: Connection, source_ids: Iterable[bytes], now_ms: int) -> None:
     """Mark decisions as stored elsewhere; only their ids are kept, so that none is returned again."""
     connection.executemany(
-        "UPDATE decisions SET taken_ms=?, cwd='', subject='' WHERE source=? AND taken_ms IS NULL",
+        "UPDATE decisions SET taken_ms=?, cwd='', branch='', subject='' WHERE source=? AND taken_ms IS NULL",
         [(now_ms, source) for source in source_ids],
     )
 
@@ -533,7 +583,7 @@ def rename_file(connection: Connection, old_path: str, new_path: str) -> None:
 
 
 def prune(connection: Connection, now_ms: int) -> None:
-    """Delete sessions whose last transcript was deleted KEEP_D days ago, and decisions that were taken as long ago."""
+    """Delete sessions whose last transcript was deleted KEEP_D days ago, with their decisions, and old sightings."""
     limit_ms = now_ms - KEEP_D * DAY_MS
     old = connection.execute("SELECT DISTINCT agent, session FROM files WHERE gone_ms < ?", (limit_ms,)).fetchall()
     for agent, session in old:
@@ -546,4 +596,5 @@ def prune(connection: Connection, now_ms: int) -> None:
         )
         for table in ("files", "sessions", "totals"):
             connection.execute(f"DELETE FROM {table} WHERE agent=? AND session=?", (agent, session))
-    connection.execute("DELETE FROM decisions WHERE taken_ms < ?", (limit_ms,))
+    connection.execute("DELETE FROM decisions WHERE taken_ms < ? AND (agent, session) NOT IN (SELECT agent, session FROM sessions)", (limit_ms,))
+    sightings.prune(connection, limit_ms)

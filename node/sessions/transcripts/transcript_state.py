@@ -6,14 +6,14 @@ kept as they are while lines are read, and redacted when the state is stored.
 
 from __future__ import annotations
 
-import posixpath
 import re
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Size
+from hive.observation.tracker import NEW, Checksum, TrackerState
+from mesh.base.codec import LATER, Count, Range, Size
 from node.agents.transcript import (
     MODELS_MAX,
     TOKENS_MAX,
@@ -24,7 +24,13 @@ from node.agents.transcript import (
     ToolCall,
     ToolResult,
     fit,
-    one_line,
+)
+from node.sessions.transcripts.call_tracker import CallTracker, absolute, checksums
+from node.sessions.transcripts.stored_text import (
+    SUBJECT_BYTES_MAX,
+    redacted_line,
+    redacted_name,
+    redacted_subject,
 )
 
 Redact = Callable[[str], str]
@@ -32,8 +38,6 @@ Redact = Callable[[str], str]
 
 PENDING_MAX = 32
 """Open tool calls remembered for one transcript; beyond it the oldest are dropped."""
-SUBJECT_BYTES_MAX = 2_048
-"""Bytes of the command, path or URL of an open tool call; the rest is cut off."""
 RECENT_CALLS_MAX = 16
 """Finished tool calls remembered for one transcript; beyond it the oldest are dropped."""
 EDITS_MAX = 32
@@ -45,7 +49,7 @@ STATE_BYTES_MAX = 256 << 10
 again from the start."""
 WAITED_MS_MIN = 250
 """Least wait before a Codex command, in milliseconds, that shows that a person approved it; a shorter one means a rule."""
-VERSION = 1
+VERSION = 2
 """Version of the state; a transcript whose stored state is older or brief is read again when it is listed or changes."""
 
 TIME = Range(0, (1 << 47) - 1)
@@ -58,6 +62,9 @@ class PendingCall:
 
     Attributes:
         detached: A command that goes on after its script has ended; only the user's answer is not known yet (Codex).
+        errors: Number of recent errors before it.
+        old: Checksum of the text that it replaces.
+        new: Checksum of the text that it writes.
     """
 
     call_id: Annotated[str, Size(1, 800)]
@@ -69,6 +76,9 @@ class PendingCall:
     ran: bool
     waited_ms: Annotated[int, TIME] | None
     detached: bool = False
+    errors: Checksum = 0
+    old: Checksum = 0
+    new: Checksum = 0
 
 
 @dataclass(slots=True)
@@ -180,6 +190,7 @@ class TranscriptState:
     turn_ms: Annotated[int, TIME] | None = None
     named: bool = False
     version: Annotated[int, TOKENS] = 0
+    tracker: TrackerState = field(default=NEW, metadata=LATER)
 
     @property
     def turn_over(self) -> bool:
@@ -203,6 +214,9 @@ class PromptOutcome:
         call_id: The agent's id of the tool call.
         subject: The command, file path or URL, not redacted.
         verdict: ``approve`` or ``deny``.
+        hook_id: The id that hooks get, which is another one for a command in a script (Codex).
+        errors: Number of recent errors before the call.
+        cost_micro: Cost of the replies before it in the same reading; None if a price is unknown.
     """
 
     call_id: str
@@ -211,13 +225,16 @@ class PromptOutcome:
     verdict: str
     cwd: str | None
     at_ms: int
+    hook_id: str = ""
+    branch: str = ""
+    errors: int = 0
+    cost_micro: int | None = None
 
 
 _EVENT_KINDS = frozenset({Kind.PROMPT, Kind.REPLY, Kind.RESULTS, Kind.ENDED, Kind.INTERRUPTED, Kind.RETRY, Kind.LIMIT})
 _TAGGED = re.compile(r"(?:\s*<([a-z]+[_-][\w-]+)>.*?(?:</\1>|\Z))*+\s*", re.DOTALL)
 """Notes that an agent or an editor puts before a prompt, such as ``<ide_opened_file>``."""
 _PASTED = re.compile(r'</?pasted_content id="\w*">')
-_SECRET_CHARS = 120
 
 
 class TranscriptReducer:
@@ -248,6 +265,7 @@ class TranscriptReducer:
         self._stored = state
         self.edits = {edit.path: edit.at_ms for edit in state.edits}
         self.planned = deque(state.planned, EDITS_MAX)
+        self.tracker = CallTracker(state.tracker)
 
     def apply(self, row: Row) -> PromptOutcome | None:
         """Update the state with one line.
@@ -333,8 +351,8 @@ class TranscriptReducer:
                     if asked.asks and result.verdict is None:
                         self.pending[call_id] = replace(asked, detached=True)
                 elif not asked.question:
-                    verdict = result.verdict if self.agent == "claude" else self._codex_verdict(asked, result.verdict)
-                    answer = self._outcome(asked, verdict, row) if verdict else answer
+                    verdict = result.verdict if self._states_answers else self._codex_verdict(asked, result.verdict)
+                    answer = self._outcome(asked, verdict, row, result) if verdict else answer
         return answer
 
     def _finish(self, call: PendingCall | None, result: ToolResult, at_ms: int) -> None:
@@ -343,6 +361,7 @@ class TranscriptReducer:
             return
         if call is not None:
             self.finished[result.call_id] = FinishedCall(result.call_id, call.tool, call.at_ms, at_ms, result.ran)
+            self._track(call.tool, call.subject, result, at_ms)
             if len(self.finished) > RECENT_CALLS_MAX:
                 del self.finished[next(iter(self.finished))]
         self.errors += result.failed and result.verdict != "deny"
@@ -351,15 +370,18 @@ class TranscriptReducer:
                 self.planned.remove(edit)
                 if not result.failed:
                     self._note_edit(edit.path, at_ms)
+                    self.tracker.changed(result.call_id, at_ms, [edit.path], call.old if call else 0, call.new if call else 0)
+
+    def _track(self, tool: str, subject: str, result: ToolResult, at_ms: int) -> None:
+        self.tracker.finished(tool, subject, result, at_ms, self.cwd)
+        if self.asks_person if self.agent == "codex" else self.person and not result.attributed:
+            self.tracker.unattributed.add(result.call_id)
 
     def _note_edit(self, path: str, at_ms: int) -> None:
         self.edits.pop(path, None)
         self.edits[path] = at_ms
         if len(self.edits) > EDITS_MAX:
             del self.edits[next(iter(self.edits))]
-
-    def _absolute(self, path: str) -> str:
-        return fit(posixpath.normpath(path if path.startswith("/") else posixpath.join(self.cwd or "", path)), 1_024)
 
     def _note_patched(self, row: Row) -> PromptOutcome | None:
         """Note the outcome of a patch (Codex), which names the files more exactly than the call; it proves no answer."""
@@ -368,13 +390,26 @@ class TranscriptReducer:
         call = self.pending.get(result.call_id) or (scripted and self.pending.pop(scripted.call_id))
         self.planned = deque((edit for edit in self.planned if edit.call_id != result.call_id), EDITS_MAX)
         self._finish(call, result, row.at_ms or 0)
-        for path in row.edited:
-            self._note_edit(self._absolute(path), row.at_ms or 0)
+        paths = [absolute(path, self.cwd) for path in row.edited]
+        for path in paths:
+            self._note_edit(path, row.at_ms or 0)
+        self.tracker.changed(result.call_id, row.at_ms or 0, paths, call.old if call else 0, call.new if call else 0)
+        if result.verdict == "deny":
+            self.tracker.outcomes[result.call_id] = ("", row.at_ms or 0)
         return None
 
-    def _outcome(self, asked: PendingCall, verdict: str | None, row: Row) -> PromptOutcome | None:
+    def _outcome(self, asked: PendingCall, verdict: str | None, row: Row, result: ToolResult) -> PromptOutcome | None:
+        if not verdict:
+            return None
         at_ms = row.at_ms if row.at_ms is not None else asked.at_ms
-        return (verdict and PromptOutcome(asked.call_id, asked.tool, asked.subject, verdict, row.cwd or self.cwd, at_ms)) or None
+        if verdict == "deny":
+            self.tracker.refused = True
+            if result.feedback:
+                self.tracker.said(result.feedback, at_ms)
+        elif result.complete:  # Codex's line with the outcome comes first, and may have been in the last reading.
+            self.tracker.outcomes.setdefault(result.call_id, ("failed" if result.failed else "ok", at_ms))
+        context = (result.call_id, self.branch or "", asked.errors)
+        return PromptOutcome(asked.call_id, asked.tool, asked.subject, verdict, row.cwd or self.cwd, at_ms, *context)
 
     def _open(self, call: ToolCall, at_ms: int) -> None:
         if (ended := self.finished.get(call.call_id)) is not None:
@@ -382,32 +417,38 @@ class TranscriptReducer:
                 return  # A message that was written again.
             del self.finished[call.call_id]  # Some gateways use an id again.
         if call.edits and call.call_id not in self.pending and "#" not in call.call_id:
-            self.planned.extend(Edit(self._absolute(path), at_ms, call.call_id) for path in call.edits)
+            self.planned.extend(Edit(absolute(path, self.cwd), at_ms, call.call_id) for path in call.edits)
         if call.call_id not in self.pending and len(self.pending) >= PENDING_MAX:
             self.pending.pop(next(iter(self.pending)))
         self.pending[call.call_id] = PendingCall(
-            call.call_id, call.tool, call.subject, at_ms, call.asks, call.question, False, None
+            call.call_id, call.tool, call.subject, at_ms, call.asks, call.question, False, None, False, self.tracker.recent_errors, *checksums(call)
         )
 
     def _note_ran(self, row: Row) -> PromptOutcome | None:
         """Note that a command has run or was declined (Codex); a command in a script is answered by this line alone."""
         (result,) = row.results
         call = self.pending.get(result.call_id) or self._script_command(row.text)
-        self._finish(call, result, row.at_ms or 0)
-        if call is None:
+        self._finish(call and replace(call, subject=row.text or call.subject), result, row.at_ms or 0)
+        if call is None:  # It went on after its call had returned, or a script has computed it.
+            self._track("exec_command", row.text, result, row.at_ms or 0)
             return None
         waited = row.waited_ms is not None and row.waited_ms >= WAITED_MS_MIN
         self.pending[call.call_id] = call = replace(call, ran=result.verdict is None, waited_ms=row.waited_ms)
         if not _in_script(call):
             return None
         del self.pending[call.call_id]
-        return self._outcome(call, self._codex_verdict(call, result.verdict) if waited else None, row)
+        return self._outcome(call, self._codex_verdict(call, result.verdict) if waited else None, row, result)
 
     def _script_command(self, command: str) -> PendingCall | None:
         """Find the open command of a script that a line is about: its id is not in the script, so the text must match."""
         waiting = [call for call in self.pending.values() if _in_script(call) and call.tool == "exec_command"]
         same = [call for call in waiting if call.subject == command]
         return same[0] if same else waiting[0] if len(waiting) == 1 else None
+
+    @property
+    def _states_answers(self) -> bool:
+        """True if a verdict in a line proves a person's answer."""
+        return self.agent == "claude" or (self.agent == "opencode" and self.person is not False and not self.helper)
 
     @property
     def asks_person(self) -> bool:
@@ -430,6 +471,7 @@ class TranscriptReducer:
         elif kind is Kind.ENDED or kind is Kind.INTERRUPTED:
             self.pending = {call_id: call for call_id, call in self.pending.items() if call.detached}
             self.planned.clear()
+            self.tracker.refused |= kind is Kind.INTERRUPTED
             self.failure = (row.text or "the model's API failed") if row.failed else self.failure
             if self.event == Kind.LIMIT:
                 return
@@ -448,6 +490,8 @@ class TranscriptReducer:
             self.turns += 1
         if row.kind is Kind.PROMPT:
             self.turn_ms = row.at_ms
+            if row.text and self.turns > 1 and self.person is not False and not (self.helper or self.parent):
+                self.tracker.said(_TAGGED.sub("", row.text, count=1), row.at_ms or 0)
             self.title = self.title or _PASTED.sub("", _TAGGED.sub("", row.text, count=1)) or None
         elif row.text:
             self.last_words = row.text
@@ -465,9 +509,9 @@ class TranscriptReducer:
             session=_fit(self.session, 64),
             parent=_fit(self.parent, 64),
             cwd=_fit(self.cwd, 4_096),
-            branch=_fit(self.branch, 800),
+            branch=self.branch and redacted_name(self.branch, redact),
             model=_fit(self.model, 800),
-            title=_line(self.title, self._stored.title, 200, redact),
+            title=redacted_line(self.title, self._stored.title, 200, redact),
             first_ms=_time(self.first_ms),
             last_ms=_time(self.last_ms),
             event=str(self.event),
@@ -488,13 +532,13 @@ class TranscriptReducer:
             folder=_fit(self.folder, 4_096),
             project=self.project,
             costs=self.costs,
-            last_words=_line(self.last_words, self._stored.last_words, WORDS_BYTES_MAX, redact),
+            last_words=redacted_line(self.last_words, self._stored.last_words, WORDS_BYTES_MAX, redact),
             finished=tuple(self.finished.values()),
             edits=tuple(Edit(path, _time(at_ms) or 0) for path, at_ms in self.edits.items()),
             planned=tuple(self.planned),
             errors=self.errors,
             closed=self.closed,
-            failure=_line(self.failure, self._stored.failure, 200, redact),
+            failure=redacted_line(self.failure, self._stored.failure, 200, redact),
             subagent=_fit(self.subagent, 64),
             started_by=_fit(self.started_by, 64),
             started_in=self.started_in,
@@ -502,16 +546,8 @@ class TranscriptReducer:
             turn_ms=_time(self.turn_ms),
             named=self.named,
             version=0 if brief else VERSION,
+            tracker=NEW if brief else self.tracker.freeze(),
         )
-
-
-def _line(text: str | None, stored: str | None, bytes_max: int, redact: Redact) -> str | None:
-    """Return the start of a text as one redacted line; redaction sees more than is kept, so no half of a secret stays."""
-    if text is None or text is stored:
-        return text
-    seen = bytes_max + _SECRET_CHARS
-    shown = redact(text) if len(text) <= seen else redact(text[:seen])[:-_SECRET_CHARS] + "…"
-    return one_line(" ".join(shown.split()), bytes_max) or None
 
 
 def _with_cost(costs: tuple[StatedCost, ...], more: StatedCost) -> tuple[StatedCost, ...]:
@@ -527,7 +563,7 @@ def _in_script(call: PendingCall) -> bool:
 
 
 def _frozen(call: PendingCall, redact: Redact) -> PendingCall:
-    subject = fit(redact(call.subject), SUBJECT_BYTES_MAX)
+    subject = redacted_subject(call.subject, redact)
     return PendingCall(
         fit(call.call_id, 800) or "?",
         fit(call.tool, 800) or "?",
@@ -538,6 +574,9 @@ def _frozen(call: PendingCall, redact: Redact) -> PendingCall:
         call.ran,
         _time(call.waited_ms),
         call.detached,
+        call.errors,
+        call.old,
+        call.new,
     )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath, PureWindowsPath
 
 from mesh.base.names import project_from
@@ -21,11 +21,13 @@ class Workspace:
         project: Name of the project; without a repository, the folder's name. None if there is no folder.
         branch: The branch that is checked out, or None.
         present: The folder exists and is in a repository, so the project is certain.
+        top: Top of the work tree, or empty.
     """
 
     project: str | None
     branch: str | None
     present: bool = False
+    top: str = field(default="", compare=False)
 
 
 def read_place(cwd: str | None) -> Workspace:
@@ -40,7 +42,7 @@ def read_place(cwd: str | None) -> Workspace:
     if not cwd or not os.path.isabs(cwd) or "\0" in cwd:
         return Workspace(_folder_name(cwd or ""), None)
     tree = TreeFinder().nearest(str(Path(cwd)))
-    return Workspace(tree.project(), tree.branch(), present=os.path.isdir(cwd)) if tree.git_dir else Workspace(_folder_name(cwd), None)
+    return Workspace(tree.project(), tree.branch(), os.path.isdir(cwd), tree.top) if tree.git_dir else Workspace(_folder_name(cwd), None)
 
 
 def work_tree_file(path: str, folder: str | None) -> str | None:

@@ -1,0 +1,49 @@
+"""Recognition of corrections: the sentences in which a person tells an agent how to work, in English.
+
+Most corrections are about the task at hand and never repeat, so only those that are worded like a rule are taken.
+"""
+
+from __future__ import annotations
+
+import re
+
+from hive.observation.text import scrubbed, without_recalled
+
+MESSAGE_CHARS_MAX = 1_200
+"""Characters of a message that can be a correction; a longer one is a new task or pasted text."""
+CORRECTION_CHARS_MAX = 600
+"""Characters of a correction; a longer one is ignored."""
+
+_NOT_TYPED = re.compile(r"<([a-z]+[_-][\w-]+)[^>]*+>.*?(?:</\1[^>]*+>|\Z)|```.*?(?:```|\Z)|^>[^\n]*+|Message from a rule .*", re.DOTALL | re.MULTILINE)
+_SENTENCE_END = re.compile(r"(?<=[.!?])\s+|\n")
+_OPENING = r"(?:(?:no|nope|wait|stop|wrong|actually|ok|okay|hmm|but|and|also|again|please|just|that.s wrong)\b[ ,.:;!-]*+)*+"
+_RULE = re.compile(
+    rf"{_OPENING}(?:(?:(?:you|we) (?:should |must )?)?(?:always|never(?! mind)) \w|(?:don.?t|do not) (?!worry|know|think|see|care|need|bother)\w"
+    r"|(?:you|we) (?:should(?:n.t| not)?|must(?: not)?) (?:be )?(?:use|using|run|running)\b|we (?:don.t |do not )?use \w|remember(?: to|:| that)"
+    r"|(?:use|run|prefer) .*(?:\binstead|\bnot\b|\bnever\b|rather than|\bfirst\b|\bbefore\b))"
+    r"|(?:no|nope|wrong)\b[ ,.:;!-]++(?:please )?(?:use|run|prefer|set|this (?:project|repo))\b|(?:please )?stop \w+ing\b"
+    r"|.*\b(?:from now on|i (?:already )?told you|next time,)",
+    re.IGNORECASE,
+)
+_COMMAND = re.compile(rf"{_OPENING}(?:use|prefer|set|ask|only)\b|.*[,;:] (?:use|never|always|don.t|do not)\b", re.IGNORECASE)
+_FOR_NOW = re.compile(r"\?|:\Z|\b(?:yet|for now|right now|this time|anything)\b|(?:n.?t|not) \w+ (?:it|that|this|them)(?: in| an? .*)?\W*\Z", re.IGNORECASE)
+
+
+def correction_untrusted(message: str, *, refused: bool) -> str:
+    """Return the redacted sentences of a person's message that state a rule; empty if there are none.
+
+    Args:
+        message: Any text.
+        refused: It follows a No or an interruption, after which a plain instruction counts too.
+    """
+    text = without_recalled(message)
+    if len(text) > MESSAGE_CHARS_MAX:
+        return ""
+    text = _NOT_TYPED.sub("", text)
+    found = _rules(text, refused) and _rules(scrubbed(text), refused)  # Redaction is slow, and most messages have no rule.
+    return found if len(found) <= CORRECTION_CHARS_MAX else ""
+
+
+def _rules(text: str, refused: bool) -> str:
+    sentences = (" ".join(words) for sentence in _SENTENCE_END.split(text) if len(words := sentence.split()) >= 3)
+    return " ".join(one for one in sentences if (_RULE.match(one) or (refused and _COMMAND.match(one))) and not _FOR_NOW.search(one))

@@ -1,0 +1,71 @@
+"""Permission dialogs that hooks have reported, for the answers that a transcript alone does not show.
+
+Codex writes nothing about a Yes to a patch or in a session with standing rules, and Claude Code before 2.1.332 about no Yes at all.
+A call that had a dialog and then ran was approved there, unless the node answered it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+
+from hive.unit import APPROVE, DENY
+from node.agents.calls import QUESTION_TOOLS, tool_call
+from node.hooks.event import HookEvent
+from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
+from node.inbox.dialog import call_key
+from node.sessions.status.summary import SessionState
+from node.sessions.transcripts.sightings import CallOutcome
+from node.sessions.transcripts.store import PromptDecision, source_id
+from node.sessions.transcripts.transcript_state import WAITED_MS_MIN
+
+DIALOGS_MAX = 128
+"""Dialogs, and ids of calls, that are remembered for their answers; beyond it the oldest are dropped."""
+
+
+class Dialogs:
+    """The recent dialogs of this machine's sessions. Their decisions have no project yet and are not redacted.
+
+    Args:
+        listed: Returns the sessions.
+    """
+
+    def __init__(self, listed: Callable[[], Iterable[SessionState]]) -> None:
+        self._listed = listed
+        self._call_ids: dict[int, str] = {}
+        self._open: dict[bytes, PromptDecision] = {}
+
+    def observe(self, event: HookEvent) -> None:
+        """Take a hook's event."""
+        if event.name == PRE_TOOL_USE:
+            self._call_ids.pop(key := call_key(event), None)
+            self._call_ids[key] = event.call_id
+            if len(self._call_ids) > DIALOGS_MAX:
+                del self._call_ids[next(iter(self._call_ids))]
+        elif event.name == PERMISSION_REQUEST and event.interactive is not False and teaches(event):
+            asked = self.decision(replace(event, call_id=event.call_id or self._call_ids.get(call_key(event), "")), "")
+            self._open[asked.source_id] = asked
+            if len(self._open) > DIALOGS_MAX:
+                del self._open[next(iter(self._open))]
+
+    def decision(self, event: HookEvent, verdict: str) -> PromptDecision:
+        """Describe a decision about a call, with the session's present figures."""
+        subject = tool_call(event.call_id, event.tool, dict(event.tool_input)).subject
+        source = source_id(event.agent, event.call_id or f"{event.session} {event.at_ms}")
+        found = PromptDecision(source, event.agent, event.session, "", event.cwd, event.tool, subject, verdict, event.at_ms, event.call_id)
+        for state in self._listed():
+            if (state.body.agent, state.body.session) == (event.agent, event.session):
+                return replace(found, cost_micro=state.body.cost_micro, errors=state.recent_errors)
+        return found
+
+    def answer(self, ended: CallOutcome) -> PromptDecision | None:
+        """Return the answer that the end of a call shows, if it had a dialog for long enough."""
+        asked = self._open.pop(source_id(ended.agent, ended.call_id), None)
+        if asked is None or not ended.unattributed or ended.at_ms - asked.at_ms < WAITED_MS_MIN:
+            return None
+        return replace(asked, verdict=APPROVE if ended.outcome else DENY, at_ms=ended.at_ms)
+
+
+def teaches(event: HookEvent) -> bool:
+    """Return whether an answer to a call is a permission, about a call that is known as a whole."""
+    return event.complete and bool(event.tool) and event.tool not in QUESTION_TOOLS

@@ -1,0 +1,209 @@
+"""Transfer of what sessions teach from ``sessions.db`` to the hive.
+
+A decision is stored under the id of its tool call, whether the transcript, a hook or the inbox shows it, so it counts once.
+The node's own answer is stored under that id as already transferred, so it never counts. A row leaves its queue only
+after the hive has committed it.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from functools import partial
+
+import trio
+
+from hive.knowledge.curator import Curator
+from hive.observation.tracker import Tracker, TrackerState
+from hive.redaction.redact import redact
+from hive.unit import APPROVE, DENY, Context, Observation, Outcome
+from mesh.base.clock import Now
+from mesh.base.db import Connection
+from mesh.base.errors import MeshError
+from node.hooks.event import HookEvent
+from node.learning.observe.dialogs import Dialogs, teaches
+from node.learning.observe.languages import languages_of
+from node.sessions.transcripts import sightings, store
+from node.sessions.transcripts.sightings import Origin, Stored
+from node.sessions.transcripts.store import PromptDecision
+from node.sessions.transcripts.stored_text import redacted_name, redacted_subject
+from node.sessions.transcripts.workspace import read_place
+from node.sessions.watcher import Watcher
+
+DECISIONS_AT_ONCE = 200
+SIGHTINGS_AT_ONCE = 2_000
+QUEUED_MAX = 2_000
+"""Answers that wait for the disk; beyond it the oldest are dropped."""
+RETRY_S = 10.0
+"""Seconds until what could not be stored is tried again."""
+
+_log = logging.getLogger(__name__)
+
+
+class Observer:
+    """Teaches the hive what this machine's sessions show, and tells listeners of answers and outcomes."""
+
+    def __init__(self, curator: Curator, watcher: Watcher, clock: Callable[[], Now]) -> None:
+        self._curator, self._watcher, self._database, self._clock = curator, watcher, watcher.database, clock
+        self._dialogs = Dialogs(watcher.listed)
+        self._queued: deque[tuple[PromptDecision, str]] = deque(maxlen=QUEUED_MAX)
+        self._on_answer: list[Callable[[PromptDecision], None]] = []
+        self._on_outcome: list[Callable[[str, str, str, Outcome], None]] = []
+        self._transferring = trio.Lock()
+        self._due = trio.Event()
+        self._learned = 0
+        watcher.on_read = self._wake
+        curator.on_forget.append(self._erase)
+
+    def on_answer(self, listener: Callable[[PromptDecision], None]) -> None:
+        """Call a function with each decision of a person, after the hive has stored it."""
+        self._on_answer.append(listener)
+
+    def on_outcome(self, listener: Callable[[str, str, str, Outcome], None]) -> None:
+        """Call a function with agent, session, call id and outcome of recent calls; a bad outcome can follow ``ok``."""
+        self._on_outcome.append(listener)
+
+    def progress(self) -> dict[str, int] | None:
+        """Return how many transcripts are read, while a long scan is under way."""
+        read, total = self._watcher.progress or (0, 0)
+        return {"read": read, "total": total} if total else None
+
+    def observe(self, event: HookEvent) -> None:
+        """Take a hook's event."""
+        self._dialogs.observe(event)
+
+    def answered(self, event: HookEvent, allowed: bool, words: str = "") -> None:
+        """Take an answer that a person gave in the inbox."""
+        if teaches(event):
+            decision = self._dialogs.decision(event, APPROVE if allowed else DENY)
+            self._queued.append((replace(decision, at_ms=self._clock().wall_ms), "" if allowed else words))
+            self._wake()
+
+    def answered_automatically(self, event: HookEvent) -> None:
+        """Take a call that the node answered, which Codex's transcript shows like a person's answer."""
+        self._queued.append((self._dialogs.decision(event, ""), ""))
+        self._wake()
+
+    async def add(self, rows: Sequence[Stored]) -> None:
+        """Store sightings that come from no transcript."""
+        await self._database.write(partial(sightings.put_sightings, rows=rows))
+        self._wake()
+
+    def has(self, source: bytes) -> bool:
+        """Return whether a sighting is stored."""
+        return self._database.read(partial(sightings.has_sighting, source=source))
+
+    async def learn(self, report: Callable[[dict[str, int] | None], Awaitable[None]] | None = None) -> int:
+        """Read all that is new in the transcripts and store it in the hive; returns the number of new decisions.
+
+        Args:
+            report: Gets the progress between two passes.
+        """
+        before = self._learned
+        while (await self._watcher.scan_once()).more:
+            await self._transfer()
+            if report:
+                await report(self.progress())
+        while await self._transfer():
+            continue
+        return self._learned - before
+
+    async def run(self) -> None:
+        """Transfer whenever something was read or answered, until cancelled."""
+        while True:
+            self._due = trio.Event()
+            try:
+                if not await self._transfer():
+                    await self._due.wait()
+            except MeshError as error:
+                _log.error("what sessions taught could not be stored: %s", error.message)
+                await trio.sleep(RETRY_S)
+
+    def _wake(self) -> None:
+        self._due.set()
+
+    async def _erase(self, keys: frozenset[bytes]) -> None:
+        await self._database.write(partial(sightings.erase_topics, keys=keys))
+        await self._watcher.erase_deleted()
+
+    async def _transfer(self) -> bool:
+        """Transfer all decisions and some of the rest; returns whether there may be more."""
+        async with self._transferring:
+            outcomes = self._database.read(partial(sightings.outcomes_waiting, limit=DECISIONS_AT_ONCE))
+            self._queued.extend((answer, "") for one in outcomes.values() if (answer := self._dialogs.answer(one)))
+            await self._transfer_decisions()
+            for one in outcomes.values():
+                await self._pass_on(one)
+            if outcomes:
+                await self._database.write(partial(sightings.take_outcomes, last=max(outcomes)))
+            # A scan reads the newest transcripts first, and sightings must be counted in the order of time.
+            if settling := self._watcher.progress is None and self._database.read(sightings.has_new):
+                await self._transfer_sightings()
+            return settling or bool(outcomes)
+
+    async def _pass_on(self, one: sightings.CallOutcome) -> None:
+        if one.outcome:
+            source = store.source_id(one.agent, one.call_id)
+            if self._database.read(partial(store.has_decision, source=source)):
+                await self._curator.amend(source, one.outcome)
+            for listener in self._on_outcome:
+                listener(one.agent, one.session, one.call_id, one.outcome)
+
+    async def _transfer_decisions(self) -> None:
+        while True:
+            while self._queued:  # First, since an answer of the node cancels what the transcript says.
+                first = self._queued[0]
+                await self._database.write(partial(_put_answer, *await trio.to_thread.run_sync(_prepared, *first)))
+                if self._queued[0] is first:
+                    self._queued.popleft()
+            if not (waiting := self._database.read(partial(store.decisions_waiting, limit=DECISIONS_AT_ONCE))):
+                return
+            self._learned += await self._curator.observe(await trio.to_thread.run_sync(_observations, waiting, self._clock().wall_ms))
+            await self._watcher.take_decisions(waiting)
+            for decision in waiting:
+                for listener in self._on_answer:
+                    listener(decision)
+
+    async def _transfer_sightings(self) -> None:
+        settled = await self._database.write(partial(sightings.settle, limit=SIGHTINGS_AT_ONCE))  # For the writer's thread.
+        if settled.findings:
+            await self._curator.count(settled.findings)
+        for key, _, session in settled.clean:
+            await self._curator.credit(key, store.source_id(session, key.hex()), True)
+        await self._database.write(partial(sightings.confirm, settled=settled))
+
+
+def _prepared(decision: PromptDecision, words: str) -> tuple[PromptDecision, list[Stored]]:
+    """Redact an answer, add its project and branch, and find a correction in its words. Blocks."""
+    place, tracker = read_place(decision.cwd), Tracker(TrackerState(last_call=decision.call_id, refused=True))
+    project, branch = place.project or "", redacted_name(place.branch or "", redact)
+    if project:
+        tracker.said(words, decision.at_ms)
+    verdict = decision.verdict if project else ""
+    subject = redacted_subject(decision.subject, redact) if verdict else ""
+    seen = Origin(decision.agent, decision.session, project).stored(tracker.sightings)
+    return replace(decision, project=project, branch=branch, subject=subject, verdict=verdict), seen
+
+
+def _put_answer(decision: PromptDecision, seen: list[Stored], connection: Connection) -> None:
+    store.put_decision(connection, decision)
+    sightings.put_sightings(connection, seen)
+    if not decision.verdict:
+        store.take_decisions(connection, [decision.source_id], decision.at_ms)
+    if not decision.call_id and decision.agent == "codex":
+        store.expect_unidentified(connection, decision)
+
+
+def _observations(decisions: list[PromptDecision], now_ms: int) -> list[Observation]:
+    """Convert decisions to the hive's type. Blocks."""
+    languages = {cwd: next(iter(languages_of(cwd)), "") for cwd in {one.cwd for one in decisions}}
+    found = []
+    for one in decisions:
+        cents = None if one.cost_micro is None else one.cost_micro // 10_000
+        context = Context(one.branch, cents, one.errors, time.localtime(min(one.at_ms, now_ms) // 1000).tm_hour)
+        head = (one.source_id, one.agent, one.session, one.project, one.tool, one.subject)
+        found.append(Observation(*head, APPROVE if one.verdict == APPROVE else DENY, one.at_ms, one.cwd, context, languages[one.cwd]))
+    return found

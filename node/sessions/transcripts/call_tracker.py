@@ -1,0 +1,57 @@
+"""Passes the calls of any agent to the hive's tracker."""
+
+from __future__ import annotations
+
+import functools
+import posixpath
+from collections.abc import Iterable
+
+from hive.commands.pattern import tool_name
+from hive.observation.command_kinds import checksum
+from hive.observation.tracker import Change, Tracker, TrackerState
+from node.agents.calls import replaced_text
+from node.agents.transcript import ToolCall, ToolResult, fit
+
+
+@functools.lru_cache(256)
+def absolute(path: str, cwd: str | None) -> str:
+    """Return the path of an edited file as it is stored."""
+    return fit(posixpath.normpath(path if path.startswith("/") else posixpath.join(cwd or "", path)), 1_024)
+
+
+def checksums(call: ToolCall) -> tuple[int, int]:
+    """Return the checksums of the old and the new text of an edit."""
+    old, new = replaced_text(call.tool, call.input) if call.edits else ("", "")
+    return checksum(old), checksum(new)
+
+
+class CallTracker(Tracker):
+    """Tracker that takes the types of transcripts.
+
+    Attributes:
+        unattributed: Calls about which a person may have been asked, while the transcript does not say who decided.
+    """
+
+    def __init__(self, state: TrackerState) -> None:
+        super().__init__(state)
+        self.unattributed: set[str] = set()
+
+    def finished(self, tool: str, subject: str, result: ToolResult, at_ms: int, cwd: str | None) -> None:
+        """Take the result of a call; one that was refused, stopped or left running has no outcome."""
+        if not result.complete or result.verdict == "deny":
+            return
+        if tool_name(tool) == "Bash":
+            self.ran(result.call_id, at_ms, result.failed, subject, result.output, cwd or "")
+        else:
+            self.called(result.call_id, at_ms, result.failed)
+
+    def changed(self, call_id: str, at_ms: int, paths: Iterable[str], old: int, new: int) -> None:
+        """Take the files that a call has edited."""
+        for path in paths:
+            self.edited(Change(call_id, at_ms, path, old, new))
+
+    def skimmed(self, call: ToolCall, result: ToolResult, at_ms: int, cwd: str | None) -> None:
+        """Take a call together with its result."""
+        self.finished(call.tool, call.subject, result, at_ms, cwd)
+        if call.edits and not result.failed:
+            self.changed(call.call_id, at_ms, [absolute(path, cwd) for path in call.edits], *checksums(call))

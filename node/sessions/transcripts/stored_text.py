@@ -1,0 +1,38 @@
+"""Redaction and cutting of the texts that ``sessions.db`` stores, so that no part of a secret stays."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+
+from hive.observation.text import without_split_secrets
+from node.agents.transcript import TEXT_CHARS_MAX, fit, one_line
+
+SUBJECT_BYTES_MAX = 2_048
+"""Bytes of the command, path or URL of an open tool call; the rest is cut off."""
+_SECRET_CHARS = 120
+
+
+def redacted_line(text: str | None, stored: str | None, bytes_max: int, redact: Callable[[str], str]) -> str | None:
+    """Return the start of a text as one redacted line; redaction sees more than is kept, so no half of a secret stays."""
+    if text is None or text is stored:
+        return text
+    seen = bytes_max + _SECRET_CHARS
+    return one_line(" ".join(redacted_start(text, seen, redact).split()), bytes_max) or None
+
+
+def redacted_start(text: str, chars_max: int, redact: Callable[[str], str]) -> str:
+    """Redact the start of a text; one that reaches the limit may be cut inside a secret, so its end gives way to an ellipsis."""
+    shown = redact(without_split_secrets(text[:chars_max]))
+    return shown if len(text) < chars_max else shown[:-_SECRET_CHARS] + "…"
+
+
+def redacted_subject(subject: str, redact: Callable[[str], str]) -> str:
+    """Return a call's command, path or URL as it is stored."""
+    return fit(redacted_start(subject, TEXT_CHARS_MAX, redact), SUBJECT_BYTES_MAX)
+
+
+@functools.lru_cache(256)
+def redacted_name(name: str, redact: Callable[[str], str]) -> str:
+    """Return the name of a branch or tool as it is stored."""
+    return fit(redacted_start(name, 800, redact), 800)
