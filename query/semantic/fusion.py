@@ -1,30 +1,31 @@
-"""Rank fusion of the orders by words, by vectors and by the cross-encoder, and the decision whether there is an answer."""
+"""Fusion of the scores by words, by vectors and by the cross-encoder, and the decision whether there is an answer."""
 
 from __future__ import annotations
 
 import math
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple, TypeVar
+from collections.abc import Mapping
+from typing import NamedTuple
 
 from query.search.literals import literals_of
 from query.search.question import Question
 from query.search.stop_words import stop_words
 from query.semantic.passage import is_latin, plain
 
-RANK_OFFSET = 5
-"""Constant of reciprocal rank fusion: a span gets 1 / (RANK_OFFSET + rank) from each order."""
-PRIOR_POWER = 0.35
-"""Exponent of a span's prior, which is made for lexical scores; cosines differ far less."""
+COSINE_WEIGHT, WORDS_WEIGHT, ODDS_WEIGHT = 5.0, 0.5, 0.075
+"""Weights in the logarithm of a span's score: of its cosine, its share of the best lexical score, and the cross-encoder's score.
+Rounded from a softmax regression on questions with known answers."""
+ODDS_MIN = -6.0
+"""Score of the cross-encoder below which its differences are noise; a span that it has not read also counts as this."""
+LEXICAL_RANK_MAX = 3
+"""Lowest rank of the best span by words, which may match in a part that the models do not read."""
 REPEAT_FACTOR = 0.6
 """Factor for each better span of the same section."""
-UNRELATED_COSINE, UNRELATED_ODDS = 0.35, -7.0
+UNRELATED_COSINE, UNRELATED_ODDS = 0.25, -10.0
 """Best scores of the two models below both of which a lexical answer only shares words with the question."""
-RELATED_COSINE, RELATED_ODDS = 0.45, -4.0
+RELATED_COSINE, RELATED_ODDS = 0.4, -5.0
 """Best scores from both of which on there is an answer, although it has other words than the question."""
-
-T = TypeVar("T")
 
 
 class Candidate(NamedTuple):
@@ -55,36 +56,42 @@ def is_for_models(question: Question, first: Candidate | None) -> bool:
     return first is None or (len(question.text.split()) > 1 and is_latin(plain(f"{first.heading} {first.text}")))
 
 
-def by_similarity(cosines: Mapping[int, float], spans: Mapping[int, Candidate]) -> list[int]:
-    """Order row ids by their cosines and priors."""
-    return _best_first({row: cosine * math.pow(spans[row].prior, PRIOR_POWER) for row, cosine in cosines.items() if row in spans})
+def mix(
+    spans: Mapping[int, Candidate], by_words: Mapping[int, float], cosines: Mapping[int, float], odds: Mapping[int, float]
+) -> list[tuple[int, float]]:
+    """Fuse the scores of spans into row ids with scores, best first and without copies.
 
-
-def mix(spans: Mapping[int, Candidate], by_words: Sequence[int], by_meaning: Sequence[int], odds: Mapping[int, float]) -> list[tuple[int, float]]:
-    """Fuse two orders and that of the cross-encoder's scores into row ids with scores, best first and without copies.
-
-    Orders often agree on a section but not on its span, so the best span of a section gets the votes for the section.
+    Args:
+        spans: The candidates by row id.
+        by_words: Lexical scores, all above 0.
+        cosines: Cosines of the nearest spans; any other counts as the farthest of these.
+        odds: Scores of the spans that the cross-encoder has read.
     """
-    orders = (by_words, by_meaning, _best_first(odds))
-    of_span, of_section = _votes(orders), _votes([spans[row].section for row in order] for order in orders)
+    best, farthest = max(by_words.values(), default=1.0), min(cosines.values(), default=0.0)
+    fused = {}
+    for row, span in spans.items():
+        meaning = COSINE_WEIGHT * cosines.get(row, farthest) + ODDS_WEIGHT * max(odds.get(row, ODDS_MIN), ODDS_MIN)
+        fused[row] = span.prior * math.exp(meaning + WORDS_WEIGHT * by_words.get(row, 0.0) / best)
+    scores = _without_repeats(spans, fused)
+    order = _best_first(scores)
+    if by_words and (first := _best_first(by_words)[0]) in order[LEXICAL_RANK_MAX:]:
+        scores[first] = scores[order[LEXICAL_RANK_MAX - 1]]
+        order.remove(first)
+        order.insert(LEXICAL_RANK_MAX - 1, first)
+    return [(row, scores[row]) for row in order]
+
+
+def _without_repeats(spans: Mapping[int, Candidate], scores: Mapping[int, float]) -> dict[int, float]:
+    """Drop copies, and lower the scores of further spans of a section."""
     repeats: Counter[tuple[str, str, str]] = Counter()
-    scores, texts = {}, set()
-    for row in _best_first(of_span):
+    kept, texts = {}, set()
+    for row in _best_first(scores):
         span = spans[row]
         if (span.heading, span.text) not in texts:
             texts.add((span.heading, span.text))
-            better = repeats[span.section]
-            scores[row] = of_span[row] * REPEAT_FACTOR**better if better else of_section[span.section]
+            kept[row] = scores[row] * REPEAT_FACTOR ** repeats[span.section]
             repeats[span.section] += 1
-    return [(row, scores[row]) for row in _best_first(scores)]
-
-
-def _votes(orders: Iterable[Sequence[T]]) -> dict[T, float]:
-    votes: dict[T, float] = {}
-    for order in orders:
-        for rank, item in enumerate(dict.fromkeys(order), 1):
-            votes[item] = votes.get(item, 0.0) + 1 / (RANK_OFFSET + rank)
-    return votes
+    return kept
 
 
 def is_answered(question: Question, first: Candidate | None, cosine: float, odds: float | None) -> bool:

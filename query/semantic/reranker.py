@@ -15,14 +15,14 @@ from mesh.base.db import Connection
 from mesh.base.errors import Damaged, MeshError, OurFault
 from query.search.lexical import CANDIDATES_MAX
 from query.search.question import Question
-from query.semantic.fusion import Candidate, by_similarity, is_answered, is_for_models, mix
+from query.semantic.fusion import Candidate, is_answered, is_for_models, mix
 from query.semantic.models import Models
 from query.semantic.passage import passage, plain
 from query.semantic.vectors import DIMENSIONS, fingerprint, read_blocks, vectors_path
 
 NEAREST_MAX = 100
 """Spans nearest in meaning that become candidates; further ones are found only by their words."""
-READ_MAX = 20
+READ_MAX = 10
 """Best candidates that the cross-encoder reads; further ones follow them."""
 READERS_MAX = 2
 """Threads that run the cross-encoder at one time; further ones wait."""
@@ -57,7 +57,7 @@ class SemanticReranker:
         """Order the spans; see :class:`query.search.index.Reranker`."""
         project = connection.execute("SELECT value FROM meta WHERE name = 'project'").get
         try:
-            ranked = self._rank(connection, project, question, [row for row, _ in lexical], is_answer)
+            ranked = self._rank(connection, project, question, dict(lexical), is_answer)
         except (Damaged, OurFault) as error:
             ranked = None
             if project not in self._failing:
@@ -68,11 +68,13 @@ class SemanticReranker:
         self._failing.discard(project)
         return ranked
 
-    def _rank(self, connection: Connection, project: str, question: Question, by_words: list[int], is_answer: bool) -> list[tuple[int, float]] | None:
+    def _rank(
+        self, connection: Connection, project: str, question: Question, by_words: dict[int, float], is_answer: bool
+    ) -> list[tuple[int, float]] | None:
         """Return the final order; None if the lexical result stands."""
         end_s, text = time.monotonic() + self._time_s, plain(question.text)
         spans = _candidates(connection, by_words)
-        first = spans[by_words[0]] if is_answer and by_words else None
+        first = spans[next(iter(by_words))] if is_answer and by_words else None
         if not is_for_models(question, first):
             return None
         nearest = self._nearest(connection, project, text, question.kinds)
@@ -80,12 +82,11 @@ class SemanticReranker:
         if not is_answered(question, first, cosine, math.inf):
             return []
         spans |= _candidates(connection, nearest.keys() - spans.keys())
-        by_meaning = by_similarity(nearest, spans)
-        best = [row for row, _ in mix(spans, by_words, by_meaning, {})[:READ_MAX]]
+        best = [row for row, _ in mix(spans, by_words, nearest, {})[:READ_MAX]]
         odds = self._read(text, {row: _passage(spans[row]) for row in best}, end_s)
         if not is_answered(question, first, cosine, max(odds.values(), default=None)):
             return []
-        return mix(spans, by_words, by_meaning, odds)[:CANDIDATES_MAX]
+        return mix(spans, by_words, nearest, odds)[:CANDIDATES_MAX]
 
     def _nearest(self, connection: Connection, project: str, text: str, kinds: Sequence[str]) -> dict[int, float]:
         """Return the cosines of the nearest spans. The sums are integers below 2**24, so they are exact in any order."""

@@ -1,9 +1,9 @@
-"""Rank fusion, and the questions that stay lexical."""
+"""Score fusion, and the questions that stay lexical."""
 
 import pytest
 
 from query.search.question import question_untrusted
-from query.semantic.fusion import Candidate, by_similarity, is_answered, is_for_models, mix
+from query.semantic.fusion import Candidate, is_answered, is_for_models, mix
 from query.semantic.passage import CHARS_MAX, passage
 
 SPANS = {row: Candidate("a.md", "", f"Part {row}", "Boil the water first.", 1.0) for row in range(5)}
@@ -13,22 +13,34 @@ def rows(ranked):
     return [row for row, _ in ranked]
 
 
-def test_two_orders_outvote_the_third():
-    assert rows(mix(SPANS, [0, 1], [1, 0, 2], {})) == [0, 1, 2]
-    assert rows(mix(SPANS, [0, 1], [1, 0, 2], {0: -3.0, 1: 2.0})) == [1, 0, 2]
+def test_a_clear_lead_in_one_score_outweighs_a_narrow_one_in_another():
+    assert rows(mix(SPANS, {0: 9.0, 1: 3.0}, {0: 0.5, 1: 0.51, 2: 0.1}, {}))[:2] == [0, 1]
+    assert rows(mix(SPANS, {0: 9.0, 1: 8.0}, {0: 0.4, 1: 0.6, 2: 0.1}, {0: 1.1, 1: 1.0}))[:2] == [1, 0]
+
+
+def test_the_cross_encoder_counts_only_where_it_sees_some_relevance():
+    cosines = {0: 0.51, 1: 0.5, 2: 0.1}
+    assert rows(mix(SPANS, {}, cosines, {0: -3.0, 1: 2.0}))[:2] == [1, 0]
+    assert mix(SPANS, {}, cosines, {0: -11.0, 1: -7.0}) == mix(SPANS, {}, cosines, {})
 
 
 def test_copies_are_dropped_and_one_section_does_not_fill_the_page():
     spans = SPANS | {1: SPANS[0]._replace(path="copy.md"), 2: SPANS[0]._replace(text="More.")}
-    assert rows(mix(spans, [], [0, 1, 2, 3], {})) == [0, 3, 2]
+    assert rows(mix(spans, {}, {0: 0.53, 1: 0.52, 2: 0.51, 3: 0.5, 4: 0.1}, {})) == [0, 3, 2, 4]
 
 
-def test_votes_for_different_spans_of_a_section_add_up():
-    assert rows(mix(SPANS | {2: SPANS[0]._replace(text="More.")}, [0, 1], [2, 1], {})) == [0, 1, 2]
+def test_the_best_span_by_words_stays_among_the_first_three():
+    ranked = mix(SPANS, {4: 1.0}, {0: 0.8, 1: 0.7, 2: 0.6, 3: 0.5, 4: 0.1}, {})
+    assert rows(ranked) == [0, 1, 4, 2, 3]
+    assert ranked == sorted(ranked, key=lambda one: -one[1])
 
 
 def test_priors_count_and_a_vector_without_a_span_does_not():
-    assert by_similarity({0: 0.52, 1: 0.5, 99: 0.9}, SPANS | {0: SPANS[0]._replace(prior=0.5)}) == [1, 0]
+    assert rows(mix({0: SPANS[0]._replace(prior=0.5), 1: SPANS[1]}, {}, {0: 0.52, 1: 0.5, 99: 0.9}, {})) == [1, 0]
+
+
+def test_the_low_scores_of_a_paraphrase_do_not_cancel_a_lexical_answer():
+    assert is_answered(question_untrusted("boil an egg", 5), SPANS[0], 0.3, -9.0)
 
 
 @pytest.mark.parametrize(
