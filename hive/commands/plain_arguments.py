@@ -31,6 +31,14 @@ def is_plain_path(inside: str | None, *, written: bool = False) -> bool:
     return not written or not (names[0] == "hooks" or any(fits(pattern, name) for name in names for pattern in CONTROL_FILES))
 
 
+def is_plain_elsewhere(path: str, home: str) -> bool:
+    """Check that an absolute path outside the work tree may be read: a plain one, and not the system's settings, devices or processes."""
+    in_home = below(path, "/", home)
+    if in_home is not None:
+        return "/" in in_home and is_plain_path(in_home) and not in_home.lower().startswith("library/")
+    return path.startswith(("/tmp/", "/private/tmp/", "/usr/", "/opt/", "/var/log/")) and "/etc/" not in path and is_plain_path(path[1:])
+
+
 def kept_options(row: str, words: list[str], folder: str, top: str) -> list[str] | None:
     """Check arguments against a row of ``hive.commands.plain_programs``; returns the options that stay in the pattern, or None."""
     known, rest = set(row.split()), words[::-1]

@@ -6,7 +6,7 @@ from hive.commands.file_arguments import DELETES_TREE, WRITES
 from hive.commands.invocation import Invocation, joined, normalised
 from hive.commands.parts import part_of, unwrapped
 from hive.commands.placeholders import fits
-from hive.commands.plain_arguments import below, is_plain_path
+from hive.commands.plain_arguments import below, is_plain_elsewhere, is_plain_path
 from node.gate.call import Access, Call
 from node.gate.work_tree import is_within, resolved
 
@@ -27,8 +27,9 @@ def plain_pattern(call: Call, command: Invocation) -> list[str] | None:
 
 
 def allows_file(pattern: str, call: Call, access: Access) -> bool:
-    """Check that a path which a pattern holds is a plain file of the work tree, and not just below a folder whose name fits."""
-    return fits(pattern.rpartition("/")[2], access.real.rpartition("/")[2]) and _is_plain_access(call, access)
+    """Check that a path which a pattern holds is a plain file, and not just below a folder whose name fits."""
+    is_plain = _is_plain_access(call, access) or (call.tool == "Read" and pattern[0] in "/~" and is_plain_elsewhere(access.real, call.home))
+    return is_plain and fits(pattern.rpartition("/")[2], access.real.rpartition("/")[2])
 
 
 def _is_plain_access(call: Call, access: Access) -> bool:
