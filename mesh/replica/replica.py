@@ -25,7 +25,7 @@ from mesh.base.names import NodeId
 from mesh.base.ports import Entry, Member
 from mesh.records import kinds
 from mesh.records.certificates import Certified, Genesis
-from mesh.records.kinds import CERTIFICATE, EXPULSION, PRESENCE, ROTATION, Category, Role, rule_of
+from mesh.records.kinds import CERTIFICATE, EXPULSION, LESSON, PRESENCE, ROTATION, Category, Role, rule_of
 from mesh.records.members import Members
 from mesh.records.presence import SeenPresence
 from mesh.records.record import Record, Verdict, admit, check_rights, make, parse_untrusted, quota_group
@@ -110,6 +110,8 @@ class Replica:
         self.categories = CategoryIndexes(database.reader, lambda: read_clock().wall_ms)
         self.newest = store.newest_version(database.reader, identity.node_id)
         self.equivocations = Equivocations(database)
+        self.refused_lessons: Counter[tuple[NodeId, Verdict]] = Counter()
+        """Lesson records since the start that were forged or dated far ahead, by the machine that sent them."""
         self.own_came_back = False
         """True if a peer sent back a record of this machine that is missing here, so the database is an old copy."""
         self._watchers = KindWatchers()
@@ -319,6 +321,7 @@ class Replica:
             verdict = self._judge(record, self._read_clock().wall_ms)
             forged += verdict is Verdict.FORGED
             if verdict is not Verdict.ADMIT:
+                self._note_refused(record, source, verdict)
                 refused.append(RecordRefusal(record, version_ms(record.version) - FUTURE_MS_MAX if verdict is Verdict.HOLD else None))
             elif record.kind in (CERTIFICATE, EXPULSION):
                 await self._keep([record], source)
@@ -327,6 +330,10 @@ class Replica:
         kept = {record.record_id for record in await self._keep(valid, source)} if valid else set()
         refused += [RecordRefusal(record, None) for record in valid if record.record_id not in kept]
         return MergeResult(tuple(parsed), tuple(refused), forged)
+
+    def _note_refused(self, record: Record, source: NodeId, verdict: Verdict) -> None:
+        if record.kind == LESSON and verdict in (Verdict.FORGED, Verdict.HOLD):
+            self.refused_lessons[source, verdict] += 1
 
     async def _compare(self, held: Record, record: Record) -> None:
         if self._judge(record, self._read_clock().wall_ms) is Verdict.ADMIT:
