@@ -1,4 +1,4 @@
-"""Data types of the hive: observation, lesson, acceptance, their keys, and validation of what peers send.
+"""Data types of the hive: observation, finding, unit, their keys, and validation of what peers send.
 
 A *unit* is one machine's part of a lesson, such as how often its user approved and denied tool calls that match one pattern.
 Its counters only grow and never include decisions made on other machines. A lesson combines the units of all machines.
@@ -131,7 +131,7 @@ class Finding:
     Attributes:
         source_id: 16 bytes that identify the occurrence, which counts once.
         project: The project's name. Without one, the scope is ``language``, and without that it is global.
-        pattern: One line: a failure's signature, the subject of an accuracy, an artifact's path. A lesson has none.
+        pattern: One line: a failure's signature, the subject of an accuracy, an artifact's path or command. A lesson has none.
         text: Free text; it identifies a lesson. The first text of a topic stays.
         files: Paths relative to the project; invalid ones are left out.
         positive: False counts against: a wrong answer, a lesson that did not help, a run without the failure.
@@ -252,23 +252,6 @@ class Unit:
         return self.by_hand or (self.stance != NOTE and (self.stance == APPROVE) != (self.positive > self.negative - self.broke))
 
 
-@dataclass(frozen=True, slots=True)
-class Acceptance:
-    """Body of an acceptance record: the user accepted one version of a peer's lesson by hand.
-
-    It names the exact lesson record, so a lesson that its author changes has to be accepted again.
-
-    Attributes:
-        record_id: 32 bytes, id of the accepted lesson record.
-        author: Id of the machine that wrote the lesson record.
-        accepted_ms: Time of the acceptance.
-    """
-
-    record_id: Annotated[bytes, Size(32, 32)]
-    author: Annotated[bytes, Size(16, 16)]
-    accepted_ms: Annotated[int, Range(0, TIME_MS_MAX)]
-
-
 def scope_of(project: str = "", language: str = "") -> str:
     """Return the narrowest scope for a project and a language, each of which may be empty."""
     return f"project:{project}" if project else f"language:{language}" if language else GLOBAL
@@ -324,7 +307,7 @@ def topic_problem(topic: Topic) -> str | None:
         return "the name of the tool is not valid"
     if not is_plain(topic.pattern) or not 1 <= len(topic.pattern.encode()) <= PATTERN_BYTES_MAX:
         return "its pattern is empty, too long or not plain text"
-    problem = path_problem(topic.pattern) if topic.category == ARTIFACT else None
+    problem = path_problem(topic.pattern) if topic.category == ARTIFACT and topic.kind != "command" else None
     return problem and f"its path {problem}"
 
 
@@ -370,18 +353,3 @@ def decode_unit_untrusted(body: bytes, version_ms: int) -> Unit:
     if problem:
         raise Malformed(f"Unit: {problem}")
     return unit
-
-
-def decode_acceptance_untrusted(body: bytes) -> Acceptance:
-    """Decode an acceptance record's body.
-
-    Args:
-        body: The unsealed body; may be any bytes.
-
-    Returns:
-        The acceptance.
-
-    Raises:
-        Malformed: The bytes are no acceptance.
-    """
-    return decode_untrusted(Acceptance, body, bytes_max=128)

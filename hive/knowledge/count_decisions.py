@@ -1,28 +1,44 @@
-"""Turns observed decisions into this machine's units: validates, redacts and counts them.
+"""Turns decisions and findings into this machine's units: validates, redacts and counts them.
 
-Only a user's answers to pending tool calls count. Text in a transcript does not, so a lesson that was shown to an agent
-cannot reinforce itself. Each decision has an id and counts once, however often it is read. Tallies form a commutative
-monoid, so the order and grouping of decisions do not change the result.
+Everything that is stored passes ``cleaned``, which redacts every field. Each piece of evidence has an id and counts once,
+however often it is read. Tallies form a commutative monoid, so order and grouping do not change the counters.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+import unicodedata
+from dataclasses import dataclass, replace
 
-from hive.commands.pattern import pattern_of, tool_name
-from hive.redaction.redact import TEXT_CHARS_MAX, redact, redact_fields, strip_hidden
+from hive.commands.pattern import PATTERN_BYTES_MAX, is_plain, pattern_of, tool_name
+from hive.redaction.redact import TEXT_CHARS_MAX, redact, strip_hidden
 from hive.unit import (
     APPROVE,
+    ARTIFACT,
+    BROKE,
+    CLASSES,
+    CORRECTION_WEIGHT,
     COUNT_MAX,
+    DEFAULT_CLASSES,
     DENY,
-    GLOBAL,
+    FILES_MAX,
+    LESSON,
+    NOTE,
+    NOTE_TOOL,
     PERMISSION,
+    PERSONAL,
+    TEXT_BYTES_MAX,
     TIME_MS_MAX,
+    Context,
+    Finding,
     Observation,
+    Outcome,
     Topic,
     Unit,
     Verdict,
+    is_language,
+    path_problem,
+    scope_of,
+    text_pattern,
     topic_problem,
 )
 from mesh.base.names import project_from
@@ -34,37 +50,91 @@ FIELD_CHARS_MAX = 256
 """Characters kept of a decision's project, tool, agent and session; the rest is cut off."""
 SUBJECT_CHARS_MAX = 1024
 """Characters of a redacted command, path or URL that are kept as an example of a lesson; the rest is cut off."""
+CONTENT_BYTES_MAX = 1750
+"""Bytes of a unit's pattern, text and paths together; observed paths beyond it are left out."""
 
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """A redacted decision and the topic it belongs to.
+    """A redacted decision or finding, and the topic it belongs to.
 
     Attributes:
-        source_id: 16 bytes that identify the decision.
+        source_id: 16 bytes that identify it.
+        verdict: For a finding, ``approve`` counts for the unit and ``deny`` against it.
         subject: The command line, path or URL, redacted and cut to SUBJECT_CHARS_MAX; shown as an example.
+        class_: Empty leaves the unit's class as it is.
+        by_hand: The user typed it as a lesson: it sets the stance, and replaces text and files if it has any.
     """
 
     source_id: bytes
     topic: Topic
     verdict: Verdict
     at_ms: int
-    agent: str
-    session: str
-    subject: str
+    agent: str = ""
+    session: str = ""
+    subject: str = ""
+    context: Context = Context()
+    language: str = ""
+    correction: bool = False
+    outcome: Outcome = ""
+    text: str = ""
+    files: tuple[str, ...] = ()
+    class_: str = ""
+    by_hand: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Tally:
-    """Number of approvals and denials of one topic, and the time of the newest."""
+    """The counters of one topic, as in ``Unit``."""
 
     positive: int = 0
     negative: int = 0
     last_observed_ms: int = 0
+    broke: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class OwnUnit:
+    """This machine's stored part of one lesson.
+
+    Attributes:
+        counted: The sum of the evidence that this database has seen.
+        floor: Counters known from elsewhere, such as a record from before a restore, plus the evidence after ``floor_ms``.
+        floor_ms: Evidence up to this time may be part of ``floor`` already.
+        stance: The decision that the user stated by hand, or None.
+        language: Language of the unit's project.
+        streak: Pieces of evidence against it since the last one for it.
+    """
+
+    topic: Topic
+    counted: Tally = Tally()
+    floor: Tally = Tally()
+    floor_ms: int = 0
+    stance: Verdict | None = None
+    text: str = ""
+    files: tuple[str, ...] = ()
+    class_: str = ""
+    language: str = ""
+    streak: int = 0
+
+    @property
+    def tally(self) -> Tally:
+        """The counters to publish."""
+        return joined(self.counted, self.floor)
+
+    @property
+    def unit(self) -> Unit:
+        """The unit to publish."""
+        topic, tally = self.topic, self.tally
+        stance = (self.stance or majority(tally)) if topic.category == PERMISSION else NOTE
+        return Unit(
+            topic.scope, topic.category, topic.tool, topic.pattern, stance, tally.positive, tally.negative, tally.last_observed_ms,
+            self.text, self.stance is not None, self.class_ or DEFAULT_CLASSES[topic.category], self.files, tally.broke,
+        )  # fmt: skip
 
 
 def evidence_untrusted(observation: Observation, now_ms: int) -> Evidence | None:
-    """Validate and redact an observation and derive its topic; all learning from transcripts passes this function.
+    """Validate and redact a decision and derive its topic.
 
     Args:
         observation: Read from an agent's files; its texts may contain anything, and may be redacted already.
@@ -73,48 +143,107 @@ def evidence_untrusted(observation: Observation, now_ms: int) -> Evidence | None
     Returns:
         The evidence, or None if the observation is invalid or has no pattern.
     """
-    if len(observation.source_id) != SOURCE_BYTES or observation.verdict not in (APPROVE, DENY):
-        return None
     if observation.subject.endswith(CUT_MARK) or len(observation.subject) > TEXT_CHARS_MAX:
         return None  # the part that was cut off may be what the user decided about
-    project = project_from(redact_fields(observation.project[:FIELD_CHARS_MAX])) if observation.project.strip() else ""
-    tool, subject = tool_name(observation.tool[:FIELD_CHARS_MAX]), redact(observation.subject)
     if strip_hidden(observation.subject) != observation.subject:
         return None
-    pattern = pattern_of(tool, subject, folder=observation.folder, denied=observation.verdict == DENY)
+    tool = tool_name(observation.tool[:FIELD_CHARS_MAX])
+    pattern = pattern_of(tool, observation.subject, folder=observation.folder, denied=observation.verdict == DENY)
     if pattern is None:
         return None
-    topic = Topic(f"project:{project}" if project else GLOBAL, PERMISSION, tool, pattern)
-    if topic_problem(topic) or redact_fields(topic) != topic:
+    raw = Evidence(
+        observation.source_id, Topic(_scope(observation.project, ""), PERMISSION, tool, pattern), observation.verdict, observation.at_ms,
+        observation.agent, observation.session, observation.subject, observation.context, observation.language, observation.correction,
+        observation.outcome,
+    )  # fmt: skip
+    return cleaned(raw, now_ms)
+
+
+def finding_untrusted(finding: Finding, now_ms: int) -> Evidence | None:
+    """Validate and redact a finding and derive its topic, like :func:`evidence_untrusted`."""
+    if finding.category == PERMISSION or max(len(finding.text), len(finding.pattern)) > TEXT_CHARS_MAX:
         return None
+    text = plain_line(finding.text, TEXT_BYTES_MAX)
+    if finding.category == LESSON:
+        tool, pattern = NOTE_TOOL, text_pattern(text) if any(map(str.isalnum, text)) else ""
+    else:
+        tool, pattern = tool_name(finding.tool[:FIELD_CHARS_MAX]), plain_line(finding.pattern, PATTERN_BYTES_MAX)
+    if finding.category == ARTIFACT and pattern != finding.pattern:
+        return None
+    raw = Evidence(
+        finding.source_id, Topic(_scope(finding.project, finding.language), finding.category, tool, pattern),
+        APPROVE if finding.positive else DENY, finding.at_ms, finding.agent, finding.session,
+        language=finding.language, correction=finding.correction, text=text, files=finding.files, class_=finding.class_,
+    )  # fmt: skip
+    return cleaned(raw, now_ms)
+
+
+def _scope(project: str, language: str) -> str:
+    return scope_of(project_from(_redacted(project)[:FIELD_CHARS_MAX]) if project.strip() else "", language)
+
+
+def cleaned(raw: Evidence, now_ms: int) -> Evidence | None:
+    """Redact and bound every field of a piece of evidence; None if it is invalid, or its topic contains a secret."""
+    topic, context = raw.topic, raw.context
+    if len(raw.source_id) != SOURCE_BYTES or raw.verdict not in (APPROVE, DENY) or raw.class_ not in ("", *CLASSES):
+        return None
+    if topic_problem(topic) or any(_redacted(part) != part for part in (topic.scope, topic.tool, topic.pattern)):
+        return None
+    text = plain_line(raw.text, TEXT_BYTES_MAX)
+    files = sorted({path for path in raw.files[: 8 * FILES_MAX] if not path_problem(path) and _redacted(path) == path})
     return Evidence(
-        observation.source_id,
+        raw.source_id,
         topic,
-        observation.verdict,
-        max(0, min(observation.at_ms, now_ms, TIME_MS_MAX)),
-        redact_fields(observation.agent[:FIELD_CHARS_MAX]),
-        redact_fields(observation.session[:FIELD_CHARS_MAX]),
-        " ".join(subject.split())[:SUBJECT_CHARS_MAX],
+        raw.verdict,
+        max(0, min(raw.at_ms, now_ms, TIME_MS_MAX)),
+        _redacted(raw.agent)[:FIELD_CHARS_MAX],
+        _redacted(raw.session)[:FIELD_CHARS_MAX],
+        " ".join(_redacted(raw.subject).split())[:SUBJECT_CHARS_MAX],
+        Context(_redacted(context.branch)[:FIELD_CHARS_MAX], _number(context.cost_cents), _number(context.errors), _number(context.hour, 23)),
+        raw.language if is_language(raw.language) and _redacted(raw.language) == raw.language else "",
+        raw.correction,
+        raw.outcome if raw.verdict == APPROVE and raw.outcome in ("ok", *BROKE) else "",
+        text,
+        _fitting(topic, text, tuple(files)),
+        raw.class_,
+        raw.by_hand,
     )
 
 
-def deduplicated(evidence: Iterable[Evidence]) -> list[Evidence]:
-    """Remove repeated readings of the same decision; which one is kept does not depend on their order."""
-    kept: dict[bytes, Evidence] = {}
-    for piece in evidence:
-        known = kept.get(piece.source_id)
-        if known is None or _rank(piece) < _rank(known):
-            kept[piece.source_id] = piece
-    return sorted(kept.values(), key=_rank)
+def _redacted(text: str) -> str:
+    return text and redact(text)
 
 
-def _rank(piece: Evidence) -> tuple[int, bytes, str, bytes]:
-    return piece.at_ms, piece.source_id, piece.verdict, piece.topic.key
+def _number(value: int | None, high: int = COUNT_MAX) -> int | None:
+    return value if value is not None and 0 <= value <= high else None
+
+
+def _fitting(topic: Topic, text: str, files: tuple[str, ...]) -> tuple[str, ...]:
+    files = files[:FILES_MAX]
+    while files and len("".join((topic.pattern, text, *files)).encode()) > CONTENT_BYTES_MAX:
+        files = files[:-1]
+    return files
+
+
+def plain_line(text: str, bytes_max: int) -> str:
+    """Turn any text into one redacted line of plain characters in NFC, cut to a size; empty if that has no stable result.
+
+    Joining lines or cutting can form a new secret, so the steps are repeated until nothing changes.
+    """
+    for _ in range(4):
+        line = " ".join(_redacted(text).split())
+        line = unicodedata.normalize("NFC", line if line.isprintable() else "".join(filter(is_plain, line)))
+        line = line.encode()[:bytes_max].decode(errors="ignore").strip()
+        if line == text:
+            return line
+        text = line
+    return ""
 
 
 def tally_of(piece: Evidence) -> Tally:
-    """Count one decision."""
-    return Tally(int(piece.verdict == APPROVE), int(piece.verdict == DENY), piece.at_ms)
+    """Count one piece of evidence; an approved call that broke something also counts once against."""
+    weight, broke = CORRECTION_WEIGHT if piece.correction else 1, int(piece.outcome in BROKE)
+    return Tally(weight, broke, piece.at_ms, broke) if piece.verdict == APPROVE else Tally(0, weight, piece.at_ms)
 
 
 def added(one: Tally, other: Tally) -> Tally:
@@ -123,6 +252,7 @@ def added(one: Tally, other: Tally) -> Tally:
         min(COUNT_MAX, one.positive + other.positive),
         min(COUNT_MAX, one.negative + other.negative),
         max(one.last_observed_ms, other.last_observed_ms),
+        min(COUNT_MAX, one.broke + other.broke),
     )
 
 
@@ -132,48 +262,54 @@ def joined(one: Tally, other: Tally) -> Tally:
         max(one.positive, other.positive),
         max(one.negative, other.negative),
         max(one.last_observed_ms, other.last_observed_ms),
+        max(one.broke, other.broke),
     )
 
 
 def majority(tally: Tally) -> Verdict:
-    """Return the more frequent decision; a tie is a denial, for caution."""
-    return APPROVE if tally.positive > tally.negative else DENY
+    """Return the user's more frequent answer; a tie is a denial, for caution."""
+    return APPROVE if tally.positive > tally.negative - tally.broke else DENY
 
 
-def unit_of(topic: Topic, tally: Tally, *, stance: Verdict | None = None, text: str = "") -> Unit:
-    """Create the unit to publish for a topic.
+def raised(own: OwnUnit, more: Tally) -> OwnUnit:
+    """Add new counts to a unit."""
+    floor = added(own.floor, more) if more.last_observed_ms > own.floor_ms else own.floor
+    return replace(own, counted=added(own.counted, more), floor=floor)
 
-    Args:
-        topic: The topic.
-        tally: This machine's own counters.
-        stance: The decision that the user stated by hand, which takes precedence over the counters; None if there is
-            none.
-        text: The user's remark, redacted.
 
-    Returns:
-        The unit.
-    """
-    chosen = stance or majority(tally)
-    return Unit(
-        topic.scope, topic.category, topic.tool, topic.pattern, chosen,
-        tally.positive, tally.negative, tally.last_observed_ms, text, stance is not None,
+def with_evidence(own: OwnUnit, piece: Evidence) -> OwnUnit:
+    """Apply a new piece of evidence to a unit. Only the user changes text and files, so an acceptance of them lasts."""
+    is_newest = piece.at_ms >= own.tally.last_observed_ms
+    stance, text, files, class_, streak = own.stance, own.text, own.files, own.class_, own.streak
+    if piece.by_hand or not (text or files):
+        text, files = piece.text or text, piece.files or files
+    if piece.by_hand or not class_ or (piece.class_ == PERSONAL and stance is None):
+        class_ = piece.class_ or class_
+    if piece.by_hand:
+        stance = piece.verdict
+    elif piece.correction and is_newest and piece.verdict != stance:
+        stance = None
+    if is_newest:
+        streak = 0 if piece.verdict == APPROVE else streak + 1
+    return replace(
+        raised(own, tally_of(piece)),
+        stance=stance, text=text, files=_fitting(own.topic, text, files), class_=class_, language=piece.language or own.language, streak=streak,
     )  # fmt: skip
 
 
-def distil(evidence: Iterable[Evidence]) -> dict[bytes, Unit]:
-    """Aggregate decisions to units, in memory.
+def with_published(own: OwnUnit, published: Unit, since: Tally) -> OwnUnit:
+    """Bring a unit from a restored database up to this machine's own record of it.
 
     Args:
-        evidence: Decisions made on this machine, in any order, repeated or not.
-
-    Returns:
-        The units by topic key, one for each topic with at least one decision.
+        own: The stored unit.
+        published: The unit in the record.
+        since: The stored evidence from after the record's last observation, which the record cannot contain.
     """
-    topics: dict[bytes, Topic] = {}
-    tallies: dict[bytes, Tally] = {}
-    for piece in deduplicated(evidence):
-        key = piece.topic.key
-        topics[key] = piece.topic
-        tallies[key] = added(tallies.get(key, Tally()), tally_of(piece))
-    return {key: unit_of(topics[key], tally) for key, tally in tallies.items()}
-
+    at_ms = published.last_observed_ms
+    if at_ms > own.tally.last_observed_ms:
+        stance: Verdict | None = (DENY if published.stance == DENY else APPROVE) if published.is_stated else None
+        class_ = own.class_ if own.class_ == PERSONAL else published.class_
+        text = published.text or own.text
+        own = replace(own, stance=stance, text=text, files=_fitting(own.topic, text, published.files or own.files), class_=class_)
+    floor = added(Tally(published.positive, published.negative, at_ms, published.broke), since)
+    return replace(own, floor=joined(own.floor, floor), floor_ms=max(own.floor_ms, at_ms))

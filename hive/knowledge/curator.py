@@ -1,74 +1,127 @@
-"""Service that runs the hive: stores decisions, publishes this machine's units and combines all units to lessons."""
+"""Service that runs the hive: stores evidence, keeps the view current, and decides when this machine publishes."""
 
 from __future__ import annotations
 
+import heapq
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+import secrets
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import trio
 
-from hive.commands.pattern import is_plain, is_tool_name, pattern_of, pattern_problem, tool_name, wildcards
-from hive.knowledge import store
-from hive.knowledge.count_decisions import Evidence, Tally, evidence_untrusted, unit_of
-from hive.knowledge.lessons import OTHER_WEIGHT, OWN_WEIGHT, Contribution, Lesson, Viewpoint, combine, grouped
-from hive.knowledge.peers import PeerLessons
-from hive.redaction.redact import redact
+from hive.knowledge import mark_store, store
+from hive.knowledge.by_hand import Statement, evidence_of
+from hive.knowledge.count_decisions import SOURCE_BYTES, Evidence, cleaned, evidence_untrusted, finding_untrusted
+from hive.knowledge.distill import widened
+from hive.knowledge.erase import erase_in_copy
+from hive.knowledge.lessons import Contribution, Lesson, fold
+from hive.knowledge.mark_store import Marks
+from hive.knowledge.marks import MarkRecords
+from hive.knowledge.peers import WAKING_KINDS, PeerLessons, Sharing
+from hive.knowledge.trust_store import TrustStore
+from hive.knowledge.view import View
+from hive.sharing.selection import Offer
 from hive.unit import (
+    ACCEPTANCE_KIND,
     APPROVE,
     DENY,
-    GLOBAL,
+    FAILURE,
     LESSON_KIND,
     PERMISSION,
-    TEXT_BYTES_MAX,
+    Finding,
     Observation,
-    Topic,
+    Outcome,
+    OwnDecision,
+    Unit,
     Verdict,
-    encode_unit,
 )
 from mesh.base.clock import Now
-from mesh.base.crypto import digest
-from mesh.base.db import Database
-from mesh.base.errors import MeshError, Usage
-from mesh.base.names import base32, project_name
+from mesh.base.db import Connection, Database
+from mesh.base.errors import MeshError, Refused
+from mesh.base.names import NodeId, base32
 from mesh.base.ports import Directory, Records, Sealer
 
-PUBLISHED_MAX = 200
-"""Units that one machine publishes; beyond it the one observed longest ago is not renewed, and the mesh drops it."""
+PUBLISHED_MAX = 1000
+"""Units that one machine offers to others: those that the user taught or accepted, then the most recently observed."""
 BATCH_MAX = 500
 """Observations stored in one transaction; a longer list is split into several."""
-ROUND_PERIOD_S = 2.0
-"""Pause between two rounds of publishing changed units, in seconds."""
-REPUBLISH_PERIOD_MS = 60_000
-"""Least time between two publications of one unit; later changes are published together."""
-REFUSED_PERIOD_S = 60.0
-"""Pause after the mesh refused a unit or the disk failed, before publishing is tried again."""
+ROUND_PERIOD_S = 0.5
+"""Least time between two rounds of publishing; a change after a quiet time is published at once."""
+REFUSED_PERIOD_S = 10.0
+"""Pause after the mesh refused a record or the disk failed, before the work is tried again."""
+UPKEEP_PERIOD_S = 3600.0
+"""Interval at which old units are archived and old records renewed."""
+
 Clock = Callable[[], Now]
+T = TypeVar("T")
 _log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Keeping:
+    """The node's conditions for keeping and publishing units.
+
+    Attributes:
+        units_max: Returns the size of the warm set.
+        is_restored: Returns True from a restore until the node has synchronised. Nothing is published meanwhile, because
+            it would replace this machine's newer records.
+        listeners_follow: Erasing waits for ``Curator.start_erasing``, so that ``on_forget`` can be filled first.
+    """
+
+    units_max: Callable[[], int] = lambda: store.UNITS_MAX
+    is_restored: Callable[[], bool] = lambda: False
+    listeners_follow: bool = False
+
+
+class _Job:
+    """Work that runs whenever it was asked for; requests during one run are served by the next."""
+
+    def __init__(self, failure: str, work: Callable[[], Awaitable[None]]) -> None:
+        self._failure = failure
+        self._work = work
+        self._asked = trio.Event()
+        self._lock = trio.Lock()
+        self._is_failing = False
+
+    def ask(self) -> None:
+        self._asked.set()
+
+    async def do(self) -> None:
+        async with self._lock:
+            await self._work()
+
+    async def attempt(self) -> None:
+        try:
+            await self.do()
+            self._is_failing = False
+        except MeshError as error:
+            if not self._is_failing:
+                _log.warning("%s, and it is tried again: %s", self._failure, error.kind)
+            self._is_failing = True
+            self.ask()
+
+    async def run(self, pause_s: float) -> None:
+        while True:
+            await self._asked.wait()
+            self._asked = trio.Event()
+            await self.attempt()
+            await trio.sleep(REFUSED_PERIOD_S if self._is_failing else pause_s)
 
 
 @asynccontextmanager
 async def open_curator(
-    database: Database, records: Records, directory: Directory, sealer: Sealer, clock: Clock
-) -> AsyncIterator[Curator]:
-    """Run the hive of this machine while the context is open.
+    database: Database, records: Records, directory: Directory, sealer: Sealer, clock: Clock,
+    sharing: Sharing | None = None, keeping: Keeping | None = None,
+) -> AsyncIterator[Curator]:  # fmt: skip
+    """Run a :class:`Curator` during the block.
 
-    Args:
-        database: ``hive.db``, opened with ``hive.knowledge.store.SCHEMA``.
-        records: Reads and publishes records of the mesh.
-        directory: Lists the members of the mesh.
-        sealer: Encrypts unit bodies for the machines of this machine's owner.
-        clock: Reads this machine's clocks.
-
-    Returns:
-        The curator.
-
-    If cancelled: all acknowledged observations are in the database; unpublished units are published after the next
-        start.
+    If cancelled: all acknowledged changes are in the database; they are published after the next start.
     """
-    curator = Curator(database, records, directory, sealer, clock)
+    curator = Curator(database, records, directory, sealer, clock, sharing, keeping)
     async with trio.open_nursery() as nursery:
         await nursery.start(curator.run_curator)
         try:
@@ -78,290 +131,448 @@ async def open_curator(
 
 
 class Curator:
-    """Learns lessons from decisions, publishes this machine's units, and lists the lessons of all machines.
+    """Learns lessons, publishes this machine's units, and keeps the view of the lessons of all machines.
+
+    Each change is on disk and in the view when its method returns. If that raises ``StorageFull``, ``Damaged`` or
+    ``OurFault``, or is cancelled, it is safe to repeat.
 
     Args:
         database: ``hive.db``, opened with ``hive.knowledge.store.SCHEMA``.
         records: Reads and publishes records of the mesh.
         directory: Lists the members of the mesh.
-        sealer: Encrypts unit bodies for the machines of this machine's owner.
+        sealer: Encrypts bodies for the machines of this machine's owner.
         clock: Reads this machine's clocks.
+        sharing: The user's choices of what leaves this machine.
+        keeping: The node's conditions.
+
+    Attributes:
+        on_forget: Called with the keys of lessons that were forgotten here or on another machine, to erase what came of
+            them. After a crash or a ``MeshError`` all are called again.
     """
 
     def __init__(
-        self, database: Database, records: Records, directory: Directory, sealer: Sealer, clock: Clock
-    ) -> None:
-        self._database = database
+        self, database: Database, records: Records, directory: Directory, sealer: Sealer, clock: Clock,
+        sharing: Sharing | None = None, keeping: Keeping | None = None,
+    ) -> None:  # fmt: skip
+        self.database = database
         self._records = records
         self._directory = directory
-        self._sealer = sealer
         self._clock = clock
-        self._peers = PeerLessons(records, directory, sealer)
-        self._publishing = trio.Lock()
-        self._wake_send, self._wake_receive = trio.open_memory_channel[None](1)
+        self._keeping = keeping or Keeping()
+        self.peers = PeerLessons(records, directory, sealer, sharing)
+        self.view = View(lambda: directory.me, self._now_ms, self.peers.owner_name)
+        self.trust = TrustStore(database, self.view, self._notify)
+        self.on_forget: list[Callable[[frozenset[bytes]], Awaitable[None]]] = []
+        self._mark_records = MarkRecords(records, directory, sealer)
+        self._marks = Marks({}, {}, frozenset(), frozenset(), {})
+        self._are_marks_merged = False
+        self._own: dict[bytes, Unit] = {}
+        self._own_records: dict[bytes, Contribution] = {}
+        self._unadopted: set[bytes] = set()
+        self._offers: list[Offer] | None = None
+        self._serial = 0
+        self._units_max = 0
+        self._may_erase = not self._keeping.listeners_follow
+        self._listeners: list[trio.MemorySendChannel[None]] = []
+        self._writing = trio.Lock()
+        self._reading = _Job("lessons could not be read", self._read)
+        self._publishing = _Job("lessons could not be published", self._publish)
+        self._erasing = _Job("forgotten lessons could not be erased", self._erase)
+        self._upkeep = _Job("old lessons could not be archived", self._archive)
+
+    def _now_ms(self) -> int:
+        return self._clock().wall_ms
+
+    # Running.
 
     async def run_curator(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Publish changed units, and apply withdrawals of this machine's records that ``hive.db`` lacks, until cancelled.
-
-        Args:
-            task_status: Started once ``hive.db`` was compared with the mesh for the first time.
-        """
-        changes = self._records.changes({LESSON_KIND})
+        """Read, publish, erase and archive until cancelled; started once this machine's own lessons are in the view."""
+        changes = self._records.changes({ACCEPTANCE_KIND, *WAKING_KINDS})
+        self._take_marks(self.database.read(mark_store.read))
+        self._take_units(*self.database.read(partial(store.changed_units, after=0)))
+        await self._reading.attempt()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._forward, changes)
-            pause_s = await self._round(self.reconcile)
+            nursery.start_soon(self._publishing.run, ROUND_PERIOD_S)
+            for job in (self._reading, self._erasing, self._upkeep):
+                nursery.start_soon(job.run, 0.01)
             task_status.started()
             while True:
-                pause_s = max(pause_s, await self._round(self._publish_changed))
-                await trio.sleep(pause_s)
-                with trio.move_on_after(REPUBLISH_PERIOD_MS / 1000):
-                    await self._wake_receive.receive()
-                pause_s = await self._round(self.reconcile)
+                self._upkeep.ask()
+                self.wake()
+                with trio.move_on_after(UPKEEP_PERIOD_S):
+                    async for _ in changes:
+                        self.wake()
 
-    async def _round(self, work: Callable[[], Awaitable[None]]) -> float:
-        """Do one step of a round and return the pause after it; errors of the mesh or the disk are logged, not raised."""
-        try:
-            await work()
-        except MeshError as error:
-            _log.warning("lessons could not be published, trying again in a minute: %s", error.kind)
-            return REFUSED_PERIOD_S
-        return ROUND_PERIOD_S
+    def wake(self) -> None:
+        """Read and publish soon, because records, settings or shares have changed."""
+        self._reading.ask()
+        self._publishing.ask()
+        if self._units_max != self._keeping.units_max():
+            self._upkeep.ask()
 
-    async def _forward(self, changes: trio.MemoryReceiveChannel[None]) -> None:
-        async for _ in changes:
-            self._wake()
+    def start_erasing(self) -> None:
+        """Declare ``on_forget`` complete."""
+        self._may_erase = True
+        self._erasing.ask()
 
-    def _wake(self) -> None:
-        try:
-            self._wake_send.send_nowait(None)
-        except trio.WouldBlock:
-            return  # a wake-up is pending already
+    def changes(self) -> trio.MemoryReceiveChannel[None]:
+        """Notify the caller when decisions, lessons or their states change; at most one notification waits."""
+        send, receive = trio.open_memory_channel[None](1)
+        self._listeners.append(send)
+        return receive
+
+    def _notify(self) -> None:
+        self._listeners = [send for send in self._listeners if send.statistics().open_receive_channels]
+        for send in self._listeners:
+            with suppress(trio.WouldBlock):
+                send.send_nowait(None)
+
+    async def _write(self, work: Callable[[Connection], T], *, marks: bool = False) -> T:
+        """Change the database, and then the view; ``marks`` says that the work may forget or accept."""
+        units_max = self._keeping.units_max()
+
+        def write(connection: Connection) -> tuple[T, Marks | None, tuple[dict[bytes, Unit | None], int]]:
+            result = work(connection)
+            store.fit(connection, units_max)
+            return result, mark_store.read(connection) if marks else None, store.changed_units(connection, self._serial)
+
+        async with self._writing:
+            with trio.CancelScope(shield=True):
+                result, new_marks, changed = await self.database.write(write)
+            self._units_max = units_max
+            if new_marks is not None and new_marks != self._marks:
+                self._take_marks(new_marks)
+            self._take_units(*changed)
+        return result
+
+    def _take_units(self, changed: Mapping[bytes, Unit | None], serial: int) -> None:
+        self._serial, me = serial, self._directory.me
+        for key, unit in changed.items():
+            if unit is None:
+                self._own.pop(key, None)
+                self.view.remove(me.node, key)
+            else:
+                self._own[key] = unit
+                self.view.put(Contribution(me.node, me.owner, b"", 0, unit, key))
+        if changed:
+            self._own_changed()
+
+    def _take_marks(self, marks: Marks) -> None:
+        old, self._marks = self._marks.forgettings, marks
+        self.view.forgotten = frozenset(key for key, mark in marks.forgettings.items() if mark.holds)
+        self.view.accepted = {key: (mark.content_id,) for key, mark in marks.acceptances.items() if mark.content_id}
+        if changed := {key for key, mark in marks.forgettings.items() if old.get(key) != mark}:
+            me = self._directory.me.node
+            self._take_units(dict.fromkeys(changed), self._serial)
+            self._unadopted |= changed & self._own_records.keys()
+            for part in self.peers.published():
+                if part.key in changed and part.author != me:
+                    self._take_peer(part.author, part.key, part)
+        self._erasing.ask()
+        self._own_changed()
+
+    def _own_changed(self) -> None:
+        self._offers = None
+        self._publishing.ask()
+        self._notify()
+
+    def _take_peer(self, author: NodeId, key: bytes, part: Contribution | None) -> None:
+        if part is None or self._is_void(part):
+            self.view.remove(author, key)
+        else:
+            self.view.put(part)
+
+    def _is_void(self, part: Contribution) -> bool:
+        """Return whether a unit is of a machine of the user that has not yet forgotten it."""
+        mark = self._marks.forgettings.get(part.key)
+        if mark is None or part.key in self._marks.local or part.owner != self._directory.me.owner:
+            return False
+        return mark.holds or part.unit.last_observed_ms <= mark.before_ms
+
+    async def reconcile(self) -> None:
+        """Bring the view and ``hive.db`` up to the records of the mesh now."""
+        await self._reading.do()
+        while self.peers.is_behind:
+            await self._reading.do()
+
+    async def _read(self) -> None:
+        """Read changed records; the view gets them even if the disk is full."""
+        me = self._directory.me.node
+        changes = self.peers.read(self._now_ms())
+        for author, key, part in changes:
+            if author != me:
+                self._take_peer(author, key, part)
+            elif part is None:
+                self._own_records.pop(key, None)
+            else:
+                self._own_records[key] = part
+                self._unadopted.add(key)
+        if changes:
+            self._notify()
+        if self.peers.is_behind:
+            self._reading.ask()
+        if self._mark_records.read():
+            self._are_marks_merged = False
+            self._own_changed()
+        await self._merge_marks()
+        if missed := [key for author, key, part in changes if part and author != me and self._is_void(part)]:
+            await self._write(partial(mark_store.repeat, keys=missed), marks=True)
+        keys = set(self._unadopted)
+        if differing := [part.unit for key in keys if (part := self._own_records.get(key)) and part.unit != self._own.get(key)]:
+            await self._write(partial(store.adopt, published=differing, now_ms=self._now_ms()))
+        self._unadopted -= keys
+
+    async def _merge_marks(self) -> None:
+        me, heard = self._directory.me.node, self._mark_records
+        tombstones = {key: version for key, version in heard.tombstones.items() if key not in self._marks.forgettings}
+        if not self._are_marks_merged and (heard.forgettings or heard.acceptances or tombstones):
+            own = [machines[me] for machines in heard.acceptances.values() if me in machines]
+            await self._write(partial(mark_store.merge, forgettings=heard.forgettings.values(), own=own, tombstones=tombstones), marks=True)
+        self._are_marks_merged = True
+
+    async def publish_now(self) -> None:
+        """Publish what has changed, without waiting for the next round; raises what the mesh raises."""
+        await self._publishing.do()
+
+    async def _publish(self) -> None:
+        if self._keeping.is_restored():
+            self._publishing.ask()
+        elif "member" in self._directory.me.roles:
+            await self._reading.do()
+            await self._mark_records.publish(self._marks.pages, self._now_ms())
+            for key in [key for key in self._own_records if self.is_forgotten(key)]:
+                await self._records.withdraw(LESSON_KIND, key)  # the record for older versions, if there is one
+            await self.peers.publish(self.offers(), self._is_void, self._now_ms())
+
+    def offers(self) -> list[Offer]:
+        """List the units that may be published, the most important first."""
+        if self._offers is None:
+            accepted = self.view.accepted.keys() | self._mark_records.acceptances.keys()
+            ranks = [(unit.by_hand or key in accepted, unit.last_observed_ms, key) for key, unit in self._own.items()]
+            first = ((key, self._own[key]) for _, _, key in heapq.nlargest(PUBLISHED_MAX, ranks))
+            self._offers = [Offer(unit, key in accepted and bool(self.accepted_by(unit))) for key, unit in first]
+        return self._offers
+
+    async def _archive(self) -> None:
+        await self._write(partial(store.expire, now_ms=self._now_ms()))
+        await self.database.write(store.trim_archive)
+
+    # Learning.
 
     async def observe(self, observations: Sequence[Observation]) -> int:
-        """Learn from decisions; the redacted decisions are on disk when this returns.
+        """Learn from decisions in any order, and return the number of new ones; a known one can only bring its outcome."""
+        return await self._learn(observations, evidence_untrusted)
 
-        Args:
-            observations: In any order; known ones are ignored.
+    async def count(self, findings: Sequence[Finding]) -> int:
+        """Count failures, lessons, accuracies and artifacts, and return the number of new ones."""
+        return await self._learn(findings, finding_untrusted)
 
-        Returns:
-            The number of new ones.
+    async def _learn(self, items: Sequence[T], check: Callable[[T, int], Evidence | None]) -> int:
+        now_ms, new = self._now_ms(), 0
 
-        Raises:
-            StorageFull, Damaged, OurFault: Some were not stored; it is safe to pass all of them again.
+        def checked(batch: Sequence[T]) -> list[Evidence]:
+            return [piece for item in batch if (piece := check(item, now_ms))]
 
-        If cancelled: each batch of BATCH_MAX is stored completely or not at all.
-        """
-        now_ms = self._clock().wall_ms
-        new = 0
-        for start in range(0, len(observations), BATCH_MAX):
-            batch = observations[start : start + BATCH_MAX]
-            evidence = await trio.to_thread.run_sync(_evidence_of, batch, now_ms)
-            new += await self._database.write(partial(store.add_evidence, evidence=evidence, now_ms=now_ms))
-        if new:
-            self._wake()
+        for start in range(0, len(items), BATCH_MAX):
+            if evidence := await trio.to_thread.run_sync(checked, items[start : start + BATCH_MAX]):
+                new += await self._write(partial(store.add_evidence, evidence=evidence, now_ms=now_ms))
         return new
 
-    async def learn_by_hand(
-        self, tool: str, pattern_or_command: str, verdict: Verdict, text: str = "", *, project: str = ""
-    ) -> Lesson:
-        """Store a lesson that the user states; it overrides the counters, and restores a forgotten lesson.
+    async def amend(self, source_id: bytes, outcome: Outcome) -> bool:
+        """Record how an approved call ended; False if no such decision is stored, or nothing has changed."""
+        return await self._write(partial(store.amend, source_id=source_id, outcome=outcome, now_ms=self._now_ms()))
 
-        Args:
-            tool: ``Bash``, ``Edit``, ``WebFetch``, or an agent's name of such a tool.
-            pattern_or_command: A pattern with ``*``, or a command, path or URL to derive the pattern from.
-            verdict: ``approve`` or ``deny``.
-            text: A remark for people, at most TEXT_BYTES_MAX bytes.
-            project: The project that the lesson is limited to; empty for all.
+    async def credit(self, key: bytes, source_id: bytes, good: bool) -> None:
+        """Count the outcome of work that a lesson of the user applied to; for a failure, a good one is a clean run.
 
-        Returns:
-            The lesson with its new state. It is on disk, and published with the next round.
+        Permissions and other people's lessons get no credit, because it would turn them into the user's evidence.
+        """
+        lesson = self.view.lesson(key)
+        if lesson is not None and lesson.mine and lesson.category != PERMISSION:
+            verdict: Verdict = APPROVE if good != (lesson.category == FAILURE) else DENY
+            await self._learn([Evidence(source_id, lesson.unit.topic, verdict, self._now_ms(), class_=lesson.unit.class_)], cleaned)
+
+    async def teach(self, statement: Statement) -> Lesson:
+        """Store a lesson that the user typed: it is accepted here, overrides the counters, and is no longer forgotten.
 
         Raises:
-            Usage: The tool, pattern, project, verdict or remark is invalid.
+            Usage: The statement is invalid.
+            Refused: Too many lessons are accepted.
         """
-        topic = _topic_by_hand(tool_name(tool), pattern_or_command.strip(), project, verdict)
-        remark = " ".join(redact(text).split())
-        if verdict not in (APPROVE, DENY):
-            raise Usage("a lesson must either approve or deny")
-        if len(remark.encode()) > TEXT_BYTES_MAX or not is_plain(remark):
-            raise Usage(f"the remark is longer than {TEXT_BYTES_MAX} bytes, or contains control characters")
-        now_ms = self._clock().wall_ms
-        source = digest(b"by hand", topic.key, str(now_ms).encode(), verdict.encode(), size=16)
-        piece = Evidence(source, topic, verdict, now_ms, "", "", topic.pattern)
-        async with self._publishing:  # else a publication under way could mark this change as published
-            lifted = self._records.withdrawn(LESSON_KIND).get(topic.key, 0)
-            await self._database.write(lambda c: store.teach(c, piece, remark, lifted, now_ms))
-        self._wake()
-        return next(lesson for lesson in self.lessons() if lesson.key == topic.key)
+        now_ms = self._now_ms()
+        piece = evidence_of(statement, now_ms)
+        mark = self._marks.forgettings.get(piece.topic.key)
+        piece = replace(piece, source_id=secrets.token_bytes(SOURCE_BYTES), at_ms=max(now_ms, mark.before_ms + 1 if mark else 0))
+        await self._write(partial(store.teach, piece=piece, now_ms=now_ms), marks=True)
+        return self.resolve(base32(piece.topic.key))
+
+    async def learn_by_hand(self, tool: str, subject: str, verdict: Verdict, text: str = "", *, project: str = "") -> Lesson:
+        """Teach a verdict on tool calls; see :meth:`teach`."""
+        return await self.teach(Statement(text, verdict, tool, subject, project))
+
+    async def distill(self) -> list[Lesson]:
+        """Derive language and global lessons from all of this machine's, archive old ones, and list the new or grown."""
+        now_ms = self._now_ms()
+
+        def work(connection: Connection) -> list[bytes]:
+            wider = [own for own in widened(store.permissions(connection)) if not mark_store.forgetting(connection, own.topic.key).before_ms]
+            store.put_units(connection, wider, now_ms)
+            return [own.topic.key for own in wider]
+
+        keys = await self._write(work)
+        await self._upkeep.do()
+        return [lesson for key in keys if (lesson := self.view.lesson(key))]
+
+    # Accepting and forgetting.
+
+    async def accept(self, key: bytes, content_id: bytes) -> None:
+        """Accept one lesson; see :meth:`accept_all`."""
+        await self.accept_all({key: content_id})
+
+    async def accept_all(self, shown: Mapping[bytes, bytes]) -> None:
+        """Accept lessons on this machine, all or none; each key comes with the content id of what the user saw.
+
+        Raises:
+            Usage: There is no such lesson.
+            Refused: One has changed or was forgotten, or too many are accepted.
+        """
+        now_ms = self._now_ms()
+        for key, content_id in shown.items():
+            lesson = self.resolve(base32(key))
+            if all(part.unit.content_id != content_id for vote in lesson.votes for part in vote.parts):
+                raise Refused(f"lesson {lesson.lesson} has changed since it was shown", reason="changed", hint="repeat the command, and read it again")
+
+        def work(connection: Connection) -> None:
+            for key, content_id in shown.items():
+                if mark_store.forgetting(connection, key).holds:
+                    raise Refused("a forgotten lesson cannot be accepted", reason="forgotten", hint="teach it again: hivemesh hive learn --help")
+                mark_store.accept(connection, key, content_id, now_ms)
+                store.revive(connection, key)
+
+        await self._write(work, marks=True)
+
+    async def withdraw_acceptance(self, key: bytes) -> None:
+        """End this machine's acceptance of a lesson, if there is one."""
+        await self._write(partial(mark_store.withdraw, key=key, now_ms=self._now_ms()), marks=True)
+
+    def accepted_here(self, unit: Unit) -> bool:
+        """Return whether a person accepted this content on this machine."""
+        return unit.content_id in self.view.accepted.get(unit.topic.key, ())
+
+    def accepted_by(self, unit: Unit) -> frozenset[NodeId]:
+        """List the user's machines on which a person accepted this content, this one included."""
+        me, key, content_id = self._directory.me.node, unit.topic.key, unit.content_id
+        machines = {} if self.is_forgotten(key) else self._mark_records.acceptances.get(key, {})
+        others = frozenset(node for node, mark in machines.items() if node != me and mark.content_id == content_id)
+        return others | {me} if self.accepted_here(unit) else others
 
     async def forget(self, prefix: str) -> Lesson:
-        """Forget a lesson on this machine: one of its own is withdrawn from the mesh, a peer's is hidden here.
-
-        Later observations do not restore the lesson; only ``learn_by_hand`` does.
-
-        Args:
-            prefix: The start of the lesson's id.
-
-        Returns:
-            The lesson as it was.
-
-        Raises:
-            Usage: No lesson, or more than one, has an id with this prefix.
-            Refused: FORGOTTEN_MAX lessons are forgotten already.
-
-        If cancelled: the lesson is forgotten or not; a missing withdrawal from the mesh follows at the next start.
-        """
-        lesson = self._resolve(prefix)
-        now_ms = self._clock().wall_ms
-        async with self._publishing:
-            await self._database.write(lambda c: store.forget(c, lesson.key, now_ms))
-            await self._records.withdraw(LESSON_KIND, lesson.key)
-            await self._database.erase_deleted()
+        """Forget the lesson whose id starts like this, and return it as it was; see :meth:`forget_all`."""
+        lesson = self.resolve(prefix)
+        await self.forget_all([lesson])
         return lesson
 
+    async def forget_all(self, lessons: Collection[Lesson]) -> None:
+        """Forget lessons on all of the user's machines; other people's parts stay, muted. Only ``teach`` restores one.
+
+        Raises:
+            Refused: Too many lessons are forgotten; none of these was.
+
+        If cancelled: all are forgotten or none; erasing and publishing follow, at the latest after the next start.
+        """
+        now_ms, owner = self._now_ms(), self._directory.me.owner
+        before_ms = {
+            lesson.key: max([now_ms, *(part.unit.last_observed_ms for vote in lesson.votes for part in vote.parts if part.owner == owner)])
+            for lesson in lessons
+        }
+        await self._write(partial(mark_store.forget, before_ms=before_ms), marks=True)
+        await self._publishing.attempt()
+        await self._erasing.do()
+
+    def is_forgotten(self, key: bytes) -> bool:
+        """Return whether a lesson is forgotten."""
+        return key in self.view.forgotten
+
+    async def _erase(self) -> None:
+        keys = self._marks.unerased
+        if keys and self._may_erase:
+            marks = [self._marks.forgettings[key] for key in keys]
+            try:
+                for listener in self.on_forget:
+                    await listener(keys)
+            except MeshError:
+                await self.database.erase_deleted()
+                raise
+            await self.database.erase_deleted()
+            await erase_in_copy(self.database.path, marks)
+            await self._write(partial(mark_store.set_erased, marks=marks), marks=True)
+
+    # Reading.
+
+    async def decisions(self, project: str | None = None, key: bytes | None = None, since_ms: int = 0) -> list[OwnDecision]:
+        """Read this machine's stored decisions in a thread, oldest first: all, or those of a project or topic."""
+        return await self.database.write(partial(store.decisions, project=project, key=key, since_ms=since_ms))
+
+    async def decided_projects(self, after: int = 0) -> tuple[list[str], int]:
+        """List the projects with new or amended decisions; with the number to pass as ``after`` the next time."""
+        return await self.database.write(partial(store.decided_projects, after=after))
+
+    def own_units(self) -> list[Unit]:
+        """List this machine's units that are in use."""
+        return list(self._own.values())
+
     def lessons(self) -> list[Lesson]:
-        """List the lessons from the units of all machines, unpublished ones of this machine included; strongest first."""
-        return combine(self._contributions(), self._viewpoint())
+        """List the lessons in use, strongest first."""
+        return self.view.lessons()
+
+    async def archived(self) -> list[Lesson]:
+        """List the lessons that exist only in this machine's archive."""
+        units = await self.database.write(store.archived_units)
+        return await trio.to_thread.run_sync(self._archived_lessons, units)
+
+    def _archived_lessons(self, units: Sequence[Unit]) -> list[Lesson]:
+        me, viewpoint = self._directory.me, self.view.viewpoint()
+        lessons = (fold([Contribution(me.node, me.owner, b"", 0, unit, unit.topic.key)], viewpoint) for unit in units)
+        return [replace(lesson, state="stale", usable=False) for lesson in lessons if lesson and not self.view.lesson(lesson.key, viewpoint)]
+
+    def resolve(self, prefix: str) -> Lesson:
+        """Find a lesson by the start of its id, in use or else in the archive.
+
+        Raises:
+            Usage: No lesson, or more than one, has such an id.
+        """
+        if not self.view.starting_with(prefix):
+            archived = self._archived_lessons(self.database.read(partial(store.units_starting_with, prefix=prefix)))
+            if len(archived) == 1:
+                return archived[0]
+        return self.view.resolve(prefix)
 
     def show(self, prefix: str) -> dict[str, Any]:
-        """Describe one lesson in full.
-
-        Args:
-            prefix: The start of the lesson's id.
-
-        Returns:
-            The fields of the lesson, its full id as ``id``, ``machines`` (node, name, owner, mine, stance, positive,
-            negative, last_observed in ms, record, text) and ``examples`` from this machine (subject, verdict, at in
-            ms).
+        """Describe one lesson: its fields, its full ``id``, its ``machines``, and ``examples`` from this one; times are in ms.
 
         Raises:
             Usage: No lesson, or more than one, has an id with this prefix.
         """
-        lesson = self._resolve(prefix)
-        group = grouped(self._contributions(), self._viewpoint())[lesson.key]
-        shown = store.examples(self._database.reader, lesson.key)
+        lesson = self.resolve(prefix)
+        record = self._own_records.get(lesson.key)
+        parts = sorted((part for vote in lesson.votes for part in vote.parts), key=lambda part: part.author)
+        published = (record if record and (record.author, record.unit) == (part.author, part.unit) else part for part in parts)
         return {
             **lesson.shown(),
             "id": base32(lesson.key),
-            "machines": [self._peers.machine(contribution) for contribution in group],
-            "examples": [{"subject": subject, "verdict": verdict, "at": at_ms} for subject, verdict, at_ms in shown],
+            "machines": [self.peers.machine(part) for part in published],
+            "examples": self.database.read(partial(store.examples, key=lesson.key)),
         }
 
     def status(self) -> dict[str, Any]:
-        """Count observations, own units, peers' units and forgotten lessons; with the time of the last learning in ms."""
+        """Count observations and units of each sort; with the time of the last learning in ms."""
+        stored = self.database.read(store.counts)
         me = self._directory.me.node
-        observations, units, last_learned_ms = store.counts(self._database.reader)
         return {
-            "observations": observations,
-            "units": units,
-            "peers_units": sum(c.author != me for c in self._peers.published()),
-            "forgotten": len(store.forgotten_keys(self._database.reader)),
-            "last_learned": last_learned_ms,
+            "observations": stored["observations"],
+            "units": len(self._own),
+            "peers_units": sum(part.author != me and not self._is_void(part) for part in self.peers.published()),
+            "forgotten": len(self.view.forgotten),
+            **stored,
+            "accepted": len(self.view.accepted),
         }
-
-    async def reconcile(self) -> None:
-        """Update ``hive.db`` from this machine's own records in the mesh, in case the file is an older copy.
-
-        Lessons withdrawn from the mesh are forgotten here too, and counters are raised to the published values.
-        """
-        async with self._publishing:
-            now_ms = self._clock().wall_ms
-            unknown = store.not_forgotten(self._database.reader, self._records.withdrawn(LESSON_KIND))
-            if unknown:
-                await self._database.write(lambda c: store.forget_all(c, unknown, now_ms))
-                await self._database.erase_deleted()
-            forgotten = store.forgotten_keys(self._database.reader)
-            for contribution in self._peers.published():
-                if contribution.author != self._directory.me.node:
-                    continue
-                key = contribution.unit.topic.key
-                if key in forgotten:
-                    await self._records.withdraw(LESSON_KIND, key)
-                else:
-                    await self._adopt(key, contribution)
-
-    async def _adopt(self, key: bytes, contribution: Contribution) -> None:
-        published = contribution.unit
-        known = store.unit(self._database.reader, key)
-        if known is not None and known.tally.positive >= published.positive and known.tally.negative >= published.negative:
-            return
-        stated = Tally(published.positive, published.negative, published.last_observed_ms)
-        await self._database.write(lambda c: store.adopt_stated(c, key, published.topic, stated))
-
-    async def _publish_changed(self) -> None:
-        """Publish changed units, oldest first, of the newest PUBLISHED_MAX; each at most once per REPUBLISH_PERIOD_MS.
-
-        A unit without a record in the mesh is always published, because this machine may have moved to another mesh.
-        """
-        me = self._directory.me.node
-        present = {c.unit.topic.key for c in self._peers.published() if c.author == me}
-        for own in reversed(store.newest_units(self._database.reader, PUBLISHED_MAX)):
-            lately = 0 <= self._clock().wall_ms - own.published_ms < REPUBLISH_PERIOD_MS
-            if own.topic.key not in present or (own.changed and not (own.published_ms and lately)):
-                await self._publish(own.topic)
-
-    async def _publish(self, topic: Topic) -> None:
-        key = topic.key
-        async with self._publishing:
-            own = store.unit(self._database.reader, key)
-            if own is None:
-                return  # the lesson was forgotten while other units were published
-            now_ms = self._clock().wall_ms
-            unit = unit_of(topic, own.tally, stance=own.stance, text=own.text)
-            await self._records.publish(LESSON_KIND, key, self._sealer.seal(encode_unit(unit)))
-            await self._database.write(lambda c: store.mark_published(c, key, own.tally, now_ms))
-
-    def _contributions(self) -> list[Contribution]:
-        """List the units of all machines; those of this machine come from ``hive.db``, with changes not yet published."""
-        me = self._directory.me
-        published = self._peers.published()
-        records = {c.unit.topic.key: c for c in published if c.author == me.node}
-        found = [c for c in published if c.author != me.node]
-        for own in store.newest_units(self._database.reader, store.UNITS_MAX):
-            record = records.get(own.topic.key)
-            unit = unit_of(own.topic, own.tally, stance=own.stance, text=own.text)
-            same = record is not None and record.unit == unit
-            found.append(Contribution(me.node, me.owner, record.record_id if record and same else b"", 0, unit))
-        return found
-
-    def _viewpoint(self) -> Viewpoint:
-        me = self._directory.me
-        return Viewpoint(
-            me=me.node,
-            owner=me.owner,
-            now_ms=self._clock().wall_ms,
-            weigh=lambda owner: OWN_WEIGHT if owner == me.owner else OTHER_WEIGHT,
-            name_of=self._peers.owner_name,
-            accepted=self._peers.accepted(),
-            muted=store.forgotten_keys(self._database.reader),
-        )
-
-    def _resolve(self, prefix: str) -> Lesson:
-        wanted = prefix.replace("-", "").strip().lower()
-        found = [lesson for lesson in self.lessons() if base32(lesson.key).startswith(wanted)] if wanted else []
-        if len(found) == 1:
-            return found[0]
-        if not found:
-            raise Usage(f"no lesson has an id that starts with {prefix[:40]!r}", hint="list them with: hivemesh hive lessons")
-        some = ", ".join(base32(lesson.key)[:12] for lesson in found[:5])
-        raise Usage(f"{len(found)} lessons have an id that starts with {prefix[:40]!r}: {some}", hint="give more characters of the id")
-
-
-def _evidence_of(observations: Sequence[Observation], now_ms: int) -> list[Evidence]:
-    pieces = (evidence_untrusted(observation, now_ms) for observation in observations)
-    return [piece for piece in pieces if piece is not None]
-
-
-def _topic_by_hand(tool: str, pattern_or_command: str, project: str, verdict: Verdict) -> Topic:
-    if project:
-        project_name(project)
-    if not is_tool_name(tool) or redact(tool) != tool:
-        raise Usage(f"{tool[:40]!r} is not the name of a tool", hint="for a shell command use Bash")
-    by_hand = wildcards(pattern_or_command) > 0
-    pattern = pattern_or_command if by_hand else pattern_of(tool, pattern_or_command, denied=verdict == DENY)
-    if pattern is None:
-        raise Usage("nothing can be learned from this text", hint="it is empty, too long, has several lines, or contains a secret")
-    problem = pattern_problem(tool, pattern)
-    if problem or redact(pattern) != pattern:
-        raise Usage(f"this pattern cannot be used: {problem or 'it contains a secret'}", hint="name the program and its first argument")
-    return Topic(f"project:{project}" if project else GLOBAL, PERMISSION, tool, pattern)

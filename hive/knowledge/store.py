@@ -1,4 +1,4 @@
-"""Database ``hive.db``: this machine's observations, their counters, and the forgotten lessons.
+"""Database ``hive.db``: its schema, this machine's observations, and the units that count them.
 
 Observations are redacted before they are stored. Each is stored and counted in one transaction, so that it counts only
 once. The counters are separate and do not shrink when old observations are deleted. An observation from before the
@@ -7,21 +7,31 @@ newest deleted one is rejected, because it may have been counted already.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+import base64
+import re
+from collections.abc import Iterable
+from functools import reduce
 from typing import Any
 
-from hive.knowledge.count_decisions import Evidence, Tally, added, joined, tally_of
-from hive.unit import APPROVE, DENY, Topic, Verdict
+from hive.knowledge import mark_store, trust_store
+from hive.knowledge.count_decisions import Evidence, OwnUnit, Tally, added, raised, tally_of, with_evidence, with_published
+from hive.unit import APPROVE, BROKE, DENY, FAILURE, KEY_BYTES, PERMISSION, Context, Outcome, OwnDecision, Topic, Unit, Verdict, scope_of
 from mesh.base.db import Connection
-from mesh.base.errors import Refused
+from mesh.base.names import base32
 
+DAY_MS = 86_400_000
 OBSERVATIONS_MAX = 50_000
-"""Decisions kept in ``hive.db``; beyond it the oldest are deleted, and their lessons keep their counts."""
+"""Decisions kept in ``hive.db``, and as many findings; beyond it the oldest are deleted, and their lessons keep their counts."""
 UNITS_MAX = 10_000
-"""Own units kept in ``hive.db``; beyond it those observed longest ago are deleted."""
-FORGOTTEN_MAX = 10_000
-"""Forgotten lessons on record; ``hive forget`` of one more is refused (``limit``)."""
+"""Own units in use, unless ``hive.max_units`` is lower; beyond it the weakest are archived."""
+ARCHIVED_MAX = 40_000
+"""Own units in the archive; beyond it the weakest are deleted."""
+LIFE_MS = 180 * DAY_MS
+"""Time without new evidence after which a unit is archived, unless the user taught or accepted it."""
+FAILURE_LIFE_MS = 90 * DAY_MS
+"""The same time for a failure."""
+CLEAN_RUNS = 5
+"""Clean runs in a row after which a failure is archived."""
 EXAMPLES_MAX = 3
 """Examples shown for one lesson: its newest decisions."""
 
@@ -42,254 +52,274 @@ CREATE INDEX units_by_time ON units(last_observed_ms);
 CREATE TABLE forgotten(key BLOB PRIMARY KEY, before_ms INTEGER NOT NULL, lifted_version INTEGER) WITHOUT ROWID;
 CREATE TABLE marks(name TEXT PRIMARY KEY, value INTEGER NOT NULL) WITHOUT ROWID;
 """,
-)
-"""Columns that need explaining: ``stated_*`` are the counters last published; later values never fall below them, even
-after a restore from a backup. ``lifted_version`` is NULL while a lesson is forgotten; after the user taught it again,
-it is the version of the mesh's deletion record that no longer applies."""
-
-
-@dataclass(frozen=True, slots=True)
-class OwnUnit:
-    """This machine's stored unit of one lesson.
-
-    Attributes:
-        tally: The counters to publish.
-        stance: The decision that the user stated by hand, or None.
-        changed: The newest state is not published yet.
-        published_ms: Time of the last publication, or 0.
     """
+ALTER TABLE observations ADD finding INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE observations ADD correction INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE observations ADD outcome TEXT NOT NULL DEFAULT '';
+ALTER TABLE observations ADD branch TEXT NOT NULL DEFAULT '';
+ALTER TABLE observations ADD cost_cents INTEGER;
+ALTER TABLE observations ADD errors INTEGER;
+ALTER TABLE observations ADD hour INTEGER;
+DROP INDEX observations_by_time;
+CREATE INDEX observations_by_time ON observations(finding, at_ms);
+ALTER TABLE units RENAME TO old_units;
+CREATE TABLE units(
+  key BLOB PRIMARY KEY, scope TEXT NOT NULL, category TEXT NOT NULL, tool TEXT NOT NULL, pattern TEXT NOT NULL,
+  positive INTEGER NOT NULL, negative INTEGER NOT NULL, last_observed_ms INTEGER NOT NULL, broke INTEGER NOT NULL,
+  floor_positive INTEGER NOT NULL, floor_negative INTEGER NOT NULL, floor_ms INTEGER NOT NULL, floor_broke INTEGER NOT NULL,
+  stance INTEGER, text TEXT NOT NULL, files TEXT NOT NULL, class TEXT NOT NULL, language TEXT NOT NULL, streak INTEGER NOT NULL,
+  learned_ms INTEGER NOT NULL, place INTEGER NOT NULL, serial INTEGER NOT NULL) WITHOUT ROWID;
+INSERT INTO units SELECT key, scope, category, tool, pattern, positive, negative, last_observed_ms, 0,
+  stated_positive, stated_negative, last_observed_ms, 0, stance, text, '', '', '', 0, 1000 * strftime('%s', 'now'), 0, 1 FROM old_units;
+DROP TABLE old_units;
+INSERT INTO marks VALUES('serial', 1);
+CREATE INDEX units_by_serial ON units(serial);
+CREATE INDEX units_by_place ON units(place);
+CREATE INDEX units_by_scope ON units(scope, category);
+CREATE TABLE imported(key BLOB PRIMARY KEY, unit BLOB NOT NULL) WITHOUT ROWID;
+"""
+    + mark_store.TABLES
+    + trust_store.TABLES,
+)
+"""Columns of ``units`` beyond those of ``OwnUnit``: ``learned_ms`` is when it last got evidence, ``place`` is one of the
+three below, and ``serial`` numbers the write that last changed it."""
 
-    topic: Topic
-    tally: Tally
-    stance: Verdict | None
-    text: str
-    changed: bool
-    published_ms: int
+_WARM, _CROWDED_OUT, _ENDED = 0, 1, 2
+_PINNED = "(stance IS NOT NULL OR key IN (SELECT key FROM accepted WHERE content!=x''))"
+_STRENGTH = f"({_PINNED} << 48) + last_observed_ms + {3 * DAY_MS} * min(30, max(positive + negative, floor_positive + floor_negative))"
+_HORIZONS = ("horizon_ms", "findings_horizon_ms")
 
 
 def add_evidence(connection: Connection, evidence: Iterable[Evidence], now_ms: int) -> int:
-    """Store and count new decisions.
+    """Store and count new decisions and findings.
 
     Args:
         connection: The writer, in a transaction.
-        evidence: Redacted decisions; known ones, those of forgotten lessons and those older than the deleted ones are
-            skipped.
+        evidence: Redacted pieces. Known ones can only bring an outcome. Those of forgotten lessons, and those older
+            than the deleted ones, are skipped.
         now_ms: This machine's clock.
 
     Returns:
-        The number of new decisions.
+        The number of new pieces.
     """
-    horizon_ms = _read_value(connection, "horizon_ms")
+    horizons_ms = [_read_value(connection, name) for name in _HORIZONS]
+    changed: dict[bytes, OwnUnit] = {}
+    known: list[Evidence] = []
     new = 0
     for piece in evidence:
         key = piece.topic.key
-        if piece.at_ms <= horizon_ms or not _may_learn(connection, key, piece.at_ms) or not _insert(connection, key, piece):
+        if not piece.by_hand and (piece.at_ms <= horizons_ms[piece.topic.category != PERMISSION] or not mark_store.may_learn(connection, key, piece.at_ms)):
             continue
-        known = unit(connection, key)
-        _put_tally(connection, key, piece.topic, added(_counted(connection, key), tally_of(piece)), known is None)
-        new += 1
+        if _insert(connection, key, piece):
+            changed[key] = with_evidence(changed.get(key) or unit(connection, key) or OwnUnit(piece.topic), piece)
+            new += 1
+        elif piece.outcome:
+            known.append(piece)
     if new:
+        put_units(connection, changed.values(), now_ms)
         _write_value(connection, "last_learned_ms", now_ms)
-        _delete_oldest_observations(connection)
-        _delete_oldest_units(connection)
+        for finding in {own.topic.category != PERMISSION for own in changed.values()}:
+            _delete_oldest_observations(connection, finding)
+    for piece in known:
+        amend(connection, piece.source_id, piece.outcome, now_ms)
     return new
 
 
-def _may_learn(connection: Connection, key: bytes, at_ms: int) -> bool:
-    row = connection.execute("SELECT before_ms, lifted_version FROM forgotten WHERE key=?", (key,)).fetchone()
-    return row is None or (row[1] is not None and at_ms > row[0])
-
-
 def _insert(connection: Connection, key: bytes, piece: Evidence) -> bool:
+    context = piece.context
     connection.execute(
-        "INSERT OR IGNORE INTO observations VALUES(?,?,?,?,?,?,?)",
-        (piece.source_id, key, int(piece.verdict == APPROVE), piece.at_ms, piece.agent, piece.session, piece.subject),
-    )
+        "INSERT OR IGNORE INTO observations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+        (
+            piece.source_id, key, piece.verdict == APPROVE, piece.at_ms, piece.agent, piece.session, piece.subject,
+            piece.topic.category != PERMISSION, piece.correction, piece.outcome, context.branch, context.cost_cents, context.errors, context.hour,
+        ),
+    )  # fmt: skip
     return connection.changes() == 1
 
 
-def _counted(connection: Connection, key: bytes) -> Tally:
-    row = connection.execute("SELECT positive, negative, last_observed_ms FROM units WHERE key=?", (key,)).fetchone()
-    return Tally(*row) if row else Tally()
-
-
-def _put_tally(connection: Connection, key: bytes, topic: Topic, tally: Tally, is_new: bool) -> None:
-    if is_new:
-        connection.execute(
-            "INSERT INTO units(key, scope, category, tool, pattern, positive, negative, last_observed_ms) VALUES(?,?,?,?,?,?,?,?)",
-            (key, topic.scope, topic.category, topic.tool, topic.pattern, tally.positive, tally.negative, tally.last_observed_ms),
-        )
-        return
-    connection.execute(
-        "UPDATE units SET positive=?, negative=?, last_observed_ms=?, changed=1 WHERE key=?",
-        (tally.positive, tally.negative, tally.last_observed_ms, key),
-    )
-
-
-def _delete_oldest_observations(connection: Connection) -> None:
-    surplus = connection.execute("SELECT count(*) FROM observations").get - OBSERVATIONS_MAX
-    if surplus <= 0:
-        return
+def _delete_oldest_observations(connection: Connection, finding: bool) -> None:
     horizon_ms = connection.execute(
-        "SELECT at_ms FROM observations ORDER BY at_ms LIMIT 1 OFFSET ?", (surplus - 1,)
+        "SELECT at_ms FROM observations WHERE finding=? ORDER BY at_ms DESC LIMIT 1 OFFSET ?", (finding, OBSERVATIONS_MAX)
     ).get
-    connection.execute("DELETE FROM observations WHERE at_ms<=?", (horizon_ms,))
-    _write_value(connection, "horizon_ms", horizon_ms)
+    if horizon_ms is not None:
+        connection.execute("DELETE FROM observations WHERE finding=? AND at_ms<=?", (finding, horizon_ms))
+        _write_value(connection, _HORIZONS[finding], horizon_ms)
 
 
-def _delete_oldest_units(connection: Connection) -> None:
-    surplus = connection.execute("SELECT count(*) FROM units").get - UNITS_MAX
-    if surplus <= 0:
-        return
-    keys = connection.execute("SELECT key FROM units ORDER BY last_observed_ms, key LIMIT ?", (surplus,)).fetchall()
-    for (key,) in keys:
-        connection.execute("DELETE FROM units WHERE key=?", (key,))
+def amend(connection: Connection, source_id: bytes, outcome: Outcome, now_ms: int) -> bool:
+    """Store the outcome of an approved call; a bad one is final and counts once. Returns whether anything changed."""
+    row = connection.execute("SELECT unit, at_ms, outcome FROM observations WHERE source=? AND verdict AND NOT finding", (source_id,)).fetchone()
+    if row is None or outcome not in ("ok", *BROKE) or row[2] in (outcome, *BROKE):
+        return False
+    connection.execute("UPDATE observations SET outcome=? WHERE source=?", (outcome, source_id))
+    if own := unit(connection, row[0]):
+        put_units(connection, [raised(own, Tally(0, 1, row[1], 1)) if outcome in BROKE else own], now_ms)
+    return True
 
 
-def teach(connection: Connection, piece: Evidence, text: str, lifted_version: int, now_ms: int) -> None:
-    """Store a lesson that the user stated: it counts as one decision, sets the stance and restores a forgotten lesson.
-
-    Args:
-        connection: The writer, in a transaction.
-        piece: The statement as a decision, with an id of its own.
-        text: The user's remark, redacted; if empty, an earlier remark stays.
-        lifted_version: Version of this machine's deletion record for the lesson, or 0; only a newer one forgets it
-            again.
-        now_ms: This machine's clock.
-    """
+def teach(connection: Connection, piece: Evidence, now_ms: int) -> None:
+    """Store a lesson that the user typed: it counts once, is accepted on this machine, and is no longer forgotten."""
     key = piece.topic.key
-    connection.execute(
-        "UPDATE forgotten SET lifted_version=?, before_ms=min(before_ms, ?) WHERE key=?", (lifted_version, piece.at_ms - 1, key)
-    )
-    if _insert(connection, key, piece):
-        tally = added(_counted(connection, key), tally_of(piece))
-        _put_tally(connection, key, piece.topic, tally, unit(connection, key) is None)
-    connection.execute(
-        "UPDATE units SET stance=?, text=CASE ? WHEN '' THEN text ELSE ? END, changed=1, published_ms=0 WHERE key=?",
-        (int(piece.verdict == APPROVE), text, text, key),
-    )
-    _write_value(connection, "last_learned_ms", now_ms)
-    _delete_oldest_units(connection)
+    mark_store.lift(connection, key)
+    add_evidence(connection, [piece], now_ms)
+    if own := unit(connection, key):
+        mark_store.accept(connection, key, own.unit.content_id, now_ms)
 
 
-def forget(connection: Connection, key: bytes, now_ms: int) -> None:
-    """Forget a lesson: delete its counters and observations, and reject later observations of it.
-
-    Args:
-        connection: The writer, in a transaction.
-        key: The lesson's key; it may be a peer's lesson.
-        now_ms: This machine's clock.
-
-    Raises:
-        Refused: FORGOTTEN_MAX lessons are forgotten already.
-    """
-    known = connection.execute("SELECT 1 FROM forgotten WHERE key=?", (key,)).fetchone()
-    if known is None and connection.execute("SELECT count(*) FROM forgotten").get >= FORGOTTEN_MAX:
-        raise Refused(f"{FORGOTTEN_MAX} lessons are forgotten already", reason="limit", hint="learn one again by hand to make room")
-    newest_ms = connection.execute("SELECT max(at_ms) FROM observations WHERE unit=?", (key,)).get or 0
-    connection.execute(
-        "INSERT INTO forgotten VALUES(?,?,NULL) ON CONFLICT(key) DO UPDATE SET before_ms=max(before_ms, excluded.before_ms), lifted_version=NULL",
-        (key, max(now_ms, newest_ms)),
-    )
-    connection.execute("DELETE FROM units WHERE key=?", (key,))
-    connection.execute("DELETE FROM observations WHERE unit=?", (key,))
+def adopt(connection: Connection, published: Iterable[Unit], now_ms: int) -> None:
+    """Raise stored units to what this machine published, and restore missing ones, after a restore from a backup."""
+    for record in published:
+        topic, at_ms = record.topic, record.last_observed_ms
+        if not mark_store.may_learn(connection, topic.key, at_ms):
+            continue
+        rows: Any = connection.execute("SELECT verdict, at_ms, correction, outcome FROM observations WHERE unit=? AND at_ms>?", (topic.key, at_ms))
+        later = (tally_of(Evidence(b"", topic, _verdict(row[0]), row[1], correction=row[2], outcome=row[3])) for row in rows)
+        own = unit(connection, topic.key) or OwnUnit(topic)
+        adopted = with_published(own, record, reduce(added, later, Tally()))
+        if adopted.unit != own.unit:
+            put_units(connection, [adopted], now_ms)
 
 
-def forget_all(connection: Connection, keys: Iterable[bytes], now_ms: int) -> None:
-    """Forget several lessons in one transaction, like :func:`forget`."""
-    for key in keys:
-        forget(connection, key, now_ms)
+def put_units(connection: Connection, units: Iterable[OwnUnit], now_ms: int) -> None:
+    """Store units that got new evidence, which brings archived ones back into use."""
+    serial = _next_serial(connection)
+    for own in units:
+        topic, counted, floor = own.topic, own.counted, own.floor
+        connection.execute(
+            "INSERT OR REPLACE INTO units VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+            (
+                topic.key, topic.scope, topic.category, topic.tool, topic.pattern,
+                counted.positive, counted.negative, own.tally.last_observed_ms, counted.broke, floor.positive, floor.negative, own.floor_ms, floor.broke,
+                None if own.stance is None else own.stance == APPROVE, own.text, "\n".join(own.files), own.class_, own.language, own.streak,
+                now_ms, _ENDED if topic.category == FAILURE and own.streak >= CLEAN_RUNS else _WARM, serial,
+            ),
+        )  # fmt: skip
 
 
-def not_forgotten(connection: Connection, withdrawn: Mapping[bytes, int]) -> list[bytes]:
-    """List lessons that this machine withdrew from the mesh but that ``hive.db`` still has, after a restore from a backup.
-
-    Args:
-        connection: Any connection to the database.
-        withdrawn: Lesson keys and the versions of their deletion records.
-
-    Returns:
-        The keys to forget, without lessons that the user taught again after the deletion.
-    """
-    rows: list[tuple[Any, ...]] = connection.execute("SELECT key, lifted_version FROM forgotten").fetchall()
-    known = dict(rows)
-    return [
-        key
-        for key, version in withdrawn.items()
-        if key not in known or (known[key] is not None and known[key] < version)
-    ]
+def revive(connection: Connection, key: bytes) -> None:
+    """Bring an archived unit back into use."""
+    _move(connection, "SELECT key FROM units WHERE key=? AND place", (key,), _WARM)
 
 
-def adopt_stated(connection: Connection, key: bytes, topic: Topic, stated: Tally) -> None:
-    """Raise the stored counters to the values that this machine published, and restore units missing from ``hive.db``.
-
-    Args:
-        connection: The writer, in a transaction.
-        key: The unit's key.
-        topic: The unit's topic.
-        stated: The counters in this machine's published record.
-    """
-    known = unit(connection, key)
-    if known is None:
-        _put_tally(connection, key, topic, Tally(0, 0, stated.last_observed_ms), True)
-        connection.execute("UPDATE units SET changed=0, published_ms=1 WHERE key=?", (key,))
-    connection.execute(
-        "UPDATE units SET stated_positive=max(stated_positive, ?), stated_negative=max(stated_negative, ?),"
-        " last_observed_ms=max(last_observed_ms, ?) WHERE key=?",
-        (stated.positive, stated.negative, stated.last_observed_ms, key),
-    )
+def expire(connection: Connection, now_ms: int) -> None:
+    """Archive the units that got no evidence for their lifetime."""
+    old = f"SELECT key FROM units WHERE place<{_ENDED} AND learned_ms < iif(category=?, ?, ?) AND NOT {_PINNED}"
+    _move(connection, old, (FAILURE, now_ms - FAILURE_LIFE_MS, now_ms - LIFE_MS), _ENDED)
 
 
-def mark_published(connection: Connection, key: bytes, tally: Tally, now_ms: int) -> None:
-    """Record a publication; the unit stays marked as changed if its counters have grown since."""
-    connection.execute(
-        "UPDATE units SET published_ms=?, stated_positive=max(stated_positive, ?), stated_negative=max(stated_negative, ?),"
-        " changed=(max(positive, stated_positive)>? OR max(negative, stated_negative)>? OR last_observed_ms>?) WHERE key=?",
-        (now_ms, tally.positive, tally.negative, tally.positive, tally.negative, tally.last_observed_ms, key),
-    )
+def fit(connection: Connection, units_max: int) -> None:
+    """Archive the weakest units beyond a number, or bring the strongest back if there is room."""
+    surplus = connection.execute(f"SELECT count(*) FROM units WHERE place={_WARM}").get - units_max
+    if surplus > 0:
+        _move(connection, f"SELECT key FROM units WHERE place={_WARM} ORDER BY {_STRENGTH}, key LIMIT ?", (surplus,), _CROWDED_OUT)
+    elif surplus < 0:
+        _move(connection, f"SELECT key FROM units WHERE place={_CROWDED_OUT} ORDER BY {_STRENGTH} DESC, key LIMIT ?", (-surplus,), _WARM)
 
 
-_COLUMNS = "scope, category, tool, pattern, stance, text, positive, negative, last_observed_ms, stated_positive, stated_negative, changed, published_ms"
-_Row = tuple[str, str, str, str, int | None, str, int, int, int, int, int, int, int]
+def _move(connection: Connection, selection: str, values: tuple[Any, ...], place: int) -> None:
+    if keys := connection.execute(selection, values).fetchall():
+        connection.executemany(f"UPDATE units SET place={place}, serial={_next_serial(connection)} WHERE key=?", keys)
 
 
-def _own_unit(row: _Row) -> OwnUnit:
-    scope, category, tool, pattern, stance, text, positive, negative, last_ms, stated_positive, stated_negative, changed, published_ms = row
-    by_hand: Verdict | None = None if stance is None else APPROVE if stance else DENY
-    tally = joined(Tally(positive, negative, last_ms), Tally(stated_positive, stated_negative))
-    return OwnUnit(Topic(scope, category, tool, pattern), tally, by_hand, text, bool(changed), published_ms)
+def trim_archive(connection: Connection) -> None:
+    """Delete the weakest archived units beyond ARCHIVED_MAX, and their examples; the ids stay, so nothing counts again."""
+    surplus = connection.execute("SELECT count(*) FROM units WHERE place>0").get - ARCHIVED_MAX
+    if surplus > 0:
+        keys = connection.execute(f"SELECT key FROM units WHERE place>0 ORDER BY {_STRENGTH}, key LIMIT ?", (surplus,)).fetchall()
+        connection.executemany("DELETE FROM units WHERE key=?", keys)
+        connection.executemany("UPDATE observations SET subject='', branch='' WHERE unit=?", keys)
+
+
+def _verdict(stored: int) -> Verdict:
+    return APPROVE if stored else DENY
+
+
+def _own_unit(row: Any) -> OwnUnit:
+    stance, text, files, class_, language, streak = row[13:19]
+    return OwnUnit(
+        Topic(*row[1:5]), Tally(*row[5:9]), Tally(*row[9:13]), row[11], None if stance is None else _verdict(stance),
+        text, tuple(files.splitlines()), class_, language, streak,
+    )  # fmt: skip
 
 
 def unit(connection: Connection, key: bytes) -> OwnUnit | None:
-    """Read one of this machine's units."""
-    row = connection.execute(f"SELECT {_COLUMNS} FROM units WHERE key=?", (key,)).fetchone()
+    """Read one of this machine's units, archived or not."""
+    row = connection.execute("SELECT * FROM units WHERE key=?", (key,)).fetchone()
     return None if row is None else _own_unit(row)
 
 
-def newest_units(connection: Connection, units_max: int) -> list[OwnUnit]:
-    """Read this machine's most recently observed units, newest first."""
-    rows = connection.execute(f"SELECT {_COLUMNS} FROM units ORDER BY last_observed_ms DESC, key LIMIT ?", (units_max,))
-    return [_own_unit(row) for row in rows]
+def changed_units(connection: Connection, after: int) -> tuple[dict[bytes, Unit | None], int]:
+    """Read the units that changed after a serial number, None for archived ones; with the newest serial number."""
+    rows: Any = connection.execute("SELECT * FROM units WHERE " + (f"serial>{after}" if after else f"place={_WARM}"))
+    return {row[0]: _own_unit(row).unit if row[20] == _WARM else None for row in rows}, _read_value(connection, "serial")
 
 
-def examples(connection: Connection, key: bytes) -> list[tuple[str, Verdict, int]]:
-    """Read the newest decisions of one lesson: subject, verdict, time in ms."""
-    rows: list[tuple[Any, ...]] = connection.execute(
-        "SELECT subject, verdict, at_ms FROM observations WHERE unit=? ORDER BY at_ms DESC LIMIT ?", (key, EXAMPLES_MAX)
-    ).fetchall()
-    return [(subject, APPROVE if verdict else DENY, at_ms) for subject, verdict, at_ms in rows]
+def archived_units(connection: Connection) -> list[Unit]:
+    """Read the archive."""
+    return [_own_unit(row).unit for row in connection.execute("SELECT * FROM units WHERE place>0")]
 
 
-def forgotten_keys(connection: Connection) -> set[bytes]:
-    """List the keys of the forgotten lessons."""
-    return {key for (key,) in connection.execute("SELECT key FROM forgotten WHERE lifted_version IS NULL")}
+def units_starting_with(connection: Connection, prefix: str) -> list[Unit]:
+    """Read up to two units whose id starts like this."""
+    wanted = prefix.replace("-", "").strip().lower()
+    if not re.fullmatch("[a-z2-7]{1,26}", wanted):
+        return []
+    low = base64.b32decode(wanted.ljust(32, "a"), casefold=True)[:KEY_BYTES]
+    rows: list[Any] = connection.execute("SELECT * FROM units WHERE key>=? ORDER BY key LIMIT 2", (low,)).fetchall()
+    return [_own_unit(row).unit for row in rows if base32(row[0]).startswith(wanted)]
 
 
-def counts(connection: Connection) -> tuple[int, int, int | None]:
-    """Count observations and units; with the time of the last learning in ms, or None."""
-    observations = connection.execute("SELECT count(*) FROM observations").get
-    units = connection.execute("SELECT count(*) FROM units").get
-    return observations, units, _read_value(connection, "last_learned_ms") or None
+def permissions(connection: Connection) -> list[OwnUnit]:
+    """Read all permission units, archived ones included."""
+    return [_own_unit(row) for row in connection.execute("SELECT * FROM units WHERE category=?", (PERMISSION,))]
+
+
+def decisions(connection: Connection, project: str | None, key: bytes | None, since_ms: int) -> list[OwnDecision]:
+    """Read the stored decisions about tool calls, oldest first; None selects all projects or topics."""
+    filters = ("" if project is None else " AND scope=:scope") + ("" if key is None else " AND key=:key")
+    rows: Any = connection.execute(
+        "SELECT source, scope, category, tool, pattern, subject, verdict, at_ms, agent, session, branch, cost_cents, errors, hour, correction, outcome"
+        " FROM units CROSS JOIN observations ON unit=key"
+        f" WHERE category=:category AND at_ms>=:since AND subject!=''{filters} ORDER BY at_ms, source",
+        {"category": PERMISSION, "since": since_ms, "scope": scope_of(project or ""), "key": key},
+    )
+    return [OwnDecision(r[0], Topic(*r[1:5]), r[5], _verdict(r[6]), r[7], r[8], r[9], Context(*r[10:14]), bool(r[14]), r[15]) for r in rows]
+
+
+def decided_projects(connection: Connection, after: int) -> tuple[list[str], int]:
+    """List the projects whose permissions changed after a serial number; with the newest serial number."""
+    rows: Any = connection.execute("SELECT scope FROM units WHERE serial>? AND category=? AND scope LIKE 'project:%'", (after, PERMISSION))
+    return sorted({scope.removeprefix("project:") for (scope,) in rows}), _read_value(connection, "serial")
+
+
+def examples(connection: Connection, key: bytes) -> list[dict[str, Any]]:
+    """Read the newest evidence of one lesson, as JSON fields; ``at`` is in milliseconds."""
+    rows: Any = connection.execute(
+        "SELECT subject, verdict, at_ms, session, outcome FROM observations WHERE unit=? ORDER BY at_ms DESC LIMIT ?", (key, EXAMPLES_MAX)
+    )
+    return [{"subject": r[0], "verdict": _verdict(r[1]), "at": r[2], "session": r[3] or None, "outcome": r[4] or None} for r in rows]
+
+
+def counts(connection: Connection) -> dict[str, Any]:
+    """Count decisions, findings and archived units; with the time of the last learning in ms, or None."""
+    return {
+        "observations": connection.execute("SELECT count(*) FROM observations WHERE finding=0").get,
+        "findings": connection.execute("SELECT count(*) FROM observations WHERE finding=1").get,
+        "archived": connection.execute("SELECT count(*) FROM units WHERE place>0").get,
+        "last_learned": _read_value(connection, "last_learned_ms") or None,
+    }
+
+
+def decision_counts(connection: Connection) -> dict[str, int]:
+    """Count the stored decisions by answer and outcome."""
+    row = connection.execute(
+        "SELECT total(verdict), total(NOT verdict), total(correction), total(outcome='failed'), total(outcome='undone') FROM observations WHERE finding=0"
+    ).get
+    return dict(zip(("approved", "denied", "corrections", "failed", "undone"), map(int, row), strict=True))
+
+
+def _next_serial(connection: Connection) -> int:
+    return int(connection.execute("UPDATE marks SET value=value+1 WHERE name='serial' RETURNING value").get)
 
 
 def _read_value(connection: Connection, name: str) -> int:
