@@ -1,30 +1,33 @@
-"""Combines the units of all machines to lessons with a score and a state; a pure function of units, weights and time.
+"""Folds the units of one topic to a lesson with a score and a state; a pure function of units, trust and time.
 
 The counts of one owner's machines are added up before they saturate, so that ten machines of one person do not outweigh
-another person. This machine's owner has weight 1, anyone else at most a quarter. Every valid unit is accepted, whatever
-its counters and times are.
+another person. Where the user has evidence, it alone decides stance and state; other people move only the score.
+The fold is total: no counter, time or clock makes it raise.
 
-The state is the first that applies: *muted* (forgotten on this machine), *accepted* (by hand, this exact record),
-*contested* (strong evidence for both sides), *stale* (not observed for 90 days), *mine* (observed by a machine of this
-owner), *suggested*.
+The state is the first that applies: *muted*, *accepted* (by hand, this exact content), *stale* (not observed for
+90 days), *contested* (strong evidence for both sides), *mine* (observed by a machine of the user), *suggested*.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
+from hive.commands.pattern import kind_of
+from hive.knowledge.trust import NONE, OWN_WEIGHT, UNNAMED, Trust
 from hive.unit import (
     ACCEPTANCE_KIND,
     APPROVE,
     DENY,
+    LESSON,
     LESSON_KIND,
+    NOTE,
+    PERMISSION,
     SHORT_CHARS,
     Acceptance,
-    Topic,
     Unit,
-    Verdict,
     decode_acceptance_untrusted,
     decode_unit_untrusted,
 )
@@ -39,13 +42,14 @@ STALE_MS = 90 * 86_400_000
 """Time without an observation after which a lesson is ``stale``."""
 MASS_MAX = 5.0
 """Highest weight of one owner's evidence for one side of a lesson; more decisions add nothing."""
-OWN_WEIGHT = 1.0
-OTHER_WEIGHT = 0.25
 CONTESTED_MASS = 1.5
 CONTESTED_SHARE = 1 / 3
-
-Weigh = Callable[[OwnerId], float]
-"""Function that returns the weight of an owner's evidence: from 0, which excludes the owner, to 1."""
+QUORUM = 2
+"""Trusted people who must agree before their side has any effect."""
+USABLE_MASS = 2.0
+"""Weight that a quorum needs before its lesson may be quoted to an agent."""
+_TWO_SIDED = (PERMISSION, LESSON)
+"""Categories whose two counters contradict each other."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +59,7 @@ class Contribution:
     Attributes:
         record_id: 32 bytes, or empty if the unit is not published.
         version: Version of the record, or 0.
+        key: The key of the unit's topic; computed if it is not given.
     """
 
     author: NodeId
@@ -62,26 +67,61 @@ class Contribution:
     record_id: bytes
     version: int
     unit: Unit
+    key: bytes = b""
+
+    def __post_init__(self) -> None:
+        """Compute a missing key."""
+        if not self.key:
+            object.__setattr__(self, "key", self.unit.topic.key)
 
 
-@dataclass(frozen=True, slots=True)
-class Lesson:
-    """All evidence on one topic, as this machine weighs it.
+class Vote(NamedTuple):
+    """One person's part of a score.
 
     Attributes:
-        lesson: The short id: the first characters of the key in base32.
+        yes: Approvals on all their machines, after decay.
+        no: Denials, likewise.
+        approve: The weight times the mass of ``yes``.
+        deny: The weight times the mass of ``no``.
+        fresh: Their newest observation is not older than STALE_MS.
+    """
+
+    owner: OwnerId
+    weight: float
+    yes: float
+    no: float
+    approve: float
+    deny: float
+    stance: str
+    fresh: bool
+    parts: list[Contribution]
+
+    @property
+    def side(self) -> str:
+        """The stance; for a note, ``approve`` if most of the evidence is in its favour."""
+        return self.stance if self.stance != NOTE else APPROVE if self.yes > self.no else DENY
+
+
+@dataclass(slots=True)
+class Lesson:
+    """All evidence on one topic, as this machine weighs it; made anew for each reader.
+
+    Attributes:
         key: 16 bytes that identify the topic.
         score: Weight of the approvals minus weight of the denials.
         state: ``mine``, ``accepted``, ``suggested``, ``contested``, ``muted`` or ``stale``.
         owners: Names of the people whose machines observed it, sorted.
         last_observed: Time of the newest decision, in milliseconds since 1970.
+        unit: The unit whose content stands for the lesson: the accepted one, else the user's, else the most trusted.
+        author: The machine of that unit.
+        owner: The person of that unit.
+        mine: A machine of the user observed it.
+        usable: It may be put before an agent; its text also needs an acceptance.
     """
 
-    lesson: str
     key: bytes
     scope: str
     category: str
-    kind: str
     tool: str
     pattern: str
     stance: str
@@ -91,6 +131,27 @@ class Lesson:
     state: str
     owners: tuple[str, ...]
     last_observed: int
+    unit: Unit
+    author: NodeId
+    owner: OwnerId
+    mine: bool
+    usable: bool
+    votes: list[Vote] = field(compare=False, repr=False)
+
+    @property
+    def lesson(self) -> str:
+        """The short id: the first characters of the key in base32."""
+        return base32(self.key)[:SHORT_CHARS]
+
+    @property
+    def kind(self) -> str:
+        """Kind of the tool's argument: ``command``, ``path``, ``url`` or ``other``."""
+        return kind_of(self.tool)
+
+    @property
+    def accepted(self) -> bool:
+        """True if the user accepted the content of ``unit``."""
+        return self.state == "accepted"
 
     def shown(self) -> dict[str, object]:
         """Return the fields for lists and ``--json``, in order; the time is still in milliseconds."""
@@ -98,6 +159,7 @@ class Lesson:
             "lesson": self.lesson, "scope": self.scope, "category": self.category, "kind": self.kind, "tool": self.tool,
             "pattern": self.pattern, "stance": self.stance, "positive": self.positive, "negative": self.negative,
             "score": self.score, "state": self.state, "owners": list(self.owners), "last_observed": self.last_observed,
+            "class": self.unit.class_,
         }  # fmt: skip
 
 
@@ -106,45 +168,53 @@ class Viewpoint:
     """Inputs of this machine for weighing the evidence.
 
     Attributes:
-        me: This machine.
         owner: This machine's owner.
-        now_ms: This machine's clock.
-        weigh: Returns the weight of an owner's evidence.
         name_of: Returns an owner's name for display.
-        named: Owners the user has named; only they and this machine's owner can make a lesson contested.
-        accepted: Record ids accepted by hand on this machine, by lesson key.
-        muted: Keys of the lessons forgotten on this machine.
+        trust: The people whom the user has named or muted.
+        accepted: Ids of the contents that the user accepted, by lesson key.
+        muted: Keys of the muted lessons.
+        forgotten: Keys of the forgotten lessons; other people's units of them are listed as muted.
     """
 
-    me: NodeId
     owner: OwnerId
     now_ms: int
-    weigh: Weigh
     name_of: Callable[[OwnerId], str]
-    named: frozenset[OwnerId] = frozenset()
-    accepted: Mapping[bytes, frozenset[bytes]] | None = None
+    trust: Mapping[OwnerId, Trust] = field(default_factory=dict)
+    accepted: Mapping[bytes, Collection[bytes]] = field(default_factory=dict)
     muted: Collection[bytes] = frozenset()
+    forgotten: Collection[bytes] = frozenset()
+
+    def weight(self, owner: OwnerId) -> float:
+        """Return the factor of a person's evidence."""
+        return OWN_WEIGHT if owner == self.owner else self.trust.get(owner, UNNAMED).weight
+
+    def standing(self, owner: OwnerId) -> str:
+        """Return ``own``, ``high``, ``normal``, ``quarantine``, ``muted`` or ``none``."""
+        return "own" if owner == self.owner else self.trust.get(owner, UNNAMED).word
 
 
-def contribution_untrusted(entry: Entry, plain: bytes) -> Contribution | None:
-    """Decode and validate a lesson record.
+def read_contribution_untrusted(entry: Entry, plain: bytes) -> Contribution:
+    """Decode and validate a lesson record; its origin is the record's signer, whatever the body says.
 
     Args:
         entry: The record.
         plain: Its unsealed body; may be any bytes.
 
-    Returns:
-        The machine's contribution. None if the record is no valid lesson or is stored under the key of another topic.
+    Raises:
+        Malformed: The body is no valid unit, or is stored under the key of another topic.
     """
-    if entry.kind != LESSON_KIND:
-        return None
+    unit = decode_unit_untrusted(plain, version_ms(entry.version))
+    if unit.topic.key != entry.key:
+        raise Malformed("Unit: it has the id of another lesson")
+    return Contribution(entry.author, entry.owner, entry.record_id, entry.version, unit, entry.key)
+
+
+def contribution_untrusted(entry: Entry, plain: bytes) -> Contribution | None:
+    """Decode a lesson record like :func:`read_contribution_untrusted`; None if it is invalid."""
     try:
-        unit = decode_unit_untrusted(plain, version_ms(entry.version))
+        return read_contribution_untrusted(entry, plain) if entry.kind == LESSON_KIND else None
     except Malformed:
         return None
-    if unit.topic.key != entry.key:
-        return None
-    return Contribution(entry.author, entry.owner, entry.record_id, entry.version, unit)
 
 
 def acceptance_untrusted(entry: Entry, plain: bytes) -> Acceptance | None:
@@ -157,144 +227,138 @@ def acceptance_untrusted(entry: Entry, plain: bytes) -> Acceptance | None:
         return None
 
 
-def mass(counts: Iterable[tuple[int, int]]) -> float:
-    """Compute the weight of one owner's decisions for one side.
-
-    Args:
-        counts: Number and age in milliseconds of the decisions on each of the owner's machines; a negative age counts
-            as 0.
-
-    Returns:
-        0 to MASS_MAX: a logarithm of the number, where each decision counts half every 30 days.
-    """
-    decayed = math.fsum(count * 2.0 ** (-max(0, age_ms) / HALF_LIFE_MS) for count, age_ms in counts if count > 0)
-    return min(MASS_MAX, math.log2(1.0 + decayed))
+def decay(age_ms: int) -> float:
+    """Compute the factor of a decision of this age; a negative age counts as 0."""
+    return math.exp2(-age_ms / HALF_LIFE_MS) if age_ms > 0 else 1.0
 
 
-@dataclass(frozen=True, slots=True)
-class _Sides:
-    """Weights of the approvals and denials of one topic, by owner."""
-
-    approve: dict[OwnerId, float]
-    deny: dict[OwnerId, float]
-
-    def side(self, side: Verdict) -> dict[OwnerId, float]:
-        return self.approve if side == APPROVE else self.deny
-
-    def total(self, side: Verdict) -> float:
-        return math.fsum(self.side(side).values())
-
-    def backed(self, side: Verdict, view: Viewpoint) -> float:
-        """Weight that can make a lesson contested: of this machine's owner, and of others if the user named at least two."""
-        named = [weight for owner, weight in self.side(side).items() if owner in view.named - {view.owner} and weight > 0]
-        return self.side(side).get(view.owner, 0.0) + (math.fsum(named) if len(named) > 1 else 0.0)
+def mass(decisions: float) -> float:
+    """Saturate one person's decayed decisions for one side: their logarithm, from 0 to MASS_MAX."""
+    return min(MASS_MAX, math.log2(1.0 + decisions)) if decisions > 0 else 0.0
 
 
-def _sides(contributions: list[Contribution], view: Viewpoint) -> _Sides:
-    owners: dict[OwnerId, list[Unit]] = {}
-    for contribution in contributions:
-        owners.setdefault(contribution.owner, []).append(contribution.unit)
-    approve: dict[OwnerId, float] = {}
-    deny: dict[OwnerId, float] = {}
-    for owner, units in owners.items():
-        weight = _weight(owner, view)
-        approve[owner] = weight * mass((u.positive, view.now_ms - u.last_observed_ms) for u in units)
-        deny[owner] = weight * mass((u.negative, view.now_ms - u.last_observed_ms) for u in units)
-    return _Sides(approve, deny)
-
-
-def _weight(owner: OwnerId, view: Viewpoint) -> float:
-    return OWN_WEIGHT if owner == view.owner else min(OWN_WEIGHT, max(0.0, view.weigh(owner)))
-
-
-def is_contested(sides: _Sides, view: Viewpoint) -> bool:
-    """Return whether there is strong evidence for both sides, from this machine's owner or several named owners.
-
-    A single other owner can neither make a lesson contested nor end that state.
-    """
-    smaller, larger = sorted((sides.backed(APPROVE, view), sides.backed(DENY, view)))
-    return smaller > 0 and (smaller >= CONTESTED_MASS or smaller >= larger * CONTESTED_SHARE)
-
-
-def combine(contributions: Iterable[Contribution], view: Viewpoint) -> list[Lesson]:
-    """Combine the units of all machines to lessons.
-
-    Args:
-        contributions: Units in any order, repeated or not; only the newest record of a machine and topic counts.
-        view: This machine's inputs for weighing the evidence.
-
-    Returns:
-        One lesson for each topic, those with the highest absolute score first, then by key.
-    """
-    lessons = [_lesson(group, view) for group in grouped(contributions, view).values()]
-    return sorted(lessons, key=lambda lesson: (-abs(lesson.score), lesson.key))
-
-
-def grouped(contributions: Iterable[Contribution], view: Viewpoint) -> dict[bytes, list[Contribution]]:
-    """Group units by topic, with one unit for each machine and none of owners with weight 0, in a fixed order."""
-    newest: dict[tuple[bytes, NodeId], Contribution] = {}
-    for contribution in contributions:
-        if _weight(contribution.owner, view) <= 0:
-            continue
-        place = (contribution.unit.topic.key, contribution.author)
-        known = newest.get(place)
-        if known is None or (known.version, known.record_id) < (contribution.version, contribution.record_id):
-            newest[place] = contribution
-    groups: dict[bytes, list[Contribution]] = {}
-    for (key, _), contribution in sorted(newest.items()):
-        groups.setdefault(key, []).append(contribution)
-    return groups
-
-
-def _lesson(group: list[Contribution], view: Viewpoint) -> Lesson:
-    topic: Topic = group[0].unit.topic
-    key = topic.key
-    sides = _sides(group, view)
+def fold(contributions: Iterable[Contribution], view: Viewpoint) -> Lesson | None:
+    """Fold the units of one topic, one for each machine and in any order; None if all are of people with trust ``none``."""
+    by_owner: dict[OwnerId, list[Contribution]] = {}
+    for part in contributions:
+        by_owner.setdefault(part.owner, []).append(part)
+    votes = [_vote(owner, parts, view) for owner, parts in sorted(by_owner.items()) if view.standing(owner) != NONE]
+    if not votes:
+        return None
+    score, positive, negative, last_ms, own = 0.0, 0, 0, 0, None
+    for vote in votes:
+        score += vote.approve - vote.deny
+        if vote.owner == view.owner:
+            own = vote
+        for part in vote.parts:
+            positive += part.unit.positive
+            negative += part.unit.negative
+            last_ms = max(last_ms, part.unit.last_observed_ms)
+    chosen, state, usable = _judge_own(own) if own else _judge_others(votes, view)
+    key, stance = chosen.key, own.stance if own else chosen.unit.stance
+    if key in view.muted or key in view.forgotten:
+        state, usable = "muted", False
+    elif key in view.accepted and (accepted := _accepted(votes, own, view)):
+        chosen, stance, state, usable = accepted, accepted.unit.stance, "accepted", True
+    unit, names = chosen.unit, tuple(sorted({view.name_of(vote.owner) for vote in votes}))
     return Lesson(
-        lesson=base32(key)[:SHORT_CHARS],
-        key=key,
-        scope=topic.scope,
-        category=topic.category,
-        kind=topic.kind,
-        tool=topic.tool,
-        pattern=topic.pattern,
-        stance=_stance(group, sides, view),
-        positive=sum(c.unit.positive for c in group),
-        negative=sum(c.unit.negative for c in group),
-        score=round(sides.total(APPROVE) - sides.total(DENY), 3),
-        state=_state(key, group, sides, view),
-        owners=tuple(sorted({view.name_of(c.owner) for c in group})),
-        last_observed=max(c.unit.last_observed_ms for c in group),
-    )
+        key, unit.scope, unit.category, unit.tool, unit.pattern, stance, positive, negative, round(score, 3) + 0.0, state, names,
+        last_ms, unit, chosen.author, chosen.owner, own is not None, usable, votes,
+    )  # fmt: skip
 
 
-def _stance(group: list[Contribution], sides: _Sides, view: Viewpoint) -> str:
-    """Return the lesson's decision, which is the same on all machines of one owner. A tie is a denial.
+def _vote(owner: OwnerId, parts: list[Contribution], view: Viewpoint) -> Vote:
+    unit = parts[0].unit
+    if len(parts) == 1:
+        factor = decay(view.now_ms - unit.last_observed_ms)
+        yes, no, stance = unit.positive * factor, unit.negative * factor, unit.stance
+    else:
+        parts.sort(key=lambda part: (-part.unit.last_observed_ms, part.author))
+        (yes, no), stance, unit = _decayed(parts, view.now_ms), _stance(parts), parts[0].unit
+    weight, fresh = view.weight(owner), view.now_ms - unit.last_observed_ms <= STALE_MS
+    return Vote(owner, weight, yes, no, weight * mass(yes), weight * mass(no), stance, fresh, parts)
 
-    It is the one that the owner stated last by hand, else that of the owner's machines, else of all. Units of the
-    owner's machines count by their stance, and other people's by their approvals and denials.
+
+def _decayed(parts: list[Contribution], now_ms: int) -> tuple[float, float]:
+    aged = [(part.unit, decay(now_ms - part.unit.last_observed_ms)) for part in parts]
+    return math.fsum(unit.positive * factor for unit, factor in aged), math.fsum(unit.negative * factor for unit, factor in aged)
+
+
+def _stance(parts: list[Contribution]) -> str:
+    """Return one person's decision: the one stated last, else the more frequent; a tie is a denial.
+
+    It depends on no reader's clock or identity, so all machines agree. An approved call that broke is no denial.
     """
-    own = [contribution.unit for contribution in group if contribution.owner == view.owner]
-    stated = [(unit.last_observed_ms, unit.stance) for unit in own if unit.is_stated]
+    newest = parts[0].unit
+    if newest.stance == NOTE:
+        return NOTE
+    stated = [(part.unit.last_observed_ms, part.unit.stance) for part in parts if part.unit.is_stated]
     if stated:
         return max(stated)[1]
-    weights = {
-        side: mass((u.positive + u.negative, view.now_ms - u.last_observed_ms) for u in own if u.stance == side)
-        for side in (APPROVE, DENY)
-    }
-    if not any(weights.values()):
-        weights = {APPROVE: sides.total(APPROVE), DENY: sides.total(DENY)}
-    return APPROVE if weights[APPROVE] > weights[DENY] else DENY
+    units = [part.unit for part in parts]
+    margin = math.fsum((u.positive - u.negative + u.broke) * decay(newest.last_observed_ms - u.last_observed_ms) for u in units)
+    return APPROVE if margin > 0 else DENY
 
 
-def _state(key: bytes, group: list[Contribution], sides: _Sides, view: Viewpoint) -> str:
-    accepted = (view.accepted or {}).get(key, frozenset())
-    if key in view.muted:
-        return "muted"
-    if any(c.record_id in accepted for c in group):
-        return "accepted"
-    if is_contested(sides, view):
-        return "contested"
-    if view.now_ms - max(c.unit.last_observed_ms for c in group) > STALE_MS:
-        return "stale"
-    return "mine" if any(c.owner == view.owner for c in group) else "suggested"
+def _speaker(vote: Vote) -> Contribution:
+    """Choose the unit that stands for a person: the newest with their stance, and with a text if one has it."""
+    if len(vote.parts) == 1:
+        return vote.parts[0]
+    return max(vote.parts, key=lambda part: (part.unit.stance == vote.stance, bool(part.unit.text)))
+
+
+def _is_contested(unit: Unit, approve: float, deny: float) -> bool:
+    smaller = min(approve, deny)
+    return smaller > 0 and unit.category in _TWO_SIDED and smaller >= min(CONTESTED_MASS, max(approve, deny) * CONTESTED_SHARE)
+
+
+def _judge_own(own: Vote) -> tuple[Contribution, str, bool]:
+    """Return the unit, the state and whether it is usable. Approvals do not contest a denial that the user stated."""
+    chosen = _speaker(own)
+    if not own.fresh:
+        return chosen, "stale", False
+    if _is_contested(chosen.unit, own.approve, own.deny) and not (own.stance == DENY and any(p.unit.is_stated for p in own.parts)):
+        return chosen, "contested", False
+    return chosen, "mine", True
+
+
+def _judge_others(votes: list[Vote], view: Viewpoint) -> tuple[Contribution, str, bool]:
+    """Judge like :func:`_judge_own`. A side counts only with a quorum, so one person neither contests nor overturns it."""
+    approve = deny = 0.0
+    leader = votes[0]
+    if len(votes) > 1:
+        approve, deny = _backing(votes, APPROVE), _backing(votes, DENY)
+        margin = approve - deny if approve or deny else math.fsum(vote.approve - vote.deny for vote in votes)
+        stance = APPROVE if margin > 0 else DENY
+        leader = max(votes, key=lambda v: (v.weight > 0, view.standing(v.owner) != "muted", v.fresh, v.side == stance, v.weight))
+    chosen = _speaker(leader)
+    if view.standing(leader.owner) == "muted":
+        return chosen, "muted", False
+    if not leader.fresh:
+        return chosen, "stale", False
+    if _is_contested(chosen.unit, approve, deny):
+        return chosen, "contested", False
+    support = deny - approve if chosen.unit.category == PERMISSION else approve - deny  # others never permit
+    return chosen, "suggested", support >= USABLE_MASS
+
+
+def backers(votes: Iterable[Vote], stance: str) -> list[Vote]:
+    """Select the trusted people who have lately taken one side."""
+    return [vote for vote in votes if vote.side == stance and vote.fresh and (vote.approve if stance == APPROVE else vote.deny) > 0]
+
+
+def _backing(votes: list[Vote], stance: str) -> float:
+    side = backers(votes, stance)
+    return math.fsum(vote.approve if stance == APPROVE else vote.deny for vote in side) if len(side) >= QUORUM else 0.0
+
+
+def _accepted(votes: list[Vote], own: Vote | None, view: Viewpoint) -> Contribution | None:
+    """Find a unit with accepted content, a denial first; none counts against the user's own stance, or from a muted person."""
+    found = [
+        part
+        for vote in votes
+        if view.standing(vote.owner) != "muted"
+        for part in vote.parts
+        if (own is None or part.unit.stance == own.stance) and part.unit.content_id in view.accepted[part.key]
+    ]
+    return max(found, key=lambda part: (part.unit.stance == DENY, view.weight(part.owner)), default=None)
