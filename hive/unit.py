@@ -191,7 +191,7 @@ class Topic:
 
 @dataclass(frozen=True, slots=True)
 class OwnDecision:
-    """A stored decision of this machine's user; its subject is redacted, on one line, and may be cut."""
+    """A stored decision of this machine's user; its texts are redacted, and a subject that was cut ends with an ellipsis."""
 
     source_id: bytes
     topic: Topic
@@ -203,6 +203,7 @@ class OwnDecision:
     context: Context = Context()
     correction: bool = False
     outcome: Outcome = ""
+    folder: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -250,6 +251,23 @@ class Unit:
     def is_stated(self) -> bool:
         """True if the user stated the stance, as it says itself or as its counters show."""
         return self.by_hand or (self.stance != NOTE and (self.stance == APPROVE) != (self.positive > self.negative - self.broke))
+
+
+@dataclass(frozen=True, slots=True)
+class Acceptance:
+    """Body of an acceptance record: the user accepted one version of a peer's lesson by hand.
+
+    It names the exact lesson record, so a lesson that its author changes has to be accepted again.
+
+    Attributes:
+        record_id: 32 bytes, id of the accepted lesson record.
+        author: Id of the machine that wrote the lesson record.
+        accepted_ms: Time of the acceptance.
+    """
+
+    record_id: Annotated[bytes, Size(32, 32)]
+    author: Annotated[bytes, Size(16, 16)]
+    accepted_ms: Annotated[int, Range(0, TIME_MS_MAX)]
 
 
 def scope_of(project: str = "", language: str = "") -> str:
@@ -353,3 +371,18 @@ def decode_unit_untrusted(body: bytes, version_ms: int) -> Unit:
     if problem:
         raise Malformed(f"Unit: {problem}")
     return unit
+
+
+def decode_acceptance_untrusted(body: bytes) -> Acceptance:
+    """Decode an acceptance record's body.
+
+    Args:
+        body: The unsealed body; may be any bytes.
+
+    Returns:
+        The acceptance.
+
+    Raises:
+        Malformed: The bytes are no acceptance.
+    """
+    return decode_untrusted(Acceptance, body, bytes_max=128)

@@ -64,6 +64,8 @@ class Evidence:
         subject: The command line, path or URL, redacted and cut to SUBJECT_CHARS_MAX; shown as an example.
         class_: Empty leaves the unit's class as it is.
         by_hand: The user typed it as a lesson: it sets the stance, and replaces text and files if it has any.
+        also: Topics of the other commands of the same line, in which it counts too, without its outcome.
+        line_key: Key of the topic of the whole line, under which older versions counted and forgot it.
     """
 
     source_id: bytes
@@ -81,6 +83,9 @@ class Evidence:
     files: tuple[str, ...] = ()
     class_: str = ""
     by_hand: bool = False
+    folder: str = ""
+    also: tuple[Topic, ...] = ()
+    line_key: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +159,7 @@ def evidence_untrusted(observation: Observation, now_ms: int) -> Evidence | None
     raw = Evidence(
         observation.source_id, Topic(_scope(observation.project, ""), PERMISSION, tool, pattern), observation.verdict, observation.at_ms,
         observation.agent, observation.session, observation.subject, observation.context, observation.language, observation.correction,
-        observation.outcome,
+        observation.outcome, folder=observation.folder,
     )  # fmt: skip
     return cleaned(raw, now_ms)
 
@@ -187,9 +192,9 @@ def cleaned(raw: Evidence, now_ms: int) -> Evidence | None:
     topic, context = raw.topic, raw.context
     if len(raw.source_id) != SOURCE_BYTES or raw.verdict not in (APPROVE, DENY) or raw.class_ not in ("", *CLASSES):
         return None
-    if topic_problem(topic) or any(_redacted(part) != part for part in (topic.scope, topic.tool, topic.pattern)):
+    if any(topic_problem(one) or any(redact(part) != part for part in (one.scope, one.tool, one.pattern)) for one in (topic, *raw.also)):
         return None
-    text = plain_line(raw.text, TEXT_BYTES_MAX)
+    text, subject = plain_line(raw.text, TEXT_BYTES_MAX), _redacted(raw.subject).strip()
     files = sorted({path for path in raw.files[: 8 * FILES_MAX] if not path_problem(path) and _redacted(path) == path})
     return Evidence(
         raw.source_id,
@@ -198,7 +203,7 @@ def cleaned(raw: Evidence, now_ms: int) -> Evidence | None:
         max(0, min(raw.at_ms, now_ms, TIME_MS_MAX)),
         _redacted(raw.agent)[:FIELD_CHARS_MAX],
         _redacted(raw.session)[:FIELD_CHARS_MAX],
-        " ".join(_redacted(raw.subject).split())[:SUBJECT_CHARS_MAX],
+        subject if len(subject) <= SUBJECT_CHARS_MAX else subject[: SUBJECT_CHARS_MAX - 1] + CUT_MARK,
         Context(_redacted(context.branch)[:FIELD_CHARS_MAX], _number(context.cost_cents), _number(context.errors), _number(context.hour, 23)),
         raw.language if is_language(raw.language) and _redacted(raw.language) == raw.language else "",
         raw.correction,
@@ -207,6 +212,9 @@ def cleaned(raw: Evidence, now_ms: int) -> Evidence | None:
         _fitting(topic, text, tuple(files)),
         raw.class_,
         raw.by_hand,
+        _redacted(raw.folder)[:SUBJECT_CHARS_MAX],
+        raw.also,
+        raw.line_key,
     )
 
 

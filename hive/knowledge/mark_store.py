@@ -28,6 +28,8 @@ CREATE TABLE accepted(serial INTEGER PRIMARY KEY AUTOINCREMENT, key BLOB NOT NUL
 """``serial`` orders the marks for publishing. It is NULL for what an older version forgot: the user meant one machine
 then, so the others are not told. ``erased`` is 0 until the lesson is gone from the bytes of all files."""
 
+COUNTED_IN_KEY = "(unit=:key OR source IN (SELECT source FROM also_counted WHERE unit=:key))"
+"""Condition that selects the observations of one lesson."""
 _NEXT_SERIAL = "(SELECT ifnull(max(serial), 0) + 1 FROM forgotten)"
 
 
@@ -95,7 +97,8 @@ def _delete(connection: Connection, mark: Forgetting) -> bool:
         if not connection.changes():
             return False
     connection.execute(f"INSERT OR REPLACE INTO forgotten VALUES(?,?,?,{_NEXT_SERIAL},0)", (key, mark.generation, max(1, mark.before_ms)))
-    connection.execute("DELETE FROM units WHERE key=:k; DELETE FROM observations WHERE unit=:k; DELETE FROM imported WHERE key=:k", {"k": key})
+    connection.execute(f"DELETE FROM observations WHERE {COUNTED_IN_KEY}", {"key": key})
+    connection.execute("DELETE FROM units WHERE key=:key; DELETE FROM imported WHERE key=:key", {"key": key})
     withdraw(connection, key, mark.before_ms)
     return True
 

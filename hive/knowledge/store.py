@@ -10,6 +10,7 @@ from __future__ import annotations
 import base64
 import re
 from collections.abc import Iterable
+from dataclasses import replace
 from functools import reduce
 from typing import Any
 
@@ -60,6 +61,10 @@ ALTER TABLE observations ADD branch TEXT NOT NULL DEFAULT '';
 ALTER TABLE observations ADD cost_cents INTEGER;
 ALTER TABLE observations ADD errors INTEGER;
 ALTER TABLE observations ADD hour INTEGER;
+ALTER TABLE observations ADD folder TEXT NOT NULL DEFAULT '';
+CREATE TABLE also_counted(
+  source BLOB NOT NULL REFERENCES observations ON DELETE CASCADE, unit BLOB NOT NULL, PRIMARY KEY(source, unit)) WITHOUT ROWID;
+CREATE INDEX also_counted_by_unit ON also_counted(unit);
 DROP INDEX observations_by_time;
 CREATE INDEX observations_by_time ON observations(finding, at_ms);
 ALTER TABLE units RENAME TO old_units;
@@ -107,11 +112,14 @@ def add_evidence(connection: Connection, evidence: Iterable[Evidence], now_ms: i
     known: list[Evidence] = []
     new = 0
     for piece in evidence:
-        key = piece.topic.key
-        if not piece.by_hand and (piece.at_ms <= horizons_ms[piece.topic.category != PERMISSION] or not mark_store.may_learn(connection, key, piece.at_ms)):
+        keys = [topic.key for topic in (piece.topic, *piece.also)]
+        is_forgotten = not all(mark_store.may_learn(connection, key, piece.at_ms) for key in {*keys, piece.line_key})
+        if not piece.by_hand and (is_forgotten or piece.at_ms <= horizons_ms[piece.topic.category != PERMISSION]):
             continue
-        if _insert(connection, key, piece):
-            changed[key] = with_evidence(changed.get(key) or unit(connection, key) or OwnUnit(piece.topic), piece)
+        if _insert(connection, keys[0], piece):
+            connection.executemany("INSERT INTO also_counted VALUES(?,?)", [(piece.source_id, key) for key in keys[1:]])
+            for key, part in zip(keys, (piece, *(replace(piece, topic=topic, outcome="") for topic in piece.also)), strict=True):
+                changed[key] = with_evidence(changed.get(key) or unit(connection, key) or OwnUnit(part.topic), part)
             new += 1
         elif piece.outcome:
             known.append(piece)
@@ -128,10 +136,11 @@ def add_evidence(connection: Connection, evidence: Iterable[Evidence], now_ms: i
 def _insert(connection: Connection, key: bytes, piece: Evidence) -> bool:
     context = piece.context
     connection.execute(
-        "INSERT OR IGNORE INTO observations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+        "INSERT OR IGNORE INTO observations VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
         (
             piece.source_id, key, piece.verdict == APPROVE, piece.at_ms, piece.agent, piece.session, piece.subject,
-            piece.topic.category != PERMISSION, piece.correction, piece.outcome, context.branch, context.cost_cents, context.errors, context.hour,
+            piece.topic.category != PERMISSION, piece.correction, piece.outcome,
+            context.branch, context.cost_cents, context.errors, context.hour, piece.folder,
         ),
     )  # fmt: skip
     return connection.changes() == 1
@@ -276,14 +285,14 @@ def permissions(connection: Connection) -> list[OwnUnit]:
 
 def decisions(connection: Connection, project: str | None, key: bytes | None, since_ms: int) -> list[OwnDecision]:
     """Read the stored decisions about tool calls, oldest first; None selects all projects or topics."""
-    filters = ("" if project is None else " AND scope=:scope") + ("" if key is None else " AND key=:key")
+    filters = ("" if project is None else " AND scope=:scope") + ("" if key is None else f" AND {mark_store.COUNTED_IN_KEY}")
     rows: Any = connection.execute(
-        "SELECT source, scope, category, tool, pattern, subject, verdict, at_ms, agent, session, branch, cost_cents, errors, hour, correction, outcome"
-        " FROM units CROSS JOIN observations ON unit=key"
+        "SELECT source, scope, category, tool, pattern, subject, verdict, at_ms, agent, session, branch, cost_cents, errors, hour, correction,"
+        " outcome, folder FROM units JOIN observations ON unit=key"
         f" WHERE category=:category AND at_ms>=:since AND subject!=''{filters} ORDER BY at_ms, source",
         {"category": PERMISSION, "since": since_ms, "scope": scope_of(project or ""), "key": key},
     )
-    return [OwnDecision(r[0], Topic(*r[1:5]), r[5], _verdict(r[6]), r[7], r[8], r[9], Context(*r[10:14]), bool(r[14]), r[15]) for r in rows]
+    return [OwnDecision(r[0], Topic(*r[1:5]), r[5], _verdict(r[6]), r[7], r[8], r[9], Context(*r[10:14]), bool(r[14]), *r[15:]) for r in rows]
 
 
 def decided_projects(connection: Connection, after: int) -> tuple[list[str], int]:
@@ -295,9 +304,13 @@ def decided_projects(connection: Connection, after: int) -> tuple[list[str], int
 def examples(connection: Connection, key: bytes) -> list[dict[str, Any]]:
     """Read the newest evidence of one lesson, as JSON fields; ``at`` is in milliseconds."""
     rows: Any = connection.execute(
-        "SELECT subject, verdict, at_ms, session, outcome FROM observations WHERE unit=? ORDER BY at_ms DESC LIMIT ?", (key, EXAMPLES_MAX)
+        f"SELECT subject, verdict, at_ms, session, outcome FROM observations WHERE {mark_store.COUNTED_IN_KEY} ORDER BY at_ms DESC LIMIT :count",
+        {"key": key, "count": EXAMPLES_MAX},
     )
-    return [{"subject": r[0], "verdict": _verdict(r[1]), "at": r[2], "session": r[3] or None, "outcome": r[4] or None} for r in rows]
+    return [
+        {"subject": " ".join(subject.split()), "verdict": _verdict(verdict), "at": at_ms, "session": session or None, "outcome": outcome or None}
+        for subject, verdict, at_ms, session, outcome in rows
+    ]
 
 
 def counts(connection: Connection) -> dict[str, Any]:

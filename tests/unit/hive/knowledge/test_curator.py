@@ -14,7 +14,7 @@ import trio.testing
 
 from hive.knowledge import curator as curator_room
 from hive.knowledge import store
-from hive.knowledge.curator import BATCH_MAX, PUBLISHED_MAX, REPUBLISH_PERIOD_MS, Curator, open_curator
+from hive.knowledge.curator import BATCH_MAX, PUBLISHED_MAX, Curator, open_curator
 from hive.unit import ACCEPTANCE_KIND, LESSON_KIND, Acceptance, Observation
 from mesh.base.clock import Now
 from mesh.base.codec import encode
@@ -23,7 +23,7 @@ from mesh.base.errors import Refused, Usage
 from tests.fakes.records import FakeMesh, FakeNode
 from tests.unit.hive.redaction.test_redact import MADE_UP, PARTS
 
-DEADLINE_S = 30
+DEADLINE_S = 5
 
 
 @pytest.fixture(autouse=True)
@@ -45,7 +45,6 @@ async def running(node: FakeNode, folder: Path) -> AsyncIterator[Curator]:
             database, node.records, node.directory, node.sealer, lambda: Now(node.mesh.wall_ms, 0.0)
         ) as curator:
             yield curator
-            await curator._publishing.acquire()  # A publication that is cut off would be repeated, and counted, at the next start.
     finally:
         database.close()
 
@@ -322,7 +321,7 @@ async def test_a_unit_is_published_at_most_once_a_period_with_all_that_came_mean
         assert here.lessons()[0].negative == 20
         await trio.testing.wait_all_tasks_blocked(0.05)
         assert a.records.publications == 1
-        mesh.wall_ms += REPUBLISH_PERIOD_MS
+        mesh.wall_ms += 60_000
         await here.observe([seen(20)])
         await until(lambda: there.lessons()[0].negative == 21)
         assert a.records.publications == 2
@@ -354,11 +353,11 @@ async def test_lower_counters_of_a_restored_database_are_not_published(tmp_path:
         await here.observe([seen(1)])
         await until(lambda: a.records.publications == 1)
     shutil.copytree(tmp_path / "a", tmp_path / "backup")
-    mesh.wall_ms += REPUBLISH_PERIOD_MS
+    mesh.wall_ms += 60_000
     async with running(a, tmp_path / "a") as here:
         await here.observe([seen(n) for n in range(2, 6)])
         await until(lambda: a.records.publications == 2)
-    mesh.wall_ms += REPUBLISH_PERIOD_MS
+    mesh.wall_ms += 60_000
     async with running(a, tmp_path / "backup") as restored:
         assert restored.lessons()[0].negative == 5
         await restored.observe([seen(n) for n in range(1, 6)])
@@ -405,7 +404,7 @@ async def test_an_acceptance_counts_here_until_the_accepted_record_changes(tmp_p
         await b.records.publish(ACCEPTANCE_KIND, entry.key, b.sealer.seal(body))
         assert there.lessons()[0].state == "accepted"
         assert here.lessons()[0].state == "mine", "what another machine accepted decides nothing here"
-        mesh.wall_ms += REPUBLISH_PERIOD_MS
+        mesh.wall_ms += 60_000
         await here.observe([seen(2)])
         await until(lambda: there.lessons()[0].negative == 2)
         assert there.lessons()[0].state == "mine"
