@@ -1,68 +1,267 @@
-"""Reads the lesson records of all machines from the mesh: decrypts, validates and caches them."""
+"""Exchange of units with other machines: the only place where lesson records are published and read."""
 
 from __future__ import annotations
 
-from typing import Any
+import secrets
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from itertools import islice
+from typing import Any, Protocol
 
-from hive.knowledge.lessons import Contribution, acceptance_untrusted, contribution_untrusted
-from hive.unit import ACCEPTANCE_KIND, LESSON_KIND
+import trio
+
+from hive.knowledge.lessons import Contribution
+from hive.sharing import pages, writer
+from hive.sharing.imported import IMPORTED
+from hive.sharing.pages import RETRACTIONS, SHARED, WRAPS
+from hive.sharing.reader import AuthorRecords
+from hive.sharing.selection import Audience, Offer, Policy, Selection, select, serialise
+from hive.sharing.writer import Draft
+from hive.unit import LESSON_KIND, Unit
+from mesh.base.clock import version_ms
+from mesh.base.errors import Refused
 from mesh.base.names import NodeId, OwnerId, base32, suffix
-from mesh.base.ports import Directory, Entry, Records, Sealer
+from mesh.base.ports import Directory, Records, Sealer
 
-DECODED_MAX = 50_000
-"""Decoded units kept in memory; beyond it the cache is emptied and the units are decoded again."""
+WAKING_KINDS = frozenset({LESSON_KIND})
+"""Record kinds after whose change there is something to read or publish; a change of the policy is signalled as one too."""
+READ_STEP = 500
+"""Records and units after which one call of ``read`` leaves further machines to the next."""
+
+Change = tuple[NodeId, bytes, Contribution | None]
+"""Author, topic key, and the new unit; None if it is gone."""
+
+
+class Sharing(Protocol):
+    """The user's choices, and the keys that carry them out."""
+
+    def policy(self, *, with_suspended: bool = False) -> Policy:
+        """Return the current choices; by default without the shares that are suspended after a restore."""
+        ...
+
+    def pair_key(self, author: NodeId, reader: NodeId) -> bytes | None:
+        """Return the key that only these two machines have, one of which is this one; None if there is none."""
+        ...
+
+    def has_old_machine(self) -> bool | None:
+        """Return whether a machine of the user cannot read pages; None if the version of one is unknown."""
+        ...
+
+
+class Unshared:
+    """The choices of a user who exchanges nothing with other people."""
+
+    def policy(self, *, with_suspended: bool = False) -> Policy:
+        """Return the default choices."""
+        return Policy()
+
+    def pair_key(self, author: NodeId, reader: NodeId) -> bytes | None:
+        """Return no key."""
+        return None
+
+    def has_old_machine(self) -> bool | None:
+        """Return False."""
+        return False
 
 
 class PeerLessons:
-    """Lesson and acceptance records of the mesh; a record that cannot be decrypted belongs to another owner and is skipped.
+    """The units in the records of the mesh, and imported ones.
 
     Args:
-        records: Reads the records of the mesh.
+        records: Reads and publishes the records of the mesh.
         directory: Lists the members of the mesh.
-        sealer: Decrypts bodies sealed for the machines of this machine's owner.
+        sealer: Encrypts for the machines of this machine's owner.
+        sharing: The user's choices.
+
+    Attributes:
+        is_behind: The last ``read`` has left changes for the next.
     """
 
-    def __init__(self, records: Records, directory: Directory, sealer: Sealer) -> None:
+    def __init__(self, records: Records, directory: Directory, sealer: Sealer, sharing: Sharing | None = None) -> None:
         self._records = records
         self._directory = directory
         self._sealer = sealer
-        self._decoded: dict[bytes, Contribution] = {}
+        self.sharing = sharing or Unshared()
+        self.is_behind = False
+        self._authors: dict[NodeId, AuthorRecords] = {}
+        self._seen: dict[NodeId, tuple[int, float]] = {}
+        self._unreported: set[NodeId] = set()
+        self._units: dict[NodeId, dict[bytes, Contribution]] = {}
+        self._imports: dict[bytes, Unit | None] = {}
+
+    # Reading.
+
+    def read(self, now_ms: int) -> list[Change]:
+        """List the changes since the last call, those of this machine's own records included."""
+        me, work = self._directory.me, 0
+        revisions = dict.fromkeys(self._seen, -1) | self._records.revisions(LESSON_KIND)
+        changed = [author for author, revision in revisions.items() if not self._is_current(author, revision, now_ms)]
+        changed.sort(key=lambda author: author == me.node)
+        while changed and work < READ_STEP:
+            author = changed.pop()
+            work += self._load(author, revisions[author])
+        found = [change for author in sorted(self._unreported) for change in self._changes_of(author, me.owner)]
+        self._unreported.clear()
+        found += [self._take_import(key) for key in list(islice(self._imports, READ_STEP))]
+        self.is_behind = bool(changed or self._imports)
+        return found
+
+    def set_imported(self, units: Mapping[bytes, Unit | None]) -> None:
+        """Add or remove imported units by topic key; ``read`` reports them."""
+        self._imports.update(units)
 
     def published(self) -> list[Contribution]:
-        """List the valid published units that this machine can decrypt, its own included."""
-        if len(self._decoded) > DECODED_MAX:
-            self._decoded.clear()
-        entries = self._records.entries(LESSON_KIND)
-        found = [self._decoded.get(entry.record_id) or self._decode(entry) for entry in entries]
-        return [contribution for contribution in found if contribution is not None]
+        """List all units as of the last ``read``."""
+        return [contribution for units in self._units.values() for contribution in units.values()]
 
-    def _decode(self, entry: Entry) -> Contribution | None:
-        plain = self._sealer.unseal(entry.body, entry.author)
-        contribution = None if plain is None else contribution_untrusted(entry, plain)
-        if contribution is not None:
-            self._decoded[entry.record_id] = contribution
-        return contribution
+    def rejected(self) -> dict[NodeId, dict[str, int]]:
+        """Count the invalid records and units that each machine currently publishes, by reason."""
+        counts = {node: Counter(why for one in held.records.values() for why in one.rejected) for node, held in self._authors.items()}
+        return {node: dict(reasons) for node, reasons in counts.items() if reasons}
 
-    def accepted(self) -> dict[bytes, frozenset[bytes]]:
-        """Map lesson keys to the record ids accepted on this machine; acceptances of other machines are ignored."""
-        found: dict[bytes, frozenset[bytes]] = {}
-        for entry in self._records.entries(ACCEPTANCE_KIND):
-            if entry.author != self._directory.me.node:
-                continue
-            plain = self._sealer.unseal(entry.body, entry.author)
-            acceptance = None if plain is None else acceptance_untrusted(entry, plain)
-            if acceptance is not None:
-                found[entry.key] = found.get(entry.key, frozenset()) | {acceptance.record_id}
+    def _is_current(self, author: NodeId, revision: int, now_ms: int) -> bool:
+        seen, expires_ms = self._seen.get(author, (None, 0))
+        return seen == revision and now_ms < expires_ms
+
+    def _load(self, author: NodeId, revision: int) -> int:
+        """Open the changed records of one machine; returns the work done."""
+        me = self._directory.me
+        member = me if author == me.node else self._directory.member(author)
+        entries = self._records.entries(LESSON_KIND, author) if member and (member.mine or member.is_in) else []
+        self._seen[author] = revision, min((version_ms(entry.version) + writer.LIFE_MS for entry in entries), default=float("inf"))
+        held = self._authors.get(author)
+        if member is not None and (held is None or held.owner != member.owner):
+            pair_key = partial(self.sharing.pair_key, author, me.node)
+            held = self._authors[author] = AuthorRecords(member.owner, member.owner == me.owner, self._sealer, pair_key)
+        if held is None:
+            return 0
+        retracted = held.items(RETRACTIONS)
+        work = held.update(entries)
+        self._unreported.add(author)
+        if held.items(RETRACTIONS) != retracted:
+            self._unreported.update(node for node, other in self._authors.items() if other.owner == held.owner)
+        return work
+
+    def _changes_of(self, author: NodeId, reader: OwnerId) -> list[Change]:
+        held, units = self._authors[author], self._units.setdefault(author, {})
+        fleet = [] if held.mine else [other for other in self._authors.values() if other.owner == held.owner]
+        current = held.units(reader, {token for other in fleet for token in other.items(RETRACTIONS)})
+        found: list[Change] = [(author, key, None) for key in units if key not in current]
+        for _, key, _ in found:
+            del units[key]
+        for key, opened in current.items():
+            known, unit = units.get(key), opened.units[key]
+            if known is None or (known.owner, known.unit) != (held.owner, unit):
+                units[key] = Contribution(author, held.owner, opened.record_id, opened.version, unit, key)
+                found.append((author, key, units[key]))
         return found
+
+    def _take_import(self, key: bytes) -> Change:
+        author, unit = NodeId(IMPORTED), self._imports.pop(key)
+        units = self._units.setdefault(author, {})
+        if unit is None:
+            units.pop(key, None)
+        else:
+            units[key] = Contribution(author, OwnerId(IMPORTED), b"", 0, unit, key)
+        return author, key, units.get(key)
+
+    # Publishing.
+
+    async def select(self, offers: Sequence[Offer]) -> tuple[Selection, dict[OwnerId, list[bytes]]]:
+        """Decide who gets each unit; also returns the pair keys of each person's machines."""
+        for number, offer in enumerate(offers):
+            serialise(offer.unit)  # The search for secrets is slow the first time, so it is done in steps.
+            if number % 64 == 63:
+                await trio.lowlevel.checkpoint()
+        me, policy = self._directory.me.node, self.sharing.policy()
+        people = {person for audience in policy.shared.values() for person in audience}
+        readers: dict[OwnerId, list[bytes]] = {}
+        for member in self._directory.members() if people else ():
+            may_read = member.owner in people and member.is_in and member.state != "expired"
+            if may_read and (key := self.sharing.pair_key(me, member.node)):
+                readers.setdefault(member.owner, []).append(key)
+        return select(offers, policy, {person: len(keys) for person, keys in readers.items()}), readers
+
+    async def publish(self, offers: Sequence[Offer], is_forgotten: Callable[[Contribution], bool], now_ms: int) -> None:
+        """Make this machine's records match its units and the user's choices; only differences are written.
+
+        Args:
+            offers: All units that may be published, the most important first.
+            is_forgotten: Returns whether the user has forgotten a unit of another of their machines.
+            now_ms: The wall clock.
+
+        Raises:
+            MeshError: The mesh refused a record, or the disk failed.
+
+        If cancelled: some records are written; the next call writes the others.
+        """
+        me = self._directory.me
+        if "member" not in me.roles:
+            return
+        selection, readers = await self.select(offers)
+        own = self._own(now_ms)
+        drafts = writer.draft_pages(selection, own, self.sharing.pair_key(me.node, me.node) or secrets.token_bytes(32), readers)
+        drafts |= {key: Draft(plain) for key, plain in pages.list_pages(RETRACTIONS, self._retractions(is_forgotten)).items()}
+        copies = self._copies(selection, own)
+        drafts |= dict(islice(copies.items(), writer.RECORDS_MAX - len(drafts)))
+        for key, opened in list(own.records.items()):
+            if key not in drafts and pages.series_of(key):
+                await self._records.withdraw(LESSON_KIND, key)
+            elif key not in drafts and opened.units and opened.content != copies.get(key, Draft(b"")).content:
+                await self._write(key, Draft(b""))  # A tombstone under the key of a topic would mean that it is forgotten.
+        own = self._own(now_ms)
+        if changed := writer.due(drafts, own, now_ms):
+            versions = self._records.withdrawn(LESSON_KIND) | {key: opened.version for key, opened in own.records.items()}
+            for key in writer.write_order(changed, drafts, versions):
+                await self._write(key, drafts[key])
+            if writer.due(drafts, self._own(now_ms), now_ms):
+                raise Refused("published lessons are outdated at once; this machine's clock may be wrong", reason="clock")
+
+    def _own(self, now_ms: int) -> AuthorRecords:
+        me = self._directory.me.node
+        revision = self._records.revisions(LESSON_KIND).get(me, -1)
+        if not self._is_current(me, revision, now_ms):
+            self._load(me, revision)
+        return self._authors[me]
+
+    def _copies(self, selection: Selection, own: AuthorRecords) -> dict[bytes, Draft]:
+        """Draft the records for an old machine. Their keys can confirm a guessed topic, so new ones are made only if it is known to exist."""
+        exists = self.sharing.has_old_machine()
+        copies = {} if exists is False else writer.draft_copies(selection)
+        return {key: draft for key, draft in copies.items() if exists or (key in own.records and own.records[key].units)}
+
+    def _retractions(self, is_forgotten: Callable[[Contribution], bool]) -> list[bytes]:
+        me, policy = self._directory.me, self.sharing.policy(with_suspended=True)
+
+        def audience_of(author: NodeId, key: bytes, unit: Unit) -> Audience:
+            known = self._units.get(author, {}).get(key) or Contribution(author, me.owner, b"", 0, unit, key)
+            return frozenset() if is_forgotten(known) else policy.audience(unit.scope, key)
+
+        others = (node for node in sorted(self._authors) if self._authors[node].mine and node != me.node)
+        return [token for node in others for token in writer.retractions(self._authors[node], partial(audience_of, node))]
+
+    async def _write(self, key: bytes, draft: Draft) -> None:
+        series = pages.series_of(key)
+        if series == SHARED:
+            body = pages.seal_page(draft.plain, draft.audience_key, self._directory.me.node, secrets.token_bytes)
+        else:
+            body = pages.envelope(draft.plain) if series in (WRAPS, RETRACTIONS) else self._sealer.seal(draft.plain)
+        await self._records.publish(LESSON_KIND, key, body)
+
+    # Names.
 
     def owner_name(self, owner: OwnerId) -> str:
         """Return an owner's name for display."""
         for member in (self._directory.me, *self._directory.members()):
             if member.owner == owner:
                 return member.owner_name
-        return suffix(owner)
+        return "imported" if owner == IMPORTED else suffix(owner)
 
-    def _node_name(self, node: NodeId) -> str:
+    def node_name(self, node: NodeId) -> str:
+        """Return a machine's name for display."""
+        if node == IMPORTED:
+            return "file"
         me = self._directory.me
         member = me if node == me.node else self._directory.member(node)
         return suffix(node) if member is None else member.name
@@ -72,7 +271,7 @@ class PeerLessons:
         unit = contribution.unit
         return {
             "node": base32(contribution.author),
-            "name": self._node_name(contribution.author),
+            "name": self.node_name(contribution.author),
             "owner": self.owner_name(contribution.owner),
             "mine": contribution.owner == self._directory.me.owner,
             "stance": unit.stance,
