@@ -102,9 +102,7 @@ class AnswerHandler:
             self._rights.add_rule(written)  # No hook can end here, so a failure leaves the item open.
         if not await self._deliver(one, allowed, answer.reason if speaks else ""):
             return None
-        if one.call is not None:
-            for listener in self.listeners:
-                listener(one.call, allowed, answer.reason if speaks else "")
+        self._tell(one.call, allowed, answer.reason if speaks else "")
         notes = await self._record(one, answer, answerer) + _notes(one, allowed)
         if written and one.mode == DIALOG:
             try:
@@ -116,6 +114,11 @@ class AnswerHandler:
         if line and not written:
             notes.append(self._propose(one, line, answerer))
         return Answered(True, "", written, "; ".join(notes))
+
+    def _tell(self, call: HookEvent | None, allowed: bool, words: str) -> None:
+        if call is not None:
+            for listener in self.listeners:
+                listener(call, allowed, words)
 
     async def _settle(self, one: OpenItem, settle: Callable[[bool], Awaitable[str]], answer: AnswerBody, answerer: Member) -> Answered:
         one.settling = True

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+from dataclasses import asdict
 from functools import partial
 
 from mesh.base.codec import Malformed, encode
 from node.hooks.report import parse_object_untrusted
 from node.inbox.call_text import call_text_untrusted
 from node.inbox.item import make_item
+from node.learning.gate.lines import GateState, Line, parse_state_untrusted
 from node.messages.inbox import (
     DIALOG,
     INBOX_MESSAGES,
@@ -26,6 +28,7 @@ CALLS = (
     {"file_path": "/a", "old_string": "one", "new_string": "two", "content": "three\n"},
     {"plan": "Mend it.", "questions": [{"question": "Which?", "options": [{"label": "This", "description": "one"}]}]},
 )
+STATE = GateState((Line("allow command=make", ("a",), "k", 1),), {"b": 2}, {"shop": "auto"}, "shop")
 MESSAGES = (AskWhole(bytes(16)), WholeChunk(b"text"), AskHooks(), HooksState(True))
 
 
@@ -40,6 +43,9 @@ def take_call(data: bytes) -> None:
 
 
 INBOX = {
+    "node.learning.gate.lines.parse_state_untrusted": Door(
+        lambda data: parse_state_untrusted(parse_object_untrusted(data)), (json.dumps(asdict(STATE)).encode(),)
+    ),
     "node.inbox.call_text.call_text_untrusted": Door(take_call, tuple(json.dumps(call).encode() for call in CALLS)),
     "mesh.base.codec.Registry.decode_untrusted inbox": Door(
         partial(INBOX_MESSAGES.decode_untrusted, bytes_max=60_000), tuple(map(INBOX_MESSAGES.encode, MESSAGES))

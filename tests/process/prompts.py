@@ -84,3 +84,18 @@ def reply(hook: subprocess.Popen[bytes]) -> Any:
     said = hook.communicate(timeout=NEAR_S)[0]
     output = json.loads(said)["hookSpecificOutput"] if said else None
     return output and output.get("decision", output)
+
+
+def proposals(node: Node, project: str) -> list[dict[str, Any]]:
+    """List the proposals for a project."""
+    return [item for item in verb(node, "inbox") if (item["kind"], item["project"]) == ("proposal", project)]
+
+
+def decisions(node: Node, project: str) -> list[dict[str, Any]]:
+    """List the gate's decisions in a project, each with its later facts."""
+    found: dict[str, dict[str, Any]] = {}
+    for row in node.lines("events", "--since", "1h"):
+        if row["event"] in ("gate.decided", "gate.amended") and row["project"] == project:
+            assert (row["decision"] in found) == (row["event"] == "gate.amended")
+            found.setdefault(row["decision"], {}).update(row)
+    return list(found.values())

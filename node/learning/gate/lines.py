@@ -33,20 +33,22 @@ DECLINED_MS = 30 * 86_400_000
 
 @dataclass(frozen=True)
 class Line:
-    """An ``allow`` or ``deny`` line that answers prompts once it is accepted.
+    """A rule that decides prompts once it is accepted.
 
     Attributes:
-        lessons: Keys of the lessons that it rests on, in base32; a line of the starter set has none.
+        lessons: Keys of the lessons that it rests on, in base32.
+        key: Equal for lines that differ only in their conditions; empty for a starter line.
     """
 
     text: str
     lessons: tuple[str, ...] = ()
+    key: str = ""
     accepted_ms: int = 0
 
     @cached_property
     def id(self) -> str:
-        """Hash of its text."""
-        return base32(digest(self.text.encode(), size=16, person=b"hivemesh-line"))[:10]
+        """Hash of its key, or else of its text."""
+        return base32(digest((self.key or self.text).encode(errors="replace"), size=16, person=b"hivemesh-line"))[:10]
 
     @cached_property
     def rule(self) -> dict[str, Any]:
@@ -109,13 +111,13 @@ def parse_state_untrusted(fields: Any) -> GateState:
         Malformed: It is not valid.
     """
     try:
-        lines = tuple(Line(one["text"], tuple(one["lessons"]), one["accepted_ms"]) for one in fields["lines"][:LINES_MAX])
+        lines = tuple(Line(one["text"], tuple(one["lessons"]), one["key"], one["accepted_ms"]) for one in fields["lines"][:LINES_MAX])
         state = GateState(lines, {**fields["declined"]}, {**fields["modes"]}, fields["starter"])
         times = [*state.declined.values(), *(line.accepted_ms for line in lines)]
         if (
             all(type(at_ms) is int and 0 <= at_ms <= TIME_MS_MAX for at_ms in times)
-            and all(isinstance(text, str) for line in lines for text in (line.text, *line.lessons))
-            and all(line.rule["action"] in ("allow", "deny") and "danger" not in line.rule for line in lines)
+            and all(isinstance(text, str) for line in lines for text in (line.text, line.key, *line.lessons))
+            and all(line.rule["action"] != "when" and "danger" not in line.rule for line in lines)
             and all(mode in MODES for mode in state.modes.values())
             and (state.starter is None or (isinstance(state.starter, str) and state.starter in ("", project_from(state.starter))))
         ):
@@ -148,6 +150,11 @@ class Lines:
         """Return a project's mode. With a damaged file it is never ``auto``, since the project may have had another one."""
         mode = self.state.modes.get(project, default)
         return ADVISE if self.damaged and mode == AUTO else mode
+
+    def status(self, project: str, default: str) -> dict[str, Any]:
+        """Return the fields of ``gate status``; the counts need a node."""
+        modes = {"mode": self.mode(project, default), "project": project or None, "projects": dict(sorted(self.state.modes.items()))}
+        return modes | {"lines": None, "proposed": None, "warnings": list(self.warnings())}
 
     def warnings(self) -> tuple[str, ...]:
         """Name a damaged file."""

@@ -1,0 +1,244 @@
+"""The gate at a permission prompt: advises the person, answers by what they accepted here, and takes their corrections."""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+import trio
+
+from hive.advice.advise import Advice, advise
+from hive.knowledge.curator import Curator
+from hive.unit import ACCURACY, APPROVE, DENY, SHORT_CHARS, Finding, Observation
+from mesh.base.clock import Now
+from mesh.base.crypto import digest
+from mesh.base.errors import MeshError
+from mesh.base.names import base32
+from node.gate.call import input_for, tool_name
+from node.hooks.event import HookEvent, HookReply
+from node.hooks.protocol import PERMISSION_REQUEST
+from node.hooks.report import text_of
+from node.inbox.call_text import PLAN_TOOL
+from node.inbox.session_inbox import Opinion
+from node.journal.events import TEXT_BYTES_MAX
+from node.journal.journal import Journal
+from node.learning.gate.decisions import RECENT_MAX, Decision, Decisions
+from node.learning.gate.evidence import Evidence, item_advice, weigh
+from node.learning.gate.lines import AUTO, OFF, Line, Lines
+from node.learning.gate.prompt import ModelAnswer, Prompt
+from node.messages.inbox import ItemAdvice
+from node.tasks.inbox.agent_prompts import OpenPrompt
+from node.tasks.inbox.prompt_format import ASKING_TOOL
+
+INTERRUPTIONS_MAX = 6
+"""Automatic answers that other people's caution holds back in an hour; further ones are given."""
+ADVICE, MODEL = "advice", "model"
+"""Patterns of the accuracy units of a tool."""
+_ANSWERS = ("allow", "deny")
+_DENIED = {"evidence": "its user accepted a line or lesson against it", "model": "its user's model advises against it"}
+
+_log = logging.getLogger(__name__)
+
+
+class Gate:
+    """The learned part of the gate.
+
+    Args:
+        gate_dir: The gate's folder.
+        curator: This machine's hive.
+        journal: Gets the decisions.
+        default_mode: Returns the setting ``gate.mode``.
+        clock: Reads this machine's clocks.
+
+    Attributes:
+        model: Asked about the calls on which nothing else speaks.
+    """
+
+    def __init__(self, gate_dir: str, curator: Curator, journal: Journal, default_mode: Callable[[], str], clock: Callable[[], Now]) -> None:
+        self._gate_dir = gate_dir
+        self._curator = curator
+        self._journal = journal
+        self._clock = clock
+        self._threads = trio.CapacityLimiter(4)
+        self._interrupted_s: deque[float] = deque(maxlen=INTERRUPTIONS_MAX)
+        self._judged, self._uncounted = trio.open_memory_channel[Decision](RECENT_MAX)
+        self.default_mode = default_mode
+        self.lines = Lines(gate_dir)
+        self.decisions = Decisions(journal, self.now_ms, self._count_nowait)
+        self.model: Callable[[Prompt], Awaitable[ModelAnswer | None]] | None = None
+
+    def now_ms(self) -> int:
+        """Read the wall clock."""
+        return self._clock().wall_ms
+
+    def mode(self, project: str) -> str:
+        """Return the mode in a project."""
+        return self.lines.mode(project, self.default_mode())
+
+    async def weigh(self, prompt: Prompt, *, free: bool) -> Evidence:
+        """Weigh a call in any mode; see :func:`node.learning.gate.evidence.weigh`."""
+        work = partial(weigh, self._curator.view, self._gate_dir, prompt, self._lines_in, free=free)
+        return await trio.to_thread.run_sync(work, limiter=self._threads)
+
+    def _lines_in(self, project: str) -> list[Line]:
+        return [line for line in self.lines.state.lines if line.rule.get("project", project) == project]
+
+    def verdict(self, found: Evidence) -> str:
+        """Return the automatic answer to a call: ``allow``, ``deny``, ``none``, or ``ask`` if other people's caution holds it back."""
+        stands = all(line in self.lines.state.lines for line in found.lines) and all(self._curator.accepted_here(x.unit) for x in found.lessons)
+        if self.mode(found.prompt.project) != AUTO or found.verdict not in _ANSWERS or not stands:
+            return "none"
+        recent = sum(self._clock().steady_s - at_s < 3600 for at_s in self._interrupted_s)
+        return "ask" if found.verdict == "allow" and found.advice.cautioners and recent < INTERRUPTIONS_MAX else found.verdict
+
+    async def consider(self, event: HookEvent) -> Opinion:
+        """Decide about a session's call that waits for a person, and record the decision."""
+        if event.tool in (ASKING_TOOL, PLAN_TOOL) or not event.decision:
+            return Opinion()
+        one, claimed = self.decisions.of_prompt(event), event.decision
+        asks = claimed.get("verdict") == "ask"
+        # If Claude Code asks in spite of an allow line, its own settings demand a person.
+        free = event.name == PERMISSION_REQUEST and event.complete and claimed.get("verdict") == "none"
+        free = free and not event.tool_input.get("dangerouslyDisableSandbox")
+        found = Evidence(Prompt(event.agent, event.session, one.project, event.cwd, event.tool, "", event.tool_input), Advice())
+        if (mode := self.mode(one.project)) != OFF:
+            with trio.CancelScope(shield=True):  # The item may be needed even if its hook has given up waiting.
+                found = await self.weigh(found.prompt, free=free)
+        why = {name: claimed.get(name) for name in ("source", "confidence", "because")} if asks else found.explained()
+        row = {"agent": event.agent, "tool": one.tool, "subject": text_of(claimed, "subject"), **why, "took_ms": self.now_ms() - event.at_ms}
+        row |= {"prompt": True, "mode": mode, "call": event.call_id or None, "cwd": event.cwd, "advice": found.word}
+        if (verdict := self.verdict(found)) in _ANSWERS:
+            return Opinion(reply=self._reply(one, verdict, row))
+        if verdict == "ask":
+            self._interrupted_s.append(self._clock().steady_s)
+        one.advice, one.cautioners = found.word, found.advice.cautioners
+        self.decisions.write(one, verdict="ask" if asks else verdict, **row)
+        is_left = free and mode != OFF and found.word == "none"
+        later = partial(self._ask_model, self.model, one, found) if self.model is not None and is_left else None
+        return Opinion(found.shown(), later=later, on_close=partial(self.decisions.closed, one))
+
+    def _reply(self, one: Decision, verdict: str, row: Mapping[str, object]) -> HookReply:
+        def taken(got: bool) -> None:
+            self.decisions.write(one, verdict=verdict if got else "none", **row)
+
+        return HookReply(verdict, f"HiveMesh denied this call: {_DENIED[one.source]}." * (verdict == "deny"), on_taken=taken)
+
+    async def _ask_model(self, model: Callable[[Prompt], Awaitable[ModelAnswer | None]], one: Decision, found: Evidence) -> Opinion:
+        said = await model(found.prompt)
+        if said is None or one.person or one.closed_ms:
+            return Opinion()
+        one.advice, one.source = said.verdict, MODEL
+        because = [{"id": MODEL, "text": f"the model said {said.verdict}"}]
+        row = {"advice": said.verdict, "source": MODEL, "confidence": said.confidence, "because": because}
+        if said.answers and said.verdict in _ANSWERS and self.mode(found.prompt.project) == AUTO and found.advice.score >= 0:
+            return Opinion(reply=self._reply(one, said.verdict, row))
+        self.decisions.write(one, **row)
+        return Opinion(item_advice(said.verdict, found.advice.score, [("", "", f"the model says: {said.reason}"), *found.advice.because]))
+
+    async def advise_task(self, prompt: OpenPrompt) -> ItemAdvice | None:
+        """Record the prompt of a delegated agent, and advise on it. It is never answered, since the requester names the project."""
+        asked, one, spec = prompt.question, _of_task(prompt), prompt.task.spec
+        found = Evidence(Prompt(spec.agent.agent if spec.agent else "", "", one.project, asked.folder, one.tool, asked.subject, {}), Advice())
+        if (mode := self.mode(one.project)) != OFF:
+            work = partial(advise, self._curator.view, one.tool, asked.subject, one.project, folder=asked.folder, dangerous=bool(asked.why))
+            found = replace(found, advice=await trio.to_thread.run_sync(work, limiter=self._threads))
+        # A task's prompt outlives a restart of the node.
+        one.recorded = bool(self._journal.latest("gate.decided", since_ms=prompt.task.hops[0].at_ms, decision=one.id))
+        row = {"agent": found.prompt.agent, "tool": one.tool, "subject": asked.subject, "verdict": "none", **found.explained()}
+        first = {} if one.recorded else row | {"took_ms": self.now_ms() - prompt.since_ms}
+        self.decisions.write(one, **first, task=prompt.task.text_id, prompt=True, mode=mode, cwd=asked.folder, advice=found.word)
+        return found.shown()
+
+    def task_answered(self, prompt: OpenPrompt, allowed: bool) -> None:
+        """Record a person's answer to a delegated agent."""
+        if prompt.question.tool_input is None:
+            answer = {"person": "allow" if allowed else "deny", "answer_ms": max(0, self.now_ms() - prompt.since_ms)}
+            self.decisions.write(_of_task(prompt), task=prompt.task.text_id, **answer)
+
+    def _count_nowait(self, one: Decision) -> None:
+        with suppress(trio.WouldBlock):
+            self._judged.send_nowait(one)
+
+    async def run(self) -> None:
+        """Count each answer for or against the advice that came before it, until cancelled."""
+        async for one in self._uncounted:
+            try:
+                await self._count_accuracy(one)
+                if one.person == "allow" and one.cautioners:
+                    await self._curator.trust.overridden(one.cautioners)
+            except MeshError as error:
+                _log.warning("an answer was not counted for the accuracy of advice: %s", error.message)
+
+    async def _count_accuracy(self, one: Decision) -> None:
+        if one.advice in _ANSWERS:
+            source_id, pattern = _source_id(ACCURACY, one.id, one.person), MODEL if one.source == MODEL else ADVICE
+            await self._curator.count([Finding(source_id, ACCURACY, one.project, self.now_ms(), one.tool, pattern, positive=one.advice == one.person)])
+
+    async def correct(self, decision: Mapping[str, Any], verdict: str) -> list[str]:
+        """Take a person's later verdict on a decision of the journal; returns the accepted lines and lessons that this ended.
+
+        Raises:
+            Damaged, OurFault: It was not stored in full, and can be repeated.
+        """
+        text = partial(text_of, decision)
+        one = Decision(text("decision"), text("session"), text("project"), tool_name(text("tool")), text("subject"), person=verdict)
+        one.source, one.advice = text("source"), text("advice")
+        happened, ended = text("person") or text("verdict"), []
+        if verdict != happened:
+            ended = await self._end_opposed(decision, one)
+            cut = "…" * (len(one.subject.encode()) > TEXT_BYTES_MAX - 4)
+            seen = Observation(
+                _source_id("correction", one.id, verdict), text("agent"), one.session, one.project, one.tool, one.subject + cut,
+                APPROVE if verdict == "allow" else DENY, self.now_ms(), text("cwd"), correction=happened in _ANSWERS,
+            )  # fmt: skip
+            await self._curator.observe([seen])
+        await self._count_accuracy(one)
+        place = {"session": one.session or None, "project": one.project or None}
+        await self._journal.commit("gate.amended", decision=one.id, **place, person=verdict, reviewed=True)
+        return ended
+
+    async def _end_opposed(self, decision: Mapping[str, Any], one: Decision) -> list[str]:
+        """End the lines and acceptances that gave the other answer, and those that would give it now."""
+        causes, opposite = decision.get("because"), "deny" if one.person == "allow" else "allow"
+        named = {text_of(cause, "id") for cause in causes if isinstance(cause, dict)} if isinstance(causes, list) else set()
+        view, cwd, ended = self._curator.view, text_of(decision, "cwd"), []
+        lines = [line for line in self.lines.state.lines if line.id in named and line.rule["action"] == opposite]
+        accepted = (view.lesson(key) for key in view.accepted if base32(key)[:SHORT_CHARS] in named)
+        lessons = [lesson for lesson in accepted if lesson and (lesson.stance == DENY) == (opposite == "deny")]
+        prompt = Prompt(text_of(decision, "agent"), one.session, one.project, cwd, one.tool, "", input_for(one.tool, one.subject))
+        while True:
+            await self.remove(lines)
+            for lesson in lessons:
+                await self._curator.withdraw_acceptance(lesson.key)
+            ended += [*(line.text for line in lines), *(f"the acceptance of lesson {lesson.lesson}" for lesson in lessons)]
+            if not cwd or (found := await self.weigh(prompt, free=True)).verdict != opposite:
+                return ended
+            lines, lessons = list(found.lines), list(found.lessons)
+
+    async def remove(self, lines: list[Line]) -> None:
+        """End accepted lines, or decline proposed ones.
+
+        Raises:
+            OurFault: That could not be stored.
+        """
+        if lines:
+            await self.lines.change(lambda state: state.declining([line.id for line in lines], self.now_ms()))
+
+    async def forget(self, keys: frozenset[bytes]) -> None:
+        """End the lines that rest on forgotten lessons."""
+        names = set(map(base32, keys))
+        await self.remove([line for line in self.lines.state.lines if not names.isdisjoint(line.lessons)])
+
+
+def _of_task(prompt: OpenPrompt) -> Decision:
+    asked = prompt.question
+    return Decision(asked.decision or asked.request[:8].hex(), "", prompt.task.spec.project or "", tool_name(asked.tool), recorded=True)
+
+
+def _source_id(*parts: str) -> bytes:
+    return digest(*(part.encode() for part in parts), size=16, person=b"hivemesh-judged")
