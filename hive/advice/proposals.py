@@ -19,6 +19,8 @@ NOES_MIN = 3
 """Noes in a row that propose a ``deny`` or ``ask`` line."""
 DECISIONS_MAX = 50_000
 """Decisions that proposals are learned from; older ones are left out."""
+PROJECT_DECISIONS_MAX = 5000
+"""Decisions of one project that count; older ones are left out."""
 CASES_MAX = 1000
 """Cases of one pattern that count, and decisions of a project among which corrections count; older ones are left out."""
 _RECOVERY = 3
@@ -67,7 +69,7 @@ def proposals(
     for project, own in projects.items():
         corrections = Counter(decision.topic.tool for decision in own[-CASES_MAX:] if decision.correction and decision.verdict == DENY)
         tools: dict[str, dict[Target, list[Case]]] = defaultdict(dict)
-        for target, cases in cases_of(own, top_of).items():
+        for target, cases in cases_of(own[-PROJECT_DECISIONS_MAX:], top_of).items():
             tools[target.tool][target] = cases
         for tool, targets in tools.items():
             found += _for_tool(project, targets, threshold(corrections[tool], *(accuracy or {}).get(tool, (0, 0))))

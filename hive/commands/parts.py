@@ -108,10 +108,9 @@ def pattern_text(pattern: tuple[str, ...]) -> str:
 @functools.lru_cache(maxsize=1024)
 def is_listed(pattern: str) -> bool:
     """Return whether a pattern with a last ``*`` is one that :func:`part_of` derives."""
-    fixed = pattern.removesuffix(" *")
     if not re.fullmatch(r"(?:[\w=./-]++ ){1,10}\*", pattern):
         return False
-    parts = parts_of(fixed + " 1p" * fixed.endswith("sed -n"))
+    parts = parts_of(pattern.removesuffix(" *"))
     return len(parts) == 1 and parts[0].allowable and " ".join(parts[0].pattern) == pattern
 
 

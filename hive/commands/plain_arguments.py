@@ -11,6 +11,7 @@ from hive.commands.plain_programs import CONTROL_FILES
 _NAME = re.compile(r"[\w\[(][\w.,+@ \[\]()-]*+")
 _VALUE = re.compile(r"\+?\w[\w.,-]*+(?:::\w*+)*+")
 _REVISION = re.compile(r"\w[\w~^-]*+(?:(?:/|\.{1,3})\w[\w~^-]*+)*+")
+_SUBSTITUTION = re.compile(r"s(?:/(?:[^/\\\[\n]|\\[b.()])*+){2}/g?")
 _LINES = re.compile(r"[0-9]+(?:,(?:[0-9]+|\$))?p")
 
 
@@ -52,9 +53,11 @@ def kept_options(row: str, words: list[str], folder: str, top: str) -> list[str]
             kept.add(word)
         elif not _take_option(known, word, rest, is_late="--" in words[: len(words) - len(rest) - 1]):
             return None
-    if "LINES" in known and not (operands and _LINES.fullmatch(operands[0])):
+    if operands and "SUBSTITUTION" in known and not (len(operands) == 2 and _SUBSTITUTION.fullmatch(operands[0])):
         return None
-    operands = operands[bool(known & {"SEARCH", "LINES"}) :]
+    if operands and "LINES" in known and not _LINES.fullmatch(operands[0]):
+        return None
+    operands = operands[bool(known & {"SEARCH", "LINES", "SUBSTITUTION"}) :]
     return sorted(kept) if all(_is_operand(known, word, folder, top) for word in operands) else None
 
 
@@ -73,9 +76,9 @@ def _take_option(known: set[str], word: str, rest: list[str], *, is_late: bool) 
     if not attached:
         value = rest.pop() if rest else "-"
     if name + ":" in known:
-        selects_files = name in ("-g", "--glob", "--include")
+        may_name_files = name in ("-g", "--glob", "--include", "-t")  # npm hands the value of -t on as an operand
         is_odd_path = value.startswith(("/", ".")) or "/." in value or is_sensitive(value)
-        return not value.startswith(("-", "@")) and not ((is_late or selects_files) and is_odd_path)
+        return not value.startswith(("-", "@")) and not ((is_late or may_name_files) and is_odd_path)
     return name + "=" in known and _VALUE.fullmatch(value) is not None and not is_sensitive(value)
 
 

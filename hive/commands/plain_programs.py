@@ -9,6 +9,7 @@ so it stays in the pattern. Its capitals say what the operands are; a row withou
 - ``PATHS``: plain paths inside the work tree; ``FILES``: the same, and no build file, script or setting, since it changes them
 - ``PACKAGES``: such paths that begin with a dot; ``NAMES``: names of tests; ``REVISIONS``: git's revisions, or paths
 - ``SEARCH``: a text, then paths; ``LINES``: a range such as ``1,20p``, then paths; ``TEXTS``: any texts
+- ``SUBSTITUTION``: a simple ``s/a/b/g``, then one file; with two, BSD's sed would read the first as its script
 - ``WORDS`` marks a program whose one-dash options are whole words, and cannot be joined
 """
 
@@ -68,7 +69,7 @@ WORKERS = {
     "cargo clippy": f"{_CARGO} -- -D= -W= !--fix",
     "cargo fmt": "--all -p= -- !--check",
     "go test": f"{_GO} -run: -count= -timeout= -short -cover -failfast",
-    **dict.fromkeys(("go build", "go vet", "golangci-lint run"), _GO),
+    **dict.fromkeys(("go build", "go vet", "go fmt", "golangci-lint run"), _GO),
     "gofmt": "PATHS WORDS -l -d -s !-w",
     **dict.fromkeys(("jest", "vitest run"), _JS_TESTS),
     **dict.fromkeys(("npm test", "npm run test", "pnpm test", "pnpm run test", "yarn test"), f"{_JS_TESTS} --"),
@@ -76,6 +77,7 @@ WORKERS = {
     "eslint": "PATHS --quiet --max-warnings= --ext= !--fix",
     "prettier": "PATHS !--check !--write",
     "rspec": "PATHS --fail-fast -e:",
+    "sed -i": "SUBSTITUTION FILES",
     "mkdir": "FILES -p",
     "touch": "FILES",
     "git add": "PATHS -- -v -u -A --all",

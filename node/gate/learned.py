@@ -90,7 +90,7 @@ def lesson_lines(topic: Topic, stance: str) -> list[str]:
     scope = {"project": project} if project else {}
     pieces = segments(topic.pattern.replace(WIDE_END, " *"))
     pattern = "*".join(pieces)
-    example = pattern.removesuffix(" *") + " 1p" * pattern.endswith("sed -n *") if topic.kind == "command" else "x".join(pieces)
+    example = pattern.removesuffix(" *") if topic.kind == "command" else "x".join(pieces)
     found = targets_of(topic.tool, example, "", "")
     if len(found) != 1 or "*" in "".join(pieces):
         return []

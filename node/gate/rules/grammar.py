@@ -244,13 +244,18 @@ def _check_together(action: str, pairs: dict[str, str]) -> None:
         raise ValueError("path knows only /, *, ** and ~; write a line for each alternative")
     if "exact" in pairs and not pairs.keys() & {"command", "path", "url"}:
         raise ValueError("exact needs command=, path= or url=")
-    if pairs.get("plain") == "yes" and (not pairs.keys() & {"command", "path"} or "yes" in (pairs.get("exact"), pairs.get("danger"))):
-        raise ValueError("plain needs command= or path=, and goes with neither exact nor danger")
     if action == "allow" and len(pairs.keys() & {"command", "path", "url"}) > 1:
         raise ValueError("allow takes only one of command=, path= and url=")
     if "command" in pairs and pairs.get("exact") != "yes" and len(pattern_commands(pairs["command"])) > 1 and action == "allow":
         raise ValueError("allow names one command; write a line for each, or add exact=yes")
-    if pairs.get("plain") == "yes" and "*" in pairs.get("command", ""):
+    if pairs.get("plain") == "yes":
+        _check_plain(pairs)
+
+
+def _check_plain(pairs: dict[str, str]) -> None:
+    if not pairs.keys() & {"command", "path"} or "yes" in (pairs.get("exact"), pairs.get("danger")):
+        raise ValueError("plain needs command= or path=, and goes with neither exact nor danger")
+    if "*" in pairs.get("command", ""):
         from hive.commands.parts import is_listed  # slow to import
 
         if not is_listed(" ".join(pattern_commands(pairs["command"])[0])):
