@@ -16,7 +16,7 @@ from hive.sharing import pages, writer
 from hive.sharing.imported import IMPORTED
 from hive.sharing.pages import RETRACTIONS, SHARED, WRAPS
 from hive.sharing.reader import AuthorRecords
-from hive.sharing.selection import Audience, Offer, Policy, Selection, select, serialise
+from hive.sharing.selection import Audience, Offer, Policy, Route, Selection, select, serialise
 from hive.sharing.writer import Draft
 from hive.unit import LESSON_KIND, Unit
 from mesh.base.clock import version_ms
@@ -88,6 +88,7 @@ class PeerLessons:
         self._seen: dict[NodeId, tuple[int, float]] = {}
         self._unreported: set[NodeId] = set()
         self._units: dict[NodeId, dict[bytes, Contribution]] = {}
+        self._names: dict[bytes, str] = {IMPORTED: "imported"}
         self._imports: dict[bytes, Unit | None] = {}
 
     # Reading.
@@ -95,14 +96,15 @@ class PeerLessons:
     def read(self, now_ms: int) -> list[Change]:
         """List the changes since the last call, those of this machine's own records included."""
         me, work = self._directory.me, 0
-        revisions = dict.fromkeys(self._seen, -1) | self._records.revisions(LESSON_KIND)
-        changed = [author for author, revision in revisions.items() if not self._is_current(author, revision, now_ms)]
-        changed.sort(key=lambda author: author == me.node)
-        while changed and work < READ_STEP:
-            author = changed.pop()
-            work += self._load(author, revisions[author])
-        found = [change for author in sorted(self._unreported) for change in self._changes_of(author, me.owner)]
-        self._unreported.clear()
+        changed = self._changed(now_ms)
+        for author in sorted(changed, key=lambda author: (author != me.node, author in self._seen)):
+            if work < READ_STEP:
+                work += self._load(author, changed.pop(author))
+        # A machine that was never read may retract units of its owner's other machines, so these wait for it.
+        waiting = {member.owner for author in changed if author not in self._seen and (member := self._directory.member(author))}
+        ready = sorted(author for author in self._unreported if self._authors[author].mine or self._authors[author].owner not in waiting)
+        found = [change for author in ready for change in self._changes_of(author, me.owner)]
+        self._unreported.difference_update(ready)
         found += [self._take_import(key) for key in list(islice(self._imports, READ_STEP))]
         self.is_behind = bool(changed or self._imports)
         return found
@@ -120,18 +122,26 @@ class PeerLessons:
         counts = {node: Counter(why for one in held.records.values() for why in one.rejected) for node, held in self._authors.items()}
         return {node: dict(reasons) for node, reasons in counts.items() if reasons}
 
-    def _is_current(self, author: NodeId, revision: int, now_ms: int) -> bool:
-        seen, expires_ms = self._seen.get(author, (None, 0))
-        return seen == revision and now_ms < expires_ms
+    def is_mine(self, contribution: Contribution) -> bool:
+        """Return whether a unit is from a machine of the user."""
+        return contribution.owner == self._directory.me.owner
+
+    def _changed(self, now_ms: int) -> dict[NodeId, int]:
+        """Return the revisions of the machines whose records have changed or expired, in the order in which they were last read."""
+        seen = self._seen
+        revisions = dict.fromkeys((*seen, self._directory.me.node), -1) | self._records.revisions(LESSON_KIND)
+        return {node: number for node, number in revisions.items() if node not in seen or seen[node][0] != number or seen[node][1] <= now_ms}
 
     def _load(self, author: NodeId, revision: int) -> int:
         """Open the changed records of one machine; returns the work done."""
         me = self._directory.me
         member = me if author == me.node else self._directory.member(author)
-        entries = self._records.entries(LESSON_KIND, author) if member and (member.mine or member.is_in) else []
+        entries = self._records.entries(LESSON_KIND, author) if member and (member.mine or (member.is_in and me.is_in)) else []
+        self._seen.pop(author, None)
         self._seen[author] = revision, min((version_ms(entry.version) + writer.LIFE_MS for entry in entries), default=float("inf"))
         held = self._authors.get(author)
         if member is not None and (held is None or held.owner != member.owner):
+            self._names.setdefault(member.owner, member.owner_name)
             pair_key = partial(self.sharing.pair_key, author, me.node)
             held = self._authors[author] = AuthorRecords(member.owner, member.owner == me.owner, self._sealer, pair_key)
         if held is None:
@@ -170,6 +180,8 @@ class PeerLessons:
 
     async def select(self, offers: Sequence[Offer]) -> tuple[Selection, dict[OwnerId, list[bytes]]]:
         """Decide who gets each unit; also returns the pair keys of each person's machines."""
+        if "member" not in self._directory.me.roles:
+            return Selection([Route(offer.unit.topic.key, offer.unit, False, "role") for offer in offers]), {}
         for number, offer in enumerate(offers):
             serialise(offer.unit)  # The search for secrets is slow the first time, so it is done in steps.
             if number % 64 == 63:
@@ -219,10 +231,11 @@ class PeerLessons:
                 raise Refused("published lessons are outdated at once; this machine's clock may be wrong", reason="clock")
 
     def _own(self, now_ms: int) -> AuthorRecords:
+        """Read the changed records of the user's machines, and return those of this one."""
         me = self._directory.me.node
-        revision = self._records.revisions(LESSON_KIND).get(me, -1)
-        if not self._is_current(me, revision, now_ms):
-            self._load(me, revision)
+        for author, revision in self._changed(now_ms).items():
+            if author == me or ((member := self._directory.member(author)) and member.mine):
+                self._load(author, revision)
         return self._authors[me]
 
     def _copies(self, selection: Selection, own: AuthorRecords) -> dict[bytes, Draft]:
@@ -253,10 +266,12 @@ class PeerLessons:
 
     def owner_name(self, owner: OwnerId) -> str:
         """Return an owner's name for display."""
+        if owner in self._names:
+            return self._names[owner]
         for member in (self._directory.me, *self._directory.members()):
             if member.owner == owner:
                 return member.owner_name
-        return "imported" if owner == IMPORTED else suffix(owner)
+        return suffix(owner)
 
     def node_name(self, node: NodeId) -> str:
         """Return a machine's name for display."""

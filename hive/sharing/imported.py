@@ -46,6 +46,6 @@ def put(connection: Connection, units: Mapping[bytes, Unit]) -> int:
     return len(changed)
 
 
-def delete(connection: Connection, keys: Collection[bytes]) -> None:
-    """Delete the units of some topics."""
-    connection.executemany("DELETE FROM imported WHERE key=?", [(key,) for key in keys])
+def delete(connection: Connection, keys: Collection[bytes]) -> int:
+    """Delete the units of some topics; returns how many there were."""
+    return len(connection.executemany("DELETE FROM imported WHERE key=? RETURNING 1", [(key,) for key in keys]).fetchall())

@@ -12,7 +12,17 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted, encode
-from mesh.base.crypto import SEAL_OVERHEAD_BYTES, BadSeal, Entropy, derive, digest, seal, seal_once, unseal, unseal_once
+from mesh.base.crypto import (
+    SEAL_OVERHEAD_BYTES,
+    BadSeal,
+    Entropy,
+    derive,
+    digest,
+    seal,
+    seal_once,
+    unseal,
+    unseal_once,
+)
 
 OWN: Final = b"own"
 """Series of the pages of units for the author's own machines."""

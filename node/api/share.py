@@ -28,10 +28,11 @@ from node.journal.journal import Journal
 from node.messages.share import PURPOSE_SHARE, SHARES_MAX, AskIndex, AwaitShares
 from node.sessions.status.summary import SessionBody, newest_first
 from node.share.client import read_reply
+from node.share.lessons import run_version_watch
 from node.share.levels import LEVELS
 from node.share.search import search_index
 from node.share.server import ShareServer
-from node.share.table import Share, ShareTable
+from node.share.table import LESSONS, Share, ShareTable
 from node.tasks.policy.rules import person_text
 
 SYNC_S = 5.0
@@ -64,11 +65,12 @@ class ShareHandlers:
         server = ShareServer(self.replica, self.table, self.journal, self._own_sessions, search, self._wait_synced)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.table.run, self._is_synced_with_own)
+            nursery.start_soon(run_version_watch, self.replica)
             await server.run(self.overlay.incoming(range(PURPOSE_SHARE, PURPOSE_SHARE + 1)))
 
     def warnings(self) -> list[str]:
         """Return one warning if shares are suspended."""
-        if not any(map(self.table.is_suspended, self.table.shares())):
+        if not any(map(self.table.is_suspended, self.table.shares((*LEVELS, LESSONS)))):
             return []
         return ["shares are suspended on this machine, because it was restored from a backup; see: hivemesh share list"]
 
@@ -77,24 +79,24 @@ class ShareHandlers:
         project, see = project_name(call.text("project")), call.optional_text("see") or LEVELS[0]
         if see not in LEVELS:
             raise Usage(f"see must be one of {', '.join(LEVELS)}")
-        self._check_role()
-        if self.table.is_restored():
-            raise Refused("this machine was restored from a backup, and shares nothing for now", reason="restored", hint=ACCEPT_HINT)
-        theirs = self._machines_of(call.text("person", bytes_max=256))
+        self.check_may_share()
+        theirs = self.machines_of(call.text("person", bytes_max=256))
         with trio.CancelScope(shield=True):
             new, old = await self.table.add(project, theirs[0], see)
-            await self._record("share.added", [new])
+            await self.record("share.added", [new])
         return _share_json(new) | {
-            "machines": await self._confirm([new], old, theirs),
+            "machines": await self.confirm([new], old, theirs),
             "their_machines": [{"node": base32(one.node), "name": one.name} for one in theirs],
+            "lessons": new.has_lessons,
             "sessions": sum(row["project"] == project for row in self.fleet.rows()),
         }
 
     async def unshare(self, call: Call) -> object:
         """End the shares of a project, with one person or with all."""
         project, person = project_name(call.text("project")), call.optional_text("person", bytes_max=256)
-        self._check_role()
-        found = [share for share in self.table.shares() if share.project == project and (person is None or _is_with(share, person))]
+        self.check_role()
+        shares = self.table.shares((*LEVELS, LESSONS))
+        found = [share for share in shares if share.target[0] == f"project:{project}" and (person is None or _is_with(share, person))]
         if not found:
             whom = "anybody" if person is None else repr(person[:63])
             raise Usage(f"{project} is not shared with {whom}", hint="list your shares: hivemesh share list")
@@ -102,8 +104,8 @@ class ShareHandlers:
             raise Usage(f"{len(people)} people have the name {person[:63]}", hint=f"choose one: {', '.join(sorted(people))}")
         with trio.CancelScope(shield=True):
             await self.table.end(found)
-            await self._record("share.removed", found)
-        return {"ended": [_share_json(share) for share in _effective(found)], "machines": await self._confirm([], found, [])}
+            await self.record("share.removed", found)
+        return {"ended": [_share_json(share) for share in _effective(found)], "machines": await self.confirm([], found, [])}
 
     async def list_shares(self, call: Call) -> object:
         """List the shares; an agent gets those of its project."""
@@ -124,11 +126,19 @@ class ShareHandlers:
             return read_reply(await search_index(self.index_dir, request), me, request)
         return await self.fleet.shared.ask(machine, request)
 
-    def _check_role(self) -> None:
+    def check_may_share(self) -> None:
+        """Refuse a new share on a machine that lacks the role, or was restored."""
+        self.check_role()
+        if self.table.is_restored():
+            raise Refused("this machine was restored from a backup, and shares nothing for now", reason="restored", hint=ACCEPT_HINT)
+
+    def check_role(self) -> None:
+        """Refuse a change of the table on a machine that cannot publish it."""
         if not self.replica.may(Role.MEMBER):
             raise Refused("only a machine with the role member changes shares", reason="role", hint="use another machine of yours")
 
-    def _machines_of(self, person: str) -> list[Member]:
+    def machines_of(self, person: str) -> list[Member]:
+        """List the machines of another person, given by name."""
         others = [member for member in self.replica.members() if member.is_in and not member.mine]
         if not others:
             raise Usage("there is no other person in this mesh", hint="invite one: hivemesh invite --for NAME")
@@ -137,12 +147,13 @@ class ShareHandlers:
         found = find_person(person, others)
         return [member for member in others if person_text(member.owner_name, member.owner) == found]
 
-    async def _record(self, event: str, shares: Sequence[Share]) -> None:
+    async def record(self, event: str, shares: Sequence[Share]) -> None:
+        """Write one row per entry to the journal."""
         for share in shares:
-            self.journal.record(event, project=share.project, person=share.name, see=share.see)
+            self.journal.record(event, project=share.project.removeprefix("project:"), person=share.name, see=share.see)
         await self.journal.flush()
 
-    async def _confirm(self, begun: Sequence[Share], ended: Sequence[Share], theirs: Sequence[Member]) -> list[dict[str, str]]:
+    async def confirm(self, begun: Sequence[Share], ended: Sequence[Share], theirs: Sequence[Member]) -> list[dict[str, str]]:
         """Wait until the next request to any machine meets the change, and return the state of each of the user's machines."""
         me, own = self.replica.me, [member for member in self.replica.members() if member.mine and member.is_in]
         change = AwaitShares(tuple(share.key for share in begun), tuple(share.key for share in ended[:SHARES_MAX]))
@@ -172,9 +183,9 @@ def _is_with(share: Share, person: str) -> bool:
 
 def _effective(shares: Sequence[Share]) -> list[Share]:
     """Keep the one that counts of the shares that two machines made for the same project and person."""
-    return list({(share.project, share.person): share for share in shares}.values())
+    return list({(share.target[0], share.person): share for share in shares}.values())
 
 
 def _share_json(share: Share) -> dict[str, Any]:
     person = {"person": share.name, "person_id": base32(share.person)}
-    return {"project": share.project, **person, "see": share.see, "since": rfc3339(share.since_ms)}
+    return {"project": share.project.removeprefix("project:"), **person, "see": share.see, "since": rfc3339(share.since_ms)}

@@ -8,7 +8,7 @@ import json
 import os
 
 from mesh.base.errors import MeshError, NotRunning, OurFault, Refused
-from node.control.protocol import ANSWER_LINE_BYTES_MAX, VERSION, peer_of
+from node.control.protocol import ANSWER_LINE_BYTES_MAX, DATA_BYTES_MAX, VERSION, peer_of
 from node.home.paths import control_address
 
 TYPE_CHECKING = False
@@ -60,14 +60,17 @@ class _SocketReader(io.RawIOBase):
 class Conversation:
     """One request to the node, its events and its result."""
 
-    def __init__(self, home: Home, verb: str, args: Mapping[str, object], timeout_s: float | None) -> None:
+    def __init__(self, home: Home, verb: str, args: Mapping[str, object], timeout_s: float | None, data: bytes | None = None) -> None:
         self._socket = connect(home)
         self._socket.settimeout(timeout_s)
         self._file = io.BufferedReader(_SocketReader(self._socket), 1 << 16)
         self.result: object = None
-        request = {"v": VERSION, "verb": verb, "args": args}
+        request = {"v": VERSION, "verb": verb, "args": args, **({} if data is None else {"data": True})}
         try:
             self._socket.sendall(json.dumps(request, separators=(",", ":")).encode() + b"\n")
+            if data is not None:
+                for piece in (*(data[at : at + DATA_BYTES_MAX] for at in range(0, len(data), DATA_BYTES_MAX)), b""):
+                    self._socket.sendall(len(piece).to_bytes(4, "big") + piece)
         except OSError:
             # The node may have refused the request before it read all of it; its answer has the reason.
             return
@@ -126,6 +129,7 @@ def call(
     *,
     timeout_s: float | None = ANSWER_S,
     on_event: Callable[[Mapping[str, object]], None] | None = None,
+    data: bytes | None = None,
 ) -> object:
     """Call an operation of the node and wait for its result.
 
@@ -135,6 +139,7 @@ def call(
         args: Its arguments.
         timeout_s: Longest wait for the next line of the answer; None waits for ever.
         on_event: Called with each event before the result.
+        data: Sent after the request, for an operation that reads more than a request holds.
 
     Returns:
         The result.
@@ -145,7 +150,7 @@ def call(
         NodeError: The node returned an error.
         OurFault: The node closed the connection or does not answer.
     """
-    with Conversation(home, verb, args or {}, timeout_s) as conversation:
+    with Conversation(home, verb, args or {}, timeout_s, data) as conversation:
         for event, _ in conversation.events():
             if on_event is not None:
                 on_event(event)

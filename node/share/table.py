@@ -3,6 +3,9 @@
 A share travels as a sealed grant record with a random key, and its end as the revocation of that key. A revocation
 never expires and applies whatever the clocks say, and sharing again takes a new key, so no order of arrival revives
 a share. Versions that know no shares forward both kinds of records.
+
+Shares of lessons alone, and the entries that hide lessons, travel the same way. Every machine stores and renews the hiding
+entries of all, so that no lesson appears again because the machine that hid it is gone.
 """
 
 from __future__ import annotations
@@ -30,6 +33,7 @@ from mesh.records.kinds import (
     GRANT,
     GRANT_REVOCATION,
     LEAVING,
+    LESSON,
     ROTATION,
     Role,
 )
@@ -51,7 +55,14 @@ CHECK_S = 600.0
 RETRY_S = 2.0
 """Pause between two checks after a failure, and while shares are suspended."""
 
+LESSONS = "lessons"
+"""Value of ``Share.see`` for a share of lessons alone."""
+HIDDEN = "hidden"
+"""Value of ``Share.see`` for an entry that hides lessons, whatever is shared."""
+ALL_ENTRIES = (*LEVELS, LESSONS, HIDDEN)
+
 _PREFIX = b"share"
+_LESSONS_PREFIX = b"teach"
 _KEY_BYTES = len(_PREFIX) + 16
 _FACT = "shares"
 
@@ -60,21 +71,36 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Share:
-    """One project that is shared with one person.
+    """One project that is shared with one person, or lessons that are shared or hidden.
 
     Attributes:
-        person: Id of the person's key, which alone decides.
+        project: The project's name; for LESSONS and HIDDEN, the scope of the lessons.
+        person: Id of the person's key, which alone decides; zeros hide from everybody.
         name: The person's name at the time.
-        see: One of ``LEVELS``.
+        see: One of ALL_ENTRIES.
         since_ms: Time of its creation, for display only.
+        has_lessons: The project's lessons are included; never in a share of a version that did not say so.
+        lesson: Key of the only lesson concerned, or empty.
     """
 
     key: ShareKey
-    project: Annotated[str, Size(1, 64)]
+    project: Annotated[str, Size(1, 72)]
     person: Annotated[bytes, Size(16, 16)]
     name: Annotated[str, Size(0, 128)]
     see: Annotated[str, Size(1, 16)]
     since_ms: Annotated[int, Range(0, (1 << 47) - 1)]
+    has_lessons: bool = False
+    lesson: Annotated[bytes, Size(0, 16)] = b""
+
+    @property
+    def target(self) -> tuple[str, bytes]:
+        """The scope and key of the lessons concerned."""
+        return f"project:{self.project}" if self.see in LEVELS else self.project, self.lesson
+
+
+def lesson_entry(see: str, target: tuple[str, bytes], person: bytes, name: str, now_ms: int) -> Share:
+    """Make an entry of the kind LESSONS or HIDDEN."""
+    return Share(_LESSONS_PREFIX + secrets.token_bytes(16), target[0], person, name, see, now_ms, lesson=target[1])
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,15 +111,18 @@ class _Stored:
         made: Shares that were made here; this machine keeps their records alive.
         ended: Keys of ended shares, newest first. A revocation is void once its author is expelled; this list stays.
         since_restore: After a restore, the keys of the only shares that are served; else None.
+        hidden: The hiding entries, wherever they were made.
     """
 
     made: Annotated[tuple[Share, ...], Count(SHARES_MAX)] = ()
     ended: Annotated[tuple[ShareKey, ...], Count(ENDED_MAX)] = ()
     since_restore: Annotated[tuple[ShareKey, ...], Count(SHARES_MAX)] | None = None
+    hidden: Annotated[tuple[Share, ...], Count(SHARES_MAX)] = ()
 
     def without(self, keys: Sequence[bytes]) -> _Stored:
         ended = dict.fromkeys((*keys, *self.ended))
-        return replace(self, made=tuple(share for share in self.made if share.key not in ended), ended=tuple(ended)[:ENDED_MAX])
+        made, hidden = (tuple(share for share in part if share.key not in ended) for part in (self.made, self.hidden))
+        return replace(self, made=made, hidden=hidden, ended=tuple(ended)[:ENDED_MAX])
 
 
 class ShareTable:
@@ -117,6 +146,7 @@ class ShareTable:
         self._writing = trio.Lock()
         self._changes = replica.changes(RECORD_KINDS)
         self._cached: dict[int, list[Entry]] = {}
+        self._decoded: dict[bytes, Share] = {}
         self._published_s: dict[tuple[int, bytes], float] = {}
         data = store.fact(database.reader, _FACT)
         try:
@@ -124,12 +154,14 @@ class ShareTable:
         except Malformed:
             raise Damaged("the shares in mesh.db cannot be read", path="mesh.db", hint="restore the file from a backup") from None
 
-    def shares(self) -> list[Share]:
+    def shares(self, kinds: Sequence[str] = LEVELS) -> list[Share]:
         """List the shares that have not ended, by project and person; of two for the same ones, the lower level is last."""
         ended = {*self._stored.ended, *(entry.key for entry in self._own(GRANT_REVOCATION))}
-        found = {share.key: share for share in (*map(self._unsealed, self._own(GRANT)), *self._stored.made) if share}
-        live = (share for share in found.values() if share.key not in ended)
-        return sorted(live, key=lambda share: (share.project, share.name, share.person, -LEVELS.index(share.see)))
+        known = self._decoded
+        self._decoded = {one.record_id: share for one in self._standing() if (share := known.get(one.record_id) or self._unsealed(one))}
+        found = {share.key: share for share in (*self._decoded.values(), *self._stored.made, *self._stored.hidden)}
+        live = (share for share in found.values() if share.key not in ended and share.see in kinds)
+        return sorted(live, key=lambda share: (share.project, share.name, share.person, -kinds.index(share.see)))
 
     def levels_for(self, machine: Member | None) -> dict[str, str]:
         """Return the level of each project that another person's machine may see now."""
@@ -142,9 +174,10 @@ class ShareTable:
         return self.is_restored() or (self._stored.since_restore is not None and share.key not in self._stored.since_restore)
 
     def sharing_people(self) -> set[OwnerId]:
-        """Return the other people who share anything with anybody, which is all that their records reveal."""
+        """Return the other people who share a project with anybody, which is all that their records reveal."""
         ended = {(entry.owner, entry.key) for entry in self._entries(GRANT_REVOCATION)}
-        return {entry.owner for entry in self._entries(GRANT) if (entry.owner, entry.key) not in ended} - {self._replica.me.owner}
+        projects = (entry for entry in self._entries(GRANT) if entry.key.startswith(_PREFIX))
+        return {entry.owner for entry in projects if (entry.owner, entry.key) not in ended} - {self._replica.me.owner}
 
     def has_records(self, owner: OwnerId, wanted: AwaitShares) -> bool:
         """Return whether the records of a person's change have arrived."""
@@ -159,18 +192,37 @@ class ShareTable:
             OurFault: The disk cannot be written; nothing has changed.
         """
         async with self._writing:
-            present = self.shares()
-            old = [share for share in present if (share.project, share.person) == (project, person.owner)]
-            if len(present) - len(old) >= SHARES_MAX:
-                raise Refused(f"you have {SHARES_MAX} shares, which is the limit", reason="limit", hint="end one: hivemesh unshare PROJECT")
-            await make_room(self._replica)
-            new = Share(_PREFIX + secrets.token_bytes(16), project, person.owner, person.owner_name, see, self._replica.now_ms())
-            stored = self._stored.without([*(share.key for share in old), *(entry.key for entry in self._own(GRANT_REVOCATION))])
-            if stored.since_restore is not None:
-                stored = replace(stored, since_restore=(new.key, *(one.key for one in stored.made if one.key in stored.since_restore)))
-            await self._store(replace(stored, made=(*stored.made, new)))
-            await self._publish([share.key for share in old])
+            old = [share for share in self.shares() if (share.project, share.person) == (project, person.owner)]
+            key = _PREFIX + secrets.token_bytes(16)
+            new = Share(key, project, person.owner, person.owner_name, see, self._replica.now_ms(), has_lessons=see != LEVELS[0])
+            await self._change([new], old)
         return new, old
+
+    async def change(self, new: Sequence[Share], old: Sequence[Share]) -> None:
+        """Add some entries and end others, durably and at once.
+
+        Raises:
+            Refused: There are too many entries.
+            OurFault: The disk cannot be written; nothing has changed.
+        """
+        async with self._writing:
+            await self._change(new, old)
+
+    async def _change(self, new: Sequence[Share], old: Sequence[Share]) -> None:
+        hidden, made = [one for one in new if one.see == HIDDEN], [one for one in new if one.see != HIDDEN]
+        if made and len({*self.shares((*LEVELS, LESSONS)), *made} - set(old)) > SHARES_MAX:
+            raise Refused(f"you have {SHARES_MAX} shares, which is the limit", reason="limit", hint="end one: hivemesh unshare PROJECT")
+        if hidden and len({*self.shares((HIDDEN,)), *hidden} - set(old)) > SHARES_MAX:
+            hint = "forget the lesson instead, or stop hiding another: hivemesh hive share LESSON"
+            raise Refused(f"you hide {SHARES_MAX} lessons or scopes, which is the limit", reason="limit", hint=hint)
+        if new:
+            await make_room(self._replica)
+        stored = self._stored.without([*(share.key for share in old), *(entry.key for entry in self._own(GRANT_REVOCATION))])
+        if stored.since_restore is not None:
+            served = (*made, *(one for one in stored.made if one.key in stored.since_restore))
+            stored = replace(stored, since_restore=tuple(one.key for one in served))
+        await self._store(replace(stored, made=(*stored.made, *made), hidden=(*stored.hidden, *hidden)))
+        await self._publish([share.key for share in old])
 
     async def end(self, shares: Sequence[Share]) -> None:
         """End shares durably.
@@ -178,9 +230,7 @@ class ShareTable:
         Raises:
             OurFault: The disk cannot be written; nothing has changed.
         """
-        async with self._writing:
-            await self._store(self._stored.without([share.key for share in shares]))
-            await self._publish([share.key for share in shares])
+        await self.change((), shares)
 
     async def suspend(self) -> None:
         """Keep all shares suspended when the node resumes after a restore.
@@ -202,10 +252,12 @@ class ShareTable:
                     done = await self._check(is_synced_with_own())
                 with trio.move_on_after(CHECK_S if done and self._stored.since_restore is None else RETRY_S):
                     await changes.receive()
+                    self._replica.wake({LESSON})
 
     async def _check(self, is_synced: bool) -> bool:
         revoked = [entry.key for entry in self._own(GRANT_REVOCATION)]
         stored = self._stored.without([*self._of_expelled(), *revoked])
+        stored = replace(stored, hidden=tuple(dict.fromkeys((*stored.hidden, *self.shares((HIDDEN,)))))[:SHARES_MAX])
         try:
             await self._store(replace(stored, since_restore=None) if is_synced else stored)
         except MeshError as fault:
@@ -215,7 +267,7 @@ class ShareTable:
 
     def _of_expelled(self) -> list[bytes]:
         """List the keys of the shares with people whose last machine was expelled."""
-        shares = self.shares()
+        shares = self.shares((*LEVELS, LESSONS))
         members = self._replica.members() if shares else []
         out = {member.owner for member in members if member.state == "expelled"} - {member.owner for member in members if member.is_in}
         return [share.key for share in shares if share.person in out]
@@ -237,7 +289,11 @@ class ShareTable:
         mine = {entry.key: version_ms(entry.version) for entry in self._own(GRANT) if entry.author == me}
         # The author revokes its record in any case, so that the end outlasts the expulsion of the machine that revoked first.
         standing = {entry.key for entry in self._own(GRANT) if entry.author == me or entry.key not in revoked}
+        fresh = {entry.key for entry in self._standing() if self._replica.now_ms() - version_ms(entry.version) < RENEW_MS}
         try:
+            for share in self._stored.hidden:
+                if share.key not in fresh:
+                    await self._publish_once(GRANT, share.key, self._sealer.seal(encode(share)))
             for key in {*just_ended, *(standing & ended)}:
                 await self._publish_once(GRANT_REVOCATION, key, b"")
                 await self._replica.withdraw(GRANT, key)
@@ -261,19 +317,21 @@ class ShareTable:
             self._changes.receive_nowait()
             self._cached.clear()
         if kind not in self._cached:
-            self._cached[kind] = [one for one in self._replica.entries(kind) if len(one.key) == _KEY_BYTES and one.key.startswith(_PREFIX)]
+            entries = self._replica.entries(kind)
+            self._cached[kind] = [one for one in entries if len(one.key) == _KEY_BYTES and one.key.startswith((_PREFIX, _LESSONS_PREFIX))]
         return self._cached[kind]
 
     def _own(self, kind: int) -> list[Entry]:
         owner = self._replica.me.owner
         return [entry for entry in self._entries(kind) if entry.owner == owner]
 
+    def _standing(self) -> list[Entry]:
+        return [entry for entry in self._own(GRANT) if entry.author not in self._replica.members_now.left]
+
     def _unsealed(self, entry: Entry) -> Share | None:
-        if entry.author in self._replica.members_now.left:
-            return None
         try:
             plain = self._sealer.unseal(decode_untrusted(AboutBody, entry.body, bytes_max=512).content, entry.author)
             share = decode_untrusted(Share, plain or b"", bytes_max=ABOUT_BYTES_MAX)
         except Malformed:
             return None
-        return share if share.key == entry.key and share.see in LEVELS else None
+        return share if share.key == entry.key and share.see in ALL_ENTRIES else None

@@ -31,7 +31,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         return
     parser.usage = "hivemesh share PROJECT --with PERSON [--see status|detail|cost]\n       hivemesh share list"
     parser.add_argument("--with", dest="person", metavar="PERSON", help="the person, as peers shows the owner of a machine")
-    about = "status (default); detail adds titles, folders, branches and current commands; cost adds tokens and cost to that"
+    about = "status (default); detail adds titles, folders, branches, current commands and lessons; cost adds tokens and cost to that"
     parser.add_argument("--see", metavar="LEVEL", choices=SEEN, help=about)
     parser.set_defaults(act=_share)
 
@@ -50,6 +50,10 @@ def _share(arguments: argparse.Namespace, console: Console) -> int:
     project, theirs = found["project"], ", ".join(map(machine, found["their_machines"]))
     console.text(shown(f"shared {project} with {_person(found)}, from all your machines"))
     console.text(shown(f"{found['person']} (on {theirs}) sees {SEEN[found['see']]}, and can ask its index"))
+    if found["lessons"]:
+        console.text("its lessons are included; to see which: hivemesh hive preview")
+    else:
+        console.text("its lessons are not included, because they name commands; --see detail includes them")
     console.flush()
     if not index_path(console.home.index_dir, project).exists():
         if found["sessions"]:

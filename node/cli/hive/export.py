@@ -1,0 +1,95 @@
+"""``hive export`` and ``hive import``: carry lessons in a file."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import sys
+from contextlib import nullcontext
+from typing import Any
+
+from mesh.base.errors import OurFault, Usage
+from node.cli.client import call
+from node.cli.console import Console, counted, shown
+from node.cli.hive.sharing import REASONS
+
+_REJECTED_SHOWN = 10
+
+
+def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Declare the subcommands of this module."""
+    export = inner.add_parser("export", help="write your lessons to a file")
+    export.add_argument("file", nargs="?", metavar="FILE", help="default: standard output")
+    export.set_defaults(act=_export)
+    read = inner.add_parser("import", help="read a file of lessons, as suggestions")
+    read.add_argument("file", nargs="?", metavar="FILE", help="a file of hive export, or - for standard input")
+    read.add_argument("--clear", action="store_true", help="remove all imported lessons instead")
+    read.set_defaults(act=_import)
+
+
+def _export(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "hive.export", timeout_s=600.0)
+    content, count = found["content"], len(found["content"]["lessons"])
+    if arguments.file in (None, "-"):
+        result, text = content, json.dumps(content, indent=2)
+    else:
+        _write(arguments.file, content)
+        result = {"file": arguments.file, "exported": count, "withheld": found["withheld"]}
+        text = shown(f"wrote {counted(count, 'lesson')} to {arguments.file}")
+    if console.as_json:
+        console.json(result)
+    else:
+        console.line(text)
+        console.flush()
+    for reason, number in found["withheld"].items():
+        console.note(f"{counted(number, 'lesson')} left out: {REASONS[reason]}")
+    return 0
+
+
+def _write(path: str, content: dict[str, Any]) -> None:
+    """Write a file that only the user can read; of existing files, only an earlier export is replaced."""
+    try:
+        if os.path.isfile(path):
+            with open(path, "rb") as earlier:
+                start = earlier.read(200)
+            if start and content["format"].encode() not in start:
+                raise Usage(f"{shown(path)} exists, and is no export of lessons", hint="choose another name, or delete it first")
+        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
+            file.write(json.dumps(content, indent=2, ensure_ascii=False) + "\n")
+    except OSError as error:
+        family = Usage if isinstance(error, FileNotFoundError | IsADirectoryError | NotADirectoryError | PermissionError) else OurFault
+        raise family(f"{shown(path)} cannot be written: {error.strerror}") from None
+
+
+def _read(path: str) -> bytes:
+    from hive.sharing.lesson_file import FILE_BYTES_MAX
+
+    try:
+        with nullcontext(sys.stdin.buffer) if path == "-" else open(path, "rb") as file:
+            data = file.read(FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise Usage(f"{shown(path)} cannot be read: {error.strerror}") from None
+    if len(data) > FILE_BYTES_MAX:
+        raise Usage(f"{shown(path)} is larger than {FILE_BYTES_MAX >> 20} MiB")
+    return data
+
+
+def _import(arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.clear == (arguments.file is not None):
+        raise Usage("hive import needs either FILE or --clear")
+    verb, data = ("hive.import.clear", None) if arguments.clear else ("hive.import", _read(arguments.file))
+    found: Any = call(console.home, verb, timeout_s=600.0, data=data)
+    if console.as_json:
+        console.json(found)
+    elif arguments.clear:
+        console.line(f"removed {counted(found['removed'], 'imported lesson')}")
+    else:
+        rest = {"imported before": found["unchanged"], "forgotten here": found["forgotten"], "rejected": len(found["rejected"])}
+        console.text("; ".join([f"imported {counted(found['imported'], 'lesson')}", *(f"{n} {what}" for what, n in rest.items() if n)]))
+        console.flush()
+        for one in found["rejected"][:_REJECTED_SHOWN]:
+            console.warn(shown(f"warning: entry {one['entry']}: {one['reason']}"))
+        if found["imported"]:
+            console.note("imported lessons are suggestions; to use one: hivemesh hive accept LESSON")
+    return 0

@@ -1,0 +1,103 @@
+"""``hive share``, ``hive hide`` and ``hive preview``: decide and show which lessons other people get."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from node.cli.client import call
+from node.cli.console import Console, counted, shown
+
+REASONS = {
+    "personal": "the class is personal",
+    "class": "the class is not in hive.share_categories",
+    "tool": "the tool is in hive.exclude_tools",
+    "secret": "a field contains a secret",
+    "limit": "over the limit of size or number",
+    "role": "this machine lacks the role member",
+    "hidden": "hidden",
+    "not_accepted": "nobody has accepted the text (hivemesh hive accept LESSON)",
+}
+"""Reasons why a lesson is withheld, in words."""
+
+
+def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Declare the subcommands of this module."""
+    for verb, about, option, whom in (
+        ("share", "give lessons to another person, or stop hiding them", "--with", "the person; without one, hive hide is undone"),
+        ("hide", "keep lessons from other people, and take them back", "--from", "only from this person; default: from everybody"),
+    ):
+        one = inner.add_parser(verb, help=about)
+        one.add_argument("lesson", nargs="?", metavar="LESSON", help="id of one lesson, or the start of the id")
+        one.add_argument("--project", metavar="NAME", help="all lessons of this project, later ones too")
+        one.add_argument("--language", metavar="NAME", help="all lessons for this language, later ones too")
+        one.add_argument("--global", action="store_true", help="all global lessons, later ones too")
+        one.add_argument(option, dest="person", metavar="PERSON", help=whom)
+        one.set_defaults(act=_change, verb=f"hive.{verb}")
+    preview = inner.add_parser("preview", help="show which lessons leave this machine, and to whom")
+    preview.add_argument("--with", dest="person", metavar="PERSON", help="only what this person gets")
+    preview.set_defaults(act=_preview)
+
+
+def _change(arguments: argparse.Namespace, console: Console) -> int:
+    args = {name: getattr(arguments, name) for name in ("lesson", "project", "language", "global", "person")}
+    found: Any = call(console.home, arguments.verb, args)
+    if console.as_json:
+        console.json(found)
+    else:
+        console.text(shown(f"{_target(found)}: shared with {', '.join(map(_person, found['people'])) or 'no other person'}"))
+        console.flush()
+        for reason in found["withheld"] if found["people"] else ():
+            console.warn(f"warning: {'it is' if found['lesson'] else 'some are'} withheld: {REASONS[reason]}")
+    if pending := [one["name"] for one in found["machines"] if one["state"] == "pending"]:
+        console.warn(shown(f"warning: not confirmed by {', '.join(pending)}; the change applies there after the next sync"))
+    return 0
+
+
+def _preview(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "hive.preview", {"person": arguments.person})
+    if console.as_json:
+        console.json(found)
+        return 0
+    if arguments.person is None:
+        _print_lessons(console, "To your own machines", found["own_machines"])
+    for one in found["people"]:
+        _print_lessons(console, f"To {_person(one)}", one["lessons"])
+    if not found["people"]:
+        console.line("To other people: nothing")
+    if arguments.person is None:
+        for whom, head in (("people", "Withheld from other people"), ("all", "Only on this machine")):
+            if rows := [row for row in found["withheld"] if row["from"] == whom]:
+                _print_lessons(console, head, rows)
+        if found["choices"]:
+            console.line("Set by hive share and hive hide:")
+        for one in found["choices"]:
+            state = {"hidden": "hidden from", "shared": "shared with", "suspended": "suspended for"}[one["state"]]
+            console.text("  " + shown(f"{_target(one)}: {state} {_person(one) if one['person_id'] else 'everybody'}"))
+    console.flush()
+    if found["suspended"]:
+        console.warn("warning: shares are suspended after a restore; link this machine to another of yours, or share again")
+    return 0
+
+
+def _print_lessons(console: Console, head: str, rows: Sequence[Mapping[str, Any]]) -> None:
+    """Print lessons in full: a table would cut the very text that the user wants to check."""
+    console.text(shown(f"{head}: {counted(len(rows), 'lesson')}"))
+    for row in rows:
+        what = row["stance"] if row["category"] == "permission" else row["category"]
+        subject = "" if row["category"] == "lesson" else f"  {row['tool']}({row['pattern']})"
+        console.text("  " + shown(f"{row['lesson']}  {row['scope']}  {what} {row['positive']}/{row['negative']}{subject}"), indent=12)
+        for name, value in (("text", row["text"]), ("files", ", ".join(row["files"])), ("why", REASONS.get(row.get("reason", "")))):
+            if value:
+                console.text(" " * 12 + shown(f"{name}: {value}"))
+
+
+def _target(found: Mapping[str, Any]) -> str:
+    if found["lesson"]:
+        return f"lesson {found['lesson']}"
+    return "global lessons" if found["scope"] == "global" else f"lessons of {found['scope'].replace(':', ' ')}"
+
+
+def _person(found: Mapping[str, Any]) -> str:
+    return f"{found['person']}~{found['person_id'][:4]}"
