@@ -42,6 +42,8 @@ INPUT_S = 0.2
 """Seconds of silence on the standard input after which an incomplete input counts as unreadable."""
 REPLY_S = 0.2
 """Seconds that the node has for a reply that needs no person."""
+GATE_S = 2.0
+"""Seconds that a node which has taken a prompt has for its advice or answer."""
 RECONNECT_S = 2.0
 """Seconds between the attempts of an idle session's hook to reach a node that is down."""
 _FOREVER = float("inf")
@@ -235,7 +237,7 @@ class Hook:
         wait_s = _FOREVER if self._agent == CLAUDE else self._setting("codex_wait_s", 0) + REPLY_S
         # A silent node must not hold the agent up for ever. The dialog of a background sub-agent appears only after the hook.
         beside_dialog = self._report["interactive"] and not self._report["subagent"]
-        reply = self._ask(wait_s if beside_dialog or self._agent == CODEX else REPLY_S, wait_s)
+        reply = self._ask(wait_s if beside_dialog or self._agent == CODEX else REPLY_S, max(wait_s, GATE_S))
         if reply.get("verdict") == "deny" or self._report["complete"]:
             self._reply(text_of(reply, "verdict"), text_of(reply, "text"), reply.get("tool_input"))
 

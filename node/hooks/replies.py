@@ -47,6 +47,7 @@ REPLIES: dict[tuple[str, str, str], Callable[[str, object], Json]] = {
     (CODEX, PRE_TOOL_USE, "ask"): _before_call("deny"),
     (CODEX, PERMISSION_REQUEST, "deny"): _deny_prompt,
     (CODEX, PERMISSION_REQUEST, "allow"): lambda text, _: _allow_prompt(text, None),
+    (CODEX, PERMISSION_REQUEST, "advise"): lambda text, _: {"systemMessage": text},
     (CODEX, STOP, "continue"): lambda text, _: {"decision": "block", "reason": text},
 }
 """Builder of the reply from a text and a tool's new input, by agent, event and act."""

@@ -34,6 +34,7 @@ from node.tasks.apply.apply import Results
 from node.tasks.gc import remove_orphans, run_sweeps
 from node.tasks.git.command import Git
 from node.tasks.git.mirror import Mirrors
+from node.tasks.inbox.agent_prompts import TaskGate
 from node.tasks.inbox.inbox import INBOX_MAX, Inbox, InboxItem, PersonAnswer, SessionItems
 from node.tasks.inbox.prompt_format import PERMISSION, QUESTION
 from node.tasks.inbox.waiting_records import WaitingRecords
@@ -334,6 +335,10 @@ class Tasks:
         self._inbox.sessions = sessions
         return self._inbox.records
 
+    def add_gate(self, gate: TaskGate) -> None:
+        """Let the gate advise on the prompts of delegated agents."""
+        self._inbox.prompts.gate = gate
+
     def item_json(self, item: InboxItem) -> dict[str, object]:
         """Convert an inbox item to the JSON object that scripts rely on."""
         return item.json(self._name(item.node)) | {"can_answer": item.body.kind != "task" or item.body.requester != self._context.me}
@@ -347,11 +352,12 @@ class Tasks:
         return task.agent_caller == caller_id(self._context, agent)
 
     def questions(self, key: Key) -> list[dict[str, object]]:
-        """List the open requests of a task's agent, as the inbox shows them."""
+        """List the open requests of a task's agent, as the inbox shows them but without advice, since an agent may follow the task."""
         task = self._context.store.get(key)
         if task is None or task.spec.agent is None:
             return []
-        return [item for item in self.inbox_json() if item["kind"] in (PERMISSION, QUESTION) and item["task"] == task.text_id]
+        items = (item for item in self.inbox_json() if item["kind"] in (PERMISSION, QUESTION) and item["task"] == task.text_id)
+        return [item | {"advice": None} for item in items]
 
     async def answer(self, text: str, *, allow: bool, digest: str | None = None, always: bool = False, reason: str = "") -> tuple[InboxItem, Answered]:
         """Answer a request in the inbox.

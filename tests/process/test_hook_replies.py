@@ -52,6 +52,8 @@ def test_agents_d_check_10_every_cell_of_the_reply_table(tmp_path: Path, agent: 
         if agent == "claude":
             script.cell("old", PROMPT, "allow", {"command": "touch cell-new"})
             steps += ["DO touch cell-old", f"DO {script.cell('allowed', PRE, 'allow')}"]
+        else:
+            steps += [f"ESCALATE {script.cell('advised', PROMPT, 'advise')}"]
         script.cell("asked", PRE, "ask")
         script.cell("stop", "Stop", "continue")
         terminal = agents.terminal(agent, script.cwd, *(("--allowedTools", "Bash(mkdir *)") if agent == "claude" else ("--no-daemon",)))
@@ -59,9 +61,12 @@ def test_agents_d_check_10_every_cell_of_the_reply_table(tmp_path: Path, agent: 
         if agent == "claude":
             terminal.wait("text of asked")
             assert not (script.cwd / "cell-asked").exists()
-            terminal.answer()
+        else:
+            terminal.wait("text of advised")
+        terminal.answer()
         terminal.until("the turn goes on", lambda: agents.models.heard("text of stop"))
-        assert script.ran() == ({"yes", "new", "allowed", "asked"} if agent == "claude" else {"yes"})
+        assert script.ran() == ({"yes", "new", "allowed", "asked"} if agent == "claude" else {"yes", "advised"})
+        assert not agents.models.heard("text of advised")
         assert agents.models.heard("text of denied")
         assert agents.models.heard("text of no")
         assert script.used == {cell for cell in REPLIES if cell[0] == agent}
