@@ -97,6 +97,7 @@ from node.sessions.sharing.publisher import SessionPublisher
 from node.sessions.transcripts import store as sessions_store
 from node.sessions.watcher import Watcher
 from node.share.client import ShareClient
+from node.share.lessons import LessonSharing
 from node.share.table import ShareTable
 from node.system.port_owner import port_taken
 from node.tasks.api import Tasks, open_tasks
@@ -326,7 +327,7 @@ async def open_node(
         async with (
             open_journal(stores.journal, read_clock) as journal,
             _maybe_discovery(settings, reach, gatehouse, replica) as discovery,
-            open_curator(stores.hive, replica, replica, sealer, read_clock) as curator,
+            open_curator(stores.hive, replica, replica, sealer, read_clock, _lesson_sharing(base)) as curator,
             _open_runs(base, journal) as (runs, notices),
             _open_sessions(base, journal, runs, notices, curator) as sessions,
             trio.open_nursery() as nursery,
@@ -362,6 +363,13 @@ async def open_node(
             yield Inside({**verbs, **sessions.verbs}, sessions.callers, partial(_facts, machines), over)
             overlay.close_nowait("the node is stopping")
             nursery.cancel_scope.cancel()
+
+
+def _lesson_sharing(base: _Base) -> LessonSharing:
+    def settings() -> tuple[tuple[str, ...], tuple[str, ...]]:
+        return base.live.current.hive_share_categories, base.live.current.hive_exclude_tools
+
+    return LessonSharing(base.replica, base.shares, base.identity.node, settings)
 
 
 async def _resume(access: AccessHandlers, shares: ShareTable) -> None:
@@ -487,7 +495,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **say.by_name(),
             **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
-        parts = NodeParts(base.home, base.live, replica, overlay, base.sealer, base.shares, journal, watcher, hooks, inbox, runs, callers)
+        parts = NodeParts(base.home, base.live, replica, overlay, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers)
         async with open_learning(curator, parts) as learning:
             warnings = _joined(rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings)
             yield _Sessions(watcher, callers, {**verbs, **learning.verbs}, warnings)

@@ -12,15 +12,17 @@ from hive.knowledge.curator import Curator
 from mesh.base.ports import Channels, Sealer
 from mesh.replica.replica import Replica
 from node.api.callers import Callers
+from node.api.hive.files import LessonFileHandlers
 from node.api.hive.lessons import HiveHandlers
+from node.api.hive.sharing import LessonShareHandlers
 from node.api.inbox import InboxHandlers
+from node.api.share import ShareHandlers
 from node.config.live import LiveSettings
 from node.control.server import VerbHandler
 from node.home.paths import Home
 from node.hooks.server import Hooks
 from node.journal.journal import Journal
 from node.sessions.watcher import Watcher
-from node.share.table import ShareTable
 from node.tasks.api import Tasks
 
 
@@ -33,7 +35,7 @@ class NodeParts:
     replica: Replica
     channels: Channels
     sealer: Sealer
-    shares: ShareTable
+    shares: ShareHandlers
     journal: Journal
     watcher: Watcher
     hooks: Hooks
@@ -55,6 +57,11 @@ async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Lear
     """Learn from sessions and use the lessons during the block."""
     learning = Learning()
     async with trio.open_nursery() as nursery:
+        files = LessonFileHandlers(curator, node.replica.now_ms)
+        nursery.start_soon(files.load)
+        curator.on_forget.append(files.remove)
+        node.live.on_reload(curator.wake)
+        learning.verbs.update(files.by_name() | LessonShareHandlers(curator, node.shares).by_name())
         lessons = HiveHandlers(curator, node.watcher, trio.Lock())
         nursery.start_soon(lessons.run_learning, node.watcher.changes())
         learning.verbs.update(lessons.by_name())

@@ -53,6 +53,7 @@ PRIVILEGED = frozenset(
         "config.reload",
         "doctor.accept_restore",
         "mesh.root.apply",
+        *("hive.share", "hive.hide", "hive.preview", "hive.export", "hive.import", "hive.import.clear"),
         "hive.learn",
         "hive.forget",
         "session.say",

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import argparse
 
-from node.cli.hive import lessons
+from node.cli.hive import export, lessons, sharing
 
-SUBCOMMANDS = (lessons,)
+SUBCOMMANDS = (lessons, sharing, export)
 """Modules of the subcommands, in the order of the help."""
 
 
