@@ -9,7 +9,7 @@ from __future__ import annotations
 import unicodedata
 from dataclasses import dataclass, replace
 
-from hive.commands.pattern import PATTERN_BYTES_MAX, is_plain, pattern_of, tool_name
+from hive.commands.pattern import PATTERN_BYTES_MAX, is_plain, pattern_of, taught_patterns, tool_name
 from hive.redaction.redact import TEXT_CHARS_MAX, redact, strip_hidden
 from hive.unit import (
     APPROVE,
@@ -153,13 +153,16 @@ def evidence_untrusted(observation: Observation, now_ms: int) -> Evidence | None
     if strip_hidden(observation.subject) != observation.subject:
         return None
     tool = tool_name(observation.tool[:FIELD_CHARS_MAX])
-    pattern = pattern_of(tool, observation.subject, folder=observation.folder, denied=observation.verdict == DENY)
-    if pattern is None:
+    scope, denied = _scope(observation.project, ""), observation.verdict == DENY
+    patterns = taught_patterns(tool, observation.subject, folder=observation.folder, denied=denied)
+    if not patterns:
         return None
+    topic, *also = (Topic(scope, PERMISSION, tool, pattern) for pattern in patterns)
+    line = pattern_of(tool, observation.subject, folder=observation.folder, denied=denied)
     raw = Evidence(
-        observation.source_id, Topic(_scope(observation.project, ""), PERMISSION, tool, pattern), observation.verdict, observation.at_ms,
+        observation.source_id, topic, observation.verdict, observation.at_ms,
         observation.agent, observation.session, observation.subject, observation.context, observation.language, observation.correction,
-        observation.outcome, folder=observation.folder,
+        observation.outcome, folder=observation.folder, also=tuple(also), line_key=replace(topic, pattern=line).key if line else b"",
     )  # fmt: skip
     return cleaned(raw, now_ms)
 

@@ -39,7 +39,7 @@ from hive.unit import (
     Unit,
     Verdict,
 )
-from mesh.base.clock import Now
+from mesh.base.clock import FUTURE_MS_MAX, Now
 from mesh.base.db import Connection, Database
 from mesh.base.errors import MeshError, Refused
 from mesh.base.names import NodeId, base32
@@ -55,6 +55,7 @@ REFUSED_PERIOD_S = 10.0
 """Pause after the mesh refused a record or the disk failed, before the work is tried again."""
 UPKEEP_PERIOD_S = 3600.0
 """Interval at which old units are archived and old records renewed."""
+_UNSET_CLOCK_MS = 1_767_225_600_000  # A clock before 2026 was never set, so it does not correct stored times.
 
 Clock = Callable[[], Now]
 T = TypeVar("T")
@@ -171,6 +172,7 @@ class Curator:
         self._unadopted: set[bytes] = set()
         self._offers: list[Offer] | None = None
         self._serial = 0
+        self._latest_ms = 0
         self._units_max = 0
         self._may_erase = not self._keeping.listeners_follow
         self._listeners: list[trio.MemorySendChannel[None]] = []
@@ -253,6 +255,7 @@ class Curator:
                 self.view.remove(me.node, key)
             else:
                 self._own[key] = unit
+                self._latest_ms = max(self._latest_ms, unit.last_observed_ms)
                 self.view.put(Contribution(me.node, me.owner, b"", 0, unit, key))
         if changed:
             self._own_changed()
@@ -261,9 +264,9 @@ class Curator:
         old, self._marks = self._marks.forgettings, marks
         self.view.forgotten = frozenset(key for key, mark in marks.forgettings.items() if mark.holds)
         self.view.accepted = {key: (mark.content_id,) for key, mark in marks.acceptances.items() if mark.content_id}
-        if changed := {key for key, mark in marks.forgettings.items() if old.get(key) != mark}:
+        if changed := {key for key, mark in marks.forgettings.items() if key not in old or old[key].generation != mark.generation}:
             me = self._directory.me.node
-            self._take_units(dict.fromkeys(changed), self._serial)
+            self._take_units(dict.fromkeys(changed & marks.unerased), self._serial)
             self._unadopted |= changed & self._own_records.keys()
             for part in self.peers.published():
                 if part.key in changed and part.author != me:
@@ -339,10 +342,18 @@ class Curator:
             self._publishing.ask()
         elif "member" in self._directory.me.roles:
             await self._reading.do()
+            await self._redate()
             await self._mark_records.publish(self._marks.pages, self._now_ms())
             for key in [key for key in self._own_records if self.is_forgotten(key)]:
                 await self._records.withdraw(LESSON_KIND, key)  # the record for older versions, if there is one
             await self.peers.publish(self.offers(), self._is_void, self._now_ms())
+
+    async def _redate(self) -> None:
+        now_ms = self._now_ms()
+        if _UNSET_CLOCK_MS < now_ms < self._latest_ms - FUTURE_MS_MAX:
+            await self._write(partial(store.redate, now_ms=now_ms), marks=True)
+            self._latest_ms = now_ms
+            self._upkeep.ask()
 
     def offers(self) -> list[Offer]:
         """List the units that may be published, the most important first."""

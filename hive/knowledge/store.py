@@ -17,6 +17,7 @@ from typing import Any
 from hive.knowledge import mark_store, trust_store
 from hive.knowledge.count_decisions import Evidence, OwnUnit, Tally, added, raised, tally_of, with_evidence, with_published
 from hive.unit import APPROVE, BROKE, DENY, FAILURE, KEY_BYTES, PERMISSION, Context, Outcome, OwnDecision, Topic, Unit, Verdict, scope_of
+from mesh.base.clock import FUTURE_MS_MAX
 from mesh.base.db import Connection
 from mesh.base.names import base32
 
@@ -179,7 +180,7 @@ def adopt(connection: Connection, published: Iterable[Unit], now_ms: int) -> Non
     """Raise stored units to what this machine published, and restore missing ones, after a restore from a backup."""
     for record in published:
         topic, at_ms = record.topic, record.last_observed_ms
-        if not mark_store.may_learn(connection, topic.key, at_ms):
+        if at_ms > now_ms + FUTURE_MS_MAX or not mark_store.may_learn(connection, topic.key, at_ms):
             continue
         rows: Any = connection.execute("SELECT verdict, at_ms, correction, outcome FROM observations WHERE unit=? AND at_ms>?", (topic.key, at_ms))
         later = (tally_of(Evidence(b"", topic, _verdict(row[0]), row[1], correction=row[2], outcome=row[3])) for row in rows)
@@ -211,9 +212,20 @@ def revive(connection: Connection, key: bytes) -> None:
 
 
 def expire(connection: Connection, now_ms: int) -> None:
-    """Archive the units that got no evidence for their lifetime."""
-    old = f"SELECT key FROM units WHERE place<{_ENDED} AND learned_ms < iif(category=?, ?, ?) AND NOT {_PINNED}"
-    _move(connection, old, (FAILURE, now_ms - FAILURE_LIFE_MS, now_ms - LIFE_MS), _ENDED)
+    """Archive the units that got no evidence for their lifetime, and bring back those that a wrong clock has archived."""
+    is_old, values = "learned_ms < iif(category=?1, ?2, ?3)", (FAILURE, now_ms - FAILURE_LIFE_MS, now_ms - LIFE_MS)
+    _move(connection, f"SELECT key FROM units WHERE place<{_ENDED} AND {is_old} AND NOT {_PINNED}", values, _ENDED)
+    _move(connection, f"SELECT key FROM units WHERE place={_ENDED} AND NOT ({is_old} OR category=?1 AND streak>={CLEAN_RUNS})", values, _WARM)
+
+
+def redate(connection: Connection, now_ms: int) -> None:
+    """Give what was stored while the clock was far ahead the present time; peers would reject it until that day."""
+    connection.execute(
+        "UPDATE units SET last_observed_ms=:now, floor_ms=min(floor_ms, :now), learned_ms=:now, serial=:serial WHERE last_observed_ms>:late;"
+        " UPDATE observations SET at_ms=:now WHERE at_ms>:late; UPDATE forgotten SET before_ms=:now WHERE before_ms>:late;"
+        " UPDATE marks SET value=:now WHERE name!='serial' AND value>:late",
+        {"now": now_ms, "late": now_ms + FUTURE_MS_MAX, "serial": _next_serial(connection)},
+    )
 
 
 def fit(connection: Connection, units_max: int) -> None:
