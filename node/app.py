@@ -21,7 +21,7 @@ from pathlib import Path
 import trio
 
 from hive.knowledge import store as hive_store
-from hive.knowledge.curator import Curator, open_curator
+from hive.knowledge.curator import Curator, Keeping, open_curator
 from hive.redaction.redact import redact
 from mesh.base.clock import Now, read_clock, version_ms
 from mesh.base.db import Database
@@ -327,7 +327,7 @@ async def open_node(
         async with (
             open_journal(stores.journal, read_clock) as journal,
             _maybe_discovery(settings, reach, gatehouse, replica) as discovery,
-            open_curator(stores.hive, replica, replica, sealer, read_clock, _lesson_sharing(base)) as curator,
+            open_curator(stores.hive, replica, replica, sealer, read_clock, _lesson_sharing(base), _keeping(live, keeper)) as curator,
             _open_runs(base, journal) as (runs, notices),
             _open_sessions(base, journal, runs, notices, curator) as sessions,
             trio.open_nursery() as nursery,
@@ -363,6 +363,10 @@ async def open_node(
             yield Inside({**verbs, **sessions.verbs}, sessions.callers, partial(_facts, machines), over)
             overlay.close_nowait("the node is stopping")
             nursery.cancel_scope.cancel()
+
+
+def _keeping(live: LiveSettings, keeper: RestoreMarkFile) -> Keeping:
+    return Keeping(lambda: live.current.hive_max_units, lambda: keeper.restored, listeners_follow=True)
 
 
 def _lesson_sharing(base: _Base) -> LessonSharing:

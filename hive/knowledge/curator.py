@@ -15,7 +15,13 @@ import trio
 
 from hive.knowledge import mark_store, store
 from hive.knowledge.by_hand import Statement, evidence_of
-from hive.knowledge.count_decisions import SOURCE_BYTES, Evidence, cleaned, evidence_untrusted, finding_untrusted
+from hive.knowledge.count_decisions import (
+    SOURCE_BYTES,
+    Evidence,
+    cleaned,
+    evidence_untrusted,
+    finding_untrusted,
+)
 from hive.knowledge.distill import widened
 from hive.knowledge.erase import erase_in_copy
 from hive.knowledge.lessons import Contribution, Lesson, fold

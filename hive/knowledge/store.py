@@ -15,8 +15,31 @@ from functools import reduce
 from typing import Any
 
 from hive.knowledge import mark_store, trust_store
-from hive.knowledge.count_decisions import Evidence, OwnUnit, Tally, added, raised, tally_of, with_evidence, with_published
-from hive.unit import APPROVE, BROKE, DENY, FAILURE, KEY_BYTES, PERMISSION, Context, Outcome, OwnDecision, Topic, Unit, Verdict, scope_of
+from hive.knowledge.count_decisions import (
+    Evidence,
+    OwnUnit,
+    Tally,
+    added,
+    raised,
+    tally_of,
+    with_evidence,
+    with_published,
+)
+from hive.unit import (
+    APPROVE,
+    BROKE,
+    DENY,
+    FAILURE,
+    KEY_BYTES,
+    PERMISSION,
+    Context,
+    Outcome,
+    OwnDecision,
+    Topic,
+    Unit,
+    Verdict,
+    scope_of,
+)
 from mesh.base.clock import FUTURE_MS_MAX
 from mesh.base.db import Connection
 from mesh.base.names import base32

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 import trio
 
 from hive.knowledge.curator import Curator
+from mesh.base.clock import read_clock
 from mesh.base.ports import Channels, Sealer
 from mesh.replica.replica import Replica
 from node.api.callers import Callers
@@ -22,6 +23,7 @@ from node.control.server import VerbHandler
 from node.home.paths import Home
 from node.hooks.server import Hooks
 from node.journal.journal import Journal
+from node.learning.observe.observer import Observer
 from node.sessions.watcher import Watcher
 from node.tasks.api import Tasks
 
@@ -57,13 +59,15 @@ async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Lear
     """Learn from sessions and use the lessons during the block."""
     learning = Learning()
     async with trio.open_nursery() as nursery:
+        observer = Observer(curator, node.watcher, read_clock)
+        nursery.start_soon(observer.run)
         files = LessonFileHandlers(curator, node.replica.now_ms)
         nursery.start_soon(files.load)
         curator.on_forget.append(files.remove)
         node.live.on_reload(curator.wake)
         learning.verbs.update(files.by_name() | LessonShareHandlers(curator, node.shares).by_name())
-        lessons = HiveHandlers(curator, node.watcher, trio.Lock())
-        nursery.start_soon(lessons.run_learning, node.watcher.changes())
+        lessons = HiveHandlers(curator, observer, node.replica)
         learning.verbs.update(lessons.by_name())
+        curator.start_erasing()
         yield learning
         nursery.cancel_scope.cancel()

@@ -62,6 +62,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "claudectl": ("agents.old_commands", "run a command line of claudectl"),
     "anthrex": ("agents.old_commands", "run a command line of anthrex"),
     "hive": ("hive.command", "show and delete lessons: what you allowed and denied in sessions"),
+    "lessons": ("hive.lessons", "list, approve, reject and forget lessons"),
     "access": ("query.access", "create, audit and revoke tokens for outsiders"),
     "query": ("query.command", "index a project, search it, and answer outsiders"),
     "share": ("query.share", "let another person see a project's sessions and ask its index"),

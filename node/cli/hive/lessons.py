@@ -1,59 +1,197 @@
-"""``hive``: shows and deletes lessons, which come from what users allow and deny in agent sessions."""
+"""``hive status|stats|lessons|learn|accept|forget|distill``, and ``lessons``, which has other names for some of them."""
 
 from __future__ import annotations
 
 import argparse
+from collections.abc import Callable
 from typing import Any
 
+from mesh.base.errors import Refused, Usage
 from node.cli.client import call
-from node.cli.console import Console
+from node.cli.console import Console, counted, shown
 from node.cli.table import Column, print_fields, print_table
 
 HEADS = (
-    Column("LESSON"), Column("STATE", 4), Column("VERDICT", 1), Column("YES/NO", 2), Column("WEIGHT", 6), Column("SEEN BY", 5), Column("SCOPE", 3),
+    Column("LESSON"), Column("STATE", 2), Column("VERDICT", 1), Column("YES/NO", 3), Column("WEIGHT", 6), Column("SEEN BY", 5), Column("SCOPE", 4),
     Column("PATTERN", 0, 24),
 )  # fmt: skip
+SLOW_S = 600.0
+"""Longest wait for the node while it reads transcripts or rewrites its files."""
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    inner.add_parser("status", help="count the decisions and lessons on this machine").set_defaults(act=_fields, verb="hive.status")
-    lessons = inner.add_parser("lessons", aliases=["knowledge"], help="list all lessons, strongest first")
-    lessons.set_defaults(act=_lessons)
-    inner.add_parser("learn", help="read this machine's sessions now").set_defaults(act=_fields, verb="hive.learn")
-    for verb, text in (("show", "show one lesson, and the machines it comes from"), ("forget", "delete a lesson and its examples on this machine for good")):
-        one = inner.add_parser(verb, help=text)
-        one.add_argument("lesson", metavar="LESSON", help="id of the lesson, or the start of the id")
-        one.set_defaults(act=_fields, verb=f"hive.{verb}")
+    inner.add_parser("status", help="count the decisions and lessons on this machine").set_defaults(act=_status)
+    inner.add_parser("stats", help="count lessons by category, scope, class and state").set_defaults(act=_stats)
+    _list_arguments(inner.add_parser("lessons", aliases=["knowledge"], help="list lessons, strongest first"))
+    learn = inner.add_parser("learn", help="teach a lesson, or read this machine's sessions now")
+    learn.add_argument("text", nargs="?", metavar="TEXT", help="the lesson in words, or a remark on a verdict")
+    verdicts = learn.add_mutually_exclusive_group()
+    for verdict in ("approve", "deny"):
+        verdicts.add_argument(f"--{verdict}", nargs=2, metavar=("TOOL", "SUBJECT"), help=f"{verdict} such calls; SUBJECT may contain *")
+    scopes = learn.add_mutually_exclusive_group()
+    scopes.add_argument("--project", metavar="PROJECT", help="only for this project (default: for all)")
+    scopes.add_argument("--language", metavar="NAME", help="only for projects in this language")
+    learn.add_argument("--files", nargs="+", action="extend", metavar="PATH", help="files or folders that it is about")
+    learn.add_argument("--class", metavar="CLASS", help="best_practice (default), technique, workflow_pattern, or personal, which stays here")
+    learn.set_defaults(act=_learn)
+    accept = _id_arguments(inner.add_parser("accept", help="read lessons, and let agents be told them"), _accept)
+    accept.add_argument("--undo", action="store_true", help="withdraw the acceptance")
+    _id_arguments(inner.add_parser("forget", help="delete lessons on all your machines for good"), _forget)
+    inner.add_parser("distill", help="widen lessons that hold in several projects, archive old ones").set_defaults(act=_distill)
 
 
-def _lessons(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "hive.lessons")
-    if console.as_json:
-        console.json(found)
-        return 0
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``lessons``."""
+    parser.set_defaults(act=_lessons, category=None, project=None, all=False, undo=False)
+    inner = parser.add_subparsers(metavar="COMMAND")
+    _list_arguments(inner.add_parser("list", help="the same as hive lessons"))
+    _id_arguments(inner.add_parser("approve", help="the same as hive accept"), _accept)
+    _id_arguments(inner.add_parser("reject", help="withdraw the acceptance of lessons, and mute them"), _withdraw)
+    _id_arguments(inner.add_parser("forget", help="the same as hive forget"), _forget)
+
+
+def _list_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--category", metavar="NAME", help="only permission, failure, lesson, accuracy or artifact")
+    parser.add_argument("--project", metavar="PROJECT", help="only those of this project")
+    parser.add_argument("--all", action="store_true", help="archived ones too")
+    parser.set_defaults(act=_lessons)
+
+
+def _id_arguments(parser: argparse.ArgumentParser, act: Callable[[argparse.Namespace, Console], int]) -> argparse.ArgumentParser:
+    parser.add_argument("lessons", nargs="+", metavar="LESSON", help="id of a lesson, or the start of the id")
+    parser.set_defaults(act=act)
+    return parser
+
+
+def _summary(row: Any) -> str:
+    if row["category"] == "lesson":
+        return str(row["text"])
+    return str(row["pattern"]) if row["tool"] == "Note" else f"{row['tool']}({row['pattern']})"
+
+
+def _verdict(row: Any) -> str:
+    return str(row["category"] if row["stance"] == "note" else row["stance"])
+
+
+def _print_lessons(console: Console, found: Any, empty: str = "") -> None:
     rows = [
         (
             str(row["lesson"])[:12],
-            row["state"],
-            row["stance"],
+            "archived" if row.get("archived") else row["state"],
+            _verdict(row),
             f"{row['positive']}/{row['negative']}",
             None if row["score"] is None else f"{row['score']:.2f}",
             row["owners"],
             row["scope"],
-            f"{row['tool']}({row['pattern']})",
+            _summary(row),
         )
         for row in found
     ]
-    print_table(console, HEADS, rows, empty="no lessons yet; they come from what you allow and deny in agent sessions")
-    return 0
+    print_table(console, HEADS, rows, empty=empty)
 
 
-def _fields(arguments: argparse.Namespace, console: Console) -> int:
-    args = {"lesson": arguments.lesson} if "lesson" in arguments else {}
-    found: Any = call(console.home, arguments.verb, args, timeout_s=600.0)
+def _answer(console: Console, found: object, for_people: Callable[[], None]) -> int:
     if console.as_json:
         console.json(found)
     else:
-        print_fields(console, found)
+        for_people()
     return 0
+
+
+def _lessons(arguments: argparse.Namespace, console: Console) -> int:
+    args = {name: value for name in ("category", "project", "all") if (value := getattr(arguments, name))}
+    found = call(console.home, "hive.lessons", args)
+    empty = "no lesson matches" if args.keys() - {"all"} else "no lessons yet; they come from what you allow and deny in agent sessions"
+    return _answer(console, found, lambda: _print_lessons(console, found, empty))
+
+
+def _status(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "hive.status")
+    fields = {name: value for name, value in found.items() if value or name not in ("reading", "people", "rejected")}
+    if reading := fields.get("reading"):
+        fields["reading"] = f"{reading['read']} of {reading['total']} transcripts"
+    return _answer(console, found, lambda: print_fields(console, fields))
+
+
+def _stats(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "hive.stats")
+    groups = {name: counts for name, counts in found.items() if isinstance(counts, dict)}
+    fields = found | {name: ", ".join(f"{count} {word}" for word, count in counts.items() if count) for name, counts in groups.items()}
+    return _answer(console, found, lambda: print_fields(console, fields))
+
+
+def _learn(arguments: argparse.Namespace, console: Console) -> int:
+    args = {name: value for name in ("text", "project", "language", "files", "class") if (value := getattr(arguments, name)) is not None}
+    if pair := arguments.approve or arguments.deny:
+        args |= {"verdict": "approve" if arguments.approve else "deny", "tool": pair[0], "subject": pair[1]}
+    if not args:
+        found: Any = call(console.home, "hive.learn", timeout_s=SLOW_S, on_event=console.show_event)
+        return _answer(console, found, lambda: print_fields(console, found))
+    if not pair and arguments.text is None:
+        raise Usage("the lesson is missing", hint='put it first: hivemesh hive learn "TEXT" --files PATH')
+    if empty := next((name for name in ("project", "language", "class") if args.get(name) == ""), None):
+        raise Usage(f"--{empty} is empty")
+    found = call(console.home, "hive.teach", args)
+    return _answer(console, found, lambda: _print_content(console, found, "learned "))
+
+
+def _print_content(console: Console, row: Any, prefix: str = "", *, to_confirm: bool = False) -> None:
+    """Print all that an acceptance covers, uncut; before a question it goes where the question goes."""
+    source = f", from {row['owner']} on {row['name']}" if "name" in row else ""
+    lines = [f"{prefix}{row['lesson']}: {_verdict(row)} ({row['scope']}){source}"]
+    if row["category"] != "lesson" or not row["text"]:
+        lines.append(f"  {row['tool']}({row['pattern']})")
+    lines += [f"  > {row['text']}"] if row.get("text") else []
+    for line in (*lines, *(f"  file: {path}" for path in row.get("files", ()))):
+        if to_confirm:
+            console.warn(shown(line), quotes=True)
+        else:
+            console.text(shown(line), indent=4)
+
+
+def _confirmed(console: Console, prefixes: list[str], question: str) -> Any:
+    """Show lessons and ask about them; returns them as they were shown."""
+    rows: Any = call(console.home, "hive.contents", {"lessons": prefixes})
+    for row in () if console.as_json else rows:
+        _print_content(console, row, to_confirm=console.may_ask() and not console.on_terminal)
+    console.flush()
+    if not console.ask(question.format(counted(len(rows), "lesson"))):
+        raise Refused("nothing was changed", reason="needs_yes")
+    return rows
+
+
+def _accept(arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.undo:
+        return _withdraw(arguments, console)
+    rows = _confirmed(console, arguments.lessons, "Agents may follow what you accept. Accept {}?")
+    found = call(console.home, "hive.accept", {"lessons": [row["id"] for row in rows], "contents": [row["content"] for row in rows]})
+    where = "accepted as shown, on this machine; the text also holds on your machines whose sessions.answer_from names this one"
+    return _answer(console, found, lambda: console.text(where))
+
+
+def _withdraw(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "hive.withdraw", {"lessons": arguments.lessons, "mute": not arguments.undo})
+    for row in found:
+        if row["accepted_on"]:
+            console.note(shown(f"{row['lesson']} is still accepted on {', '.join(row['accepted_on'])}"))
+    return _answer(console, found, lambda: _print_lessons(console, found))
+
+
+def _forget(arguments: argparse.Namespace, console: Console) -> int:
+    named, is_one = arguments.lessons, len(arguments.lessons) == 1
+    if not is_one and console.may_ask() and not console.yes:
+        named = [row["id"] for row in _confirmed(console, named, "Forget {} on all your machines?")]
+    found: Any = call(console.home, "hive.forget", {"lesson": named[0]} if is_one else {"lessons": named}, timeout_s=SLOW_S)
+    ids = ", ".join(shown(row["lesson"]) for row in ([found] if is_one else found))
+    return _answer(console, found, lambda: console.text(f"forgot {ids}; your other machines do so as soon as they hear of it"))
+
+
+def _distill(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "hive.distill", timeout_s=SLOW_S)
+
+    def for_people() -> None:
+        _print_lessons(console, found["widened"], "nothing new holds in three or more projects")
+        console.text(f"{counted(found['units'], 'lesson')} of this machine in use, {found['archived']} archived")
+
+    return _answer(console, found, for_people)
