@@ -14,9 +14,17 @@ from typing import Any, NamedTuple
 
 from hive.commands.command_pattern import segments
 from hive.commands.invocation import Invocation
-from hive.commands.pattern import SUBJECT_CHARS_MAX, is_plain, kind_of, matches, pattern_of, tool_name
+from hive.commands.pattern import (
+    SUBJECT_CHARS_MAX,
+    covering_patterns,
+    is_plain,
+    kind_of,
+    matches,
+    pattern_of,
+    split_commands,
+    tool_name,
+)
 from hive.commands.shell import read_line_untrusted
-from hive.commands.shell_words import split_line
 from hive.knowledge.lessons import QUORUM, STALE_MS, Lesson, Vote, backers
 from hive.knowledge.view import View
 from hive.unit import APPROVE, DENY, GLOBAL, PERMISSION, Topic
@@ -94,15 +102,13 @@ def advise(
     scopes = [GLOBAL, *([f"project:{project}"] if project else []), *(f"language:{name}" for name in languages)]
     adviser = _Adviser(view, tool, scopes, folder)
     whole = adviser.matching(subject)
-    parts = [(command, adviser.matching_command(command)) for command in commands[:ADVISED_COMMANDS_MAX]]
-    groups = [whole, *(lessons for _, lessons in parts)]
+    parts = [adviser.matching(text) for text in split_commands(subject, folder)] if commands else []
+    groups = [whole, *parts, *map(adviser.matching_command, commands[:ADVISED_COMMANDS_MAX])]
     found = [lesson for lessons in groups for lesson in lessons]
     if denials := [lesson for lessons in groups for lesson in adviser.denials(lessons, whole)]:
         return adviser.advice("deny", denials, found)
-    approvals = adviser.approvals(whole)
-    if not approvals and parts and not any(c.assignments or c.reads or c.writes for c in commands):
-        each = [adviser.approvals(lessons) for command, lessons in parts if not command.transparent]
-        approvals = [lesson for lessons in each for lesson in lessons] if all(each) and split_line(subject) else []
+    each = [adviser.approvals(lessons) for lessons in parts]
+    approvals = adviser.approvals(whole) or ([lesson for lessons in each for lesson in lessons] if all(each) else [])
     if approvals and not dangerous and len(commands) <= ADVISED_COMMANDS_MAX and not any(map(_is_doubt, found)):
         return adviser.advice("allow", approvals, found)
     cautions = [] if approvals else [lesson for lessons in groups for lesson in adviser.cautions(lessons, whole)]
@@ -157,10 +163,12 @@ class _Adviser:
         if narrow is None:
             return []
         wide = pattern_of(self._tool, text, folder=self._folder, denied=True) or narrow
-        patterns = {Topic(scope, PERMISSION, self._tool, pattern).key: pattern for scope in self._scopes for pattern in {narrow, wide}}
+        covering = covering_patterns(self._tool, text, folder=self._folder)
+        learned = {narrow, *(covering[0] if len(covering) == 1 else ())}
+        patterns = {Topic(scope, PERMISSION, self._tool, pattern).key: pattern for scope in self._scopes for pattern in {*learned, wide}}
         found = []
         for key, pattern in sorted((patterns | self._written(text, narrow)).items()):
-            fits = pattern == narrow or (self._may_fit(pattern, text, narrow) and matches(pattern, self._tool, text, folder=self._folder))
+            fits = pattern in learned or (self._may_fit(pattern, text, narrow) and matches(pattern, self._tool, text, folder=self._folder))
             lesson = self._view.lesson(key, self._point) if fits or pattern == wide else None
             if lesson and lesson.state != "muted" and (fits or lesson.stance == DENY or lesson.state == "contested"):
                 found.append(lesson)

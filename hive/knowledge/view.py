@@ -70,11 +70,6 @@ class View:
         if all(other.owner != old.owner for other in group.values()):
             self.wildcards.discard(old)
 
-    def remove_author(self, author: NodeId) -> None:
-        """Remove all units of one machine."""
-        for key in [key for key, group in self._topics.items() if author in group]:
-            self.remove(author, key)
-
     def replace(self, contributions: Iterable[Contribution]) -> None:
         """Replace all units."""
         new = View(self.me, self._now_ms, self._name_of)

@@ -98,6 +98,9 @@ class InlineDatabase(Database):
     def close(self) -> None:
         """Do nothing: the disk keeps what it holds."""
 
+    async def erase_deleted(self) -> None:
+        """Do nothing: there is no file."""
+
     def _commit(self, work: Callable[[Connection], T]) -> T:
         disk = self._disk
         if disk.down:

@@ -150,9 +150,13 @@ class Machine:
             nursery.start_soon(self.overlay.run, arrivals)
             nursery.start_soon(self.desk.run)
             nursery.start_soon(self._keep_mark, boot, started)
+            await self._start_more(nursery)
             self.station.listening, self.station.gone = True, False
             self.up, self.up_since_s = True, trio.current_time()
             self.world.started(self)
+
+    async def _start_more(self, nursery: trio.Nursery) -> None:
+        """Start the parts that a subclass adds."""
 
     async def _accept(self, port: Any, knocking: Any, nursery: trio.Nursery) -> None:
         async for end in knocking:

@@ -267,12 +267,13 @@ class World:
         return Outcome(self._wrong, self.network.digest(), self.level_s, self.network.messages, self.simulated_s, tuple(self.network.lines))
 
 
-def play(plan: Plan, mutant: contextlib.AbstractContextManager[Any] | None = None) -> Outcome:
+def play(plan: Plan, mutant: contextlib.AbstractContextManager[Any] | None = None, kind: type[World] = World) -> Outcome:
     """Run a world from beginning to end.
 
     Args:
         plan: What happens.
         mutant: A planted bug.
+        kind: The class of the world.
     """
     logging.disable(logging.CRITICAL)
     patches = (
@@ -281,7 +282,7 @@ def play(plan: Plan, mutant: contextlib.AbstractContextManager[Any] | None = Non
     )  # fmt: skip
     try:
         with _slowed(plan.slower), mutant or contextlib.nullcontext():
-            world = World(plan)
+            world = kind(plan)
             connect = (dialer, "_connect", world.network.connect)
             with replaced(*patches, connect), world.checks.watching():
                 clockwork.run(plan.seed, world._watched)

@@ -6,6 +6,7 @@ import pytest
 
 from hive.advice import advise as module
 from hive.advice.advise import ADVISED_COMMANDS_MAX, FOREIGN_PATTERNS_MAX, advise
+from hive.commands.pattern import taught_patterns
 from hive.unit import COUNT_MAX
 from tests.fakes.lessons import accepting, by, view_of
 
@@ -34,6 +35,19 @@ def word(view, subject="pytest", tool="Bash", project="app"):
 @pytest.mark.parametrize("expected", LINES)
 def test_one_denied_command_denies_a_line_and_only_all_approved_ones_allow_it(expected):
     assert [line for line in LINES[expected] if word(view_of(*OWN), line) != expected] == []
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "cargo test --lib x", "cd web && npm test 2>&1 | tail -5", 'git commit -m "a b"', "git push origin main", "X=1 ./run 'a b' > out",
+        "for f in a b; do wc $f; done", "make a && make b", "pytest -k 'a or b'", "ls *.py", "cd /src/app && docker compose up -d",
+    ],
+)  # fmt: skip
+def test_an_answer_is_advice_on_the_same_call(line):
+    for denied, expected in ((True, "deny"), (False, "allow")):
+        patterns = taught_patterns("Bash", line, folder="/src/app", denied=denied)
+        assert word(view_of(*(by("me", int(not denied), int(denied), pattern) for pattern in patterns)), line) == expected
 
 
 def test_one_denial_on_another_machine_is_advice_in_that_project():
