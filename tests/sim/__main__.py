@@ -7,8 +7,11 @@ import multiprocessing
 import os
 import sys
 import time
+from collections.abc import Callable
 
-from tests.sim.mutants import MUTANTS
+from tests.sim.knowledge import make_knowledge_plan, play_knowledge
+from tests.sim.knowledge_mutants import KNOWLEDGE_MUTANTS
+from tests.sim.mutants import MUTANTS, Mutant
 from tests.sim.plan import CHAOS_S, Plan, make_plan
 from tests.sim.shrink import shrink, told
 from tests.sim.world import Outcome, play
@@ -18,18 +21,22 @@ MUTANT_SEEDS = 40
 
 
 def _plan(seed: int, options: argparse.Namespace) -> Plan:
-    return make_plan(seed, chaos_s=options.chaos, nodes=options.nodes)
+    return make_knowledge_plan(seed) if options.hive else make_plan(seed, chaos_s=options.chaos, nodes=options.nodes)
+
+
+def _player(options: argparse.Namespace) -> Callable[..., Outcome]:
+    return play_knowledge if options.hive else play
 
 
 def replay(seed: int, options: argparse.Namespace) -> str:
     """Write the one command that runs a seed again."""
     nodes = "" if options.nodes is None else f" --nodes {options.nodes}"
-    return f"PYTHONHASHSEED=0 python -m tests.sim --seed {seed} --chaos {options.chaos:g}{nodes}"
+    return f"PYTHONHASHSEED=0 python -m tests.sim --seed {seed} " + ("--hive" if options.hive else f"--chaos {options.chaos:g}{nodes}")
 
 
 def _one(work: tuple[int, argparse.Namespace]) -> tuple[int, Outcome]:
     seed, options = work
-    return seed, play(_plan(seed, options))
+    return seed, _player(options)(_plan(seed, options))
 
 
 def run_seeds(options: argparse.Namespace) -> int:
@@ -52,19 +59,18 @@ def run_seeds(options: argparse.Namespace) -> int:
 def run_one(options: argparse.Namespace) -> int:
     """Run one seed; a failing one is shrunk and shown."""
     plan = _plan(options.seed, options)
-    outcome = play(plan)
+    outcome = _player(options)(plan)
     print(f"seed {options.seed}: {outcome.wrong or 'every invariant holds'}; level {outcome.level_s:.0f} s after healing; "
           f"{outcome.messages} messages in {outcome.simulated_s:.0f} s; trace {outcome.digest}")  # fmt: skip
     if outcome.wrong and options.shrink:
-        print(told(*shrink(plan, play, seconds=options.shrink)))
+        print(told(*shrink(plan, _player(options), seconds=options.shrink)))
     return bool(outcome.wrong)
 
 
-def caught(name: str, chaos_s: float, seeds: int = MUTANT_SEEDS) -> tuple[int, str] | None:
+def caught(mutant: Mutant, options: argparse.Namespace, seeds: int = MUTANT_SEEDS) -> tuple[int, str] | None:
     """Say at which seed a planted bug is noticed, and how; None where it is not."""
-    mutant, _ = MUTANTS[name]
     for seed in range(seeds):
-        outcome = play(make_plan(seed, chaos_s=chaos_s), mutant())
+        outcome = _player(options)(_plan(seed, options), mutant())
         if outcome.wrong:
             return seed, outcome.wrong
     return None
@@ -73,8 +79,8 @@ def caught(name: str, chaos_s: float, seeds: int = MUTANT_SEEDS) -> tuple[int, s
 def run_mutants(options: argparse.Namespace) -> int:
     """Print the table of planted bugs."""
     missed = 0
-    for name, (mutant, expected) in MUTANTS.items():
-        found = caught(name, options.chaos)
+    for name, (mutant, expected) in (KNOWLEDGE_MUTANTS if options.hive else MUTANTS).items():
+        found = caught(mutant, options)
         missed += found is None
         summary = (mutant.__doc__ or "").strip()
         print(f"| {name} | {summary} | {expected} | {'not noticed' if found is None else f'seed {found[0]}: {found[1][:90]}'} |", flush=True)
@@ -92,6 +98,7 @@ def main() -> int:
     parser.add_argument("--nodes", type=int, help="so many machines; else five to eight, by the seed")
     parser.add_argument("--shrink", type=float, default=60.0, metavar="S", help="real seconds to spend on shrinking")
     parser.add_argument("--mutants", action="store_true", help="show which invariant notices each planted bug")
+    parser.add_argument("--hive", action="store_true", help="run worlds whose machines learn, and check the theorems T1 to T5")
     options = parser.parse_args()
     if os.environ.get("PYTHONHASHSEED") != "0":
         # The order of a set of bytes follows the hash seed; one that is fixed makes a run the same in every process.
