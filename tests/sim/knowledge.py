@@ -102,7 +102,7 @@ class KnowledgeWorld(World):
             if (machine := self.machines[int(event.args[0])]) in self.staying():
                 await getattr(self, event.what)(machine)
                 await self.settled()
-        await self.until(self._t1_join, 0)
+        await self.until(self.t1_join, 0)
 
     def readers(self) -> list[Any]:
         return [machine for machine in self.staying() if machine.owner == "ana"]
@@ -118,8 +118,8 @@ class KnowledgeWorld(World):
 
     async def settled(self) -> None:
         await trio.sleep(1.5)
-        await self.until(lambda: self._t1_level() or self._t5_expelled() or self._t3_counts() or self._t2_views())
-        await self.until(lambda: self._t4_bound() or self._t3_scores(), 0)
+        await self.until(lambda: self.t1_level() or self.t5_expelled() or self.t3_counts() or self.t2_views())
+        await self.until(lambda: self.t4_bound() or self.t3_scores(), 0)
 
     # Steps -----------------------------------------------------------------------------------------------------
 
@@ -134,7 +134,7 @@ class KnowledgeWorld(World):
         await machine.ask(machine.curator.observe, seen)
         self.ledger += [(machine, one) for one in seen]
 
-    async def _start_again(self, machine: Any) -> None:
+    async def start_again(self, machine: Any) -> None:
         self.start(machine)
         await self.until(lambda: "" if machine.up else f"I0: {machine.name} does not start")
 
@@ -143,7 +143,7 @@ class KnowledgeWorld(World):
         await self.decide(machine)
         await machine.stop(silent=False)
         await self.decide(self.machines[0])
-        await self._start_again(machine)
+        await self.start_again(machine)
 
     async def repeat(self, machine: Any) -> None:
         """The transcripts are read again, and every record that ever existed arrives again, twice and in any order."""
@@ -173,7 +173,7 @@ class KnowledgeWorld(World):
         await machine.stop(silent=False)
         machine.is_restored = self.draw.random() < 0.7
         machine.disk.put_back(image if machine.is_restored else {"hive.db": image["hive.db"]})
-        await self._start_again(machine)
+        await self.start_again(machine)
         for step in self.draw.sample((self.decide, self.repeat), self.draw.randrange(3)):
             await step(machine)
         await self.until(lambda: "I2: a restored machine does not resume" if machine.is_restored else "")
@@ -191,7 +191,7 @@ class KnowledgeWorld(World):
         await trio.sleep(self.draw.choice((0, 0.02, 3)))
         await machine.stop(silent=False)
         machine.keys["node"], machine.id = new, node_id(new.public)
-        await self._start_again(machine)
+        await self.start_again(machine)
 
     async def group_keys(self, machine: Any) -> None:
         """The key that seals ana's records is replaced."""
@@ -207,13 +207,13 @@ class KnowledgeWorld(World):
 
     # Theorems: each returns what is wrong, or nothing ----------------------------------------------------------
 
-    def _t1_level(self) -> str:
+    def t1_level(self) -> str:
         authors = {machine.id for machine in self.staying()}
         held = [{r.record_id: r for r in machine.records() if r.author in authors} for machine in self.staying()]
         self.history |= held[0]
         return "" if all(one.keys() == held[0].keys() for one in held) else "T1: the machines hold different records"
 
-    def _t1_join(self) -> str:
+    def t1_join(self) -> str:
         def join(*batches: list[Any]) -> list[Any]:
             connection = InlineDatabase(Disk(), "mesh.db", store.SCHEMA).reader
             for batch in batches:
@@ -224,7 +224,7 @@ class KnowledgeWorld(World):
         holds = join(a, b) == join(b, a) and join(join(a, b), c) == join(a, join(b, c)) and join(a, a[::-1]) == join(a)
         return "" if holds else "T1: the order or grouping of merges changes a store"
 
-    def _t2_views(self) -> str:
+    def t2_views(self) -> str:
         """All of ana's machines show the lessons that a new reader makes of the first one's records."""
         first = self.machines[0]
         peers = PeerLessons(first.replica, first.replica, first.sealer, first.sharing)
@@ -238,7 +238,7 @@ class KnowledgeWorld(World):
         verdicts = [one.verdict for m, one in self.ledger if one.subject == command and m.owner in owners and m.id not in self.expelled]
         return verdicts.count("approve"), verdicts.count("deny")
 
-    def _t3_counts(self) -> str:
+    def t3_counts(self) -> str:
         for machine in self.staying():
             owners = WEIGHTS if machine.owner == "ana" else (machine.owner,)
             true = {command: counts for command in COMMANDS if any(counts := self._count(command, owners))}
@@ -247,7 +247,7 @@ class KnowledgeWorld(World):
                 return f"T3: {machine.name} counts {shown}, not {true}"
         return ""
 
-    def _t3_scores(self) -> str:
+    def t3_scores(self) -> str:
         """Within an hour, decay and rounding move a score by less than 0.005."""
         for lesson in self.machines[0].curator.lessons():
             masses = {owner: [min(5, math.log2(1 + count)) for count in self._count(lesson.pattern, (owner,))] for owner in WEIGHTS}
@@ -256,7 +256,7 @@ class KnowledgeWorld(World):
                 return f"T3: {lesson.pattern} has the score {lesson.score}, not {true:.3f}"
         return ""
 
-    def _t4_bound(self) -> str:
+    def t4_bound(self) -> str:
         view = self.machines[0].curator.view
         for lesson, machine in itertools.product(view.lessons(), self.staying()):
             rest = fold([part for part in view.contributions(lesson.key) if part.owner != machine.replica.me.owner], view.viewpoint())
@@ -264,7 +264,7 @@ class KnowledgeWorld(World):
                 return f"T4: {machine.owner} moves {lesson.pattern} by more than five times the weight"
         return ""
 
-    def _t5_expelled(self) -> str:
+    def t5_expelled(self) -> str:
         for machine in self.staying():
             if any(part.author in self.expelled for lesson in machine.curator.lessons() for vote in lesson.votes for part in vote.parts):
                 return f"T5: {machine.name} counts an expelled machine"

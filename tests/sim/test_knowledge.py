@@ -1,0 +1,96 @@
+"""The hive in simulated worlds: its theorems, their planted bugs, and faults of gossip that need days, restarts or many records."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from hive.unit import Observation
+from mesh.base.errors import Usage
+from mesh.records.kinds import LESSON
+from tests.sim.knowledge import KnowledgeWorld, make_knowledge_plan, play_knowledge
+from tests.sim.knowledge_mutants import KNOWLEDGE_MUTANTS
+
+DAY_MS = 86_400_000
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 40))])
+def test_t1_t2_t3_t4_t5_across_restarts_new_keys_hops_and_backups(seed):
+    assert play_knowledge(make_knowledge_plan(seed)).wrong == ""
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("name", KNOWLEDGE_MUTANTS)
+def test_a_planted_bug_is_noticed_by_its_theorem(name):
+    mutant, expected = KNOWLEDGE_MUTANTS[name]
+    assert expected in (play_knowledge(make_knowledge_plan(seed), mutant()).wrong.partition(":")[0] for seed in range(10))
+
+
+def tell(story):
+    assert play_knowledge(make_knowledge_plan(0), kind=type("Told", (KnowledgeWorld,), {"story": story})).wrong == ""
+
+
+@pytest.mark.soak
+def test_o_g5_a_machine_that_was_off_for_eight_days_revives_no_dead_one():
+    async def story(world):
+        *others, sleeper, dead = world.machines
+        await world.settled()
+        for machine in (sleeper, dead, *others):
+            await machine.stop(silent=False)
+            machine.shift_ms += 8 * DAY_MS
+        for machine in (*others, sleeper):
+            await world.start_again(machine)
+        for _ in range(60):
+            assert {machine.replica.member(dead.id).state for machine in (*others, sleeper)} == {"gone"}
+            await trio.sleep(2)
+        assert sleeper.linked(others[0])
+
+    tell(story)
+
+
+@pytest.mark.soak
+def test_o_g6_a_restart_brings_no_old_record_as_news():
+    async def story(world):
+        machine = world.machines[1]
+        for author in world.machines * 2:
+            await world.decide(author)
+        await world.settled()
+        before = machine.replica.entries(LESSON)
+        await machine.stop(silent=False)
+        await world.start_again(machine)
+        news = machine.curator.changes()
+        await trio.sleep(120)
+        assert machine.linked(world.machines[0])
+        assert (machine.replica.entries(LESSON), news.statistics().current_buffer_used) == (before, 0)
+
+    tell(story)
+
+
+@pytest.mark.soak
+def test_o_g7_a_lesson_from_a_clock_fifty_years_ahead_is_superseded():
+    async def story(world):
+        machine = world.machines[1]
+        await world.settled()
+        for shift_ms in (50 * 365 * DAY_MS, 0):
+            machine.shift_ms = shift_ms
+            await world.answer(machine, "./deploy", "deny", 1)
+            await trio.sleep(30)
+        await world.until(world.t3_counts)
+
+    tell(story)
+
+
+@pytest.mark.soak
+def test_o_g8_many_lessons_arrive_in_pages_and_a_huge_one_is_refused():
+    async def story(world):
+        author, reader = world.machines[:2]
+        await world.settled()
+        link = author.overlay.links[reader.id]
+        with pytest.raises(Usage, match="1024"):
+            await author.ask(author.curator.learn_by_hand, "Bash", "./x", "deny", "word " * 600_000)
+        seen = [Observation(author.entropy(16), "claude", "s", "app", "Bash", f"./t{n}", "deny", author.now().wall_ms) for n in range(150)]
+        await author.ask(author.curator.observe, seen)
+        await world.until(lambda: "" if len(reader.curator.view) == len(seen) else "T3: lessons are missing")
+        assert author.overlay.links[reader.id] is link
+
+    tell(story)
