@@ -13,9 +13,9 @@ from mesh.base.names import base32
 INFLATED_COUNT = 100_000
 """Counter from which a unit is pointed out as made up; like any other, it weighs no more than 31 decisions."""
 _STATES = {
-    "muted": "it is muted or forgotten here, or comes only from muted people; it is not used",
+    "muted": "muted, forgotten, or only of muted people; it is not used",
     "accepted": "you accepted exactly this content",
-    "stale": "those who decide it have not observed it for 90 days; it is not used",
+    "stale": "not observed for 90 days, or archived; it is not used",
     "contested": "both sides have strong evidence; it is not used",
     "mine": "your own machines decide it; other people move only the score",
     "suggested": "only other people observed it; it never allows a call",
@@ -27,8 +27,9 @@ def is_inflated(unit: Unit) -> bool:
     return unit.positive + unit.negative >= INFLATED_COUNT
 
 
-def explain(lesson: Lesson, view: Viewpoint) -> dict[str, Any]:
-    """Explain a lesson that was folded from this viewpoint, as JSON fields; only ``score`` is rounded."""
+def explain(lesson: Lesson) -> dict[str, Any]:
+    """Explain a lesson as of the moment of its fold, as JSON fields; only ``score`` is rounded."""
+    view = lesson.viewpoint
     return {
         "score": lesson.score,
         "state": lesson.state,

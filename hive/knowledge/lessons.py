@@ -137,6 +137,7 @@ class Lesson:
     mine: bool
     usable: bool
     votes: list[Vote] = field(compare=False, repr=False)
+    viewpoint: Viewpoint = field(compare=False, repr=False)
 
     @property
     def lesson(self) -> str:
@@ -263,7 +264,7 @@ def fold(contributions: Iterable[Contribution], view: Viewpoint) -> Lesson | Non
     unit, names = chosen.unit, tuple(sorted({view.name_of(vote.owner) for vote in votes}))
     return Lesson(
         key, unit.scope, unit.category, unit.tool, unit.pattern, stance, positive, negative, round(score, 3) + 0.0, state, names,
-        last_ms, unit, chosen.author, chosen.owner, own is not None, usable, votes,
+        last_ms, unit, chosen.author, chosen.owner, own is not None, usable, votes, view,
     )  # fmt: skip
 
 

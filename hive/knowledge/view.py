@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import cache
 from typing import Any
 
-from hive.knowledge.explain import explain, is_inflated
+from hive.knowledge.explain import is_inflated
 from hive.knowledge.lessons import Contribution, Lesson, Viewpoint, fold
 from hive.knowledge.trust import UNNAMED, Trust
 from hive.knowledge.wildcard_index import WildcardIndex
@@ -127,12 +127,6 @@ class View:
             some = ", ".join(base32(lesson.key)[:12] for lesson in found)
             raise Usage(f"several lessons have an id that starts with {prefix[:40]!r}: {some}", hint="give more characters of the id")
         return found[0]
-
-    def explain(self, key: bytes) -> dict[str, Any]:
-        """Give a lesson's score with every number that it comes from, as JSON fields; empty if there is no such lesson."""
-        viewpoint = self.viewpoint()
-        lesson = self.lesson(key, viewpoint)
-        return explain(lesson, viewpoint) if lesson else {}
 
     def report(self) -> dict[str, Any]:
         """Describe everybody who has units here or was given a trust, as the JSON field ``people``."""

@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from hive.advice.advise import advise
+from hive.knowledge.explain import explain
 from hive.knowledge.lessons import HALF_LIFE_MS, MASS_MAX, Lesson, contribution_untrusted, decay, mass
 from hive.unit import ACCEPTANCE_KIND, COUNT_MAX, LESSON_KIND, TIME_MS_MAX, encode_unit
 from mesh.base.ports import Entry
@@ -111,7 +112,7 @@ def test_security_17_a_body_is_rejected_or_folds_under_any_clock(items, now_ms):
     part = read(base, encode_unit(base.unit).replace(b"\x01\x02\x03", b"".join(items)))
     assert (part is None) == any(item not in _ITEMS[::4] for item in items[:2]) or items[2] not in _ITEMS[::4]
     view = view_of(by("ann", 1, machine=1, last_observed_ms=TIME_MS_MAX), *filter(None, [part]), now_ms=now_ms, ann="normal")
-    assert abs(view.explain(base.key)["score"]) <= 1.25
+    assert abs(explain(view.lesson(base.key))["score"]) <= 1.25
     assert advise(view, "Bash", "pytest", "app", dangerous=False).advice == "none"
 
 

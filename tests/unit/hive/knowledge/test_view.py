@@ -10,6 +10,7 @@ from random import Random
 import pytest
 
 from hive.advice.advise import advise
+from hive.knowledge.explain import explain
 from hive.knowledge.trust_store import TABLES, TrustStore
 from hive.unit import COUNT_MAX
 from mesh.base.db import Database
@@ -101,7 +102,7 @@ def test_a_score_can_be_recomputed_from_its_explanation():
     for seed in SEEDS:
         view = view_of(*drawn(seed), **LEVELS)
         for lesson in view.lessons():
-            assert recomputed(json.loads(json.dumps(view.explain(lesson.key), allow_nan=False))) == lesson.score
+            assert recomputed(json.loads(json.dumps(explain(lesson), allow_nan=False))) == lesson.score
 
 
 def test_a_lesson_is_found_by_the_start_of_its_id():

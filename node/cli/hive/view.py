@@ -1,0 +1,151 @@
+"""``hive show``, ``advise``, ``trust`` and ``mute``: explain the lessons, and choose whose evidence counts."""
+
+from __future__ import annotations
+
+import argparse
+import re
+import textwrap
+from typing import Any
+
+from mesh.base.errors import Usage
+from node.cli.client import call
+from node.cli.console import Console, shown
+from node.cli.table import Column, print_fields, print_table
+
+_ADVICE = {
+    "allow": "you approve such calls",
+    "deny": "you refuse such calls",
+    "ask": "people whom you trust refuse such calls",
+    "none": "no lesson decides",
+}
+_TRUST = {
+    "high": "count half as much as yours, and never allow a call",
+    "normal": "count a quarter as much as yours, and never allow a call",
+    "none": "are neither listed nor used",
+    "muted": "are listed, but not used",
+    "quarantine": "are in quarantine: listed, but not used",
+}
+_PEOPLE = ("owner", "trust", "weight", "machines", "units", "inflated", "overrides")
+
+
+def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Declare the subcommands of this module."""
+    show = inner.add_parser("show", help="show one lesson, its machines, and how its score comes about")
+    show.add_argument("lesson", metavar="LESSON", help="id of the lesson, or the start of the id")
+    show.set_defaults(act=_show)
+    advise = inner.add_parser("advise", help="show what the lessons say about a tool call in this folder")
+    advise.add_argument("tool", metavar="TOOL", help="a tool of an agent, such as Bash, Edit, Read or WebFetch")
+    advise.add_argument("subject", metavar='"SUBJECT"', help="its command, path or URL, in quotes")
+    advise.add_argument("--project", metavar="NAME", help="use this project's lessons; default: those of this folder's")
+    advise.set_defaults(act=_advise)
+    trust = inner.add_parser("trust", help="set how much a person's lessons count on this machine, or list the people")
+    trust.add_argument("person", metavar="PERSON", nargs="?", help="another person of the mesh")
+    trust.add_argument("level", nargs="?", choices=("high", "normal", "none"), help="half of your weight, a quarter, or not even listed")
+    trust.set_defaults(act=_trust)
+    mute = inner.add_parser("mute", help="stop using a person's lessons, or one lesson, on this machine")
+    mute.add_argument("target", metavar="PERSON|LESSON", help="a person's name, or the id of a lesson")
+    mute.add_argument("--undo", action="store_true", help="use them again")
+    mute.set_defaults(act=_mute)
+
+
+def _show(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "hive.show", {"lesson": arguments.lesson})
+    if console.as_json:
+        console.json(found)
+        return 0
+    if "people" not in found:  # the running node is of an older version
+        print_fields(console, found)
+        return 0
+    names = ("lesson", "scope", "category", "class", "tool", "pattern", "files", "stance", "state", "why", "last_observed")
+    print_fields(console, {name: found[name] for name in names if found.get(name)})
+    _print_score(console, found)
+    for machine in found["machines"]:
+        if machine["text"]:
+            console.text("")
+            console.text(shown(f"text of {machine['owner']} on {machine['name']}:"))
+            for line in textwrap.wrap(shown(machine["text"]), 74):
+                console.text(f"  > {line}")
+    if found["examples"]:
+        console.text("")
+        print_fields(console, {"examples": found["examples"]})
+    for warning in found["warnings"]:
+        console.warn(shown(f"note: {warning}"))
+    return 0
+
+
+def _print_score(console: Console, found: Any) -> None:
+    names = {machine["node"]: machine["name"] for machine in found["machines"]}
+    units = [
+        (names.get(u["node"]), person["owner"], u["positive"], u["negative"], f"{u['age_ms'] / 86_400_000:.1f}", f"{u['decay']:.3f}")
+        for person in found["people"]
+        for u in person["units"]
+    ]
+    console.text("")
+    print_table(console, (Column("MACHINE", 0, 8), Column("PERSON", 0, 8), "YES", "NO", "DAYS OLD", "DECAY"), units, empty="")
+    numbers = ("positive", "negative", "positive_mass", "negative_mass", "weight", "score")
+    people = [(person["owner"], person["trust"], *(f"{person[name]:.3f}" for name in numbers)) for person in found["people"]]
+    console.text("")
+    print_table(console, (Column("PERSON", 0, 8), Column("TRUST", 1), "YES", "NO", "FOR", "AGAINST", "WEIGHT", "PART"), people, empty="")
+    console.text("")
+    console.text(f"score {found['score']:.3f} = sum of PART = sum of WEIGHT * (FOR - AGAINST)")
+    console.text(f"  FOR = min({found['mass_max']:g}, log2(1 + YES)), and AGAINST likewise from NO")
+    console.text("  a person's YES and NO = sum of the machines' counts * DECAY")
+    console.text(f"  DECAY = 0.5 ^ (DAYS OLD / {found['half_life_ms'] // 86_400_000})")
+
+
+def _advise(arguments: argparse.Namespace, console: Console) -> int:
+    from node.cli.gate.ask import compiled_rules, current_folder
+    from node.gate.call import input_for
+    from node.gate.check import check_call
+    from node.learning.observe.languages import languages_of
+
+    if not re.fullmatch(r"[\w.:-]+", arguments.tool) or not arguments.subject.strip():
+        raise Usage("give the name of a tool, then its command, path or URL", hint='for example: hivemesh hive advise Bash "git push"')
+    folder, rules = current_folder(), compiled_rules(console)
+    if rules is not None:  # an allow line can waive the danger table for the gate, but not for lessons
+        rules = rules | {"rules": [rule for rule in rules["rules"] if rule["action"] != "allow"]}
+    tool_input = input_for(arguments.tool, arguments.subject)
+    gate = check_call(
+        console.home.gate_dir, rules, agent="claude", session="", cwd=folder, tool=arguments.tool, tool_input=tool_input, remember=False
+    )
+    project = arguments.project or gate["project"]
+    asked = {"tool": gate["tool"], "subject": arguments.subject, "project": project, "folder": folder}
+    found: Any = call(console.home, "hive.advise", asked | {"languages": languages_of(folder), "harmless": gate["verdict"] == "none"})
+    if console.as_json:
+        console.json(found)
+        return 0
+    score = f" (score {found['score']:.2f})" if found["because"] else ""
+    console.text(shown(f"{found['advice']}: {_ADVICE[found['advice']]}{f' in {project}' if project else ''}{score}"))
+    for reason in found["because"]:
+        console.text(shown(f"  {reason['lesson']}: {reason['text']}"))
+    if gate["verdict"] != "none" and found["advice"] == "none":
+        console.text(shown(f"  no lesson can allow it: {gate['reason'].partition(': ')[2]}"))
+    return 0
+
+
+def _trust(arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.person is not None:
+        if arguments.level is None:
+            raise Usage("give the trust too: high, normal or none", hint="to list the present ones: hivemesh hive trust")
+        return _report(console, call(console.home, "hive.trust", {"person": arguments.person, "level": arguments.level}))
+    found: Any = call(console.home, "hive.people")
+    if console.as_json:
+        console.json(found)
+    else:
+        heads = (Column("PERSON", 0, 8), *(name.upper() for name in _PEOPLE[1:]))
+        print_table(console, heads, [[person[name] for name in _PEOPLE] for person in found], empty="nobody has lessons here yet")
+    return 0
+
+
+def _mute(arguments: argparse.Namespace, console: Console) -> int:
+    return _report(console, call(console.home, "hive.mute", {"target": arguments.target, "undo": arguments.undo}))
+
+
+def _report(console: Console, found: Any) -> int:
+    if console.as_json:
+        console.json(found)
+    elif "lesson" in found:
+        console.text(f"lesson {found['lesson']} now has the state {found['state']} on this machine")
+    else:
+        console.text(shown(f"{found['owner']}'s lessons {_TRUST[found['trust']]}"))
+    return 0
