@@ -16,6 +16,7 @@ from node.api.callers import Callers
 from node.api.hive.files import LessonFileHandlers
 from node.api.hive.lessons import HiveHandlers
 from node.api.hive.sharing import LessonShareHandlers
+from node.api.hive.view import ViewHandlers
 from node.api.inbox import InboxHandlers
 from node.api.share import ShareHandlers
 from node.config.live import LiveSettings
@@ -68,6 +69,7 @@ async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Lear
         learning.verbs.update(files.by_name() | LessonShareHandlers(curator, node.shares).by_name())
         lessons = HiveHandlers(curator, observer, node.replica)
         learning.verbs.update(lessons.by_name())
+        learning.verbs.update(ViewHandlers(curator, node.replica).by_name())
         curator.start_erasing()
         yield learning
         nursery.cancel_scope.cancel()

@@ -61,6 +61,8 @@ PRIVILEGED = frozenset(
         "hive.withdraw",
         "hive.learn",
         "hive.forget",
+        "hive.trust",
+        "hive.mute",
         "session.say",
         "session.say.list",
         "session.say.drop",

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import argparse
 
-from node.cli.hive import export, lessons, sharing
+from node.cli.hive import export, lessons, sharing, view
 
-SUBCOMMANDS = (lessons, sharing, export)
+SUBCOMMANDS = (lessons, view, sharing, export)
 """Modules of the subcommands, in the order of the help."""
 
 
