@@ -67,18 +67,22 @@ def _preview(arguments: argparse.Namespace, console: Console) -> int:
     if not found["people"]:
         console.line("To other people: nothing")
     if arguments.person is None:
-        for whom, head in (("people", "Withheld from other people"), ("all", "Only on this machine")):
-            if rows := [row for row in found["withheld"] if row["from"] == whom]:
-                _print_lessons(console, head, rows)
-        if found["choices"]:
-            console.line("Set by hive share and hive hide:")
-        for one in found["choices"]:
-            state = {"hidden": "hidden from", "shared": "shared with", "suspended": "suspended for"}[one["state"]]
-            console.text("  " + shown(f"{_target(one)}: {state} {_person(one) if one['person_id'] else 'everybody'}"))
+        _print_exceptions(console, found)
     console.flush()
     if found["suspended"]:
         console.warn("warning: shares are suspended after a restore; link this machine to another of yours, or share again")
     return 0
+
+
+def _print_exceptions(console: Console, found: Mapping[str, Any]) -> None:
+    for whom, head in (("people", "Withheld from other people"), ("all", "Only on this machine")):
+        if rows := [row for row in found["withheld"] if row["from"] == whom]:
+            _print_lessons(console, head, rows)
+    if found["choices"]:
+        console.line("Set by hive share and hive hide:")
+    for one in found["choices"]:
+        state = {"hidden": "hidden from", "shared": "shared with", "suspended": "suspended for"}[one["state"]]
+        console.text("  " + shown(f"{_target(one)}: {state} {_person(one) if one['person_id'] else 'everybody'}"))
 
 
 def _print_lessons(console: Console, head: str, rows: Sequence[Mapping[str, Any]]) -> None:

@@ -1,0 +1,164 @@
+"""Lessons between people on real nodes: Ana has the laptop, Ben the desk."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from mesh.records.kinds import ACCEPTANCE, GRANT, LESSON
+from tests.process.nodes import Network, Node, open_network, until
+from tests.process.test_nodes_circuits import held_in_memory
+from tests.process.test_nodes_share import is_restored, op, records
+from tests.released.installation import RELEASED, Installation
+
+PROJECT = "canary-project"
+FIELDS = ("lesson", "scope", "category", "class", "tool", "pattern", "stance", "positive", "negative", "last_observed")
+
+
+@pytest.fixture
+def network(tmp_path: Path) -> Iterator[Network]:
+    with open_network(tmp_path) as opened:
+        yield opened
+
+
+def two_people(network: Network) -> list[Node]:
+    nodes = [network.node(name).up(wait=False) for name in ("laptop", "desk")]
+    for node in nodes:
+        node.facts = node.first_line()
+    network.pair(*nodes, "--for", "ben")
+    return nodes
+
+
+def teach(node: Node, word: str, **more: object) -> str:
+    args = {"verdict": "deny", "tool": "Bash", "subject": f"make canary-{word}", "text": "canary-text", "files": ["canary-file"], "project": PROJECT}
+    return op(node, "hive.teach", **args | more)["lesson"]
+
+
+def wait_for(node: Node, *lessons: str) -> None:
+    until(f"{node.name} has exactly {lessons}", lambda: {row["lesson"] for row in op(node, "hive.lessons")} == set(lessons))
+
+
+def stated(rows: Any) -> list[list[object]]:
+    return sorted([row[name] for name in FIELDS] for row in rows)
+
+
+def test_the_preview_is_what_arrives_and_a_file_brings_only_suggestions(network: Network, tmp_path: Path) -> None:
+    laptop, desk = two_people(network)
+    first, second, wide = teach(laptop, "first"), teach(laptop, "second"), teach(laptop, "wide", project=None)
+    personal = teach(laptop, "personal", **{"class": "personal"})
+    assert (op(laptop, "share", project=PROJECT, person="ben")["lessons"], op(laptop, "hive.preview")["people"]) == (False, [])
+    assert "its lessons are included" in laptop.run("share", PROJECT, "--with", "ben", "--see", "detail").out
+    wait_for(desk, first, second)
+    assert "no other person" in laptop.run("hive", "hide", second).out
+    op(laptop, "hive.share", person="ben", **{"global": True})
+    wait_for(desk, first, wide)
+    preview = op(laptop, "hive.preview")
+    assert stated(preview["people"][0]["lessons"]) == stated(op(desk, "hive.lessons"))
+    assert {row["lesson"]: row["reason"] for row in preview["withheld"]} == {second: "hidden", personal: "personal"}
+    assert "text: canary-text" in laptop.run("hive", "preview").out
+    assert laptop.ask("hive", "export", str(tmp_path / "lessons.json"))["withheld"] == {"hidden": 1, "personal": 1}
+    op(laptop, "hive.share", lesson=second, person="ben")
+    op(laptop, "hive.forget", lesson=wide)
+    wait_for(desk, first, second)
+    op(laptop, "unshare", project=PROJECT)
+    wait_for(desk)
+    assert b"canary-" not in desk.bytes_at_rest()
+
+    assert desk.ask("hive", "import", str(tmp_path / "lessons.json"))["imported"] == 2
+    rows = op(desk, "hive.lessons")
+    assert stated(rows) == stated(preview["people"][0]["lessons"])
+    assert [(row["state"], row["owners"]) for row in rows] == [("suggested", ["imported"])] * 2
+    assert (op(desk, "hive.status")["units"], op(desk, "hive.preview")["own_machines"], op(desk, "hive.export")["content"]["lessons"]) == (0, [], [])
+    op(desk, "hive.forget", lesson=wide)
+    assert b"canary-wide" not in desk.bytes_at_rest()
+
+
+@pytest.mark.soak
+def test_a_released_node_of_a_third_person_carries_lessons_and_their_end_while_the_author_is_off(network: Network, tmp_path: Path) -> None:
+    laptop, desk = two_people(network)
+    mini, old = network.node("mini").up(), Installation(tmp_path / "installed", RELEASED[0]).given_to(network.node("old")).up()
+    network.pair(laptop, mini)
+    network.pair(laptop, old, "--for", "cy")
+    until("all are linked", lambda: desk.sees(old, mini) and mini.sees(old))
+    desk.end()
+    lessons = [teach(laptop, f"t{number}") for number in range(250)]
+    op(laptop, "hive.share", project=PROJECT, person="ben")
+    wait_for(mini, *lessons)
+    until("the released node has all records", lambda: records(old, LESSON) == records(laptop, LESSON))
+    for node in (laptop, mini):
+        node.end()
+    wait_for(desk.up(), *lessons)
+    wire = b"".join(record for kind in (LESSON, ACCEPTANCE, GRANT) for record in records(old, kind))
+    assert (old.ask("hive", "lessons"), b"canary-" in wire + old.bytes_at_rest(), held_in_memory(old.process.pid, b"canary-")) == ([], False, False)
+    wait_for(mini.up(), *lessons)
+    op(mini, "hive.hide", lesson=lessons[0])
+    op(mini, "hive.forget", lesson=lessons[1])
+    wait_for(desk, *lessons[2:])
+    op(mini, "unshare", project=PROJECT)
+    wait_for(desk)
+
+
+@pytest.mark.soak
+def test_an_own_released_node_gets_permissions_until_a_setting_excludes_them(network: Network, tmp_path: Path) -> None:
+    laptop, old = network.node("laptop").up(), Installation(tmp_path / "installed", RELEASED[0]).given_to(network.node("old")).up()
+    lesson = teach(laptop, "first")
+    teach(laptop, "language", project=None, language="python")
+    network.pair(laptop, old)
+    wait_for(old, lesson)
+    for tools, expected in (("bash", ()), ("Write", (lesson,))):
+        laptop.run("config", "set", "hive.exclude_tools", tools)
+        wait_for(old, *expected)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("files", [("mesh.db", "hive.db"), ("mesh.db", "hive.db", "hivemesh.mark")])
+def test_a_restored_backup_does_not_share_again(network: Network, tmp_path: Path, files: tuple[str, ...]) -> None:
+    laptop, desk = two_people(network)
+    kept, hidden, forgotten = (teach(laptop, word) for word in ("kept", "hidden", "forgotten"))
+    op(laptop, "share", project=PROJECT, person="ben", see="detail")
+    wait_for(desk, kept, hidden, forgotten)
+    laptop.end()
+    for name in files:
+        shutil.copy(laptop.home / name, tmp_path / name)
+    op(laptop.up(), "hive.hide", lesson=hidden)
+    op(laptop, "hive.forget", lesson=forgotten)
+    op(laptop, "unshare", project=PROJECT)
+    wait_for(desk)
+    until("the desk has all records", lambda: all(records(desk, kind) == records(laptop, kind) for kind in (GRANT, ACCEPTANCE)))
+    laptop.end()
+    for name in files:
+        shutil.copy(tmp_path / name, laptop.home / name)
+    laptop.up()
+    wait_for(laptop, kept, hidden)
+    until("it has resumed", lambda: b"can join again" in laptop.bytes_at_rest() and not is_restored(laptop))
+    assert op(laptop, "hive.preview")["people"] == op(desk, "hive.lessons") == []
+    op(laptop, "share", project=PROJECT, person="ben", see="detail")
+    wait_for(desk, kept)
+
+
+@pytest.mark.soak
+def test_lessons_outlast_new_keys_and_a_restart_and_end_with_an_expulsion(network: Network) -> None:
+    laptop, desk = two_people(network)
+    anas, bens = teach(laptop, "ana"), teach(desk, "ben")
+    op(laptop, "hive.share", lesson=anas, person="ben")
+    op(desk, "hive.share", lesson=bens, person=desk.peer(laptop)["owner"])
+    wait_for(desk, anas, bens)
+    laptop.run("mesh", "rotate-key", "--yes")
+    until("it runs again", lambda: laptop.run("status", code=None).code == 0)
+    content = json.loads(desk.run("hive", "export").out)
+    content["lessons"][0]["pattern"] = "make imported"
+    desk.run("hive", "import", "-", stdin=json.dumps(content))
+    desk.end()
+    desk.up()
+    until("it has all three", lambda: [row["negative"] for row in op(desk, "hive.lessons")] == [1] * 3)
+    assert desk.ask("hive", "import", "--clear") == {"removed": 1}
+    wait_for(laptop, anas, bens)
+    until("they are linked", lambda: laptop.sees(desk))
+    laptop.run("expel", "desk", "--yes")
+    wait_for(laptop, anas)
+    wait_for(desk, bens)
