@@ -9,7 +9,8 @@ from typing import Any
 
 from hive.redaction.redact import redact
 from mesh.base.clock import rfc3339
-from mesh.base.errors import Usage
+from mesh.base.errors import MeshError, Usage
+from node.cli.client import call
 from node.cli.console import Console, shown
 from node.config.settings import load_settings
 from node.gate.call import input_for
@@ -24,7 +25,7 @@ _VERDICTS = {
     "allow": "the call runs without a question",
     "none": "no rule decides; the agent's own permissions do",
 }
-_SOURCES = {"rule": "your rules", "repository": "the repository's rules", "danger": "the danger table"}
+_SOURCES = {"rule": "your rules", "repository": "the repository's rules", "danger": "the danger table", "evidence": "what you accepted"}
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -82,11 +83,32 @@ def _ask(arguments: argparse.Namespace, console: Console) -> int:
         tool_input=input_for(arguments.tool, arguments.subject),
         remember=False,
     )
+    found |= _evidence(arguments, console, found)
     if console.as_json:
         console.json(found | {"at": rfc3339(found["at"]), "session": arguments.session, "subject": redact(found["subject"])})
         return 0
-    by = f", by {_SOURCES[found['source']]}" if found["source"] in _SOURCES else ""
+    by = f", by {_SOURCES[found['source']]}" if found["source"] in _SOURCES and found["verdict"] != "none" else ""
     console.text(f"{found['verdict']}{by}: {_VERDICTS[found['verdict']]}")
-    for cause in found["because"]:
+    for cause in found["because"] if found["verdict"] != "none" else ():
         console.text(shown(f"  {cause['id']}: {cause['text']}"))
+    if advice := found["advice"]:
+        console.text(f"advice at the prompt: {advice['advice']} (gate {found['mode']})")
+        for reason in advice["because"]:
+            console.text(shown(f"  {reason['lesson'] or 'line'}: {reason['text']}"))
+        for example in found["examples"]:
+            console.text(shown(f"  {example['at'][:10]} {example['answer']}: {example['subject']}"))
     return 0
+
+
+def _evidence(arguments: argparse.Namespace, console: Console, found: dict[str, Any]) -> dict[str, Any]:
+    """Ask the node for the fields of the learned part; without a node there is none, as at a real prompt."""
+    nothing: dict[str, Any] = {"mode": None, "advice": None, "examples": []}
+    if lock_holder(console.home) is None:
+        return nothing
+    args = {name: getattr(arguments, name) for name in ("agent", "session", "tool", "subject")}
+    try:
+        learned: Any = call(console.home, "gate.ask", args | {"cwd": current_folder(), "verdict": found["verdict"]})
+    except MeshError as error:
+        console.warn(f"warning: lessons are left out: {shown(error.message)}")
+        return nothing
+    return {**nothing, **learned}

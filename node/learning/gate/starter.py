@@ -11,7 +11,7 @@ NOTES = (
     "# For Codex, a yes runs the command outside its sandbox.",
 )
 _COMMANDS = (
-    "cd", "ls", "cat", "head", "tail", "wc", "sed -n", "grep", "rg", "find", "git status", "git diff", "git log", "git show", "git grep",
+    "ls", "cat", "head", "tail", "wc", "sed -n", "grep", "rg", "find", "git status", "git diff", "git log", "git show", "git grep",
     "pytest", "python -m pytest", "uv run pytest", "cargo test", "go test", "npm test", "pnpm test", "yarn test",
 )  # fmt: skip
 
