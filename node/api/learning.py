@@ -13,6 +13,7 @@ from mesh.base.clock import read_clock
 from mesh.base.ports import Channels, Sealer
 from mesh.replica.replica import Replica
 from node.api.callers import Callers
+from node.api.gate.learned import start_gate
 from node.api.hive.files import LessonFileHandlers
 from node.api.hive.lessons import HiveHandlers
 from node.api.hive.sharing import LessonShareHandlers
@@ -70,6 +71,12 @@ async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Lear
         lessons = HiveHandlers(curator, observer, node.replica)
         learning.verbs.update(lessons.by_name())
         learning.verbs.update(ViewHandlers(curator, node.replica).by_name())
+        gate = start_gate(
+            nursery, node.home, node.live, node.journal, curator,
+            hooks=node.hooks, sessions=node.inbox.sessions, runs=node.runs, observer=observer,
+        )  # fmt: skip
+        learning.verbs.update(gate.by_name())
+        learning.warnings.append(gate.gate.lines.warnings)
         curator.start_erasing()
         yield learning
         nursery.cancel_scope.cancel()

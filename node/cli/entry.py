@@ -57,7 +57,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "allow": ("tasks.inbox", "allow what an inbox item asks for"),
     "deny": ("tasks.inbox", "deny what an inbox item asks for"),
     "rules": ("agents.rules", "list and change the rules for what agents may do, and for notices"),
-    "gate": ("gate.command", "explain the decision about an agent's tool call"),
+    "gate": ("gate.command", "get advice or automatic answers at agents' permission prompts"),
     "notify": ("agents.notify", "test the notices of your rules"),
     "claudectl": ("agents.old_commands", "run a command line of claudectl"),
     "anthrex": ("agents.old_commands", "run a command line of anthrex"),

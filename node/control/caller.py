@@ -67,6 +67,9 @@ PRIVILEGED = frozenset(
         "session.say.list",
         "session.say.drop",
         "fleet.looked",
+        "gate.mode",
+        "gate.starter",
+        "gate.remove",
         "rules.remove",
         "rules.import",
         "notify.test",
@@ -86,6 +89,7 @@ UNCHECKED = frozenset({"status", "peers"})
 """Operations that scripts poll and that answer all callers alike, so that the caller's parents are not read."""
 
 TYPED = {
+    "gate.mode": "a change of the gate's mode",
     "invite.answer": "invite --approve",
     "join.open": "join",
     "access.audit.accept": "access audit --accept",

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import argparse
 
-from node.cli.gate import ask
+from node.cli.gate import ask, lines, mode
 
-SUBCOMMANDS = (ask,)
+SUBCOMMANDS = (mode, lines, ask)
 """Modules of the subcommands, in the order of the help."""
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``gate``."""
-    inner = parser.add_subparsers(metavar="COMMAND", required=True)
+    inner = parser.add_subparsers(metavar="COMMAND")
+    parser.set_defaults(act=mode.show_status, project=None)
     for module in SUBCOMMANDS:
         module.add_to(inner)
