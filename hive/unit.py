@@ -253,23 +253,6 @@ class Unit:
         return self.by_hand or (self.stance != NOTE and (self.stance == APPROVE) != (self.positive > self.negative - self.broke))
 
 
-@dataclass(frozen=True, slots=True)
-class Acceptance:
-    """Body of an acceptance record: the user accepted one version of a peer's lesson by hand.
-
-    It names the exact lesson record, so a lesson that its author changes has to be accepted again.
-
-    Attributes:
-        record_id: 32 bytes, id of the accepted lesson record.
-        author: Id of the machine that wrote the lesson record.
-        accepted_ms: Time of the acceptance.
-    """
-
-    record_id: Annotated[bytes, Size(32, 32)]
-    author: Annotated[bytes, Size(16, 16)]
-    accepted_ms: Annotated[int, Range(0, TIME_MS_MAX)]
-
-
 def scope_of(project: str = "", language: str = "") -> str:
     """Return the narrowest scope for a project and a language, each of which may be empty."""
     return f"project:{project}" if project else f"language:{language}" if language else GLOBAL
@@ -371,18 +354,3 @@ def decode_unit_untrusted(body: bytes, version_ms: int) -> Unit:
     if problem:
         raise Malformed(f"Unit: {problem}")
     return unit
-
-
-def decode_acceptance_untrusted(body: bytes) -> Acceptance:
-    """Decode an acceptance record's body.
-
-    Args:
-        body: The unsealed body; may be any bytes.
-
-    Returns:
-        The acceptance.
-
-    Raises:
-        Malformed: The bytes are no acceptance.
-    """
-    return decode_untrusted(Acceptance, body, bytes_max=128)

@@ -7,7 +7,7 @@ however often it is read. Tallies form a commutative monoid, so order and groupi
 from __future__ import annotations
 
 import unicodedata
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from hive.commands.pattern import PATTERN_BYTES_MAX, is_plain, pattern_of, taught_patterns, tool_name
 from hive.redaction.redact import TEXT_CHARS_MAX, redact, strip_hidden
@@ -75,7 +75,7 @@ class Evidence:
     agent: str = ""
     session: str = ""
     subject: str = ""
-    context: Context = Context()
+    context: Context = field(default_factory=Context)
     language: str = ""
     correction: bool = False
     outcome: Outcome = ""

@@ -175,6 +175,8 @@ class Curator:
         self._are_marks_merged = False
         self._own: dict[bytes, Unit] = {}
         self._own_records: dict[bytes, Contribution] = {}
+        self._void: set[tuple[bytes, NodeId]] = set()
+        self._repeated: set[tuple[bytes, NodeId]] = set()
         self._unadopted: set[bytes] = set()
         self._offers: list[Offer] | None = None
         self._serial = 0
@@ -286,10 +288,13 @@ class Curator:
         self._notify()
 
     def _take_peer(self, author: NodeId, key: bytes, part: Contribution | None) -> None:
-        if part is None or self._is_void(part):
-            self.view.remove(author, key)
-        else:
+        self._void.discard((key, author))
+        if part is not None and not self._is_void(part):
             self.view.put(part)
+            return
+        self.view.remove(author, key)
+        if part is not None:
+            self._void.add((key, author))
 
     def _is_void(self, part: Contribution) -> bool:
         """Return whether a unit is of a machine of the user that has not yet forgotten it."""
@@ -324,8 +329,10 @@ class Curator:
             self._are_marks_merged = False
             self._own_changed()
         await self._merge_marks()
-        if missed := [key for author, key, part in changes if part and author != me and self._is_void(part)]:
-            await self._write(partial(mark_store.repeat, keys=missed), marks=True)
+        if self._void != self._repeated:
+            void = set(self._void)
+            await self._write(partial(mark_store.repeat, keys={key for key, _ in void}), marks=True)
+            self._repeated = void
         keys = set(self._unadopted)
         if differing := [part.unit for key in keys if (part := self._own_records.get(key)) and part.unit != self._own.get(key)]:
             await self._write(partial(store.adopt, published=differing, now_ms=self._now_ms()))
@@ -584,11 +591,10 @@ class Curator:
     def status(self) -> dict[str, Any]:
         """Count observations and units of each sort; with the time of the last learning in ms."""
         stored = self.database.read(store.counts)
-        me = self._directory.me.node
         return {
             "observations": stored["observations"],
             "units": len(self._own),
-            "peers_units": sum(part.author != me and not self._is_void(part) for part in self.peers.published()),
+            "peers_units": len(self.peers.published()) - len(self._own_records) - len(self._void),
             "forgotten": len(self.view.forgotten),
             **stored,
             "accepted": len(self.view.accepted),

@@ -18,7 +18,6 @@ from typing import NamedTuple
 from hive.commands.pattern import kind_of
 from hive.knowledge.trust import NONE, OWN_WEIGHT, UNNAMED, Trust
 from hive.unit import (
-    ACCEPTANCE_KIND,
     APPROVE,
     DENY,
     LESSON,
@@ -26,9 +25,7 @@ from hive.unit import (
     NOTE,
     PERMISSION,
     SHORT_CHARS,
-    Acceptance,
     Unit,
-    decode_acceptance_untrusted,
     decode_unit_untrusted,
 )
 from mesh.base.clock import version_ms
@@ -214,16 +211,6 @@ def contribution_untrusted(entry: Entry, plain: bytes) -> Contribution | None:
     """Decode a lesson record like :func:`read_contribution_untrusted`; None if it is invalid."""
     try:
         return read_contribution_untrusted(entry, plain) if entry.kind == LESSON_KIND else None
-    except Malformed:
-        return None
-
-
-def acceptance_untrusted(entry: Entry, plain: bytes) -> Acceptance | None:
-    """Decode an acceptance record from its unsealed body; None if it is invalid."""
-    if entry.kind != ACCEPTANCE_KIND:
-        return None
-    try:
-        return decode_acceptance_untrusted(plain)
     except Malformed:
         return None
 

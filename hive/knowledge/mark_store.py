@@ -126,10 +126,10 @@ def merge(connection: Connection, forgettings: Iterable[Forgetting], own: Iterab
 
 
 def repeat(connection: Connection, keys: Iterable[bytes]) -> None:
-    """Publish old forgettings again, because a machine that missed them still has the lessons."""
-    published = (PAGES - 1) * PAGE_FORGETTINGS
-    for key in keys:
-        connection.execute(f"UPDATE forgotten SET serial={_NEXT_SERIAL} WHERE key=? AND serial < {_NEXT_SERIAL} - ?", (key, published))
+    """Publish old forgettings again, because a machine that missed them still has the lessons; half of the pages at a time."""
+    half = (PAGES - 1) * PAGE_FORGETTINGS // 2
+    for key in sorted(keys)[:half]:
+        connection.execute(f"UPDATE forgotten SET serial={_NEXT_SERIAL} WHERE key=? AND serial < {_NEXT_SERIAL} - ?", (key, half))
 
 
 def lift(connection: Connection, key: bytes) -> None:

@@ -245,7 +245,7 @@ def redate(connection: Connection, now_ms: int) -> None:
     """Give what was stored while the clock was far ahead the present time; peers would reject it until that day."""
     connection.execute(
         "UPDATE units SET last_observed_ms=:now, floor_ms=min(floor_ms, :now), learned_ms=:now, serial=:serial WHERE last_observed_ms>:late;"
-        " UPDATE observations SET at_ms=:now WHERE at_ms>:late; UPDATE forgotten SET before_ms=:now WHERE before_ms>:late;"
+        " UPDATE observations SET at_ms=:now WHERE at_ms>:now; UPDATE forgotten SET before_ms=:now WHERE before_ms>:late;"
         " UPDATE marks SET value=:now WHERE name!='serial' AND value>:late",
         {"now": now_ms, "late": now_ms + FUTURE_MS_MAX, "serial": _next_serial(connection)},
     )

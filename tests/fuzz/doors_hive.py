@@ -6,22 +6,27 @@ import cbor2
 from hypothesis import strategies as st
 
 from hive.commands.pattern import matches, pattern_of, pattern_problem
-from hive.knowledge.count_decisions import distil, evidence_untrusted
+from hive.knowledge.count_decisions import (
+    Evidence,
+    OwnUnit,
+    evidence_untrusted,
+    finding_untrusted,
+    with_evidence,
+)
 from hive.knowledge.lessons import (
     Contribution,
     Viewpoint,
-    acceptance_untrusted,
-    combine,
     contribution_untrusted,
+    fold,
 )
+from hive.knowledge.marks import Acceptance, Forgetting, MarkPage, decode_marks_untrusted
 from hive.redaction.redact import contains_secret, redact
 from hive.unit import (
-    ACCEPTANCE_KIND,
+    CATEGORIES,
     LESSON_KIND,
-    Acceptance,
+    Finding,
     Observation,
     Unit,
-    decode_acceptance_untrusted,
     decode_unit_untrusted,
     encode_unit,
     topic_problem,
@@ -66,18 +71,18 @@ def take_unit(data: bytes) -> None:
         found = contribution_untrusted(entry(LESSON_KIND, unit.topic.key, version), data)
         assert isinstance(found, Contribution)
         for now_ms in (0, NOW_MS, 1 << 60):
-            view = Viewpoint(NodeId(b"x" * 16), OwnerId(b"o" * 16), now_ms, lambda owner: 0.25, lambda owner: "o")
-            (lesson,) = combine([found], view)
+            lesson = fold([found], Viewpoint(OwnerId(b"o" * 16), now_ms, lambda owner: "o"))
+            assert lesson is not None
             assert abs(lesson.score) <= 5
 
 
-def take_acceptance(data: bytes) -> None:
-    found = acceptance_untrusted(entry(ACCEPTANCE_KIND, b"k" * 16, 0), data)
+def take_marks(data: bytes) -> None:
     try:
-        assert decode_acceptance_untrusted(data) == found
+        page = decode_marks_untrusted(data, NOW_MS)
     except Malformed:
-        assert found is None
-    assert found is None or isinstance(found, Acceptance)
+        return
+    assert all(max(mark.generation, mark.before_ms) <= NOW_MS + 600_000 for mark in page.forgettings)
+    assert decode_marks_untrusted(encode(page), NOW_MS) == page
 
 
 TEXTS = st.text(st.characters(), max_size=60) | st.sampled_from(
@@ -104,13 +109,20 @@ def read(data: bytes) -> Observation:
 
 def take_observation(data: bytes) -> None:
     """Observations become clean evidence or nothing; what is clean travels and comes back as it was."""
-    piece = evidence_untrusted(read(data), NOW_MS)
+    seen = read(data)
+    check_evidence(evidence_untrusted(seen, NOW_MS))
+    category = CATEGORIES[seen.at_ms % len(CATEGORIES)]
+    finding = Finding(seen.source_id, category, seen.project, seen.at_ms, seen.tool, seen.subject, seen.session, (seen.folder,), language=seen.agent)
+    check_evidence(finding_untrusted(finding, NOW_MS))
+
+
+def check_evidence(piece: Evidence | None) -> None:
     if piece is None:
         return
-    for text in (piece.agent, piece.session, piece.subject, piece.topic.scope, piece.topic.tool, piece.topic.pattern):
+    for text in (piece.agent, piece.session, piece.subject, piece.topic.scope, piece.topic.tool, piece.topic.pattern, piece.text, *piece.files):
         assert not contains_secret(text)
         assert redact(text) == text
-    (unit,) = distil([piece]).values()
+    unit = with_evidence(OwnUnit(piece.topic), piece).unit
     assert decode_unit_untrusted(encode_unit(unit), NOW_MS) == unit
 
 
@@ -135,10 +147,12 @@ SEEN = Observation(
 
 HIVE = {
     "hive.unit.decode_unit_untrusted": Door(take_unit, (encode_unit(GOOD),), ("hive.knowledge.lessons.contribution_untrusted",), near=bodies()),
-    "hive.unit.decode_acceptance_untrusted": Door(
-        take_acceptance, (encode(Acceptance(b"r" * 32, b"m" * 16, NOW_MS)),), ("hive.knowledge.lessons.acceptance_untrusted",), near=bodies()
+    "hive.knowledge.marks.decode_marks_untrusted": Door(
+        take_marks, (encode(MarkPage((Forgetting(b"k" * 16, 1, NOW_MS),), (Acceptance(b"k" * 16, b"c" * 32, NOW_MS),))),), near=bodies()
     ),
-    "hive.knowledge.count_decisions.evidence_untrusted": Door(take_observation, (written(SEEN),), near=OBSERVATIONS),
+    "hive.knowledge.count_decisions.evidence_untrusted": Door(
+        take_observation, (written(SEEN),), ("hive.knowledge.count_decisions.finding_untrusted",), near=OBSERVATIONS
+    ),
     "hive.commands.pattern.matches": Door(
         take_pattern, (SEPARATOR.join(["pytest *", "Bash", "pytest -q", "/home/a"]).encode(),), near=st.lists(TEXTS, max_size=4).map(SEPARATOR.join).map(lambda text: text.encode("utf-8", "replace"))
     ),

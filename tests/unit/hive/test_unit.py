@@ -8,29 +8,30 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from hive.knowledge.count_decisions import CONTENT_BYTES_MAX
 from hive.unit import (
     COUNT_MAX,
     TEXT_BYTES_MAX,
     TIME_MS_MAX,
     UNIT_BYTES_MAX,
-    Acceptance,
     Topic,
     Unit,
-    decode_acceptance_untrusted,
     decode_unit_untrusted,
     encode_unit,
+    path_problem,
+    text_pattern,
     topic_problem,
 )
 from mesh.base.clock import FUTURE_MS_MAX
-from mesh.base.codec import Malformed, encode
+from mesh.base.codec import Malformed
 
 NOW_MS = 1_800_000_000_000
 GOOD = Unit("project:app", "permission", "Bash", "git push --force *", "deny", 0, 3, NOW_MS, "not here")
 
 units = st.builds(
     Unit,
-    scope=st.sampled_from(["global", "project:app", "project:a-b.c_1"]),
-    category=st.sampled_from(["permission", "fix"]),
+    scope=st.sampled_from(["global", "project:app", "project:a-b.c_1", "language:c++"]),
+    category=st.just("permission"),
     tool=st.just("Bash"),
     pattern=st.sampled_from(["git push --force *", "pytest *", "rm -rf *", "echo * & ls *"]),
     stance=st.sampled_from(["approve", "deny"]),
@@ -57,7 +58,9 @@ def test_a_valid_unit_is_decoded_unchanged(unit: Unit) -> None:
         {"scope": "node:app"}, {"category": "Per mission"}, {"category": "permission\n"}, {"tool": "Ba\u202esh"},
         {"tool": ""}, {"pattern": "*"}, {"pattern": "bash *"}, {"pattern": "ls \x1b[31m*"}, {"pattern": "x" * 513},
         {"pattern": "cafe\u0301 x"}, {"text": "a\x1b[0m"}, {"text": "a\u202eb"}, {"text": "a\nb"}, {"text": "a\u200bb"},
-        {"text": "x" * (TEXT_BYTES_MAX + 1)}, {"text": b"x"}, {"scope": 3},
+        {"text": "x" * (TEXT_BYTES_MAX + 1)}, {"text": b"x"}, {"scope": 3}, {"scope": "language:"}, {"scope": "language:A b"},
+        {"category": "fix"}, {"category": "failure"}, {"stance": "note"}, {"class_": "secret"}, {"broke": 4}, {"files": ["a"] * 9},
+        {"category": "lesson", "stance": "note"},
     ],
 )  # fmt: skip
 def test_a_unit_with_a_field_out_of_range_is_rejected(change: dict[str, object]) -> None:
@@ -74,7 +77,7 @@ def test_the_body_size_is_limited_and_unknown_fields_are_ignored() -> None:
 
     fields = [getattr(GOOD, name) for name in GOOD.__dataclass_fields__]
     assert decode_unit_untrusted(cbor2.dumps([*fields, 7, [1]]), NOW_MS) == GOOD
-    assert decode_unit_untrusted(cbor2.dumps(fields[:-2]), NOW_MS) == replace(GOOD, text="")
+    assert decode_unit_untrusted(cbor2.dumps(fields[:8]), NOW_MS) == replace(GOOD, text="")
     with pytest.raises(Malformed):
         decode_unit_untrusted(cbor2.dumps([*fields, b"x" * UNIT_BYTES_MAX]), NOW_MS)
     with pytest.raises(Malformed):
@@ -83,9 +86,10 @@ def test_the_body_size_is_limited_and_unknown_fields_are_ignored() -> None:
 
 def test_the_largest_unit_fits() -> None:
     largest = Unit(
-        "project:" + "a" * 64, "a" * 32, "B" * 64, "x" * 512, "approve", COUNT_MAX, COUNT_MAX, NOW_MS, "t" * TEXT_BYTES_MAX
-    )
-    assert len(encode_unit(largest)) <= UNIT_BYTES_MAX
+        "project:" + "a" * 64, "permission", "B" * 64, "x" * 512, "approve", COUNT_MAX, COUNT_MAX, NOW_MS, "t" * TEXT_BYTES_MAX,
+        True, "workflow_pattern", ("f" * -((512 + TEXT_BYTES_MAX - CONTENT_BYTES_MAX) // 8),) * 8, COUNT_MAX,
+    )  # fmt: skip
+    assert len(encode_unit(largest)) <= 2000, "it fits into a page"
     assert decode_unit_untrusted(encode_unit(largest), NOW_MS) == largest
 
 
@@ -104,12 +108,29 @@ def test_a_topic_has_a_kind_and_is_validated() -> None:
     assert topic_problem(replace(GOOD.topic, pattern="git *")) == "its program, subcommand or option is not on the list of those whose arguments may be a wildcard"
 
 
-def test_acceptances_are_decoded_or_rejected() -> None:
-    acceptance = Acceptance(b"r" * 32, b"a" * 16, NOW_MS)
-    assert decode_acceptance_untrusted(encode(acceptance)) == acceptance
-    for body in (b"", b"\x83", encode(GOOD), b"x" * 200):
-        with pytest.raises(Malformed):
-            decode_acceptance_untrusted(body)
+def test_a_hostile_path_is_refused_as_a_file_and_as_an_artifact() -> None:
+    for path in (
+        "/etc/passwd", "../x", "a/../../x", "~/.ssh/id", "C:/x", "a\\..\\x", ".git/hooks/x", "a/.GIT/config", ".git./x", "a//b", "./a", "a/",
+        "-rf", "a\0b", "a\nb", "$(x)", "`x`", "a;b", "<x>", "\uff0e\uff0e/x", "a\uff0f..\uff0fb", "%2e%2e/x", "a\u202eb", "*a*a*a*a*a",
+    ):  # fmt: skip
+        for unit in (replace(GOOD, files=(path,)), Unit("global", "artifact", "Note", path, "note", 1, 0, NOW_MS)):
+            with pytest.raises(Malformed):
+                decode_unit_untrusted(encode_unit(unit), NOW_MS)
+    for path in ("src/app.py", ".github/workflows", "src/**/*.ts", "app/[id]/(shop)/page.tsx", "docs/Größe 2.md", "__init__.py"):
+        assert path_problem(path) is None
+
+
+def test_o_h2_texts_that_differ_only_in_form_have_one_pattern() -> None:
+    same = ("Run the café tests, first.", "  run THE cafe\u0301\ttests first!!", '"Run" the `café` tests - first', "run the café-tests: first…")
+    assert len(set(map(text_pattern, same))) == 1
+    different = ("use C", "use C++", "use C#", "x < 3", "x > 3", "x != 3", "x = 3", "delete env", "delete .env", "pass -f", "pass f")
+    assert len(set(map(text_pattern, different))) == len(different)
+
+
+def test_security_18_the_content_id_covers_everything_but_the_counters() -> None:
+    assert replace(GOOD, positive=1, negative=9, last_observed_ms=1).content_id == GOOD.content_id
+    changes = ({}, {"text": "Not here"}, {"files": ("a",)}, {"stance": "approve"}, {"scope": "global"}, {"tool": "Edit"}, {"pattern": "a b"})
+    assert len({replace(GOOD, **change).content_id for change in changes}) == len(changes)
 
 
 @settings(max_examples=150, deadline=None)

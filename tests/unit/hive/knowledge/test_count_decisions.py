@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from hive.knowledge.count_decisions import (
     Evidence,
+    OwnUnit,
     Tally,
     added,
-    deduplicated,
-    distil,
     evidence_untrusted,
+    finding_untrusted,
     joined,
     majority,
     tally_of,
-    unit_of,
+    with_evidence,
 )
-from hive.unit import COUNT_MAX, Observation, Topic, topic_problem
+from hive.unit import COUNT_MAX, Context, Finding, Observation, Topic
 from tests.unit.hive.redaction.test_redact import MADE_UP, PARTS
 
 NOW_MS = 1_800_000_000_000
@@ -36,7 +38,7 @@ def seen(number: int, subject: str = "pytest x", verdict: str = "approve", **mor
 
 def test_an_observation_becomes_evidence_of_its_pattern() -> None:
     assert evidence_untrusted(seen(1, "git push -f origin main", "deny"), NOW_MS) == Evidence(
-        (1).to_bytes(16, "big"), PUSH, "deny", NOW_MS - 1, "claude", "s1", "git push -f origin main"
+        (1).to_bytes(16, "big"), PUSH, "deny", NOW_MS - 1, "claude", "s1", "git push -f origin main", line_key=PUSH.key
     )
 
 
@@ -85,35 +87,7 @@ def test_a_secret_is_redacted_in_every_field(field: str, secret: str, frame: str
         assert not any(part in repr(piece) or part.lower() in repr(piece) for part in PARTS)
 
 
-evidence = st.builds(
-    Evidence,
-    source_id=st.integers(0, 12).map(lambda n: n.to_bytes(16, "big")),
-    topic=st.sampled_from([PUSH, TEST]),
-    verdict=st.sampled_from(["approve", "deny"]),
-    at_ms=st.integers(0, 50),
-    agent=st.just("a"),
-    session=st.just("s"),
-    subject=st.just("x"),
-)
 tallies = st.builds(Tally, st.integers(0, COUNT_MAX), st.integers(0, COUNT_MAX), st.integers(0, 99))
-
-
-@given(st.lists(evidence, max_size=20), st.randoms(use_true_random=False), st.integers(1, 3))
-def test_order_and_repetition_change_nothing(pieces: list[Evidence], random: object, times: int) -> None:
-    shuffled = pieces * times
-    random.shuffle(shuffled)  # type: ignore[attr-defined]
-    assert distil(shuffled) == distil(pieces)
-    assert deduplicated(shuffled) == deduplicated(pieces)
-
-
-@given(st.lists(evidence, max_size=20))
-def test_each_source_counts_once(pieces: list[Evidence]) -> None:
-    units = distil(pieces)
-    assert sum(unit.positive + unit.negative for unit in units.values()) == len({piece.source_id for piece in pieces})
-    for key, unit in units.items():
-        assert unit.topic.key == key
-        assert topic_problem(unit.topic) is None
-        assert unit.stance == ("approve" if unit.positive > unit.negative else "deny")
 
 
 @given(tallies, tallies, tallies)
@@ -142,23 +116,22 @@ def test_more_evidence_never_shrinks_a_counter(verdicts: list[str]) -> None:
 def test_a_tie_is_a_denial_and_a_stance_by_hand_takes_precedence() -> None:
     assert majority(Tally(2, 2)) == "deny"
     assert majority(Tally(3, 2)) == "approve"
-    assert unit_of(TEST, Tally(0, 9, 5), stance="approve", text="ok").stance == "approve"
+    assert OwnUnit(TEST, Tally(0, 9, 5), stance="approve").unit.stance == "approve"
 
 
-def test_one_transcript_under_fifty_session_names_is_one_lesson() -> None:
-    """O-H2."""
-    pieces = [
-        evidence_untrusted(seen(session * 10 + turn, "pytest a" if turn else "  pytest -q  b "), NOW_MS)
-        for session in range(50)
-        for turn in range(2)
-    ]
-    units = distil(piece for piece in pieces if piece is not None)
-    assert [(u.pattern, u.positive) for u in units.values()] == [("pytest *", 100)]
+def test_o_h4_a_secret_is_redacted_in_the_context_and_in_every_field_of_a_finding() -> None:
+    for secret in MADE_UP:
+        pieces = [evidence_untrusted(seen(1, context=Context(f"fix/{secret}"), folder=f"/srv/{secret}", language=secret), NOW_MS)]
+        for category in ("failure", "lesson", "artifact"):
+            plain = Finding(bytes(16), category, "app", NOW_MS, pattern="a.py", text="set REGION first")
+            changes = [{name: secret} for name in ("project", "tool", "pattern", "text", "language", "class_", "agent", "session")]
+            changes += [{"files": (f"src/{secret}",)}, {"text": "x " * 500 + secret}, {"project": "", "language": secret}]
+            pieces += [finding_untrusted(replace(plain, **change), NOW_MS) for change in changes]
+        found = repr(pieces)
+        assert "set REGION first" in found
+        assert not any(part in found or part.lower() in found for part in PARTS)
 
 
-def test_a_lesson_that_is_shown_again_adds_nothing() -> None:
-    """O-H5: only decisions count; reading a transcript again, longer by recalled text, repeats their sources."""
-    decisions = [seen(number) for number in range(3)]
-    first = distil(filter(None, (evidence_untrusted(o, NOW_MS) for o in decisions)))
-    again = distil(filter(None, (evidence_untrusted(o, NOW_MS) for o in decisions * 30)))
-    assert again == first
+def test_a_correction_counts_five_times_and_ends_a_contrary_stance_by_hand() -> None:
+    own = with_evidence(OwnUnit(TEST, Tally(4, 0, 1), stance="approve"), Evidence(bytes(16), TEST, "deny", 2, correction=True))
+    assert (own.unit.positive, own.unit.negative, own.unit.stance, own.unit.by_hand) == (4, 5, "deny", False)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import shutil
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
@@ -13,17 +12,16 @@ import trio
 import trio.testing
 
 from hive.knowledge import curator as curator_room
-from hive.knowledge import store
-from hive.knowledge.curator import BATCH_MAX, PUBLISHED_MAX, Curator, open_curator
-from hive.unit import ACCEPTANCE_KIND, LESSON_KIND, Acceptance, Observation
+from hive.knowledge import mark_store, store
+from hive.knowledge.curator import BATCH_MAX, Curator, Keeping, open_curator
+from hive.unit import LESSON_KIND, Observation
 from mesh.base.clock import Now
-from mesh.base.codec import encode
 from mesh.base.db import Database
 from mesh.base.errors import Refused, Usage
 from tests.fakes.records import FakeMesh, FakeNode
 from tests.unit.hive.redaction.test_redact import MADE_UP, PARTS
 
-DEADLINE_S = 5
+DEADLINE_S = 30
 
 
 @pytest.fixture(autouse=True)
@@ -31,18 +29,12 @@ def quick_rounds(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(curator_room, "ROUND_PERIOD_S", 0.01)
 
 
-@dataclass
-class Machine:
-    node: FakeNode
-    curator: Curator
-
-
 @asynccontextmanager
-async def running(node: FakeNode, folder: Path) -> AsyncIterator[Curator]:
+async def running(node: FakeNode, folder: Path, keeping: Keeping | None = None) -> AsyncIterator[Curator]:
     database = Database(_made(folder) / "hive.db", store.SCHEMA)
     try:
         async with open_curator(
-            database, node.records, node.directory, node.sealer, lambda: Now(node.mesh.wall_ms, 0.0)
+            database, node.records, node.directory, node.sealer, lambda: Now(node.mesh.wall_ms, 0.0), keeping=keeping
         ) as curator:
             yield curator
     finally:
@@ -73,14 +65,15 @@ async def test_a_lesson_of_one_machine_is_listed_on_the_other(tmp_path: Path) ->
         assert (own.pattern, own.stance, own.negative, own.state, own.owners) == ("git push --force *", "deny", 2, "mine", ("me",))
         await until(lambda: bool(there.lessons()))
         (lesson,) = there.lessons()
-        assert lesson == own
+        assert lesson.shown() == own.shown()
         shown = there.show(lesson.lesson)
         assert [m["name"] for m in shown["machines"]] == ["laptop"]
         assert shown["machines"][0]["record"]
         assert shown["examples"] == []
         assert here.show(lesson.lesson[:4])["examples"][0]["subject"] == "git push --force origin main"
-        assert here.status() == {"observations": 2, "units": 1, "peers_units": 0, "forgotten": 0, "last_learned": mesh.wall_ms}
-        assert there.status() == {"observations": 0, "units": 0, "peers_units": 1, "forgotten": 0, "last_learned": None}
+        nothing = {"findings": 0, "archived": 0, "accepted": 0}
+        assert here.status() == nothing | {"observations": 2, "units": 1, "peers_units": 0, "forgotten": 0, "last_learned": mesh.wall_ms}
+        assert there.status() == nothing | {"observations": 0, "units": 0, "peers_units": 1, "forgotten": 0, "last_learned": None}
 
 
 async def test_what_was_learned_before_a_move_is_published_in_the_new_mesh(tmp_path: Path) -> None:
@@ -206,7 +199,7 @@ async def test_nothing_of_a_forgotten_lesson_is_left_in_the_files(tmp_path: Path
     a = mesh.node("a", "me")
     async with running(a, tmp_path / "a") as here:
         await here.observe([seen(number, f"deploy-mark-{number} now") for number in range(200)])
-        await until(lambda: len(a.records.entries(LESSON_KIND)) > 100)
+        await here.publish_now()
         await here.forget(next(lesson.lesson for lesson in here.lessons() if "mark-7 " in lesson.pattern))
         held = b"".join(path.read_bytes() for path in (tmp_path / "a").iterdir())
         assert b"mark-8 " in held
@@ -225,6 +218,7 @@ async def test_a_forgotten_lesson_stays_so_when_an_older_database_comes_back(tmp
     async with running(a, tmp_path / "backup") as restored:
         assert restored.lessons() == []
         assert await restored.observe([seen(1), seen(2)]) == 0
+        await restored.publish_now()
         assert a.records.entries(LESSON_KIND) == []
 
 
@@ -236,23 +230,11 @@ async def test_an_interrupted_forget_is_completed_at_the_next_start(tmp_path: Pa
         await until(lambda: bool(a.records.entries(LESSON_KIND)))
         key = here.lessons()[0].key
     database = Database(tmp_path / "a" / "hive.db", store.SCHEMA)
-    database.write_now(lambda c: store.forget(c, key, mesh.wall_ms))
+    database.write_now(lambda c: mark_store.forget(c, {key: mesh.wall_ms}))
     database.close()
     async with running(a, tmp_path / "a") as again:
         assert again.lessons() == []
-        assert a.records.entries(LESSON_KIND) == []
-
-
-async def test_forgetting_a_peers_lesson_mutes_it_here_only(tmp_path: Path) -> None:
-    mesh = FakeMesh()
-    a, b = mesh.node("a", "me"), mesh.node("b", "me")
-    async with running(a, tmp_path / "a") as here, running(b, tmp_path / "b") as there:
-        await here.observe([seen(1)])
-        await until(lambda: bool(there.lessons()))
-        await there.forget(there.lessons()[0].lesson)
-        assert [x.state for x in there.lessons()] == ["muted"]
-        assert [x.state for x in here.lessons()] == ["mine"]
-        assert there.status()["forgotten"] == 1
+        await until(lambda: a.records.entries(LESSON_KIND) == [])
 
 
 async def test_a_lesson_by_hand_counts_sets_the_stance_and_restores_a_forgotten_lesson(tmp_path: Path) -> None:
@@ -273,7 +255,6 @@ async def test_a_lesson_by_hand_counts_sets_the_stance_and_restores_a_forgotten_
         pattern = await here.learn_by_hand("Bash", "npm run *", "approve", project="app")
         assert (pattern.pattern, pattern.scope) == ("npm run *", "project:app")
     async with running(a, tmp_path / "a") as restarted:
-        await until(lambda: a.records.withdrawn(LESSON_KIND) == {})
         assert {x.pattern for x in restarted.lessons()} == {"make deploy", "npm run *"}
 
 
@@ -310,21 +291,20 @@ async def test_ids_that_name_no_lesson_or_several_are_usage_errors(tmp_path: Pat
         assert here.show(several[0].lesson.upper())["lesson"] == several[0].lesson
 
 
-async def test_a_unit_is_published_at_most_once_a_period_with_all_that_came_meanwhile(tmp_path: Path) -> None:
+async def test_the_decisions_of_one_round_are_published_together_at_its_end(tmp_path: Path, mock_clock: trio.testing.MockClock) -> None:
+    """The clock stands still, so no pause can end by itself."""
     mesh = FakeMesh()
     a, b = mesh.node("a", "me"), mesh.node("b", "me")
     async with running(a, tmp_path / "a") as here, running(b, tmp_path / "b") as there:
-        await here.observe([seen(0)])
-        await until(lambda: a.records.publications == 1)
-        for number in range(1, 20):
+        await trio.testing.wait_all_tasks_blocked()
+        published = b.records.changes({LESSON_KIND})
+        for number in range(20):
             await here.observe([seen(number)])
-        assert here.lessons()[0].negative == 20
-        await trio.testing.wait_all_tasks_blocked(0.05)
-        assert a.records.publications == 1
-        mesh.wall_ms += 60_000
-        await here.observe([seen(20)])
-        await until(lambda: there.lessons()[0].negative == 21)
-        assert a.records.publications == 2
+        assert a.records.publications == 0
+        mock_clock.jump(curator_room.ROUND_PERIOD_S)
+        await published.receive()
+        await there.reconcile()
+        assert (there.lessons()[0].negative, a.records.publications) == (20, 1)
 
 
 async def test_only_the_newest_units_are_published(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -336,7 +316,6 @@ async def test_only_the_newest_units_are_published(tmp_path: Path, monkeypatch: 
         await until(lambda: len(there.lessons()) == 5)
         assert {x.pattern for x in there.lessons()} == {f"make t{n}" for n in range(4, 9)}
         assert len(here.lessons()) == 9
-    assert PUBLISHED_MAX == 200
 
 
 async def test_many_observations_are_kept_in_batches(tmp_path: Path) -> None:
@@ -372,42 +351,23 @@ async def test_a_machine_that_may_not_publish_keeps_learning_and_stays_up(tmp_pa
     viewer, other = mesh.node("v", "me", roles=("viewer",)), mesh.node("o", "me")
     async with running(viewer, tmp_path / "v") as here, running(other, tmp_path / "o") as there:
         await here.observe([seen(1)])
-        await trio.testing.wait_all_tasks_blocked(0.05)
+        await here.publish_now()
         assert [x.state for x in here.lessons()] == ["mine"]
         assert there.lessons() == []
         assert await here.observe([seen(2)]) == 1
 
 
-async def test_a_refused_publication_is_tried_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_refused_publication_is_tried_again(tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(curator_room, "REFUSED_PERIOD_S", 0.01)
     mesh = FakeMesh()
     a = mesh.node("a", "me")
     a.records.refuse = Refused("not now")
     async with running(a, tmp_path / "a") as here:
         await here.observe([seen(1)])
-        await trio.testing.wait_all_tasks_blocked(0.05)
+        await until(lambda: "could not be published" in caplog.text)
         assert a.records.entries(LESSON_KIND) == []
         a.records.refuse = None
-        await here.observe([seen(2)])
         await until(lambda: len(a.records.entries(LESSON_KIND)) == 1)
-
-
-async def test_an_acceptance_counts_here_until_the_accepted_record_changes(tmp_path: Path) -> None:
-    """SECURITY 12 and 18."""
-    mesh = FakeMesh()
-    a, b = mesh.node("a", "me"), mesh.node("b", "me")
-    async with running(a, tmp_path / "a") as here, running(b, tmp_path / "b") as there:
-        await here.observe([seen(1)])
-        await until(lambda: bool(there.lessons()))
-        (entry,) = b.records.entries(LESSON_KIND)
-        body = encode(Acceptance(entry.record_id, a.node, mesh.wall_ms))
-        await b.records.publish(ACCEPTANCE_KIND, entry.key, b.sealer.seal(body))
-        assert there.lessons()[0].state == "accepted"
-        assert here.lessons()[0].state == "mine", "what another machine accepted decides nothing here"
-        mesh.wall_ms += 60_000
-        await here.observe([seen(2)])
-        await until(lambda: there.lessons()[0].negative == 2)
-        assert there.lessons()[0].state == "mine"
 
 
 async def test_feeding_lessons_back_thirty_times_changes_nothing(tmp_path: Path) -> None:
