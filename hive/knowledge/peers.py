@@ -28,6 +28,7 @@ WAKING_KINDS = frozenset({LESSON_KIND})
 """Record kinds after whose change there is something to read or publish; a change of the policy is signalled as one too."""
 READ_STEP = 500
 """Records and units after which one call of ``read`` leaves further machines to the next."""
+_DAY_MS = 86_400_000
 
 Change = tuple[NodeId, bytes, Contribution | None]
 """Author, topic key, and the new unit; None if it is gone."""
@@ -89,6 +90,8 @@ class PeerLessons:
         self._unreported: set[NodeId] = set()
         self._units: dict[NodeId, dict[bytes, Contribution]] = {}
         self._names: dict[bytes, str] = {IMPORTED: "imported"}
+        self._selected: tuple[object, Selection] = (None, Selection())
+        self._written: object = None
         self._imports: dict[bytes, Unit | None] = {}
 
     # Reading.
@@ -193,7 +196,10 @@ class PeerLessons:
             may_read = member.owner in people and member.is_in and member.state != "expired"
             if may_read and (key := self.sharing.pair_key(me, member.node)):
                 readers.setdefault(member.owner, []).append(key)
-        return select(offers, policy, {person: len(keys) for person, keys in readers.items()}), readers
+        inputs = (tuple(offers), policy, {person: len(keys) for person, keys in readers.items()})
+        if inputs != self._selected[0]:
+            self._selected = inputs, select(*inputs)
+        return self._selected[1], readers
 
     async def publish(self, offers: Sequence[Offer], is_forgotten: Callable[[Contribution], bool], now_ms: int) -> None:
         """Make this machine's records match its units and the user's choices; only differences are written.
@@ -213,8 +219,13 @@ class PeerLessons:
             return
         selection, readers = await self.select(offers)
         own = self._own(now_ms)
+        retractions = self._retractions(is_forgotten)
+        inputs = (selection, readers, retractions, self.sharing.has_old_machine(), now_ms // _DAY_MS)
+        revision = self._seen[me.node]
+        if self._written == (inputs, revision):
+            return
         drafts = writer.draft_pages(selection, own, self.sharing.pair_key(me.node, me.node) or secrets.token_bytes(32), readers)
-        drafts |= {key: Draft(plain) for key, plain in pages.list_pages(RETRACTIONS, self._retractions(is_forgotten)).items()}
+        drafts |= {key: Draft(plain) for key, plain in pages.list_pages(RETRACTIONS, retractions).items()}
         copies = self._copies(selection, own)
         drafts |= dict(islice(copies.items(), writer.RECORDS_MAX - len(drafts)))
         for key, opened in list(own.records.items()):
@@ -229,6 +240,7 @@ class PeerLessons:
                 await self._write(key, drafts[key])
             if writer.due(drafts, self._own(now_ms), now_ms):
                 raise Refused("published lessons are outdated at once; this machine's clock may be wrong", reason="clock")
+        self._written = inputs, revision  # After any write the revision differs, so the next call checks once more.
 
     def _own(self, now_ms: int) -> AuthorRecords:
         """Read the changed records of the user's machines, and return those of this one."""

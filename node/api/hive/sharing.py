@@ -93,6 +93,7 @@ class LessonShareHandlers:
         routes = [route for route in await self._routes() if target in ((route.unit.scope, b""), (route.unit.scope, route.key))]
         return _target_json(target) | {
             "people": [self._named(person) for person in sorted(self.curator.peers.sharing.policy().audience(*target))],
+            "offered": len(routes),
             "withheld": sorted({route.withheld for route in routes} - {"", "not_shared", "hidden"}),
             "machines": await self.shares.confirm(new, old, []),
         }

@@ -48,6 +48,8 @@ def _change(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.text(shown(f"{_target(found)}: shared with {', '.join(map(_person, found['people'])) or 'no other person'}"))
         console.flush()
+        if not found["offered"] and (arguments.project or arguments.language):
+            console.warn("warning: this machine has learned no such lesson yet; check the name: hivemesh hive lessons")
         for reason in found["withheld"] if found["people"] else ():
             console.warn(f"warning: {'it is' if found['lesson'] else 'some are'} withheld: {REASONS[reason]}")
     if pending := [one["name"] for one in found["machines"] if one["state"] == "pending"]:

@@ -88,7 +88,7 @@ def _list(console: Console) -> int:
         console.json(found)
         return 0
     rows = [(one["project"], _person(one), one["see"], one["state"], local_time(one["since"])) for one in found]
-    print_table(console, _HEADS, rows, empty="you share no project; other people see only that your machines are there")
+    print_table(console, _HEADS, rows, empty="you share no project; for shared lessons, see: hivemesh hive preview")
     if any(one["state"] == "suspended" for one in found):
         console.note("suspended: this machine was restored from a backup. Link it to another machine of yours, or share the project again")
     return 0
