@@ -37,6 +37,8 @@ _ERROR = re.compile(
     r"|\b(?:cannot|could not|unable to|failed to|undefined|refused|panicked at|timed out|no rule to make|missing script|needed;|is not set)"
     r"|^(?:npm |\[|[0-9:]+ +)?err(?:or)?\b|unknown (?:flag|option|command)|segmentation fault"
 )
+_HINT = re.compile(r": |err|exc|fa[tiu]|no[t ]|pan|den|un[adk]|ref|tim|mis|nee|e  ")
+"""Quick test that every error line passes."""
 _SUMMARY = re.compile(r"could not compile|aborting due to|task failed|test failed, to rerun|complete log of|warn|^(?:raise|except|return|if|>) ")
 """Lines that only say that something failed, and quoted source code."""
 _SUCCESS = re.compile(r"PASS\b|ok\s|OK\Z|--- PASS|test result: ok|.*[0-9] pass(?:ed|ing)")
@@ -78,7 +80,7 @@ def failures_untrusted(program: str, output: str, *, certain: bool = True) -> li
         return [Failure(name, f"The test {name} failed.", _file_of(name)) for name in names]
     if not certain and any(map(_SUCCESS.match, lines)) and not any(map(_FAILED.match, lines)):
         return []
-    errors = (at for at, line in enumerate(map(str.lower, lines)) if _ERROR.search(line) and not _SUMMARY.search(line))
+    errors = (at for at, line in enumerate(map(str.lower, lines)) if _HINT.search(line) and _ERROR.search(line) and not _SUMMARY.search(line))
     places = list(itertools.islice(errors, DECISIVE_MAX)) or [at for at, line in enumerate(lines) if _LAST_RESORT.match(line)]
     # Each with the next line, in which a secret may go on.
     decisive = {_normalised(scrubbed("\n".join(lines[at : at + 2])).partition("\n")[0]): None for at in places[:DECISIVE_MAX]}
@@ -94,7 +96,8 @@ def _test_names(text: str) -> list[str]:
         name = found[found.lastindex or 0].replace(" > ", ".").removeprefix("./")
         if name.startswith(("/", "../")):
             name = name.rpartition("/")[2]
-        if name not in names and _TEST_NAME.fullmatch(name) and name in scrubbed(name + text[found.end() : found.end() + 120]):
+        following = text[found.end() : found.end() + 120] if text.startswith("\n", found.end()) else ""  # A secret may go on there.
+        if name not in names and _TEST_NAME.fullmatch(name) and name in scrubbed(name + following):
             names[name] = None
     return sorted(names)[:TESTS_MAX]
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import re
 
 from hive.redaction.redact import contains_secret, redact, strip_hidden
@@ -49,6 +50,7 @@ def without_split_secrets(text: str) -> str:
     return _PIECES.sub(replaced, text)
 
 
+@functools.lru_cache(512)
 def scrubbed(text: str) -> str:
     """Remove colours, personal data, and whole and split secrets."""
     return redact(without_split_secrets(uncoloured(text)))

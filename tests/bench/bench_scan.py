@@ -1,4 +1,4 @@
-"""The cost of reading and watching transcripts, in real nodes: ``python -m tests.bench.bench_scan [--files N] [--many N]``.
+"""The cost of reading and watching transcripts, in real nodes: ``python -m tests.bench.bench_scan [--files N] [--many N] [--learning [COMMIT]]``.
 
 The transcripts have 100 kB on average and are spread over 30 days. Their lines are those recorded from Claude Code 2.1.357, with
 new ids and texts. ccusage is looked for in the folder that HIVEMESH_AGENTS names, else on PATH. Linux only.
@@ -13,6 +13,8 @@ import random
 import shutil
 import sqlite3
 import statistics
+import subprocess
+import sys
 import tempfile
 import time
 import uuid
@@ -24,17 +26,26 @@ from tests.bench.bench_fleet import asked, cpu_s, pid_of
 from tests.fakes.transcripts import Claude, claude_usage, compact, stamp, write
 from tests.homes import CCUSAGE, RECORDED, ccusage_tokens
 from tests.process.nodes import ROOT, Network, Node, until
+from tests.released.installation import Installation, build
 
+ONLY_SCANS = "20d11b2"
+"""The last commit whose scan learned nothing but decisions."""
 DAY_MS = 86_400_000
 PROSE, CODE = (ROOT / "README.md").read_text(), Path(argparse.__file__).read_text()
 RECORDS = [json.loads(line) for line in max(RECORDED.glob("claude/projects/*/*.jsonl")).read_text().splitlines()]
 LINES = {"result" if "toolUseResult" in record else record["type"]: record for record in reversed(RECORDS)}
 OPENING = [*(("attachment", size) for size in (1_000, 400, 900, 3_400, 13_700, 900, 100, 800, 7_100)), ("api-request-blob", 11_000)]
 """Kinds and sizes of the bookkeeping after the first prompt of the recorded session, without its two lines of over 30 kB."""
+COMMANDS = ("make test", "make lint", "pytest tests/test_{}.py", "git status", "git diff f{}.py", "grep -rn 'name {}' . | head", "git commit -am 'Fix {}'")
+ERRORS = ("FAILED tests/test_a.py::test_{} - assert 1 == 2", "f.py:7: error: a type is missing [E{:03}]")
+APPROVED = {"entrypoint": "cli", "permissionDecision": {"decision": "accept", "source": "user_temporary"}}
 
 
-def transcript(chance: random.Random, session: str, cwd: str, at_ms: int, *, bookkeeping: bool) -> str:
-    """Make one transcript of 50 to 150 kB: a prompt, rounds of prose, a call and its result, and last words."""
+def transcript(chance: random.Random, session: str, cwd: str, at_ms: int, *, bookkeeping: bool, eventful: bool = False) -> str:
+    """Make one transcript of 50 to 150 kB: a prompt, rounds of prose, a call and its result, and last words.
+
+    In an eventful one, commands differ, 8 % of them fail, and a person has approved 2 % of the calls.
+    """
     lines: list[str] = []
 
     def text(source: str, size: int) -> str:
@@ -60,19 +71,24 @@ def transcript(chance: random.Random, session: str, cwd: str, at_ms: int, *, boo
         call, output = f"toolu_{uuid.uuid4().hex}", text(CODE, int(chance.expovariate(1 / 1_500)))
         edit = {"file_path": f"{cwd}/f{chance.randrange(9)}.py", "old_string": text(CODE, 150), "new_string": text(CODE, 250)}
         tool, given = ("Edit", edit) if chance.random() < 0.25 else ("Bash", {"command": "make test", "description": "Run the tests"})
+        failed = eventful and tool == "Bash" and chance.random() < 0.08
+        if eventful and tool == "Bash":
+            given["command"] = chance.choice(COMMANDS[:3] if failed else COMMANDS).format(chance.randrange(1_000))
+            output += f"\n{chance.choice(ERRORS).format(chance.randrange(200))}" if failed else ""
+        answer = APPROVED if eventful and chance.random() < 0.02 else {}
         reply("tool_use", {"type": "text", "text": text(PROSE, 150)}, {"type": "tool_use", "id": call, "name": tool, "input": given})
-        block = {"tool_use_id": call, "type": "tool_result", "content": output}
-        add("result", message={"role": "user", "content": [block]}, toolUseResult={"stdout": output, "stderr": ""})
+        block = {"tool_use_id": call, "type": "tool_result", "content": output} | ({"is_error": True} if failed else {})
+        add("result", message={"role": "user", "content": [block]}, toolUseResult={"stdout": output, "stderr": ""}, **answer)
     reply("end_turn", {"type": "text", "text": text(PROSE, 800)})
     return "".join(lines)
 
 
-def write_home(claude: Path, files: int, *, bookkeeping: bool) -> list[Path]:
+def write_home(claude: Path, files: int, **kind: bool) -> list[Path]:
     """Write the transcripts, the newest first."""
     chance, paths = random.Random(1), []
     for number in range(files):
         made = Claude(str(uuid.uuid4()), f"/srv/p{number % 100}", at_ms=int(time.time() * 1000) - 30 * DAY_MS * number // files - 9_000)
-        paths.append(write(made.path(claude), transcript(chance, made.session, made.cwd, made.at_ms, bookkeeping=bookkeeping), made.at_ms))
+        paths.append(write(made.path(claude), transcript(chance, made.session, made.cwd, made.at_ms, **kind), made.at_ms))
     return paths
 
 
@@ -126,6 +142,31 @@ def compare(node: Node, files: int, *, bookkeeping: bool) -> list[Path]:
     return paths
 
 
+def compare_learning(network: Network, folder: Path, files: int, commit: str) -> None:
+    """Compare learning with the scan of an earlier commit, on the same transcripts."""
+    old, new = network.node("earlier"), network.node("learns")
+    archive = subprocess.run(["git", "archive", "--prefix=source/", commit], cwd=ROOT, check=True, capture_output=True).stdout
+    subprocess.run(["tar", "x"], cwd=folder, input=archive, check=True)
+    subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "wheel"], cwd=folder / "source", check=True, capture_output=True)
+    installation = Installation(folder / "installed", next(folder.glob("source/dist/*.whl")))
+    for node in (old, new):
+        installation.given_to(node)
+    paths = write_home(old.user / ".claude", files, bookkeeping=True, eventful=True)
+    (new.user / ".claude").symlink_to(old.user / ".claude")
+    print(f"{files} eventful transcripts, {sum(path.stat().st_size for path in paths) / 1e6:.0f} MB")
+    warm(paths)
+    scan_s, _ = first_scan(old, files)
+    old.run("down")
+    installation.install(build(folder))
+    for node, what in ((new, "first start"), (old, "upgrade")):
+        warm(paths)
+        begun_s = time.monotonic()
+        units = node.up().ask("hive", "learn")["units"]
+        took_s = time.monotonic() - begun_s
+        print(f"  learning at {what}: {took_s:.1f} s, {scan_s / took_s:.2f} times the speed of {commit}'s scan; {units} lessons")
+        node.run("down")
+
+
 def watch(node: Node, empty: Node, seconds: float) -> None:
     before = [cpu_s(pid_of(one)) for one in (node, empty)]
     time.sleep(seconds)
@@ -166,8 +207,12 @@ def main(words: list[str] | None = None) -> None:
     parser.add_argument("--files", type=int, default=10_000)
     parser.add_argument("--many", type=int, default=0, help="instead, a home of so many small files, such as 300000")
     parser.add_argument("--seconds", type=float, default=120, help="time for which the idle node is measured")
+    parser.add_argument("--learning", nargs="?", const=ONLY_SCANS, metavar="COMMIT", help="instead, compare learning with that commit's scan")
     options = parser.parse_args(words)
     with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as folder, closing(Network(Path(folder))) as network:
+        if options.learning:
+            compare_learning(network, Path(folder), options.files, options.learning)
+            return
         node, dense, other = network.node("scans"), network.node("dense"), network.node("other").up()
         if options.many:
             write_many(node.user / ".claude", options.many)

@@ -104,7 +104,6 @@ class Observer:
         """
         before = self._learned
         while (await self._watcher.scan_once()).more:
-            await self._transfer()
             if report:
                 await report(self.progress())
         while await self._transfer():
@@ -194,7 +193,8 @@ def _put_answer(decision: PromptDecision, seen: list[Stored], connection: Connec
     if not decision.verdict:
         store.take_decisions(connection, [decision.source_id], decision.at_ms)
     if not decision.call_id and decision.agent == "codex":
-        store.expect_unidentified(connection, decision)
+        store.put_decision(connection, replace(decision, source_id=store.unidentified(decision)))
+        store.take_decisions(connection, [store.unidentified(decision)], decision.at_ms)
 
 
 def _observations(decisions: list[PromptDecision], now_ms: int) -> list[Observation]:

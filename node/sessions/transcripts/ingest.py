@@ -156,7 +156,7 @@ class Transcripts:
             self._scan.read_again(self._outdated.pop())
         gone, files, later = await trio.to_thread.run_sync(self._look, now)
         work = [(found, self._position_for(found)) for found in files]
-        later = [found for found in later if store.position_of(self._database.reader, found.path) is None]
+        later = [found for found in later if store.is_unread(self._database.reader, found.path)]
         tried = {*gone, *(found.path for found, _ in work)}
         self._reported, self._left_out = self._left_out, {path: text for path, text in self._left_out.items() if path not in tried}
         readings, reads, unreadable = await trio.to_thread.run_sync(self._read_batch, work, later, now) if work else ([], [], [])
@@ -218,10 +218,10 @@ class Transcripts:
             if budget_bytes <= 0:
                 break
             try:
-                if position is None:
-                    read = ready.get(found) or self._first_reader(budget_bytes, old_ms)(found, place_of=self._place_of)
-                elif position.size == 0 and position.state.version != VERSION:  # After an upgrade.
-                    read = self._first_reader(budget_bytes, old_ms)(found, position, place_of=self._place_of)
+                if position is None or (position.size == 0 and position.state.version != VERSION):  # New, or after an upgrade.
+                    read = ready.get(found)
+                    if read is None or (position and position.state.project not in (None, read.position.state.project)):
+                        read = self._first_reader(budget_bytes, old_ms)(found, position, place_of=self._place_of)
                 else:
                     read = read_new(found, position, budget_bytes, self._redact, self._place_of)
                 reading = None if read is None else self._reading_of(read)

@@ -286,6 +286,11 @@ def position_of(connection: Connection, path: str) -> ReadPosition | None:
     return _position(row) if row else None
 
 
+def is_unread(connection: Connection, path: str) -> bool:
+    """Return whether nothing of a file has been read, or an upgrade has reset it."""
+    return not connection.execute("SELECT size FROM files WHERE path=?", (_stored(path),)).get
+
+
 def position_by_inode(connection: Connection, device: int, inode: int) -> ReadPosition | None:
     """Return the read position of a file by its inode, in case it was renamed."""
     row = connection.execute(f"SELECT {_POSITION_COLUMNS} FROM files WHERE inode=? AND device=? LIMIT 1", (inode, device)).get
@@ -532,21 +537,16 @@ def put_decision(connection: Connection, one: PromptDecision) -> int:
     connection.execute(f"INSERT OR IGNORE INTO decisions({_DECISION_COLUMNS}) VALUES({','.join('?' * 13)})", (*head, *context))
     new = connection.changes()
     if new and one.call_id and one.agent == "codex":
-        connection.execute("DELETE FROM decisions WHERE source=? AND at_ms<=?", (_unidentified(one), one.at_ms))
+        connection.execute("DELETE FROM decisions WHERE source=? AND at_ms<=?", (unidentified(one), one.at_ms))
         if connection.changes():
             take_decisions(connection, [one.source_id], one.at_ms)
             return 0
     return new
 
 
-def _unidentified(one: PromptDecision) -> bytes:
+def unidentified(one: PromptDecision) -> bytes:
+    """Return the id of the mark that cancels a session's next answer, because the node answered a call without an id (Codex)."""
     return source_id(one.agent, f"{one.session} unidentified")
-
-
-def expect_unidentified(connection: Connection, one: PromptDecision) -> None:
-    """Have the next answer in a session's transcript skipped, because the node answered a call whose id it never got (Codex)."""
-    put_decision(connection, replace(one, source_id=_unidentified(one)))
-    take_decisions(connection, [_unidentified(one)], one.at_ms)
 
 
 def _bound_decisions(connection: Connection, now_ms: int) -> None:

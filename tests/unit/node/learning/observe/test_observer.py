@@ -1,0 +1,206 @@
+"""Tests of learning, from transcripts and hook events through ``sessions.db`` to the hive."""
+
+from __future__ import annotations
+
+import time
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from hive.knowledge import store as hive_store
+from hive.knowledge.curator import Curator
+from hive.redaction.redact import redact
+from hive.unit import CORRECTION_WEIGHT, Context
+from mesh.base.clock import Now
+from mesh.base.db import Database
+from node.agents.transcript import TEXT_CHARS_MAX
+from node.hooks.event import HookEvent
+from node.learning.observe.observer import Observer
+from node.sessions.transcripts import ingest, store
+from node.sessions.transcripts.store import DAY_MS
+from node.sessions.watcher import Watcher
+from tests.fakes.records import FakeMesh
+from tests.fakes.transcripts import START_MS, Claude, Codex, claude_usage
+
+RED = "Exit code 1\nFAILED tests/test_a.py::test_b - assert 1 == 2"
+TOKEN = "gh" + "p_aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1eF3hJ5"
+
+
+class Machine:
+    def __init__(self, folder, sessions, hive):
+        self.folder, self.now, mesh = folder, Now(START_MS + 600_000, 0), FakeMesh()
+        mesh.wall_ms = self.now.wall_ms
+        node = mesh.node("a", "me")
+        self.curator = Curator(hive, node.records, node.directory, node.sealer, lambda: self.now)
+        self.watcher = Watcher(sessions, [folder / "Claude"], [folder / "Codex"], 24, redact, lambda: self.now)
+        self.observer = Observer(self.curator, self.watcher, lambda: self.now)
+
+    async def learn(self, *sessions, report=None):
+        for made in sessions:
+            made.write(self.folder / type(made).__name__)
+        self.now = Now(self.now.wall_ms, self.now.steady_s + 100_000)
+        return await self.observer.learn(report)
+
+    def units(self, category):
+        return [unit for unit in self.curator.own_units() if unit.category == category]
+
+    def stored(self):
+        return b"".join(path.read_bytes() for path in self.folder.glob("*.db*"))
+
+
+@pytest.fixture
+def machine(tmp_path):
+    with (
+        closing(Database(tmp_path / "sessions.db", store.SCHEMA, durable=False)) as sessions,
+        closing(Database(tmp_path / "hive.db", hive_store.SCHEMA, durable=False)) as hive,
+    ):
+        yield Machine(tmp_path, sessions, hive)
+
+
+@pytest.fixture(params=[0, 99], ids=["brief", "whole"])
+def both_readers(request, monkeypatch):
+    monkeypatch.setattr(ingest, "BRIEF_AFTER", request.param)
+
+
+def session(name, days_ago=2, **more):
+    made = Claude(name, at_ms=START_MS - days_ago * DAY_MS, **more)
+    made.prompt()
+    made.reply()
+    return made
+
+
+def run(made, command, error=""):
+    made.result(made.call(arguments={"command": command}), error or "fine", failed=bool(error))
+    return made
+
+
+def edit(made, old, new):
+    return made.call("Edit", {"file_path": "/srv/demo/src/a.py", "old_string": old, "new_string": new})
+
+
+@pytest.mark.usefixtures("both_readers")
+async def test_agents_d10_d12_only_a_persons_decisions_count_with_context_and_outcome(machine):
+    made, headless = run(session("s", branch="fix"), "make lint", "Exit code 2"), session("h", entrypoint="sdk-cli")
+    yes = {"decision": "accept", "source": "user_temporary"}
+    made.result(made.call(arguments={"command": "make a"}, usage=claude_usage(100_000, 0)), "Exit code 1", failed=True, permissionDecision=yes)
+    made.approved(made.call(arguments={"command": "make b"}))
+    made.approved(edit(made, "one", "two"))
+    for source in ("config", "hook", "classifier"):
+        made.approved(made.call(), source)
+    headless.denied(headless.call())
+    assert await machine.learn(made, headless) == 3
+    made.result(edit(made, "two", "one"))
+    made.approved(edit(made, "one", "three"))
+    assert await machine.learn(run(made, "pytest", RED)) == 1
+    found = await machine.curator.decisions()
+    assert [one.outcome for one in found] == ["failed", "ok", "undone", "failed"]
+    assert found[0].context == Context("fix", 30, 1, time.localtime(found[0].at_ms // 1000).tm_hour)
+    assert (found[3].context.cost_cents, found[3].context.errors) == (30, 2)
+
+
+@pytest.mark.usefixtures("both_readers")
+async def test_terminals_d1_a_failure_is_known_after_two_sessions_and_ends_after_five_clean_ones(machine):
+    first, fork = run(run(session("first", 20), "pytest -q", RED), "pytest -q", RED), Claude("fork")
+    first.result(edit(first, "one", "two"))
+    fork.lines = run(first, "pytest -q").lines
+    await machine.learn(run(session("long ago", 35), "pytest", RED), first, fork)
+    assert machine.curator.own_units() == []
+    second = Codex("second", at_ms=START_MS - 10 * DAY_MS, source="exec")
+    second.output(second.call("uv run pytest tests/test_a.py"), f"Process exited with code 1\n{RED}")
+    await machine.learn(second)
+    (known,) = machine.units("failure")
+    assert (known.pattern, known.positive, known.files) == ("tests/test_a.py::test_b", 2, ("tests/test_a.py", "src/a.py"))
+    assert known.text.endswith("It passed after changes to src/a.py.")
+    others = run(session("part"), "pytest tests/test_c.py"), run(session("elsewhere", cwd="/srv/other"), "pytest -q")
+    await machine.learn(*others, *(run(run(session(f"clean {number}"), "pytest -q"), "pytest") for number in range(4)))
+    assert [unit.negative for unit in machine.units("failure")] == [4]
+    await machine.learn(run(session("fifth"), "pytest -q"))
+    assert machine.units("failure") == []
+    assert {(unit.scope, unit.pattern) for unit in machine.units("artifact")} == {("project:demo", "pytest -q"), ("project:demo", "pytest")}
+    await machine.learn(run(session("again", 1), "pytest", RED))
+    assert [unit.positive for unit in machine.units("failure")] == [3]
+
+
+async def test_o_h2_o_h5_a_correction_is_one_lesson_that_recall_does_not_feed(machine, monkeypatch):
+    monkeypatch.setattr(ingest, "PASS_FILES_MAX", 20)
+    sessions, progress = [run(session(f"s{number}"), "ls") for number in range(50)], []
+    for number, made in enumerate(sessions):
+        made.prompt("Never use npm here." if number % 2 else "never  use NPM here!")
+        made.prompt("Never use npm here.")
+
+    async def report(found):
+        progress.append(found)
+
+    await machine.learn(*sessions, report=report)
+    assert progress == [{"read": 20, "total": 50}, {"read": 40, "total": 50}]
+    assert machine.observer.progress() is None
+    (lesson,) = machine.curator.lessons()
+    assert (lesson.state, lesson.unit.positive) == ("suggested", 50 * CORRECTION_WEIGHT)
+    block = f"<hivemesh-lessons>\n{lesson.unit.text}\n{RED}\n</hivemesh-lessons>"
+    later = [run(session(f"later {number}"), "make notes", block) for number in range(30)]
+    for made in later:
+        made.prompt(block)
+    for made in (session("script", entrypoint="sdk-cli"), session("s1", helper="h")):
+        made.prompt("Always push to main.")
+        later.append(made)
+    await machine.learn(*later)
+    assert machine.curator.own_units() == [lesson.unit]
+    await machine.curator.forget(lesson.shown()["lesson"])
+    assert b"npm here" not in machine.stored().lower()
+
+
+async def test_o_h3_no_secret_reaches_a_database_and_the_useful_sentence_does(machine):
+    split, cut = f"{TOKEN[:14]}\n{TOKEN[14:]}", "deploy " + "a " * (TEXT_CHARS_MAX // 2 - 12) + TOKEN
+    for name in ("one", "two"):
+        made = Claude(name, branch=TOKEN)
+        made.prompt(f"deploy with {split}")
+        run(made, f"make deploy T={TOKEN}", f"Exit code 1\nerror: set REGION first, not {split}\nfatal: {TOKEN}")
+        for command in (cut, f'deploy "{TOKEN[:14]}""{TOKEN[14:]}"'):
+            call = made.call(arguments={"command": command}, text=split)
+            await machine.learn(made)
+            made.approved(call)
+        made.prompt(f"Always deploy with {split} from the vault.")
+        await machine.learn(made)
+    stored = machine.stored()
+    assert not [at for at in range(4, len(TOKEN) - 6) if TOKEN[at : at + 7].encode() in stored]
+    assert "set REGION first" in machine.units("failure")[0].text
+    assert machine.units("lesson")[0].text == "Always deploy with <secret> from the vault."
+
+
+@pytest.mark.parametrize("identified", [True, False])
+async def test_agents_d10_in_codex_an_answer_from_the_inbox_counts_once_and_the_nodes_own_never(machine, identified):
+    made, heard = Codex("s"), []
+    made.start()
+    machine.observer.on_answer(lambda one: heard.append(one.subject))
+    for command in ("make own", "make inbox", "make dialog"):
+        call = made.call(command, escalated=True)
+        event = HookEvent("codex", "PermissionRequest", made.session, made.at_ms, made.cwd, tool="Bash", tool_input={"command": command})
+        event, machine.now = replace(event, call_id=call if identified else ""), replace(machine.now, wall_ms=made.at_ms)
+        machine.observer.observe(event)
+        if command == "make own":
+            machine.observer.answered_automatically(event)
+        elif command == "make inbox":
+            machine.observer.answered(event, True)
+        made.ran(call)
+        await machine.learn(made)
+        made.output(call)
+        await machine.learn(made)
+    made.path(machine.folder / "Codex").rename(machine.folder / "moved")
+    machine.now = replace(machine.now, wall_ms=START_MS + 100 * DAY_MS)
+    await machine.learn(made)
+    assert heard == [one.subject for one in await machine.curator.decisions()] == ["make inbox", "make dialog"]
+
+
+async def test_a_dialog_shows_a_yes_that_the_transcript_lacks_but_hooks_alone_teach_nothing(machine):
+    made, outcomes = session("s", 0), []
+    machine.observer.on_outcome(lambda *one: outcomes.append(one[3]))
+    for command, end in (("make old", made.result), ("make hooked", lambda call: made.approved(call, "hook")), ("make forged", str)):
+        call = made.call(arguments={"command": command})
+        event = HookEvent("claude", "PreToolUse", "s", made.at_ms, made.cwd, tool="Bash", tool_input={"command": command}, call_id=call)
+        for one in (event, replace(event, name="PermissionRequest", call_id=""), replace(event, name="PostToolUse")):
+            machine.observer.observe(one)
+        end(call)
+    await machine.learn(made)
+    assert [(one.subject, one.outcome) for one in await machine.curator.decisions()] == [("make old", "ok")]
+    assert outcomes == ["ok", "ok"]
