@@ -156,7 +156,7 @@ def compare_learning(network: Network, folder: Path, files: int, commit: str) ->
     print(f"{files} eventful transcripts, {sum(path.stat().st_size for path in paths) / 1e6:.0f} MB")
     warm(paths)
     scan_s, _ = first_scan(old, files)
-    old.run("down")
+    old.end()
     installation.install(build(folder))
     for node, what in ((new, "first start"), (old, "upgrade")):
         warm(paths)
@@ -164,7 +164,7 @@ def compare_learning(network: Network, folder: Path, files: int, commit: str) ->
         units = node.up().ask("hive", "learn")["units"]
         took_s = time.monotonic() - begun_s
         print(f"  learning at {what}: {took_s:.1f} s, {scan_s / took_s:.2f} times the speed of {commit}'s scan; {units} lessons")
-        node.run("down")
+        node.end()
 
 
 def watch(node: Node, empty: Node, seconds: float) -> None:

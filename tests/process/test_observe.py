@@ -79,7 +79,7 @@ def test_terminals_d1_the_ends_of_tasks_count_once_on_their_requester(nodes: Net
         laptop.run("delegate", "tower", "SAY over", cwd=shop)
         expected = {"a.py::test_b": (2, 1)}, {"claude": (1, 0)}
         until("both machines know", lambda: (counts(tower, "failure"), counts(tower, "accuracy")) == expected, 120)
-        laptop.run("down")
+        laptop.end()
         laptop.up().run("hive", "learn")
         assert (counts(laptop, "failure"), counts(laptop, "accuracy")) == expected
 
@@ -98,11 +98,11 @@ def test_an_upgrade_learns_from_old_transcripts_and_counts_no_decision_again(nod
     codex.answered("./lint")
     codex.write(node.user / ".codex")
     node.up().run("hive", "learn")
-    tokens = node.ask("session", "show", "s59")["tokens"]
-    assert counts(node, "permission") == {"./lint": (61, 0)}
-    node.run("down")
+    tokens = node.ask("session", "show", "s59")["models"]
+    assert counts(node, "permission") == {"./lint": (60, 0)}  # It did not read scripts.
+    node.end()
     installation.install(build(tmp_path))
     node.up()
     until("the failure is known", lambda: counts(node, "failure") == {"a.py::test_b": (60, 0)})
     assert counts(node, "permission") == {"./lint": (61, 0)}
-    assert node.ask("session", "show", "s59")["tokens"] == tokens
+    assert node.ask("session", "show", "s59")["models"] == tokens

@@ -19,7 +19,7 @@ import trio
 from hive.knowledge.curator import Curator
 from hive.observation.tracker import Tracker, TrackerState
 from hive.redaction.redact import redact
-from hive.unit import APPROVE, DENY, Context, Observation, Outcome
+from hive.unit import APPROVE, DENY, FAILURE, Context, Finding, Observation, Outcome
 from mesh.base.clock import Now
 from mesh.base.db import Connection
 from mesh.base.errors import MeshError
@@ -170,8 +170,13 @@ class Observer:
         settled = await self._database.write(partial(sightings.settle, limit=SIGHTINGS_AT_ONCE))  # For the writer's thread.
         if settled.findings:
             await self._curator.count(settled.findings)
-        for key, _, session in settled.clean:
-            await self._curator.credit(key, store.source_id(session, key.hex()), True)
+        clean = []
+        for key, _, run in settled.clean:
+            if known := self._curator.view.lesson(key):
+                head = (store.source_id(run.session, key.hex()), FAILURE, run.project, run.at_ms, known.unit.tool, known.unit.pattern)
+                clean.append(Finding(*head, positive=False, agent=run.agent, session=run.session))
+        if clean:
+            await self._curator.count(clean)
         await self._database.write(partial(sightings.confirm, settled=settled))
 
 

@@ -156,12 +156,12 @@ class Settled(NamedTuple):
 
     Attributes:
         sources: Ids of those sightings.
-        clean: Clean runs: the failure's topic key, the id of its last sighting, and the session.
+        clean: Clean runs: the failure's topic key, the id of its last sighting, and the run.
     """
 
     sources: list[bytes]
     findings: list[Finding]
-    clean: list[tuple[bytes, bytes, str]]
+    clean: list[tuple[bytes, bytes, Stored]]
 
 
 def settle(connection: Connection, limit: int) -> Settled:
@@ -191,7 +191,7 @@ def _to_count(connection: Connection, key: bytes, new: list[Stored]) -> list[Sto
     return chosen[: max(0, COUNTED_MAX - len(before))] if new[0].category == ARTIFACT else chosen
 
 
-def _clean_runs(connection: Connection, rows: list[Stored], counted: list[Stored]) -> list[tuple[bytes, bytes, str]]:
+def _clean_runs(connection: Connection, rows: list[Stored], counted: list[Stored]) -> list[tuple[bytes, bytes, Stored]]:
     """Find the runs that came after the last sighting of a known failure of their command, in a session that did not have it."""
     runs: dict[str, list[Stored]] = {}
     for row in rows:
@@ -200,15 +200,15 @@ def _clean_runs(connection: Connection, rows: list[Stored], counted: list[Stored
     found = []
     for project, passed in runs.items():
         keys = {key for (key,) in connection.execute("SELECT topic FROM sightings WHERE project=? AND state=2 AND category='failure'", (project,))}
-        for key in keys | {row.topic for row in counted if (row.project, row.category) == (project, FAILURE)}:
+        for key in keys | {row.topic for row in counted if row.topic and (row.project, row.category) == (project, FAILURE)}:
             seen: list[Any] = connection.execute(
                 "SELECT source, at_ms, clean, session, exact, general FROM sightings WHERE topic=? ORDER BY at_ms DESC LIMIT 32", (key,)
             ).fetchall()
             source, last_ms, credited = seen[0][0], seen[0][1], seen[0][2].split("\n")[1:]
             skipped, commands = {*credited, *(one[3] for one in seen)}, {mark for one in seen for mark in one[4:]}
-            later = (run.session for run in passed if run.at_ms > last_ms and (run.exact in commands or run.general in commands))
-            sessions = [session for session in dict.fromkeys(later) if session not in skipped]
-            found += [(key, source, session) for session in sessions[: max(0, CLEAN_RUNS - len(credited))]]
+            later = [run for run in passed if run.at_ms > last_ms and (run.exact in commands or run.general in commands)]
+            clean = list({run.session: run for run in later if run.session not in skipped}.values())
+            found += [(key, source, run) for run in clean[: max(0, CLEAN_RUNS - len(credited))]]
     return found
 
 
@@ -223,7 +223,8 @@ def confirm(connection: Connection, settled: Settled) -> None:
     """Record that the hive has stored the result of :func:`settle`."""
     connection.executemany("UPDATE sightings SET state=1 WHERE source=?", [(source,) for source in settled.sources])
     connection.executemany(f"UPDATE sightings SET state=2, {_ERASE} WHERE source=?", [(one.source_id,) for one in settled.findings])
-    connection.executemany("UPDATE sightings SET clean=clean || char(10) || ?3 WHERE source=?2 AND topic=?1", settled.clean)
+    credited = [(run.session, source) for _, source, run in settled.clean]
+    connection.executemany("UPDATE sightings SET clean=clean || char(10) || ? WHERE source=?", credited)
 
 
 def erase_topics(connection: Connection, keys: Iterable[bytes]) -> None:

@@ -339,6 +339,7 @@ class TranscriptReducer:
         for call in row.calls:
             self._open(call, row.at_ms or 0)
         if row.kind not in _EVENT_KINDS:
+            self.tracker.outcomes.update((one.call_id, ("", row.at_ms or 0)) for one in row.results if one.verdict == "deny")
             return self._note_ran(row) if row.kind is Kind.RAN else self._note_patched(row) if row.kind is Kind.PATCHED else None
         answer = None
         for result in row.results:
@@ -394,8 +395,6 @@ class TranscriptReducer:
         for path in paths:
             self._note_edit(path, row.at_ms or 0)
         self.tracker.changed(result.call_id, row.at_ms or 0, paths, call.old if call else 0, call.new if call else 0)
-        if result.verdict == "deny":
-            self.tracker.outcomes[result.call_id] = ("", row.at_ms or 0)
         return None
 
     def _outcome(self, asked: PendingCall, verdict: str | None, row: Row, result: ToolResult) -> PromptOutcome | None:

@@ -110,15 +110,15 @@ async def test_terminals_d1_a_failure_is_known_after_two_sessions_and_ends_after
     second.output(second.call("uv run pytest tests/test_a.py"), f"Process exited with code 1\n{RED}")
     await machine.learn(second)
     (known,) = machine.units("failure")
-    assert (known.pattern, known.positive, known.files) == ("tests/test_a.py::test_b", 2, ("tests/test_a.py", "src/a.py"))
+    assert (known.pattern, known.positive, known.files) == ("tests/test_a.py::test_b", 2, ("src/a.py", "tests/test_a.py"))
     assert known.text.endswith("It passed after changes to src/a.py.")
     others = run(session("part"), "pytest tests/test_c.py"), run(session("elsewhere", cwd="/srv/other"), "pytest -q")
     await machine.learn(*others, *(run(run(session(f"clean {number}"), "pytest -q"), "pytest") for number in range(4)))
     assert [unit.negative for unit in machine.units("failure")] == [4]
-    await machine.learn(run(session("fifth"), "pytest -q"))
+    await machine.learn(run(session("fifth", 1), "pytest -q"))
     assert machine.units("failure") == []
     assert {(unit.scope, unit.pattern) for unit in machine.units("artifact")} == {("project:demo", "pytest -q"), ("project:demo", "pytest")}
-    await machine.learn(run(session("again", 1), "pytest", RED))
+    await machine.learn(run(session("again", 0), "pytest", RED))
     assert [unit.positive for unit in machine.units("failure")] == [3]
 
 
