@@ -26,6 +26,7 @@ from node.home.paths import Home
 from node.hooks.server import Hooks
 from node.journal.journal import Journal
 from node.learning.observe.observer import Observer
+from node.learning.observe.task_ends import TaskEnds
 from node.sessions.watcher import Watcher
 from node.tasks.api import Tasks
 
@@ -63,6 +64,10 @@ async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Lear
     async with trio.open_nursery() as nursery:
         observer = Observer(curator, node.watcher, read_clock)
         nursery.start_soon(observer.run)
+        nursery.start_soon(TaskEnds(observer, curator, node.runs, node.journal).run, read_clock().wall_ms)
+        node.hooks.observe(observer.observe)
+        node.inbox.sessions.on_answer(observer.answered)
+        node.inbox.sessions.on_automatic(observer.answered_automatically)
         files = LessonFileHandlers(curator, node.replica.now_ms)
         nursery.start_soon(files.load)
         curator.on_forget.append(files.remove)

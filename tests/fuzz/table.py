@@ -19,6 +19,7 @@ from tests.fuzz.doors_join import JOIN
 from tests.fuzz.doors_links import LINKS
 from tests.fuzz.doors_mesh import MESH_DOORS
 from tests.fuzz.doors_notices import NOTICES
+from tests.fuzz.doors_observation import OBSERVATION
 from tests.fuzz.doors_pair import PAIR
 from tests.fuzz.doors_plugins import PLUGINS
 from tests.fuzz.doors_query import QUERY
@@ -30,7 +31,7 @@ from tests.fuzz.doors_share import SHARE
 from tests.fuzz.doors_sharing import SHARING
 from tests.fuzz.doors_tasks import TASKS
 
-DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **NOTICES, **QUERY, **SEARCH, **SERVER, **SESSIONS, **SHARE, **SHARING, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS, **INDEX}
+DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **NOTICES, **OBSERVATION, **QUERY, **SEARCH, **SERVER, **SESSIONS, **SHARE, **SHARING, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS, **INDEX}
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])
