@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import heapq
-import logging
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
@@ -24,6 +23,7 @@ from hive.knowledge.count_decisions import (
 )
 from hive.knowledge.distill import widened
 from hive.knowledge.erase import erase_in_copy
+from hive.knowledge.job import Job
 from hive.knowledge.lessons import Contribution, Lesson, fold
 from hive.knowledge.mark_store import Marks
 from hive.knowledge.marks import MarkRecords
@@ -57,15 +57,12 @@ BATCH_MAX = 500
 """Observations stored in one transaction; a longer list is split into several."""
 ROUND_PERIOD_S = 0.5
 """Least time between two rounds of publishing; a change after a quiet time is published at once."""
-REFUSED_PERIOD_S = 10.0
-"""Pause after the mesh refused a record or the disk failed, before the work is tried again."""
 UPKEEP_PERIOD_S = 3600.0
 """Interval at which old units are archived and old records renewed."""
 _UNSET_CLOCK_MS = 1_767_225_600_000  # A clock before 2026 was never set, so it does not correct stored times.
 
 Clock = Callable[[], Now]
 T = TypeVar("T")
-_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,41 +79,6 @@ class Keeping:
     units_max: Callable[[], int] = lambda: store.UNITS_MAX
     is_restored: Callable[[], bool] = lambda: False
     listeners_follow: bool = False
-
-
-class _Job:
-    """Work that runs whenever it was asked for; requests during one run are served by the next."""
-
-    def __init__(self, failure: str, work: Callable[[], Awaitable[None]]) -> None:
-        self._failure = failure
-        self._work = work
-        self._asked = trio.Event()
-        self._lock = trio.Lock()
-        self._is_failing = False
-
-    def ask(self) -> None:
-        self._asked.set()
-
-    async def do(self) -> None:
-        async with self._lock:
-            await self._work()
-
-    async def attempt(self) -> None:
-        try:
-            await self.do()
-            self._is_failing = False
-        except MeshError as error:
-            if not self._is_failing:
-                _log.warning("%s, and it is tried again: %s", self._failure, error.kind)
-            self._is_failing = True
-            self.ask()
-
-    async def run(self, pause_s: float) -> None:
-        while True:
-            await self._asked.wait()
-            self._asked = trio.Event()
-            await self.attempt()
-            await trio.sleep(REFUSED_PERIOD_S if self._is_failing else pause_s)
 
 
 @asynccontextmanager
@@ -185,10 +147,10 @@ class Curator:
         self._may_erase = not self._keeping.listeners_follow
         self._listeners: list[trio.MemorySendChannel[None]] = []
         self._writing = trio.Lock()
-        self._reading = _Job("lessons could not be read", self._read)
-        self._publishing = _Job("lessons could not be published", self._publish)
-        self._erasing = _Job("forgotten lessons could not be erased", self._erase)
-        self._upkeep = _Job("old lessons could not be archived", self._archive)
+        self._reading = Job("lessons could not be read", self._read)
+        self._publishing = Job("lessons could not be published", self._publish)
+        self._erasing = Job("forgotten lessons could not be erased", self._erase)
+        self._upkeep = Job("old lessons could not be archived", self._archive)
 
     def _now_ms(self) -> int:
         return self._clock().wall_ms

@@ -13,7 +13,7 @@ import trio.testing
 
 from hive.knowledge import curator as curator_room
 from hive.knowledge import mark_store, store
-from hive.knowledge.curator import BATCH_MAX, Curator, Keeping, open_curator
+from hive.knowledge.curator import Curator, Keeping, open_curator
 from hive.unit import LESSON_KIND, Observation
 from mesh.base.clock import Now
 from mesh.base.db import Database
@@ -318,11 +318,12 @@ async def test_only_the_newest_units_are_published(tmp_path: Path, monkeypatch: 
         assert len(here.lessons()) == 9
 
 
-async def test_many_observations_are_kept_in_batches(tmp_path: Path) -> None:
+async def test_many_observations_are_kept_in_batches(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(curator_room, "BATCH_MAX", 20)
     async with running(FakeMesh().node("a", "me"), tmp_path / "a") as here:
-        assert await here.observe([seen(n) for n in range(BATCH_MAX * 2 + 1)]) == BATCH_MAX * 2 + 1
+        assert await here.observe([seen(n) for n in range(41)]) == 41
         assert await here.observe([]) == 0
-        assert here.lessons()[0].negative == BATCH_MAX * 2 + 1
+        assert here.lessons()[0].negative == 41
 
 
 async def test_lower_counters_of_a_restored_database_are_not_published(tmp_path: Path) -> None:
@@ -330,12 +331,12 @@ async def test_lower_counters_of_a_restored_database_are_not_published(tmp_path:
     a = mesh.node("a", "me")
     async with running(a, tmp_path / "a") as here:
         await here.observe([seen(1)])
-        await until(lambda: a.records.publications == 1)
+        await here.publish_now()
     shutil.copytree(tmp_path / "a", tmp_path / "backup")
     mesh.wall_ms += 60_000
     async with running(a, tmp_path / "a") as here:
         await here.observe([seen(n) for n in range(2, 6)])
-        await until(lambda: a.records.publications == 2)
+        await here.publish_now()
     mesh.wall_ms += 60_000
     async with running(a, tmp_path / "backup") as restored:
         assert restored.lessons()[0].negative == 5
@@ -358,7 +359,7 @@ async def test_a_machine_that_may_not_publish_keeps_learning_and_stays_up(tmp_pa
 
 
 async def test_a_refused_publication_is_tried_again(tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(curator_room, "REFUSED_PERIOD_S", 0.01)
+    monkeypatch.setattr("hive.knowledge.job.RETRY_S", 0.01)
     mesh = FakeMesh()
     a = mesh.node("a", "me")
     a.records.refuse = Refused("not now")

@@ -1,0 +1,56 @@
+"""Time from a lesson on one node to advice on another, and the cost of storing decisions: ``python -m tests.bench.bench_lessons``."""
+
+from __future__ import annotations
+
+import statistics
+import tempfile
+import time
+from pathlib import Path
+
+import trio
+
+from node.cli.client import call
+from node.home.paths import find_home
+from tests.fakes.records import FakeMesh
+from tests.process.nodes import open_network
+from tests.unit.hive.knowledge.test_curator import running, seen
+
+
+def latency(folder: Path) -> None:
+    with open_network(folder) as network:
+        here, there = (find_home(str(node.home), {}) for node in network.mesh("laptop", "mini"))
+        for pause_s in (1.2, 0.0):
+            times = []
+            for number in range(10):
+                time.sleep(pause_s)
+                command, start = {"tool": "Bash", "subject": f"make t{number}-{pause_s:.0f}"}, time.monotonic()
+                call(here, "hive.teach", command | {"verdict": "deny"})
+                while call(there, "hive.advise", command)["advice"] != "deny" and time.monotonic() < start + 5:
+                    time.sleep(0.005)
+                times.append(1000 * (time.monotonic() - start))
+            print(f"advice on another node, {pause_s} s apart: median {statistics.median(times):.0f} ms, longest {max(times):.0f} ms")
+
+
+async def storing(folder: Path) -> None:
+    node, start = FakeMesh().node("a", "me"), time.process_time()
+
+    def lap(what: str) -> None:
+        nonlocal start
+        print(f"{what}: {1000 * (time.process_time() - start):.0f} ms of CPU")
+        start = time.process_time()
+
+    async with running(node, folder) as curator:
+        await curator.observe([seen(number, f"make t{number}") for number in range(10_000)])
+        await curator.publish_now()
+        lap("10,000 decisions on as many topics")
+        await curator.observe([seen(10_000)])
+        await curator.publish_now()
+        lap("one more, stored and published")
+    async with running(node, folder):
+        lap("start with 10,000 units")
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as temporary:
+        latency(Path(temporary))
+        trio.run(storing, Path(temporary) / "store")
