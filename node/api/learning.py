@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import partial
 
 import trio
 
@@ -14,6 +15,7 @@ from mesh.base.ports import Channels, Sealer
 from mesh.replica.replica import Replica
 from node.api.callers import Callers
 from node.api.gate.learned import start_gate
+from node.api.hive.curriculum import show_curriculum
 from node.api.hive.files import LessonFileHandlers
 from node.api.hive.lessons import HiveHandlers
 from node.api.hive.sharing import LessonShareHandlers
@@ -26,7 +28,13 @@ from node.home.paths import Home
 from node.hooks.server import Hooks
 from node.journal.journal import Journal
 from node.learning.observe.observer import Observer
+<<<<<<< Updated upstream
 from node.learning.observe.task_ends import TaskEnds
+=======
+from node.learning.prompts.session_lessons import SessionLessons
+from node.learning.prompts.task_lessons import TaskLessons
+from node.learning.prompts.teacher import Teacher
+>>>>>>> Stashed changes
 from node.sessions.watcher import Watcher
 from node.tasks.api import Tasks
 
@@ -57,6 +65,16 @@ class Learning:
     warnings: list[Callable[[], tuple[str, ...]]] = field(default_factory=list)
 
 
+def _connect_prompts(curator: Curator, node: NodeParts, learning: Learning) -> TaskLessons:
+    live = node.live
+    teacher = Teacher(curator, node.replica, lambda: live.current.hive_max_prompt_units if live.current.hive_lessons else 0, live.session_answerers)
+    SessionLessons(teacher).connect(node.hooks)
+    tasks = TaskLessons(teacher, curator, node.runs, node.journal)
+    node.runs.add_lessons(tasks.text_for)
+    learning.verbs["hive.curriculum"] = partial(show_curriculum, teacher)
+    return tasks
+
+
 @asynccontextmanager
 async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Learning]:
     """Learn from sessions and use the lessons during the block."""
@@ -82,6 +100,7 @@ async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Lear
         )  # fmt: skip
         learning.verbs.update(gate.by_name())
         learning.warnings.append(gate.gate.lines.warnings)
+        nursery.start_soon(_connect_prompts(curator, node, learning).run)
         curator.start_erasing()
         yield learning
         nursery.cancel_scope.cancel()

@@ -124,7 +124,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("hive.share_categories", "words", list(_CLASSES), "Classes of lessons that may leave this machine.", choices=_CLASSES, stops=True),
     Setting("hive.exclude_tools", "words", [], "Tools whose lessons never leave this machine.", stops=True),
     Setting("hive.max_units", "number", 10_000, "Lessons of this machine that are in use; the weakest further ones are archived.", 1, 10_000),
-    Setting("hive.max_prompt_units", "number", 5, "Lessons that one session or delegated agent gets.", 0, 50),
+    Setting("hive.max_prompt_units", "number", 5, "Lessons that one session or delegated agent gets.", 0, 32),
     Setting("brain.url", "line", "", "Address of an OpenAI-compatible API whose model advises at permission prompts; empty uses none."),
     Setting("brain.model", "line", "", "Name of the model at brain.url."),
     Setting("query.allowed_hosts", "places", [], "Further host names that requests to query serve may be for, such as that of a TLS proxy in front of it."),

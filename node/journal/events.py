@@ -18,6 +18,7 @@ EVENTS = (
     *("session.started", "session.status", "session.ended"),
     *("gate.decided", "gate.amended", "gate.mode", "rule.added", "rule.removed"),
     *("inbox.asked", "inbox.answered", "inbox.expired"),
+    *("lessons.given", "lessons.credited"),
     *("say.queued", "say.handed", "say.delivered", "say.dropped"),
     *("share.added", "share.removed", "share.asked"),
     *(f"task.{state}" for state in _TASK_STATES),

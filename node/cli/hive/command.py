@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import argparse
 
-from node.cli.hive import export, lessons, sharing, view
+from node.cli.hive import curriculum, export, lessons, sharing, view
 
-SUBCOMMANDS = (lessons, view, sharing, export)
+SUBCOMMANDS = (lessons, view, curriculum, sharing, export)
 """Modules of the subcommands, in the order of the help."""
 
 
