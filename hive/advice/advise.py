@@ -25,7 +25,7 @@ from hive.commands.pattern import (
     tool_name,
 )
 from hive.commands.shell import read_line_untrusted
-from hive.knowledge.lessons import QUORUM, STALE_MS, Lesson, Vote, backers
+from hive.knowledge.lessons import QUORUM, Lesson, Vote, backers, fold
 from hive.knowledge.view import View
 from hive.unit import APPROVE, DENY, GLOBAL, PERMISSION, Topic
 from mesh.base.names import OwnerId
@@ -109,25 +109,14 @@ def advise(
         return adviser.advice("deny", denials, found)
     each = [adviser.approvals(lessons) for lessons in parts]
     approvals = adviser.approvals(whole) or ([lesson for lessons in each for lesson in lessons] if all(each) else [])
-    if approvals and not dangerous and len(commands) <= ADVISED_COMMANDS_MAX and not any(map(_is_doubt, found)):
+    if approvals and not dangerous and len(commands) <= ADVISED_COMMANDS_MAX and not any(map(adviser.is_doubt, found)):
         return adviser.advice("allow", approvals, found)
     cautions = [] if approvals else [lesson for lessons in groups for lesson in adviser.cautions(lessons, whole)]
     return adviser.advice("ask" if cautions else "none", cautions, found)
 
 
-def _narrowest(lessons: list[Lesson]) -> list[Lesson]:
-    """Drop a lesson that is not accepted if the user has one on the same pattern in a narrower scope."""
-    width = {lesson.key: ("project", "language", GLOBAL).index(lesson.scope.partition(":")[0]) for lesson in lessons}
-    own = [lesson for lesson in lessons if lesson.mine and lesson.state != "stale"]
-    return [wide for wide in lessons if wide.accepted or not any(o.pattern == wide.pattern and width[o.key] < width[wide.key] for o in own)]
-
-
 def _is_denial(lesson: Lesson) -> bool:
     return lesson.stance == DENY and lesson.state in ("mine", "accepted")
-
-
-def _is_doubt(lesson: Lesson) -> bool:
-    return _is_denial(lesson) or (lesson.mine and lesson.state == "contested")
 
 
 class _Adviser:
@@ -155,7 +144,7 @@ class _Adviser:
 
     def matching(self, text: str) -> list[Lesson]:
         if text not in self._matched:
-            self._matched[text] = _narrowest(self._look_up(text))
+            self._matched[text] = self._narrowest(self._look_up(text))
         return self._matched[text]
 
     def _look_up(self, text: str) -> list[Lesson]:
@@ -199,11 +188,25 @@ class _Adviser:
     def _own(self, lesson: Lesson) -> Vote | None:
         return next((vote for vote in lesson.votes if vote.owner == self._point.owner), None)
 
+    def _local(self, lesson: Lesson) -> Lesson | None:
+        """Fold this machine's unit alone: the user's other machines can add caution, but cannot bring about an ``allow``."""
+        own = self._own(lesson)
+        return fold([part for part in own.parts if part.author == self._node], self._point) if own else None
+
+    def _narrowest(self, lessons: list[Lesson]) -> list[Lesson]:
+        """Drop a lesson that is not accepted if this machine has one on the same pattern in a narrower scope."""
+        width = {lesson.key: ("project", "language", GLOBAL).index(lesson.scope.partition(":")[0]) for lesson in lessons}
+        here = [local for local in map(self._local, lessons) if local and local.state != "stale"]
+        return [one for one in lessons if one.accepted or not any(h.pattern == one.pattern and width[h.key] < width[one.key] for h in here)]
+
     def _approved_here_ms(self, lesson: Lesson) -> int:
         """Return the time of the last decision on this machine if it approves, as the user's machines together do; else 0."""
-        own = self._own(lesson) if lesson.usable and lesson.stance == APPROVE else None
-        units = [part.unit for part in own.parts if part.author == self._node] if own else []
-        return next((u.last_observed_ms for u in units if u.stance == APPROVE and self._point.now_ms - u.last_observed_ms <= STALE_MS), 0)
+        local = self._local(lesson)
+        return local.last_observed if local and all(one.usable and one.stance == APPROVE for one in (lesson, local)) else 0
+
+    def is_doubt(self, lesson: Lesson) -> bool:
+        both = (lesson, None if lesson.accepted else self._local(lesson))
+        return any(one and (_is_denial(one) or (one.mine and one.state == "contested")) for one in both)
 
     def approvals(self, lessons: list[Lesson]) -> list[Lesson]:
         accepted = [lesson for lesson in lessons if lesson.accepted and lesson.stance == APPROVE]

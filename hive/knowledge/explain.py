@@ -18,7 +18,7 @@ _STATES = {
     "stale": "not observed for 90 days, or archived; it is not used",
     "contested": "both sides have strong evidence; it is not used",
     "mine": "your own machines decide it; other people move only the score",
-    "suggested": "only other people observed it; it never allows a call",
+    "suggested": "it comes from others or a transcript, and is not accepted here",
 }
 
 

@@ -307,6 +307,8 @@ def _judge_own(own: Vote) -> tuple[Contribution, str, bool]:
         return chosen, "stale", False
     if _is_contested(chosen.unit, own.approve, own.deny) and not (own.stance == DENY and any(p.unit.is_stated for p in own.parts)):
         return chosen, "contested", False
+    if chosen.unit.category == LESSON and not any(part.unit.by_hand for part in own.parts):
+        return chosen, "suggested", False  # words from a transcript are only an agent's claim
     return chosen, "mine", True
 
 

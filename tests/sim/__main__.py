@@ -67,11 +67,11 @@ def run_one(options: argparse.Namespace) -> int:
     return bool(outcome.wrong)
 
 
-def caught(mutant: Mutant, options: argparse.Namespace, seeds: int = MUTANT_SEEDS) -> tuple[int, str] | None:
-    """Say at which seed a planted bug is noticed, and how; None where it is not."""
+def caught(mutant: Mutant, expected: str, options: argparse.Namespace, seeds: int = MUTANT_SEEDS) -> tuple[int, str] | None:
+    """Say at which seed a planted bug is noticed by its invariant, and how; None where it is not."""
     for seed in range(seeds):
         outcome = _player(options)(_plan(seed, options), mutant())
-        if outcome.wrong:
+        if outcome.wrong.startswith(f"{expected}:"):
             return seed, outcome.wrong
     return None
 
@@ -80,7 +80,7 @@ def run_mutants(options: argparse.Namespace) -> int:
     """Print the table of planted bugs."""
     missed = 0
     for name, (mutant, expected) in (KNOWLEDGE_MUTANTS if options.hive else MUTANTS).items():
-        found = caught(mutant, options)
+        found = caught(mutant, expected, options)
         missed += found is None
         summary = (mutant.__doc__ or "").strip()
         print(f"| {name} | {summary} | {expected} | {'not noticed' if found is None else f'seed {found[0]}: {found[1][:90]}'} |", flush=True)

@@ -84,6 +84,14 @@ def test_security_19_other_people_change_no_allow_no_deny_and_no_state_of_the_us
     assert words == {("allow", "allow"), ("deny", "deny"), ("none", "none"), ("none", "ask")}
 
 
+def test_security_12_the_users_other_machines_bring_about_no_allow():
+    for seed in range(100):
+        here = [replace(part, author=node("me", 0)) for part in drawn(seed, ["me"])]
+        stolen = [by("me", COUNT_MAX, 0, pattern, machine=1, by_hand=True) for pattern in PATTERNS]
+        alone, pushed = (advise(view_of(*parts), "Bash", CALLS[0], "app", dangerous=False) for parts in (here, here + stolen))
+        assert pushed.advice != "allow" or alone.advice == "allow", seed
+
+
 def recomputed(shown):
     """Compute a score from the counts, ages and weights of ``hive show --json``, and check each step that it states."""
     total = 0.0
