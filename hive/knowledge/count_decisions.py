@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import unicodedata
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 
 from hive.commands.pattern import PATTERN_BYTES_MAX, is_plain, pattern_of, taught_patterns, tool_name
 from hive.redaction.redact import TEXT_CHARS_MAX, redact, strip_hidden
@@ -195,7 +196,7 @@ def cleaned(raw: Evidence, now_ms: int) -> Evidence | None:
     topic, context = raw.topic, raw.context
     if len(raw.source_id) != SOURCE_BYTES or raw.verdict not in (APPROVE, DENY) or raw.class_ not in ("", *CLASSES):
         return None
-    if any(topic_problem(one) or any(redact(part) != part for part in (one.scope, one.tool, one.pattern)) for one in (topic, *raw.also)):
+    if any(topic_problem(one) or any(_redacted(part) != part for part in (one.scope, one.tool, one.pattern)) for one in (topic, *raw.also)):
         return None
     text, subject = plain_line(raw.text, TEXT_BYTES_MAX), _redacted(raw.subject).strip()
     files = sorted({path for path in raw.files[: 8 * FILES_MAX] if not path_problem(path) and _redacted(path) == path})
@@ -221,8 +222,11 @@ def cleaned(raw: Evidence, now_ms: int) -> Evidence | None:
     )
 
 
+_redact_short = lru_cache(512)(redact)  # Projects, sessions and commands repeat.
+
+
 def _redacted(text: str) -> str:
-    return text and redact(text)
+    return _redact_short(text) if len(text) <= TEXT_BYTES_MAX else redact(text)
 
 
 def _number(value: int | None, high: int = COUNT_MAX) -> int | None:

@@ -12,7 +12,7 @@ from node.cli.console import Console, counted, shown
 from node.cli.table import Column, print_fields, print_table
 
 HEADS = (
-    Column("LESSON"), Column("STATE", 2), Column("VERDICT", 1), Column("YES/NO", 3), Column("WEIGHT", 6), Column("SEEN BY", 5), Column("SCOPE", 4),
+    Column("LESSON"), Column("STATE", 3), Column("VERDICT", 1), Column("YES/NO", 4), Column("WEIGHT", 6), Column("SEEN BY", 5), Column("SCOPE", 2),
     Column("PATTERN", 0, 24),
 )  # fmt: skip
 SLOW_S = 600.0
