@@ -8,7 +8,7 @@ import sys
 from typing import Any
 
 from node.home.paths import Home
-from node.hooks.protocol import CLAUDE, CODEX, EVENTS, IDLE, PERMISSION_REQUEST, STOP
+from node.hooks.protocol import CLAUDE, CODEX, EVENTS, IDLE, PERMISSION_REQUEST, SESSION_START, STOP
 from node.hooks.replies import WAKE_EXIT_CODE
 
 SCRIPT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "start.py")
@@ -38,7 +38,7 @@ def hooks_config(home: Home, agent: str) -> dict[str, Any]:
     """
     hooks = {event: [_handler(home, agent, event)] for event in EVENTS[agent]}
     waiter = hooks.pop(IDLE, [])
-    for event in ("SessionStart", STOP):
+    for event in (SESSION_START, STOP):
         hooks[event] += waiter
     return {"hooks": {event: [{"hooks": handlers}] for event, handlers in hooks.items()}}
 

@@ -22,8 +22,10 @@ from node.hooks.protocol import (
     PERMISSION_REQUEST,
     PRE_TOOL_USE,
     PROBE_SESSION,
+    SESSION_START,
     STOP,
     TEXT_CHARS_MAX,
+    USER_PROMPT,
     hooks_address,
 )
 from node.hooks.replies import WAKE_EXIT_CODE, build_reply
@@ -154,7 +156,10 @@ class Hook:
         self._dry = self._dry or not os.path.isdir(self._home.data_dir)
         if not self._dry and self._event != IDLE:
             note_heard(self._home, self._agent, self._event)
-        handlers = {PRE_TOOL_USE: self._before_call, PERMISSION_REQUEST: self._at_prompt, STOP: self._at_stop, IDLE: self._while_idle}
+        handlers = {
+            SESSION_START: self._teach, USER_PROMPT: self._teach, PRE_TOOL_USE: self._before_call,
+            PERMISSION_REQUEST: self._at_prompt, STOP: self._at_stop, IDLE: self._while_idle,
+        }  # fmt: skip
         handlers.get(self._event, self._tell)()
 
     def give_up(self, why: str) -> NoReturn:
@@ -175,10 +180,15 @@ class Hook:
     def _tell(self) -> None:
         self._node.tell(self._report)
         self._spool()
-        if self._event == "SessionStart" and not self._dry:
+
+    def _teach(self) -> None:
+        lessons = text_of(self._node.ask(self._report, taken_s=NODE_S, wait_s=REPLY_S) or {}, "text")
+        if self._event == SESSION_START and not self._dry:
             from node.gate.check import meet
 
             meet(self._home.gate_dir, self._agent, self._report["session"], self._report["cwd"])
+        if lessons:
+            self._reply("teach", lessons)
 
     def _spool(self) -> None:
         if self._event == PRE_TOOL_USE and not self._node.reached and not self._dry and self._report["decision"]["verdict"] != "none":

@@ -10,11 +10,12 @@ from __future__ import annotations
 import os
 
 CLAUDE, CODEX = "claude", "codex"
+SESSION_START, USER_PROMPT = "SessionStart", "UserPromptSubmit"
 PRE_TOOL_USE, PERMISSION_REQUEST, STOP = "PreToolUse", "PermissionRequest", "Stop"
 IDLE = "Idle"
 """Name of the second hook at Claude Code's Stop and SessionStart, which waits in the background to wake the session."""
 _OF_BOTH = (
-    "SessionStart", "UserPromptSubmit", PRE_TOOL_USE, PERMISSION_REQUEST, "PostToolUse", "SubagentStart", "SubagentStop",
+    SESSION_START, USER_PROMPT, PRE_TOOL_USE, PERMISSION_REQUEST, "PostToolUse", "SubagentStart", "SubagentStop",
     "PreCompact", "PostCompact", STOP, "SessionEnd",
 )  # fmt: skip
 EVENTS = {CLAUDE: (*_OF_BOTH, "PostToolUseFailure", "Notification", "StopFailure", IDLE), CODEX: (*_OF_BOTH, "Interrupt")}

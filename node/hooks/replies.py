@@ -7,7 +7,15 @@ These need the same replies, and a hook's input does not name the version.
 
 from __future__ import annotations
 
-from node.hooks.protocol import CLAUDE, CODEX, PERMISSION_REQUEST, PRE_TOOL_USE, STOP
+from node.hooks.protocol import (
+    CLAUDE,
+    CODEX,
+    PERMISSION_REQUEST,
+    PRE_TOOL_USE,
+    SESSION_START,
+    STOP,
+    USER_PROMPT,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -37,12 +45,16 @@ def _deny_prompt(text: str, _: object) -> Json:
 
 
 REPLIES: dict[tuple[str, str, str], Callable[[str, object], Json]] = {
+    (CLAUDE, SESSION_START, "teach"): lambda text, _: _specific(SESSION_START, additionalContext=text),
+    (CLAUDE, USER_PROMPT, "teach"): lambda text, _: _specific(USER_PROMPT, additionalContext=text),
     (CLAUDE, PRE_TOOL_USE, "deny"): _before_call("deny"),
     (CLAUDE, PRE_TOOL_USE, "ask"): _before_call("ask"),
     (CLAUDE, PRE_TOOL_USE, "allow"): _before_call("allow"),
     (CLAUDE, PERMISSION_REQUEST, "deny"): _deny_prompt,
     (CLAUDE, PERMISSION_REQUEST, "allow"): _allow_prompt,
     (CLAUDE, STOP, "continue"): lambda text, _: _specific(STOP, additionalContext=text),
+    (CODEX, SESSION_START, "teach"): lambda text, _: _specific(SESSION_START, additionalContext=text),
+    (CODEX, USER_PROMPT, "teach"): lambda text, _: _specific(USER_PROMPT, additionalContext=text),
     (CODEX, PRE_TOOL_USE, "deny"): _before_call("deny"),
     (CODEX, PRE_TOOL_USE, "ask"): _before_call("deny"),
     (CODEX, PERMISSION_REQUEST, "deny"): _deny_prompt,

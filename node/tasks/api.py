@@ -63,6 +63,7 @@ from node.tasks.worker.liveness import end_expelled, end_unreachable
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.receive_env import EnvReceiver, end_without_variables
 from node.tasks.worker.receive_input import InputReceiver
+from node.tasks.worker.runner import LessonSource
 from node.tasks.worker.server import TaskServer
 
 LISTED_MS = 24 * 3_600_000
@@ -338,6 +339,10 @@ class Tasks:
     def add_gate(self, gate: TaskGate) -> None:
         """Let the gate advise on the prompts of delegated agents."""
         self._inbox.prompts.gate = gate
+
+    def add_lessons(self, lessons: LessonSource) -> None:
+        """Give lessons to the delegated agents that start here."""
+        self._queue.runner.lessons = lessons
 
     def item_json(self, item: InboxItem) -> dict[str, object]:
         """Convert an inbox item to the JSON object that scripts rely on."""

@@ -38,13 +38,14 @@ from node.tasks.worker.setup_cache import SetupState, project_folder
 from node.tasks.worker.setup_script import INSIDE_HOME, INSIDE_TREE, setup_command
 
 
-def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = None) -> JobSpec:
+def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = None, lessons: str = "") -> JobSpec:
     """Build everything that a task's executor needs.
 
     Args:
         context: Shared dependencies of the task code.
         task: A task whose folder exists and whose tree is checked out.
         setup: State of its setup script; None if it has none.
+        lessons: Text that goes below an agent's prompt.
 
     Returns:
         The job.
@@ -85,7 +86,7 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
         processes_max=settings.processes_max,
         disk_bytes_max=settings.disk_bytes_max,
         masked=(*variables.values(), *agent_setup.secrets),
-        stdin=agent_setup.stdin,
+        stdin=agent_setup.stdin + (f"\n\n{lessons}".encode() if lessons else b""),
         takes_input=task.spec.kind == KIND_INPUT,
         before=None if setup is None or setup.ready else build_setup_step(context, task, setup, env, egress),
         after=after,

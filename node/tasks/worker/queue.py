@@ -35,7 +35,7 @@ class TaskQueue:
     def __init__(self, context: TaskContext, inbox: Inbox) -> None:
         self._context = context
         self._inbox = inbox
-        self._runner = TaskRunner(context, inbox, self.advance)
+        self.runner = TaskRunner(context, inbox, self.advance)
         self._slots = trio.Lock()
         self._ahead: dict[Key, int] = {}
         self._turns: dict[NodeId, int] = {}
@@ -46,19 +46,19 @@ class TaskQueue:
 
         If cancelled: executors keep running, and the next run of the node finds them again.
         """
-        with closing(self._runner.fork_server):
+        with closing(self.runner.fork_server):
             await self._run()
 
     async def _run(self) -> None:
         async with trio.open_nursery() as nursery:
             for task in self._context.store.live(WORKED):
                 if task.state in ("starting", "running"):
-                    nursery.start_soon(self._runner.resume, task.key)
+                    nursery.start_soon(self.runner.resume, task.key)
             nursery.start_soon(self._end_older)
             nursery.start_soon(self._fill_slots)
             nursery.start_soon(self._keep_asking)
             async for key in self._launches:
-                nursery.start_soon(self._runner.run, key)
+                nursery.start_soon(self.runner.run, key)
 
     async def _keep_asking(self) -> None:
         """Publish open approval requests regularly, and refuse tasks whose request nobody answered in time."""
@@ -109,7 +109,7 @@ class TaskQueue:
     @property
     def is_idle(self) -> bool:
         """True if no task's command runs here; known without a query of the database."""
-        return self._runner.is_idle
+        return self.runner.is_idle
 
     def ahead(self, key: Key) -> int:
         """Return how many other tasks run or wait before a waiting task."""
@@ -153,11 +153,11 @@ class TaskQueue:
         elif action is Action.WITHDRAW_REQUEST:
             await self._inbox.withdraw(task.request)
         elif action is Action.END_PROCESSES:
-            self._runner.end_processes(task.key)
+            self.runner.end_processes(task.key)
         elif action is Action.SETTLE:
             self._context.env_values.forget(task.key)
             if task.started_ms is None:
-                await self._runner.clean_up(task.key)
+                await self.runner.clean_up(task.key)
 
     async def _fill_slots(self) -> None:
         """Give free slots to the tasks that are next in the queue."""
@@ -176,7 +176,7 @@ class TaskQueue:
 
     async def discard(self, key: Key) -> None:
         """Delete the whole folder of a task that is not recorded."""
-        await self._runner.discard(key)
+        await self.runner.discard(key)
 
 
 def waiting_order(live: Sequence[Task], served: Mapping[NodeId, int]) -> list[Task]:

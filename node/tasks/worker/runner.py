@@ -14,6 +14,7 @@ import os
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
+from pathlib import Path
 
 import trio
 
@@ -62,6 +63,9 @@ MISSING_CODE = 127
 NOT_RUN = ("unstarted", "unprepared")
 """Outcomes of a task whose command did not run, so that it has no changes."""
 
+LessonSource = Callable[[Task, Path], Awaitable[str]]
+"""Returns the text that goes below the prompt of a task, whose tree is checked out at the path."""
+
 _log = logging.getLogger(__name__)
 
 
@@ -79,6 +83,7 @@ class TaskRunner:
         self._inbox = inbox
         self._advance = advance
         self.fork_server = ForkServer()
+        self.lessons: LessonSource | None = None
         self._executors: dict[Key, ExecutorHandle] = {}
         self._cancels: dict[Key, trio.Event] = {}
         self._setups: dict[Key, SetupState | None] = {}
@@ -131,7 +136,8 @@ class TaskRunner:
                 await self._settle(key, Exited("cancelled", 130, now_ms, now_ms, 0, ""))
                 return
             await renew_login(context, task)
-            executor = await launch(folder, build_job_spec(context, task, setup), task.inode, self.fork_server)
+            lessons = await self.lessons(task, folder / "tree") if self.lessons else ""
+            executor = await launch(folder, build_job_spec(context, task, setup, lessons), task.inode, self.fork_server)
         except (Refused, OurFault) as fault:
             reason = fault.reason if isinstance(fault, Refused) else fault.kind
             if reason == "checkout" and (mirror := context.mirror_of(task)) is not None:

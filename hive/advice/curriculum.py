@@ -1,0 +1,166 @@
+"""The curriculum: the few lessons that an agent is told at its start, chosen by acceptance, files, scope, use and age."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from typing import NamedTuple
+
+from hive.advice.curriculum_text import (
+    FRAME_CHARS,
+    LINE_CHARS_MAX,
+    accepted_claim,
+    block,
+    counted_claim,
+    line_head,
+    source_name,
+)
+from hive.knowledge.lessons import Contribution, Lesson, decay, mass
+from hive.unit import APPROVE, ARTIFACT, DENY, GLOBAL, LESSON, NOTE_TOOL, SHORT_CHARS, Unit, scope_of
+from mesh.base.names import NodeId, OwnerId, base32
+
+CURRICULUM_CHARS_MAX = 4000
+"""Characters of all lessons in a prompt, with their tags; a lesson that does not fit is left out."""
+CANDIDATES_MAX = 1000
+"""Lessons, the best first, that are tried for one curriculum; further ones are left out."""
+SIMILAR = 0.8
+"""Share of common words from which two texts count as one."""
+
+_FILLERS = frozenset({"a", "an", "the", "please", "always", "you", "should", "must", "remember", "to", "is", "are", "that", "do"})
+_NEGATION = re.compile(r"\b(?:never|no|\w+n['\u2019]t)\b")
+
+
+@dataclass(frozen=True, slots=True)
+class Work:
+    """The work that an agent is about to do.
+
+    Attributes:
+        files: Files and folders from the top of the project, or bare names of files; none means the whole project.
+    """
+
+    project: str = ""
+    languages: tuple[str, ...] = ()
+    files: tuple[str, ...] = ()
+
+    @property
+    def scopes(self) -> dict[str, int]:
+        """The scopes that apply, each with the factor of its lessons' rank."""
+        return {scope_of(self.project): 4, **{scope_of(language=name): 2 for name in self.languages}, GLOBAL: 1}
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """This machine's knowledge about the origin of lessons.
+
+    Attributes:
+        is_accepted: Tells if a person accepted a unit's content on a machine that may speak to the agent.
+        may_tell: Tells if the agent may learn of a unit at all.
+    """
+
+    owner_name: Callable[[OwnerId], str]
+    node_name: Callable[[NodeId], str]
+    is_accepted: Callable[[Contribution], bool]
+    may_tell: Callable[[Contribution], bool] = lambda _: True
+
+
+class Curriculum(NamedTuple):
+    """The text for a prompt, and the keys of its lessons; both are empty if there is nothing to say."""
+
+    text: str = ""
+    keys: tuple[bytes, ...] = ()
+
+    @property
+    def lessons(self) -> list[str]:
+        """The short ids of the lessons."""
+        return [base32(key)[:SHORT_CHARS] for key in self.keys]
+
+
+class _Candidate(NamedTuple):
+    lesson: Lesson
+    part: Contribution
+    is_accepted: bool
+    uses: int
+
+
+def build_curriculum(lessons: Iterable[Lesson], work: Work, sources: Sources, count_max: int, now_ms: int) -> Curriculum:
+    """Choose at most ``count_max`` lessons and quote them; the result does not depend on their order."""
+    scopes = work.scopes
+
+    def rank(one: _Candidate) -> tuple[bool, bool, float, bytes]:
+        strength = scopes[one.lesson.scope] * (0.5 + mass(one.uses)) * decay(now_ms - one.lesson.last_observed)
+        return not one.is_accepted, not (work.files and _files_of(one.part.unit)), -strength, one.lesson.key
+
+    found = (one for lesson in lessons if lesson.scope in scopes and (one := _candidate(lesson, sources)))
+    wanted = (one for one in sorted(found, key=rank) if touches(_files_of(one.part.unit), work.files) and sources.may_tell(one.part))
+    lines: dict[bytes, str] = {}
+    told: list[frozenset[str]] = []
+    room = CURRICULUM_CHARS_MAX - FRAME_CHARS
+    for tried, (lesson, part, is_accepted, uses) in enumerate(wanted):
+        if len(lines) >= count_max or tried >= CANDIDATES_MAX:
+            break
+        person, machine = source_name(sources.owner_name(part.owner), part.owner), source_name(sources.node_name(part.author), part.author)
+        head = line_head(lesson, person, machine, min(part.unit.last_observed_ms, now_ms))
+        claim = accepted_claim(part.unit, LINE_CHARS_MAX - len(head)) if is_accepted else counted_claim(part.unit, uses, mine=lesson.mine)
+        gist = _gist(part.unit, is_accepted=is_accepted)
+        if claim and len(head + claim) < room and not any(_is_similar(gist, other) for other in told):
+            lines[lesson.key] = head + claim
+            told.append(gist)
+            room -= len(head + claim) + 1
+    return Curriculum(block(list(lines.values())), tuple(lines))
+
+
+def _candidate(lesson: Lesson, sources: Sources) -> _Candidate | None:
+    """Find the unit that may speak for a lesson. Where the user has evidence, nobody else's is counted."""
+    if lesson.state in ("contested", "muted"):
+        return None
+    trusted = [part for vote in lesson.votes if vote.weight > 0 for part in vote.parts]
+    counted = [part for part in trusted if part.owner == lesson.owner or not lesson.mine]
+    uses = sum(_uses(part.unit) for part in counted)
+    if lesson.accepted:
+        return _Candidate(lesson, Contribution(lesson.author, lesson.owner, b"", 0, lesson.unit, lesson.key), True, uses)
+    if accepted := next((part for part in trusted if part.unit.stance == lesson.stance and sources.is_accepted(part)), None):
+        return _Candidate(lesson, accepted, True, uses)
+    if not lesson.usable or lesson.category == LESSON or lesson.stance == APPROVE:
+        return None
+    witness = next((part for part in counted if part.unit.stance == lesson.stance and _uses(part.unit) > 0), None)
+    return witness and _Candidate(lesson, witness, False, uses)
+
+
+def _uses(unit: Unit) -> int:
+    if unit.stance in (APPROVE, DENY):
+        return unit.negative - unit.broke
+    return unit.positive - unit.negative if unit.category == LESSON else unit.positive
+
+
+def _files_of(unit: Unit) -> tuple[str, ...]:
+    return (unit.pattern,) if (unit.category, unit.tool) == (ARTIFACT, NOTE_TOOL) else unit.files
+
+
+def touches(paths: Sequence[str], files: Sequence[str]) -> bool:
+    """Tell if a lesson's paths, which may contain ``*``, overlap the files of some work; no paths mean all."""
+    return not paths or not files or any(_overlaps(path, file) for path in paths for file in files)
+
+
+def _overlaps(path: str, file: str) -> bool:
+    if "*" not in path:
+        return f"{file}/".startswith(f"{path}/") or path.startswith(f"{file}/") or path.endswith(f"/{file}")
+    pattern, name = path.replace("[", "[[]").replace("**/", "*"), file.rpartition("/")[2]
+    is_folder_of_it = path.startswith(f"{file}/") or ("." not in name and f"{file}/".startswith(path.partition("*")[0]))
+    return is_folder_of_it or fnmatchcase(file, pattern) or fnmatchcase(file, f"{pattern}/*")
+
+
+def _gist(unit: Unit, *, is_accepted: bool) -> frozenset[str]:
+    """Reduce a lesson to the words by which its duplicates are found; the unaccepted failures of one file or program are one."""
+    if unit.category != LESSON:
+        subject = unit.pattern if is_accepted else re.split(r"#|::", unit.pattern)[0]
+        return frozenset({f"{unit.category} {unit.tool} {subject.rstrip(' *.-')}"})
+    text = _NEGATION.sub("not", unicodedata.normalize("NFKC", unit.text).casefold())
+    return frozenset(word.removesuffix("s") for word in re.findall(r"\w+", text) if word not in _FILLERS)
+
+
+def _is_similar(one: frozenset[str], other: frozenset[str]) -> bool:
+    """Compare two gists; a negation or a number makes a difference however long they are."""
+    return len(one & other) >= SIMILAR * len(one | other) and not any(word == "not" or word.isdigit() for word in one ^ other)

@@ -1,0 +1,1 @@
+"""Lessons in the prompts of sessions and delegated agents."""

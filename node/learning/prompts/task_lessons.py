@@ -1,0 +1,95 @@
+"""Gives lessons to the delegated agents that run here, and credits them when the task has ended.
+
+The worker chooses them from its own view, so no lesson travels with a task. The journal has their ids, for the credit after a restart.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from hive.knowledge.curator import Curator
+from hive.unit import FAILURE, LESSON
+from mesh.base.crypto import digest
+from mesh.base.errors import MeshError, Usage
+from node.journal.journal import Journal
+from node.learning.prompts.teacher import Teacher
+from node.learning.prompts.work import task_work
+from node.tasks.api import Tasks
+from node.tasks.state.task import Task
+
+GIVEN, CREDITED = "lessons.given", "lessons.credited"
+UNCREDITED_MAX = 256
+"""Latest tasks with lessons whose credit is made up for after a restart; earlier ones give none."""
+_SLASH_COMMAND = re.compile(r"\s*/[\w:-]+(\s|\Z)")
+
+_log = logging.getLogger(__name__)
+
+
+def outcome_of(task: Task) -> bool | None:
+    """Tell if a task's work went well; None unless its agent worked and reported the end itself."""
+    if task.state == "done":
+        return True
+    return False if task.state == "failed" and task.agent is not None and task.agent.output_tokens else None
+
+
+class TaskLessons:
+    """The lessons of the tasks that this machine runs."""
+
+    def __init__(self, teacher: Teacher, curator: Curator, runs: Tasks, journal: Journal) -> None:
+        self._teacher, self._curator, self._runs, self._journal = teacher, curator, runs, journal
+        self._send, self._given = trio.open_memory_channel[tuple[Task, Sequence[str]]](0)
+
+    async def text_for(self, task: Task, tree: Path) -> str:
+        """Return the lessons for a task that starts now.
+
+        A continued conversation has its own already, and a slash command would take them for its arguments.
+        """
+        agent = task.spec.agent
+        if agent is None or agent.continues or _SLASH_COMMAND.match(agent.prompt):
+            return ""
+        find_work = partial(task_work, task.spec.project, str(tree), os.fsdecode(task.spec.folder), agent.prompt)
+        curriculum = await self._teacher.curriculum(find_work, task.key.requester)
+        if lessons := curriculum.lessons:
+            self._record(GIVEN, task, lessons=lessons)
+            await self._journal.flush()
+            await self._send.send((task, lessons))
+        return curriculum.text
+
+    async def run(self) -> None:
+        """Credit lessons as their tasks end, until cancelled."""
+        given, credited = (
+            {(row.fields["task"], row.fields["attempt"]): row.fields["lessons"] for row in self._journal.latest(event, limit=count)}
+            for event, count in ((GIVEN, UNCREDITED_MAX), (CREDITED, 2 * UNCREDITED_MAX))
+        )
+        async with trio.open_nursery() as nursery:
+            for name, attempt in given.keys() - credited.keys():
+                with suppress(Usage):  # The task was removed.
+                    if (task := self._runs.task(name)).key.attempt == attempt:
+                        nursery.start_soon(self._credit, task, given[name, attempt])
+            async for task, lessons in self._given:
+                nursery.start_soon(self._credit, task, lessons)
+
+    async def _credit(self, task: Task, lessons: Sequence[str]) -> None:
+        """Count a task's end once for each note. A failed task does not show that a known failure came back."""
+        try:
+            good = outcome_of(task if task.final else await self._runs.wait_final(task.key))
+            categories = {True: (LESSON, FAILURE), False: (LESSON,), None: ()}[good]
+            found = await trio.to_thread.run_sync(lambda: [one for name in lessons for one in self._curator.view.starting_with(name)])
+            found = [lesson for lesson in found if lesson.mine and lesson.category in categories]
+            for lesson in found:
+                source = digest(task.key.task, b"%d" % task.key.attempt, lesson.key, size=16, person=b"hivemesh-credit")
+                await self._curator.credit(lesson.key, source, bool(good))
+            self._record(CREDITED, task, lessons=[lesson.lesson for lesson in found], good=good)
+        except MeshError as error:
+            _log.warning("task %s: its lessons are credited at the next start: %s", task.text_id, error.kind)
+
+    def _record(self, event: str, task: Task, **fields: object) -> None:
+        self._journal.record(event, task=task.text_id, attempt=task.key.attempt, project=task.spec.project or None, **fields)
