@@ -28,13 +28,10 @@ from node.home.paths import Home
 from node.hooks.server import Hooks
 from node.journal.journal import Journal
 from node.learning.observe.observer import Observer
-<<<<<<< Updated upstream
 from node.learning.observe.task_ends import TaskEnds
-=======
 from node.learning.prompts.session_lessons import SessionLessons
 from node.learning.prompts.task_lessons import TaskLessons
 from node.learning.prompts.teacher import Teacher
->>>>>>> Stashed changes
 from node.sessions.watcher import Watcher
 from node.tasks.api import Tasks
 
