@@ -43,7 +43,7 @@ _SUMMARY = re.compile(r"could not compile|aborting due to|task failed|test faile
 """Lines that only say that something failed, and quoted source code."""
 _SUCCESS = re.compile(r"PASS\b|ok\s|OK\Z|--- PASS|test result: ok|.*[0-9] pass(?:ed|ing)")
 _FAILED = re.compile(r"FAIL|.*\b[1-9][0-9]* (?:fail|error)")
-_LAST_RESORT = re.compile(r"(?:FAIL(?:ED|URE)?|not ok)\b.*\w")
+_LAST_RESORT = re.compile(r"(?:FAIL(?:ED|URE)?|not ok)[: ].*\w")
 _VARIABLE = re.compile(r"[\w.~<>@+/\\:-]++")
 _CODE = re.compile(r"[A-Z]{1,3}[0-9]{3,5}:?|[a-z]{2,12}[0-9]:?")
 _FILE = re.compile(r"[/\\]|\.\w+:[0-9]")

@@ -19,7 +19,7 @@ import trio
 from hive.knowledge.curator import Curator
 from hive.observation.tracker import Tracker, TrackerState
 from hive.redaction.redact import redact
-from hive.unit import APPROVE, DENY, FAILURE, Context, Finding, Observation, Outcome
+from hive.unit import APPROVE, DENY, FAILURE, Context, Finding, Observation, Outcome, Verdict
 from mesh.base.clock import Now
 from mesh.base.db import Connection
 from mesh.base.errors import MeshError
@@ -210,5 +210,6 @@ def _observations(decisions: list[PromptDecision], now_ms: int) -> list[Observat
         cents = None if one.cost_micro is None else one.cost_micro // 10_000
         context = Context(one.branch, cents, one.errors, time.localtime(min(one.at_ms, now_ms) // 1000).tm_hour)
         head = (one.source_id, one.agent, one.session, one.project, one.tool, one.subject)
-        found.append(Observation(*head, APPROVE if one.verdict == APPROVE else DENY, one.at_ms, one.cwd, context, languages[one.cwd]))
+        verdict: Verdict = APPROVE if one.verdict == APPROVE else DENY
+        found.append(Observation(*head, verdict, one.at_ms, one.cwd, context, languages[one.cwd], outcome=one.outcome))
     return found

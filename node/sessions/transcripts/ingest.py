@@ -258,6 +258,7 @@ class Transcripts:
         return FileReading(position, read.fresh, read.usages, decisions, origin.stored(read.sightings), fixes, outcomes)
 
     def _decisions_of(self, read: ReadOutcome, project: str) -> Iterable[PromptDecision]:
+        outcomes = {one[0]: one[1] for one in read.outcomes}
         for answer in read.answers:
             yield PromptDecision(
                 source_id=store.source_id(read.position.agent, answer.hook_id),
@@ -273,6 +274,7 @@ class Transcripts:
                 branch=redacted_name(answer.branch, self._redact),
                 cost_micro=answer.cost_micro,
                 errors=answer.errors,
+                outcome=outcomes.get(answer.hook_id, ""),
                 former_id=b"" if answer.call_id == answer.hook_id else store.source_id(read.position.agent, answer.call_id),
             )
 

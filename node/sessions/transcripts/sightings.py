@@ -2,6 +2,8 @@
 
 A failure or fact waits here until a second session shows it, so that the many which never repeat do not fill the hive.
 Once the hive has a sighting, only hashes and its time are kept.
+
+``state`` is 0 if new, 1 if held back, 2 if counted. ``clean`` has the sessions with a clean run after a failure, one a line.
 """
 
 from __future__ import annotations
@@ -29,21 +31,6 @@ OUTCOMES_MAX = 50_000
 """Outcomes that wait for the hive; beyond it those stored first are dropped."""
 COUNTED_MAX = 5
 """Sessions in REPEAT_MS that count for one fact; more would only crowd decisions out of the hive."""
-
-TABLES = """
-    CREATE TABLE sightings(
-        seq INTEGER PRIMARY KEY, source BLOB NOT NULL UNIQUE, topic BLOB, category TEXT NOT NULL, project TEXT NOT NULL,
-        at_ms INTEGER NOT NULL, agent TEXT NOT NULL, session TEXT NOT NULL, exact INTEGER NOT NULL, general INTEGER NOT NULL,
-        tool TEXT NOT NULL, pattern TEXT NOT NULL, text TEXT NOT NULL, files TEXT NOT NULL,
-        fix TEXT NOT NULL DEFAULT '', state INTEGER NOT NULL DEFAULT 0, clean TEXT NOT NULL DEFAULT '') STRICT;
-    CREATE INDEX sightings_new ON sightings(at_ms) WHERE state=0;
-    CREATE INDEX sightings_of_topic ON sightings(topic, state, at_ms) WHERE topic IS NOT NULL;
-    CREATE INDEX known_failures ON sightings(project) WHERE state=2 AND category='failure';
-    CREATE TABLE outcomes(
-        seq INTEGER PRIMARY KEY AUTOINCREMENT, agent TEXT NOT NULL, session TEXT NOT NULL, call_id TEXT NOT NULL, outcome TEXT NOT NULL,
-        at_ms INTEGER NOT NULL, unattributed INTEGER NOT NULL) STRICT;
-"""
-"""``state`` is 0 if new, 1 if held back, 2 if counted. ``clean`` has the sessions with a clean run after a failure, one a line."""
 
 
 class Stored(NamedTuple):

@@ -16,11 +16,12 @@ from dataclasses import dataclass, replace
 from operator import itemgetter
 from typing import Any
 
+from hive.unit import Outcome
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.db import Connection
 from node.agents.pricing import PRICES, ModelTotal, cost_of
 from node.agents.transcript import Kind, TokenUsage
-from node.sessions.transcripts import sightings
+from node.sessions.transcripts import schema, sightings
 from node.sessions.transcripts.transcript_state import STATE_BYTES_MAX, VERSION, TranscriptState
 
 KEEP_D = 90
@@ -33,46 +34,7 @@ DAY_MS = 86_400_000
 Key = tuple[str, str]
 """Names of an agent and its session."""
 
-SCHEMA = (
-    """
-    CREATE TABLE files(
-        id INTEGER PRIMARY KEY, path TEXT NOT NULL UNIQUE, agent TEXT NOT NULL, session TEXT NOT NULL,
-        helper INTEGER NOT NULL, device INTEGER NOT NULL, inode INTEGER NOT NULL, size INTEGER NOT NULL,
-        mtime_ns INTEGER NOT NULL, offset INTEGER NOT NULL, skipping INTEGER NOT NULL, head_bytes INTEGER NOT NULL,
-        head BLOB NOT NULL, tail BLOB NOT NULL, bad INTEGER NOT NULL, oversized INTEGER NOT NULL,
-        last_ms INTEGER NOT NULL, gone_ms INTEGER, fold BLOB NOT NULL) STRICT;
-    CREATE INDEX files_of_session ON files(agent, session, helper);
-    CREATE INDEX files_by_inode ON files(inode);
-    CREATE INDEX files_gone ON files(gone_ms) WHERE gone_ms IS NOT NULL;
-    CREATE TABLE sessions(
-        agent TEXT NOT NULL, session TEXT NOT NULL, last_ms INTEGER NOT NULL, helpers INTEGER NOT NULL,
-        bad INTEGER NOT NULL, PRIMARY KEY(agent, session)) STRICT, WITHOUT ROWID;
-    CREATE INDEX sessions_by_time ON sessions(last_ms);
-    CREATE TABLE messages(
-        id BLOB PRIMARY KEY, file INTEGER NOT NULL, agent TEXT NOT NULL, session TEXT NOT NULL, model TEXT NOT NULL,
-        input INTEGER NOT NULL, output INTEGER NOT NULL, cache_read INTEGER NOT NULL, write_5m INTEGER NOT NULL,
-        write_1h INTEGER NOT NULL) STRICT, WITHOUT ROWID;
-    CREATE INDEX messages_of_file ON messages(file);
-    CREATE TABLE totals(
-        agent TEXT NOT NULL, session TEXT NOT NULL, model TEXT NOT NULL, input INTEGER NOT NULL,
-        output INTEGER NOT NULL, cache_read INTEGER NOT NULL, write_5m INTEGER NOT NULL, write_1h INTEGER NOT NULL,
-        PRIMARY KEY(agent, session, model)) STRICT, WITHOUT ROWID;
-    CREATE TABLE decisions(
-        seq INTEGER PRIMARY KEY AUTOINCREMENT, source BLOB NOT NULL UNIQUE, agent TEXT NOT NULL, session TEXT NOT NULL,
-        project TEXT NOT NULL, cwd TEXT NOT NULL, tool TEXT NOT NULL, subject TEXT NOT NULL, verdict TEXT NOT NULL,
-        at_ms INTEGER NOT NULL, taken_ms INTEGER) STRICT;
-    CREATE INDEX decisions_waiting ON decisions(seq) WHERE taken_ms IS NULL;
-    """,
-    f"""
-    ALTER TABLE decisions ADD COLUMN call_id TEXT NOT NULL DEFAULT '';
-    ALTER TABLE decisions ADD COLUMN branch TEXT NOT NULL DEFAULT '';
-    ALTER TABLE decisions ADD COLUMN cost_micro INTEGER;
-    ALTER TABLE decisions ADD COLUMN errors INTEGER;
-    {sightings.TABLES}
-    UPDATE files SET size=0 WHERE gone_ms IS NULL;
-    """,
-)
-"""The second step resets the sizes, so that all transcripts are read again for what they teach."""
+SCHEMA = schema.SCHEMA
 
 
 @dataclass(slots=True)
@@ -131,6 +93,7 @@ class PromptDecision:
     branch: str = ""
     cost_micro: int | None = None
     errors: int | None = None
+    outcome: Outcome = ""
     former_id: bytes = b""
 
 
@@ -393,6 +356,8 @@ def commit_readings(connection: Connection, readings: Sequence[FileReading], now
     Returns:
         The number of new decisions, and the sessions whose replies turned out to belong to another one.
     """
+    outcomes = (outcome for one in readings for outcome in one.outcomes)
+    sightings.put_outcomes(connection, [one for one in outcomes if one.at_ms > now_ms - LIVE_MS or _amends(connection, one)])
     found = 0
     losers: set[Key] = set()
     replies: list[_Reply] = []
@@ -402,9 +367,6 @@ def commit_readings(connection: Connection, readings: Sequence[FileReading], now
         for decision in reading.decisions:
             found += put_decision(connection, decision if reading.fresh else with_stored_cost(connection, decision))
     sightings.put_sightings(connection, [row for one in readings for row in one.seen], [fix for one in readings for fix in one.fixes])
-    outcomes = (outcome for one in readings for outcome in one.outcomes)
-    wanted = [one for one in outcomes if one.at_ms > now_ms - LIVE_MS or has_decision(connection, source_id(one.agent, one.call_id))]
-    sightings.put_outcomes(connection, wanted)
     for reply in _put_new_usages(connection, replies):
         losers |= _put_usage(connection, *reply)
     if found:
@@ -514,12 +476,16 @@ def _forget_usage(connection: Connection, file_id: int) -> None:
     connection.execute("DELETE FROM messages WHERE file=?", (file_id,))
 
 
-_DECISION_COLUMNS = "source, agent, session, project, cwd, tool, subject, verdict, at_ms, call_id, branch, cost_micro, errors"
+_DECISION_COLUMNS = "source, agent, session, project, cwd, tool, subject, verdict, at_ms, call_id, branch, cost_micro, errors, outcome"
 
 
 def has_decision(connection: Connection, source: bytes) -> bool:
     """Return whether a decision is stored, waiting or taken."""
     return bool(connection.execute("SELECT 1 FROM decisions WHERE source=?", (source,)).get)
+
+
+def _amends(connection: Connection, one: sightings.CallOutcome) -> bool:
+    return one.outcome != "ok" and has_decision(connection, source_id(one.agent, one.call_id))
 
 
 def with_stored_cost(connection: Connection, decision: PromptDecision) -> PromptDecision:
@@ -533,8 +499,8 @@ def put_decision(connection: Connection, one: PromptDecision) -> int:
     if one.former_id and has_decision(connection, one.former_id):
         return 0
     head = (one.source_id, one.agent, one.session, one.project, one.cwd, one.tool, one.subject, one.verdict, one.at_ms)
-    context = (one.call_id, one.branch, one.cost_micro and min(one.cost_micro, 1 << 53), one.errors)
-    connection.execute(f"INSERT OR IGNORE INTO decisions({_DECISION_COLUMNS}) VALUES({','.join('?' * 13)})", (*head, *context))
+    context = (one.call_id, one.branch, one.cost_micro and min(one.cost_micro, 1 << 53), one.errors, one.outcome)
+    connection.execute(f"INSERT OR IGNORE INTO decisions({_DECISION_COLUMNS}) VALUES({','.join('?' * 14)})", (*head, *context))
     new = connection.changes()
     if new and one.call_id and one.agent == "codex":
         connection.execute("DELETE FROM decisions WHERE source=? AND at_ms<=?", (unidentified(one), one.at_ms))

@@ -192,6 +192,31 @@ async def test_agents_d10_in_codex_an_answer_from_the_inbox_counts_once_and_the_
     assert heard == [one.subject for one in await machine.curator.decisions()] == ["make inbox", "make dialog"]
 
 
+async def test_a_command_in_a_script_that_an_older_version_counted_does_not_count_again(machine):
+    made = Codex("s")
+    made.start()
+    script = made.script('await tools.exec_command({cmd: "make", sandbox_permissions: "require_escalated"})')
+    made.answered("make")
+    old = store.PromptDecision(store.source_id("codex", f"{script}#0"), "codex", made.session, "demo", "", "Bash", "make", "approve", START_MS)
+    await machine.watcher.database.write(lambda connection: store.put_decision(connection, old))
+    assert await machine.learn(made) == 1
+
+
+async def test_agents_d12_patches_of_codex_are_approved_reverted_and_declined(machine):
+    made = Codex("s")
+    made.start()
+    for old, new, status in (("one", "two", "completed"), ("two", "one", "completed"), ("one", "three", "declined")):
+        patch = f"*** Begin Patch\n*** Update File: /srv/demo/a.py\n-{old}\n+{new}\n*** End Patch"
+        script, given = made.script(f"await tools.apply_patch(`{patch}`)"), {"tool": "apply_patch", "tool_input": {"command": patch}}
+        machine.observer.observe(HookEvent("codex", "PermissionRequest", made.session, made.at_ms, made.cwd, call_id=new, **given))
+        await machine.learn(made)
+        made.event("item_completed", item={"type": "FileChange", "id": new, "status": status, "changes": {"/srv/demo/a.py": {}}})
+        made.output(script, "Script completed")
+        await machine.learn(made)
+    found = [(one.verdict, one.outcome) for one in await machine.curator.decisions()]
+    assert found == [("approve", "undone"), ("approve", "ok"), ("deny", "")]
+
+
 async def test_a_dialog_shows_a_yes_that_the_transcript_lacks_but_hooks_alone_teach_nothing(machine):
     made, outcomes = session("s", 0), []
     machine.observer.on_outcome(lambda *one: outcomes.append(one[3]))
