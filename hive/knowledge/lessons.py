@@ -41,6 +41,8 @@ MASS_MAX = 5.0
 """Highest weight of one owner's evidence for one side of a lesson; more decisions add nothing."""
 CONTESTED_MASS = 1.5
 CONTESTED_SHARE = 1 / 3
+UNLUCKY_TASKS = 2.5
+"""Failed tasks, after decay, that do not yet contest the user's lesson in words: a task can fail for any reason."""
 QUORUM = 2
 """Trusted people who must agree before their side has any effect."""
 USABLE_MASS = 2.0
@@ -305,7 +307,12 @@ def _judge_own(own: Vote) -> tuple[Contribution, str, bool]:
     chosen = _speaker(own)
     if not own.fresh:
         return chosen, "stale", False
-    if _is_contested(chosen.unit, own.approve, own.deny) and not (own.stance == DENY and any(p.unit.is_stated for p in own.parts)):
+    if chosen.unit.category == LESSON:
+        is_settled = own.no <= max(own.yes, UNLUCKY_TASKS)
+    else:
+        is_settled = own.stance == DENY and any(part.unit.is_stated for part in own.parts)
+        is_settled = is_settled or not _is_contested(chosen.unit, own.approve, own.deny)
+    if not is_settled:
         return chosen, "contested", False
     if chosen.unit.category == LESSON and not any(part.unit.by_hand for part in own.parts):
         return chosen, "suggested", False  # words from a transcript are only an agent's claim

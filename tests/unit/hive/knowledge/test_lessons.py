@@ -58,6 +58,8 @@ def test_ten_machines_of_one_owner_weigh_as_one(level, score):
         ([by("ann", 0, 1), by("ben", 0, 1), by("cat", COUNT_MAX)], ("suggested", "deny", False)),
         ([by("ann", 9), by("ben", 0, 9), by("cat", COUNT_MAX, COUNT_MAX)], ("suggested", "deny", True)),
         ([by("ann", 9), by("ben", 9), by("cat", 0, 9), by("dan", 0, 9)], ("contested", "deny", False)),
+        ([by("me", 1, 2, by_hand=True, **NOTE)], ("mine", "note", True)),
+        ([by("me", 1, 3, by_hand=True, **NOTE)], ("contested", "note", False)),
         ([by("me", 9, **NOTE)], ("suggested", "note", False)),
         ([by("me", 9, **NOTE), by("me", 1, machine=1, by_hand=True, **NOTE)], ("mine", "note", True)),
         ([by("ann", 99, **NOTE), by("ben", 99, **NOTE)], ("suggested", "note", True)),
