@@ -12,7 +12,7 @@ from hive.commands.parts import GLUE, HOME, OTHER, WORKER, Part, absolute, parts
 from hive.commands.pattern import kind_of
 from hive.commands.plain_arguments import below, is_plain_elsewhere, is_plain_path
 from hive.knowledge.count_decisions import CUT_MARK
-from hive.unit import APPROVE, OwnDecision
+from hive.unit import APPROVE, BROKE, OwnDecision
 
 _FILE_TOOLS = ("Read", "Edit", "Write", "NotebookEdit")
 _ORIGIN = re.compile(r"(https?://[a-z0-9.-]{1,253}(?::[0-9]{1,5})?)(?:[/?#]|\Z)")
@@ -61,12 +61,12 @@ def cases_of(decisions: Sequence[OwnDecision], top_of: Callable[[str], str]) -> 
     cases: dict[Target, list[Case]] = defaultdict(list)
     for call, decision in zip(calls, decisions, strict=True):
         found = targets[call]
-        suspects = _suspects(found)
         if decision.verdict == APPROVE:
             for target, part in found.items():
-                cases[target].append(Case(decision, part, True, decision.outcome in ("failed", "undone") and target in suspects, True))
+                acts = part is None or part.rank >= WORKER  # a grep that finds nothing fails, and breaks nothing
+                cases[target].append(Case(decision, part, True, acts and decision.outcome in BROKE, True))
             continue
-        rates = {target: refused[target] / seen[target] for target in suspects}
+        rates = {target: refused[target] / seen[target] for target in _suspects(found)}
         blamed = [target for target, rate in rates.items() if 2 * rate >= max(rates.values())]
         for target in blamed:
             cases[target].append(Case(decision, found[target], False, False, len(blamed) == 1))
@@ -74,7 +74,7 @@ def cases_of(decisions: Sequence[OwnDecision], top_of: Callable[[str], str]) -> 
 
 
 def _suspects(targets: Targets) -> list[Target]:
-    """List the parts that can have caused a no or a failure: those that only read are clear while another one acts."""
+    """List the parts that can have caused a no: those that only read are clear while another one acts."""
     ranks = {target: min(part.rank if part else OTHER, WORKER) for target, part in targets.items()}
     highest = max(ranks.values(), default=GLUE)
     return [target for target, rank in ranks.items() if rank == highest]

@@ -45,13 +45,14 @@ def kept_options(row: str, words: list[str], folder: str, top: str) -> list[str]
     known, rest = set(row.split()), words[::-1]
     kept: set[str] = set()
     operands: list[str] = []
+    late = len(words) - words.index("--") - 1 if "--" in words else 0
     while rest:
         word = rest.pop()
         if not word.startswith("-"):
             operands.append(word)
         elif "!" + word in known:
             kept.add(word)
-        elif not _take_option(known, word, rest, is_late="--" in words[: len(words) - len(rest) - 1]):
+        elif not _take_option(known, word, rest, is_late=len(rest) < late):
             return None
     if operands and "SUBSTITUTION" in known and not (len(operands) == 2 and _SUBSTITUTION.fullmatch(operands[0])):
         return None

@@ -75,7 +75,7 @@ def proposed_lines(
             text = _line(action, target, pairs, cases[-1].decision.folder)
         if text is None or any(map(is_forgotten, lessons := _lessons(proposal))):
             continue
-        key = digest(*(word.encode() for word in (action, project, target.tool, target.pattern)), size=16, person=b"hivemesh-line").hex()
+        key = digest(ascii((action, project, target.tool, target.pattern)).encode(), size=16, person=b"hivemesh-line").hex()
         yeses = sum(case.yes for case in cases)
         line = ProposedLine(key, text, action, project, target.tool, target.pattern, yeses, len(cases) - yeses, _why(proposal), lessons)
         lines.setdefault(key, line)
@@ -135,13 +135,17 @@ def _line(action: str, target: Target, more: dict[str, str], folder: str) -> str
 
 def _is_dangerous(target: Target, folder: str) -> bool:
     subject = target.pattern.removesuffix(" *").replace("*", "x")
-    call = Call(os.path.expanduser(folder) or "/project", target.tool, input_for(target.tool, subject))
+    call = Call(_expanded(folder) or "/project", target.tool, input_for(target.tool, subject))
     return bool(call.problem) or any(find_dangers(call, Places(call.home, [call.tree.top]), []))
+
+
+def _expanded(folder: str) -> str:
+    return os.path.expanduser(folder) if folder.isprintable() else ""
 
 
 def _top_of(folder: str) -> str:
     """Find the top of a redacted folder's work tree, and spell it as the folder is spelled."""
-    path = os.path.expanduser(folder).rstrip("/")
+    path = _expanded(folder).rstrip("/")
     return folder.rstrip("/").removesuffix(path.removeprefix(TreeFinder().nearest(path).top)) if path.startswith("/") else folder
 
 

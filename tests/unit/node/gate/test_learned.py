@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import subprocess
+from dataclasses import replace
 
 import pytest
 from hypothesis import HealthCheck, given, settings
@@ -85,6 +86,11 @@ def test_repeated_noes_propose_a_line_that_spares_what_was_approved(gate):
     assert texts(yes("git push origin x"), no("git push", 3)) == ['deny command="git push" exact=yes project=shop']
     assert texts(no("echo x > a", 3)) == ['deny command="echo x > a" exact=yes project=shop']
     assert texts(*(no(f"cat {name}") for name in "abc")) == []
+
+
+def test_text_that_cannot_be_encoded_and_a_broken_folder_do_not_end_the_learner(gate):
+    decisions = [replace(one, subject="x $'\\ud800'", folder="~\0") for one in decided(no("x", 3))]
+    assert [line.action for line in proposed_lines(decisions)] == ["deny"]
 
 
 def test_no_number_of_yeses_allows_a_way_to_run_any_code(gate):
