@@ -18,9 +18,6 @@ ASKING = {
     "claudectl relay forget mini": "peers forget mini",
     "claudectl hive status": "hive status",
     "claudectl hive knowledge": "hive lessons",
-    "claudectl hive distill": "hive learn",
-    "claudectl hive curriculum": "hive lessons",
-    "hive distill": "hive learn",
     "claudectl access grant --project p --label 'a b' --scopes project.query --expires 30d": (
         "access grant p --label 'a b' --scope query --expires 30d"
     ),
@@ -57,6 +54,29 @@ WITH_NODES = {
     "claudectl --headless": "events --follow",
 }
 """Lines that run in this order on a real machine, with a part of what each prints."""
+WITH_DECISIONS = {
+    "claudectl --brain --auto-run": "gate auto",
+    "claudectl --brain": "gate advise",
+    "claudectl --mode off": "gate off",
+    "claudectl --mode=on": "gate advise",
+    "claudectl --mode auto": "gate auto",
+    "claudectl --mode status": "gate status",
+    "claudectl --brain-review": "gate review",
+    "claudectl --brain-export": "gate decisions --export md",
+    "claudectl --brain-export json --project acme": "gate decisions --export json --project acme",
+    "claudectl --pid 77 --brain-export json": "gate decisions --export json --pid 77",
+    "claudectl --brain --insights on": "gate insights",
+    "claudectl --brain --insights": "gate insights",
+    "claudectl --brain-stats impact": "stats impact",
+    "claudectl --brain-stats learning-curve --since 7d": "stats learning --since 7d",
+    "claudectl hive distill": "hive distill",
+    "claudectl hive curriculum": "hive curriculum",
+    "anthrex lessons list --all": "lessons list --all",
+    "anthrex lessons approve ID --yes": "lessons approve ID",
+    "anthrex lessons reject ID --yes": "lessons reject ID",
+    "anthrex lessons forget ID --yes": "lessons forget ID",
+}
+"""Lines that run in this order on a machine with decisions and a lesson, with their counterparts."""
 WITH_THE_DEMO = ("claudectl demo", "claudectl --demo")
 README_RULES = """\
 [[rules]]

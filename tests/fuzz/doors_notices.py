@@ -14,6 +14,7 @@ from node.notices.post import status_untrusted
 from tests.fuzz.doors import Door
 
 _KEYS = st.sampled_from(["rules", "rules.a", "hooks.on_idle", "webhook.url", "webhook.events", "deny.commands", "deny.tools", "notify"])
+_KEYS |= st.sampled_from(["hive.exclude_tools", "hive.max_units", "brain.enabled", "brain.auto", "brain.endpoint"])
 _FIELDS = st.sampled_from(["name", "action", "message", "run", "match_tool", "match_command", "match_status", "match_cost_above"])
 _PLAIN = st.sampled_from(["approve", "deny", "send", "Bash", "Idle", True, 3]) | st.text(max_size=8) | st.floats()
 _VALUES = st.recursive(_PLAIN, lambda inner: st.lists(inner, max_size=3) | st.dictionaries(_FIELDS, inner), max_leaves=6)
@@ -26,7 +27,7 @@ def take_settings(data: bytes) -> None:
     except (ValueError, AttributeError, RecursionError):
         raise Usage("no table") from None
     for part in convert_untrusted(keys):
-        assert part.line or part.note
+        assert part.line or part.note or part.setting
         assert not part.line or part.needs_yes or part.line.startswith("deny ") or part.line == "when status=needs_you then=notify"
 
 

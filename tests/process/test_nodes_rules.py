@@ -164,7 +164,8 @@ def test_agents_b10_e17_to_e20_and_e22_run_as_written(pair: tuple[Node, Node]):
         assert any(json.loads(line)["session"] == session for line in headless.stdout)
     for command in (watch, headless):
         command.terminate()
-    assert "--auto-run has no effect" in mini.finish(headless, code=None).err
+    assert "gate auto" in mini.finish(headless, code=None).err
+    assert ask(mini, "gate", "status")["mode"] == "auto"
 
 
 def test_a_rule_s_command_does_not_count_as_the_user(pair: tuple[Node, Node]):

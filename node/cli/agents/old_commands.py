@@ -30,13 +30,11 @@ class Row(NamedTuple):
         new: The new command.
         options: Options that differ.
         finish: Returns the new command's last arguments, from the remaining ones and the values of the options that are None.
-        idle: Flags that have no effect here; each causes a warning.
     """
 
     new: str
     options: Mapping[str, Option] = {}
     finish: Callable[[list[str], dict[str, str], Console], list[str]] | None = None
-    idle: tuple[str, ...] = ()
 
 
 def _status(value: str) -> list[str]:
@@ -60,12 +58,36 @@ def _webhook(rest: list[str], values: dict[str, str], console: Console) -> list[
 
 
 def _with_node(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    """Start the node if none runs, and set the gate's mode that the flags name."""
     from node.cli.node.service import start_in_background
 
-    if lock_holder(console.home) is None and not {"-h", "--help"} & set(rest):
+    if {"-h", "--help"} & set(rest):
+        return ["--help"]
+    if lock_holder(console.home) is None:
         console.note("runs: hivemesh up -d")
         start_in_background(console, {})
-    return rest
+    if mode := next((mode for flag, mode in _MODE_FLAGS.items() if flag in rest), None):
+        console.note(f"runs: hivemesh gate {mode}")
+        call(console.home, "gate.mode", {"mode": mode})
+    return [word for word in rest if word not in _MODE_FLAGS]
+
+
+def _word(option: str, forms: Mapping[str, str]) -> Callable[[list[str], dict[str, str], Console], list[str]]:
+    """Make the function that translates an option's optional value."""
+
+    def finish(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+        has_value = bool(rest) and not rest[0].startswith("-")
+        if (form := forms.get(rest[0].lower() if has_value else "")) is None:
+            raise Usage(f"{option} has a counterpart only for {', '.join(filter(None, forms))}", hint=_HELP.format("claudectl"))
+        return [*form.split(), *rest[has_value:]]
+
+    return finish
+
+
+def _insights(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    if rest[:1] in (["on"], ["off"], ["status"]):
+        console.note("insights have no switch: they are found when you ask for them")
+    return _word("--insights", {"": "", "on": "", "status": ""})(rest, values, console)
 
 
 def _in_folder(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
@@ -115,6 +137,11 @@ _FLEET: Mapping[str, Option] = {
     "--focus": lambda value: ["--focus", value.lower().removesuffix("-telemetry")],
     "--format": _format,
 }
+_BRAIN = {"--brain": ""}
+_MODE_FLAGS = {"--auto-run": "auto", "--brain": "advise"}
+_MODES = {"": "status", "status": "status", "on": "advise", "off": "off", "auto": "auto"}
+_EXPORTS = {"": "--export md", "md": "--export md", "markdown": "--export md", "json": "--export json"}
+_STATS = {"": "impact", "impact": "impact", "learning": "learning", "learning-curve": "learning", "accuracy": "accuracy"}
 _GRANT: Mapping[str, Option] = {"--project": "{}", "--scopes": lambda value: ["--scope", value.replace("project.", "")]}
 TABLE: Mapping[str, Mapping[str, Row]] = {
     "claudectl": {
@@ -136,8 +163,8 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "relay forget": Row("peers forget"),
         "hive status": Row("hive status"),
         "hive knowledge": Row("hive lessons"),
-        "hive distill": Row("hive learn"),
-        "hive curriculum": Row("hive lessons"),
+        "hive distill": Row("hive distill"),
+        "hive curriculum": Row("hive curriculum"),
         "access grant": Row("access grant", _GRANT),
         "access list": Row("access list"),
         "access audit": Row("access audit"),
@@ -152,14 +179,22 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "--hooks": Row("rules"),
         "--policy init": Row("rules init"),
         "--policy": Row("rules"),
-        "--brain-query": Row("gate ask --json", {"--tool": None, "--tool-input": None}, _query, ("--brain",)),
-        "--headless": Row("events --follow", finish=_with_node, idle=("--brain", "--auto-run")),
+        "--brain-query": Row("gate ask --json", {"--tool": None, "--tool-input": None, **_BRAIN}, _query),
+        "--headless": Row("events --follow", {flag: flag for flag in _MODE_FLAGS}, _with_node),
+        "--brain-review": Row("gate review", _BRAIN),
+        "--brain-export": Row("gate decisions", _BRAIN, _word("--brain-export", _EXPORTS)),
+        "--brain-stats": Row("stats", {"--project": "--project {}", "--since": "--since {}", **_BRAIN}, _word("--brain-stats", _STATS)),
+        "--insights": Row("gate insights", _BRAIN, _insights),
+        "--mode": Row("gate", {"--project": "--project {}", **_BRAIN}, _word("--mode", _MODES)),
+        "--auto-run": Row("gate auto", _BRAIN),
+        "--brain": Row("gate advise"),
         "--webhook": Row("rules add", {"--webhook-on": None}, _webhook),
         "--notify": Row(f"rules add {_NOTIFY}"),
         "": Row("fleet", _FLEET),
     },
     "anthrex": {
         "ls": Row("fleet"),
+        **{f"lessons {word}": Row(f"lessons {word}") for word in ("list", "approve", "reject", "forget")},
         "daemon start --foreground": Row("up"),
         "daemon start": Row("up -d"),
         "daemon stop": Row("down"),
@@ -192,7 +227,7 @@ def translate(words: list[str], console: Console, parser_of: Callable[[str], arg
     program, old = (words[0], words[1:]) if words[0] in TABLE else ("claudectl", words)
     old = [part for word in old for part in (word.split("=", 1) if re.match("--[a-z-]+=[^-]", word) else [word])]
     is_old_grant = old[1:2] == ["grant"] and _GRANT.keys() & old
-    if words[0] in ("hive", "access") and old[1:2] not in (["distill"], ["curriculum"]) and not is_old_grant:
+    if words[0] in ("hive", "access") and not is_old_grant:
         return None
     if words[1:] in (["-h"], ["--help"], ["help"]) or old == ["relay"]:
         return [program, "--help"]
@@ -214,7 +249,7 @@ def _find(program: str, old: list[str]) -> tuple[Row, list[str]]:
         if has_command == key[:1].isalpha():
             for at in range(1 if has_command else len(old) + 1):
                 if old[at : at + len(head)] == head:
-                    return row, old[:at] + old[at + len(head) :]
+                    return row, old[at + len(head) :] + old[:at]
     named = [word for word in old[:2] if re.fullmatch("[a-z-]{1,30}", word)]
     raise Usage(f"`{' '.join([program, *named])}` has no counterpart in this version", hint=_HELP.format(program))
 
@@ -234,9 +269,7 @@ def _options(program: str, row: Row, old: list[str], own: set[str], console: Con
     left = iter(old)
     for word in left:
         name, equals, inline = word.partition("=")
-        if word in row.idle:
-            console.warn(f"warning: {word} has no effect: no model decides here, only your rules and the danger table")
-        elif name not in row.options:
+        if name not in row.options:
             if re.fullmatch(r"--?[A-Za-z][\w-]*", name) and name not in own:
                 where = f"in `hivemesh {row.new.split()[0]}`" if row.new else "here"
                 raise Usage(f"the option {name[:40]} of {program} has no counterpart {where}", hint=_HELP.format(program))

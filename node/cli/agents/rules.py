@@ -18,7 +18,7 @@ from node.cli.console import Console, counted, shown
 from node.cli.gate.ask import compiled_rules, current_folder, declare_question
 from node.cli.node.offline_change import open_change, write_journal
 from node.config.file import read_keys
-from node.config.settings import remove_from_setting
+from node.config.settings import parse_setting, remove_from_setting, set_setting
 from node.control.caller import refuse_agents_here
 from node.gate.repository import RULES_FILE, end_rule, list_rules
 from node.gate.rules.claudectl_import import Part, convert_untrusted
@@ -247,7 +247,7 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
     if not files:
         raise Usage(f"there is no file {' or '.join(wanted)}", hint="name a settings file of claudectl: hivemesh rules import FILE")
     parts = [part for file in files for part in _convert(file)]
-    rows = [_take(part, console) for part in parts]
+    rows = [(_take_setting if part.setting else _take)(part, console) for part in parts]
     if console.as_json:
         console.json({"files": files, "parts": rows})
     else:
@@ -261,9 +261,34 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
 def _convert(file: str) -> list[Part]:
     keys = read_keys(Path(file))
     try:
-        return convert_untrusted(keys)
+        parts = convert_untrusted(keys)
+        for setting in filter(None, (part.setting for part in parts)):
+            parse_setting(*setting)
     except Usage as error:
         raise Usage(f"{file}: {error.message}; nothing was imported", hint=error.hint) from None
+    return parts
+
+
+def _take_setting(part: Part, console: Console) -> Row:
+    """Change the setting of one part if it may be changed, and print the outcome; a value that the user has set needs a yes too."""
+    assert part.setting is not None
+    (key, text), home, command = part.setting, console.home, None
+    value, stated = parse_setting(key, text), read_keys(home.config_file).get(key)
+    if stated == value:
+        state = "present"
+    elif (part.needs_yes or stated is not None) and not (console.may_ask() and _asked(console, shown(f"Set {key} to {text}?"))):
+        state, command = "off", console.advice("hivemesh config set ") + shlex.join([key, *["--"] * text.startswith("-"), text])
+    else:
+        state = "added"
+        if lock_holder(home) is not None:
+            call(home, "config.set", {"key": key, "value": text, "how": "set"})
+        else:
+            refuse_agents_here("rules import", home)
+            with open_change(console):
+                set_setting(home, key, text)
+    if not console.as_json:
+        _print_part(console, part, state, text if key == part.origin else f"{key} = {text}", command)
+    return {"origin": part.origin, "state": state, "rule": None, "note": part.note or None, "command": command, "setting": key, "value": value}
 
 
 def _take(part: Part, console: Console) -> Row:
@@ -278,15 +303,25 @@ def _take(part: Part, console: Console) -> Row:
     else:
         state, command = "off", console.advice("hivemesh rules add ") + (shlex.quote(line) if line == part.line else "-")
     if not console.as_json:
-        console.text(shown(f"{state:<8} {part.origin}: {line or part.note}"), indent=11)
-        if line and part.note:
-            console.text(shown(f"{'':9}({part.note})"), indent=11)
-        if command:
-            console.line(shown(f"{'':9}to switch it on: {command}"))
+        _print_part(console, part, state, line, command)
         if command and line != part.line:
             console.line(f"{'':9}and paste the line, with its URL in place of ***")
         console.flush()
     return {"origin": part.origin, "state": state, "rule": line or None, "note": part.note or None, "command": command}
+
+
+def _print_part(console: Console, part: Part, state: str, line: str, command: str | None) -> None:
+    console.text(shown(f"{state:<8} {part.origin}: {line or part.note}"), indent=11)
+    if line and part.note:
+        console.text(shown(f"{'':9}({part.note})"), indent=11)
+    if command:
+        console.line(shown(f"{'':9}to switch it on: {command}"))
+
+
+def _asked(console: Console, question: str) -> bool:
+    """Ask a question that ``--yes`` does not answer."""
+    console.flush()
+    return Console(console.home.data_dir, console.environ).ask(question)
 
 
 def _accepted(part: Part, console: Console) -> bool:
@@ -296,4 +331,4 @@ def _accepted(part: Part, console: Console) -> bool:
     rest = r"\S*" if parse_rule_untrusted(part.line).pairs.get("then", "").startswith("webhook:") else r"[\w./~%=?+:@,-]*"
     line = re.sub(rf"(?i)(https?://|\b(?=ntfy\.))(?:[\w.:%~-]*@)?([\w.:\[\]-]*)[/?]{rest}", r"\1\2/***", part.line)
     console.warn(shown(f"{part.origin}: {line}"), quotes=True)
-    return Console(console.home.data_dir, console.environ).ask("Switch this line on?")
+    return _asked(console, "Switch this line on?")

@@ -1,4 +1,4 @@
-"""Converts claudectl's settings to rule lines (docs/MIGRATING.md).
+"""Converts claudectl's settings to rule lines and settings (docs/MIGRATING.md).
 
 claudectl matches substrings and HiveMesh words, so no conversion is exact. An ``allow`` line never covers more than its
 original did; a part that has no such line is named instead.
@@ -47,6 +47,13 @@ _VARIABLES = {name: name for name in ("project", "status", "model", "cwd", "toke
 _VARIABLES |= {"cost": "cost_usd", "session_id": "session", "new_status": "status"}
 _PLACEHOLDER = rf"(\\?\$)?\{{({'|'.join(_VARIABLES)})\}}"
 _FILE_TOOLS = ("read", "edit", "write", "multiedit", "notebookedit")
+_SETTINGS: Mapping[str, tuple[type, ...]] = {
+    **dict.fromkeys(("hive.share_categories", "hive.exclude_tools"), (str, list)),
+    **dict.fromkeys(("hive.max_units", "hive.max_prompt_units"), (int,)),
+    **dict.fromkeys(("hive.enabled", "brain.enabled", "brain.auto"), (bool,)),
+    **dict.fromkeys(("brain.endpoint", "brain.model"), (str,)),
+}
+_ENDPOINT = r"(https?://[\w.:\[\]-]+(?:/[\w.-]+)*?)(?:(/api/generate|/api/chat)|/chat/completions|/completions)?/?"
 _NO_COUNTERPART = "no counterpart in this version"
 
 Pairs = dict[str, str]
@@ -59,15 +66,19 @@ class Part(NamedTuple):
         origin: Key or rule in the file.
         line: The rule; empty if the part has none.
         note: Why there is no line, or how it differs from the original.
+        setting: Key and value, as for ``config set``, in place of a line.
     """
 
     origin: str
     line: str = ""
     note: str = ""
+    setting: tuple[str, str] | None = None
 
     @property
     def needs_yes(self) -> bool:
-        """True if the line allows, runs or sends something."""
+        """True if the line or setting allows, runs or sends something."""
+        if self.setting:
+            return self.setting[0] == "brain.url" or self.setting == ("gate.mode", "auto")
         rule = parse_rule_untrusted(self.line)
         return rule.action != "deny" and rule.pairs.get("then") != "notify"
 
@@ -122,11 +133,13 @@ def _convert(key: str, keys: Mapping[str, object]) -> Iterator[Part]:
     elif key.startswith("rules."):
         yield from _rule(key.removeprefix("rules."), value)
     elif key.startswith("hooks."):
-        for table in value if isinstance(value, list) else [value]:
-            yield from _hook(key, table if isinstance(table, dict) else {"run": table}, keys)
+        tables = value if isinstance(value, list) else [value]
+        yield from (part for table in tables for part in _hook(key, table if isinstance(table, dict) else {"run": table}, keys))
     elif key in ("webhook", "webhook.url", "defaults.webhook"):
         statuses = _texts("webhook.events", keys.get("webhook.events", []))
         yield from (Part(key, line) for url in _texts(key, value) for line in webhook_lines(url, statuses))
+    elif key in _SETTINGS:
+        yield _setting(key, value, keys)
     elif key == "deny.commands":
         yield from (Part(key, format_rule("deny", pairs)) for text in _texts(key, value) for pairs in _subject("deny", "", text))
     elif key == "deny.tools":
@@ -135,6 +148,27 @@ def _convert(key: str, keys: Mapping[str, object]) -> Iterator[Part]:
         yield Part(key, "when status=needs_you then=notify") if value is True else Part(key, note="it is not set to true")
     elif {"webhook.events": "webhook.url", "context.warn_threshold": "hooks.on_context_high"}.get(key) not in keys:
         yield Part(key, note=_NO_COUNTERPART)
+
+
+def _setting(key: str, value: object, keys: Mapping[str, object]) -> Part:
+    """Convert a key of the tables ``[hive]`` and ``[brain]``."""
+    if type(value) not in _SETTINGS[key]:
+        raise Usage(f"{key} has a value of the wrong type", hint="numbers, true and false have no quotes; texts have")
+    if key.startswith("brain.") and keys.get("brain.enabled") is False:
+        return Part(key, note="brain.enabled is false")
+    if key == "brain.enabled":
+        return Part(key, note="a model is used whenever brain.url is set")
+    if value in ("", []):
+        return Part(key, note="it is empty")
+    if key == "hive.enabled":
+        return Part(key, note="it governs only whether agents get lessons", setting=("hive.lessons", "on" if value else "off"))
+    if key == "brain.auto":
+        return Part(key, setting=("gate.mode", "auto" if value else "advise"))
+    if key != "brain.endpoint":
+        return Part(key, setting=(key, str(value) if isinstance(value, int) else ",".join(_texts(key, value))))
+    if len(url := str(value).strip()) > 200 or not (found := re.fullmatch(_ENDPOINT, url, re.ASCII | re.IGNORECASE)):
+        return Part(key, note="it must be a short http or https address without a password or query")
+    return Part(key, setting=("brain.url", found[1] + "/v1" * bool(found[2] or found[1].count("/") == 2)))
 
 
 def _texts(origin: str, value: object) -> list[str]:

@@ -9,7 +9,7 @@ from node.home.paths import find_home
 from tests.fakes.answers import MANY
 from tests.fakes.commands import call_here
 from tests.fakes.daemon import FakeDaemon
-from tests.fakes.old_lines import ASKING, WITH_NODES, WITH_THE_DEMO
+from tests.fakes.old_lines import ASKING, WITH_DECISIONS, WITH_NODES, WITH_THE_DEMO
 
 
 @pytest.fixture(scope="module")
@@ -20,7 +20,7 @@ def served(tmp_path_factory):
 
 
 def test_every_row_has_a_line_that_is_run():
-    lines = map(shlex.split, [*ASKING, *WITH_NODES, *WITH_THE_DEMO])
+    lines = map(shlex.split, [*ASKING, *WITH_DECISIONS, *WITH_NODES, *WITH_THE_DEMO])
     found = {id(_find(program, old)[0]) for program, *old in lines if program in TABLE}
     assert not [key for rows in TABLE.values() for key, row in rows.items() if id(row) not in found]
 
@@ -41,7 +41,11 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
     ("line", "cause"),
     [
         ("claudectl --budget 5 --kill-on-budget", "--budget of claudectl has no counterpart"),
-        ("claudectl --brain", "--brain of claudectl has no counterpart"),
+        ("claudectl --brain --auto-run --budget 5", "--budget"),
+        ("claudectl --mode fast", "only for status, on, off, auto"),
+        ("claudectl --mode off --auto-run", "--auto-run"),
+        ("claudectl --brain-export csv", "only for md"),
+        ("claudectl --brain --insights off", "no switch"),
         ("claudectl --notify --budget 5", "--budget"),
         ("claudectl --headless --budget 5", "--budget"),
         ("claudectl init --budget 5", "--budget"),

@@ -203,3 +203,48 @@ def test_next_29_a_target_is_hidden_in_a_mistyped_line_and_in_an_agent_s_command
         said += (subject := user.ask(f"gate ask Bash 'echo {text};make'")["subject"])
         assert subject.endswith(";make")
     assert "tulips" not in said
+
+
+TABLES = """\
+[hive]
+share_categories = ["best_practice", "technique"]
+exclude_tools = ["Write"]
+max_units = 500
+max_prompt_units = 20
+
+[brain]
+enabled = true
+endpoint = "http://127.0.0.1:9/api/generate"
+model = "small"
+auto = true
+timeout_ms = 5000
+"""
+
+
+def test_security_next_37_hive_and_brain_become_settings_and_what_sends_answers_or_replaces_needs_a_yes(user):
+    (user.shop / "old.toml").write_text(TABLES)
+    user.run("config set hive.max_units 7")
+    parts = user.ask("rules import old.toml --yes")["parts"]
+    assert [part["state"] for part in parts] == ["added", "added", "off", "added", "skipped", "off", "added", "off", "skipped"]
+    assert (user.run("config get gate.mode"), user.run("config get hive.exclude_tools")) == ("advise\n", "Write\n")
+    for part in parts:
+        if part["command"]:
+            user.run(part["command"].removeprefix("hivemesh "))
+    assert user.run("config get brain.url") == "http://127.0.0.1:9/v1\n"
+    assert "0 added, 7 present, 0 off, 2 skipped" in user.run("rules import old.toml")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "code", "said"),
+    [
+        ("technique", "tecnique", 2, "nothing was imported"),
+        ("= 20", '= "20"', 2, "wrong type"),
+        ("127.0.0.1:9", "me:SECRET@127.0.0.1:9", 0, "without a password"),
+        ("api/generate", "v1/chat/completions", 0, "brain.url = http://127.0.0.1:9/v1\n"),
+        ("enabled = true", "enabled = false", 0, "brain.auto: brain.enabled is false"),
+    ],
+)
+def test_other_values_of_hive_and_brain(user, old, new, code, said):
+    (user.shop / "old.toml").write_text(TABLES.replace(old, new))
+    assert said in user.run("rules import old.toml", code)
+    assert (user.home / "config.toml").exists() == (code == 0)
