@@ -5,6 +5,7 @@ from __future__ import annotations
 from tests.bench import (
     bench_commands,
     bench_fleet,
+    bench_gate,
     bench_hive,
     bench_hook,
     bench_inbox,
@@ -26,6 +27,7 @@ if __name__ == "__main__":
     bench_spread.main()
     bench_commands.main()
     bench_inbox.main()
+    bench_gate.main()
     bench_hook.main()
     bench_hive.main()
     bench_runs.main()
