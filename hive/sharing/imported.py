@@ -14,7 +14,6 @@ IMPORTED = bytes(16)
 """Author and owner of all imported units: a file proves nothing about its origin, so all files together are one source."""
 IMPORTED_MAX = 10_000
 """Imported lessons on one machine; a file that would bring more is refused."""
-SCHEMA = "CREATE TABLE imported (key BLOB PRIMARY KEY, unit BLOB NOT NULL) WITHOUT ROWID;"
 
 
 def stored(connection: Connection) -> dict[bytes, bytes]:

@@ -8,6 +8,7 @@ from contextlib import closing
 import apsw
 import pytest
 
+from hive.knowledge import store
 from hive.sharing import imported, lesson_file
 from hive.sharing.lesson_file import FILE_BYTES_MAX, file_json, parse_file_untrusted, unit_json
 from mesh.base.errors import Refused, Usage
@@ -56,7 +57,7 @@ def test_importing_again_adds_nothing_and_the_number_of_imports_is_limited(monke
     monkeypatch.setattr(imported, "IMPORTED_MAX", 1)
     first, second = ({unit.topic.key: unit} for unit in UNITS)
     with closing(apsw.Connection(":memory:")) as connection:
-        connection.execute(imported.SCHEMA)
+        connection.execute(";".join(store.SCHEMA))
         assert [imported.put(connection, first) for _ in range(2)] == [1, 0]
         with pytest.raises(Refused):
             imported.put(connection, second)
