@@ -7,9 +7,8 @@ import time
 from collections.abc import Callable
 
 from hive.advice.advise import advise
-from hive.knowledge.lessons import Contribution, read_contribution_untrusted
-from hive.unit import LESSON_KIND, encode_unit
-from mesh.base.ports import Entry
+from hive.knowledge.lessons import Contribution
+from hive.unit import decode_unit_untrusted, encode_unit
 from tests.fakes.lessons import NOW_MS, by, view_of
 
 OWNERS = ["me", *(f"p{number}" for number in range(199))]
@@ -48,8 +47,8 @@ def main() -> None:
     print("lessons  cold, to first advice  change and new score  advice  list of all  (ms)")
     for topics in (250, 5000, 50_000):
         measure(topics)
-    entries = [Entry(p.author, p.owner, LESSON_KIND, p.key, NOW_MS << 16, p.record_id, encode_unit(p.unit), 0) for p in units(5000)]
-    decoding = cpu_ms(lambda: [read_contribution_untrusted(entry, entry.body) for entry in entries], 1)
+    bodies = [encode_unit(part.unit) for part in units(5000)]
+    decoding = cpu_ms(lambda: [decode_unit_untrusted(body, NOW_MS).topic.key for body in bodies], 1)
     print(f"before the view: decoding and validating all units {decoding:.0f} ms")
 
 

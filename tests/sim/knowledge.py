@@ -97,6 +97,7 @@ class KnowledgeWorld(World):
             self._nursery.cancel_scope.cancel()
 
     async def story(self) -> None:
+        self.first_backups = {machine: {"hive.db": machine.disk.image()["hive.db"]} for machine in self.machines}
         for event in self.plan.events:
             self.network.say(f"* {event}")
             if (machine := self.machines[int(event.args[0])]) in self.staying():
@@ -166,13 +167,13 @@ class KnowledgeWorld(World):
         self.network.mend()
 
     async def restore(self, machine: Any) -> None:
-        """A backup of all databases or of ``hive.db`` comes back; the user may decide at once, and transcripts may be read again."""
+        """A recent backup comes back, or the very first ``hive.db``; then the user may decide, and transcripts may be read again."""
         image = machine.disk.image()
         await self.decide(machine)
         await self.settled()
         await machine.stop(silent=False)
-        machine.is_restored = self.draw.random() < 0.7
-        machine.disk.put_back(image if machine.is_restored else {"hive.db": image["hive.db"]})
+        machine.is_restored = self.draw.random() < 0.6
+        machine.disk.put_back(image if machine.is_restored else self.first_backups[machine])
         await self.start_again(machine)
         for step in self.draw.sample((self.decide, self.repeat), self.draw.randrange(3)):
             await step(machine)

@@ -132,7 +132,7 @@ def _trust(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json:
         console.json(found)
     else:
-        heads = (Column("PERSON", 0, 8), *(name.upper() for name in _PEOPLE[1:]))
+        heads = (Column("PERSON", 0, 8), *(Column(name.upper()) for name in _PEOPLE[1:]))
         print_table(console, heads, [[person[name] for name in _PEOPLE] for person in found], empty="nobody has lessons here yet")
     return 0
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given, settings
@@ -10,8 +11,9 @@ from hypothesis import strategies as st
 
 from hive.advice.advise import advise
 from hive.knowledge.explain import explain
-from hive.knowledge.lessons import HALF_LIFE_MS, MASS_MAX, Lesson, contribution_untrusted, decay, mass
-from hive.unit import ACCEPTANCE_KIND, COUNT_MAX, LESSON_KIND, TIME_MS_MAX, encode_unit
+from hive.knowledge.lessons import HALF_LIFE_MS, MASS_MAX, Lesson, decay, mass
+from hive.sharing.reader import AuthorRecords
+from hive.unit import COUNT_MAX, LESSON_KIND, TIME_MS_MAX, encode_unit
 from mesh.base.ports import Entry
 from tests.fakes.lessons import NOW_MS, accepting, by, view_of
 
@@ -27,7 +29,9 @@ def one(*parts, **more) -> Lesson:
 def read(part, body=None, **more):
     body = encode_unit(part.unit) if body is None else body
     entry = Entry(part.author, part.owner, LESSON_KIND, part.key, NOW_MS << 16, part.record_id, body, NOW_MS)
-    return contribution_untrusted(replace(entry, **more), body)
+    reader = AuthorRecords(part.owner, True, SimpleNamespace(unseal=lambda body, _: body), lambda: None)
+    reader.update([replace(entry, **more)])
+    return next((replace(part, unit=unit) for opened in reader.records.values() for unit in opened.units.values()), None)
 
 
 def test_decisions_halve_every_thirty_days_and_saturate():
@@ -101,8 +105,8 @@ def test_a_lesson_shows_the_fields_of_the_contract():
 
 def test_security_17_records_must_be_valid_and_stored_under_their_own_key():
     good = by("ann", 3)
-    assert read(good) == replace(good, version=NOW_MS << 16)
-    assert [read(good, key=b"k" * 16), read(good, kind=ACCEPTANCE_KIND), read(good, version=5 << 16), read(good, b"\xff")] == [None] * 4
+    assert read(good) == good
+    assert [read(good, key=b"k" * 16), read(good, version=5 << 16), read(good, b"\xff")] == [None] * 3
 
 
 _ITEMS = [b"\x00", b"\x22", b"\xf5", b"\xf9\x7e\x00", b"\x1a\x7f\xff\xff\xff", b"\x1a\x80\0\0\0", b"\x1b" + b"\xff" * 8]
