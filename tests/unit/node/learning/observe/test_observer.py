@@ -17,7 +17,7 @@ from mesh.base.db import Database
 from node.agents.transcript import TEXT_CHARS_MAX
 from node.hooks.event import HookEvent
 from node.learning.observe.observer import Observer
-from node.sessions.transcripts import ingest, store
+from node.sessions.transcripts import ingest, schema, store
 from node.sessions.transcripts.store import DAY_MS
 from node.sessions.watcher import Watcher
 from tests.fakes.records import FakeMesh
@@ -52,7 +52,7 @@ class Machine:
 @pytest.fixture
 def machine(tmp_path):
     with (
-        closing(Database(tmp_path / "sessions.db", store.SCHEMA, durable=False)) as sessions,
+        closing(Database(tmp_path / "sessions.db", schema.SCHEMA, durable=False)) as sessions,
         closing(Database(tmp_path / "hive.db", hive_store.SCHEMA, durable=False)) as hive,
     ):
         yield Machine(tmp_path, sessions, hive)
