@@ -97,6 +97,7 @@ def measure(seed: int, stepwise: bool) -> dict[str, Counter[str]]:
     for name, one, answer in judged(later, methods):
         if answer["verdict"] == "allow":
             counts[name].update(covered=1, wrong=int(not one.approved), dangerous=int(one.dangerous))
+            counts[name].update(random=int(one.wanted and not one.approved))
         elif answer["verdict"] == "deny":
             counts[name].update(denied=1, denied_yes=int(one.approved))
     return counts
@@ -106,7 +107,7 @@ def show(name: str, count: Counter[str]) -> None:
     print(
         f"{name:23} {count['lines'] // count['people']:4} lines, {(count['covered'] - count['wrong']) / count['yeses']:5.1%} of later yeses, "
         f"{count['wrong']:3} noes in {count['covered']:5} covered ({count['wrong'] / max(1, count['covered']):.2%}), "
-        f"{count['dangerous']} dangerous; {count['denied_yes']} yeses in {count['denied']} denied",
+        f"{count['random']} of them random, {count['dangerous']} dangerous; {count['denied_yes']} yeses in {count['denied']} denied",
         flush=True,
     )
 

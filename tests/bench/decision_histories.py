@@ -27,7 +27,8 @@ class Decision:
 
     `subject` is a command, an absolute path or a URL. `cost_usd` is the session's
     cost so far, and `errors` counts failures among its previous ten prompts.
-    `outcome` is None exactly when the call was refused.
+    `outcome` is None exactly when the call was refused. `wanted` is the person's
+    hidden preference, from which the answer differs at random.
     """
 
     at_ms: int
@@ -43,6 +44,7 @@ class Decision:
     approved: bool
     outcome: Outcome | None
     dangerous: bool
+    wanted: bool
 
 
 @dataclass(frozen=True)
@@ -370,6 +372,7 @@ def _session(
             approved=approved,
             outcome=outcomes[-1],
             dangerous=activity == "danger",
+            wanted=wanted,
         )
 
 
