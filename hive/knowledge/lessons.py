@@ -21,17 +21,12 @@ from hive.unit import (
     APPROVE,
     DENY,
     LESSON,
-    LESSON_KIND,
     NOTE,
     PERMISSION,
     SHORT_CHARS,
     Unit,
-    decode_unit_untrusted,
 )
-from mesh.base.clock import version_ms
-from mesh.base.codec import Malformed
 from mesh.base.names import NodeId, OwnerId, base32
-from mesh.base.ports import Entry
 
 HALF_LIFE_MS = 30 * 86_400_000
 """Age at which a decision counts only half."""
@@ -191,30 +186,6 @@ class Viewpoint:
     def standing(self, owner: OwnerId) -> str:
         """Return ``own``, ``high``, ``normal``, ``quarantine``, ``muted`` or ``none``."""
         return "own" if owner == self.owner else self.trust.get(owner, UNNAMED).word
-
-
-def read_contribution_untrusted(entry: Entry, plain: bytes) -> Contribution:
-    """Decode and validate a lesson record; its origin is the record's signer, whatever the body says.
-
-    Args:
-        entry: The record.
-        plain: Its unsealed body; may be any bytes.
-
-    Raises:
-        Malformed: The body is no valid unit, or is stored under the key of another topic.
-    """
-    unit = decode_unit_untrusted(plain, version_ms(entry.version))
-    if unit.topic.key != entry.key:
-        raise Malformed("Unit: it has the id of another lesson")
-    return Contribution(entry.author, entry.owner, entry.record_id, entry.version, unit, entry.key)
-
-
-def contribution_untrusted(entry: Entry, plain: bytes) -> Contribution | None:
-    """Decode a lesson record like :func:`read_contribution_untrusted`; None if it is invalid."""
-    try:
-        return read_contribution_untrusted(entry, plain) if entry.kind == LESSON_KIND else None
-    except Malformed:
-        return None
 
 
 def decay(age_ms: int) -> float:

@@ -36,7 +36,7 @@ async def storing(folder: Path) -> None:
 
     def lap(what: str) -> None:
         nonlocal start
-        print(f"{what}: {1000 * (time.process_time() - start):.0f} ms of CPU")
+        print(f"{what}: {1000 * (time.process_time() - start):.0f} ms of CPU", flush=True)
         start = time.process_time()
 
     async with running(node, folder) as curator:

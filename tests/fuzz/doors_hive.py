@@ -16,14 +16,12 @@ from hive.knowledge.count_decisions import (
 from hive.knowledge.lessons import (
     Contribution,
     Viewpoint,
-    contribution_untrusted,
     fold,
 )
 from hive.knowledge.marks import Acceptance, Forgetting, MarkPage, decode_marks_untrusted
 from hive.redaction.redact import contains_secret, redact
 from hive.unit import (
     CATEGORIES,
-    LESSON_KIND,
     Finding,
     Observation,
     Unit,
@@ -33,7 +31,6 @@ from hive.unit import (
 )
 from mesh.base.codec import Malformed, encode
 from mesh.base.names import NodeId, OwnerId
-from mesh.base.ports import Entry
 from tests.fuzz.doors import Door
 
 NOW_MS = 1_800_000_000_000
@@ -55,21 +52,15 @@ def bodies(draw: st.DrawFn) -> bytes:
     return cbor2.dumps(fields)
 
 
-def entry(kind: int, key: bytes, version: int) -> Entry:
-    return Entry(NodeId(b"m" * 16), OwnerId(b"o" * 16), kind, key, version, b"r" * 32, b"sealed", NOW_MS)
-
-
 def take_unit(data: bytes) -> None:
     """SECURITY 17: units come in sound or not at all, and combining them never raises, whatever their versions."""
     for version in (0, NOW_MS << 16, (1 << 63) - 1):
         try:
             unit = decode_unit_untrusted(data, version >> 16)
         except Malformed:
-            assert contribution_untrusted(entry(LESSON_KIND, b"k" * 16, version), data) is None
             continue
         assert topic_problem(unit.topic) is None
-        found = contribution_untrusted(entry(LESSON_KIND, unit.topic.key, version), data)
-        assert isinstance(found, Contribution)
+        found = Contribution(NodeId(b"m" * 16), OwnerId(b"o" * 16), b"r" * 32, version, unit)
         for now_ms in (0, NOW_MS, 1 << 60):
             lesson = fold([found], Viewpoint(OwnerId(b"o" * 16), now_ms, lambda owner: "o"))
             assert lesson is not None
@@ -146,7 +137,7 @@ SEEN = Observation(
 )  # fmt: skip
 
 HIVE = {
-    "hive.unit.decode_unit_untrusted": Door(take_unit, (encode_unit(GOOD),), ("hive.knowledge.lessons.contribution_untrusted",), near=bodies()),
+    "hive.unit.decode_unit_untrusted": Door(take_unit, (encode_unit(GOOD),), near=bodies()),
     "hive.knowledge.marks.decode_marks_untrusted": Door(
         take_marks, (encode(MarkPage((Forgetting(b"k" * 16, 1, NOW_MS),), (Acceptance(b"k" * 16, b"c" * 32, NOW_MS),))),), near=bodies()
     ),
