@@ -42,6 +42,7 @@ from hive.unit import (
     Observation,
     Outcome,
     OwnDecision,
+    Topic,
     Unit,
     Verdict,
 )
@@ -115,6 +116,7 @@ class Curator:
         keeping: The node's conditions.
 
     Attributes:
+        unerased_topics: Topics of the keys that ``on_forget`` gets, as far as the view had them since the start.
         on_forget: Called with the keys of lessons that were forgotten here or on another machine, to erase what came of
             them. After a crash or a ``MeshError`` all are called again.
     """
@@ -131,6 +133,7 @@ class Curator:
         self.peers = PeerLessons(records, directory, sealer, sharing)
         self.view = View(lambda: directory.me, self._now_ms, self.peers.owner_name)
         self.trust = TrustStore(database, self.view, self._notify)
+        self.unerased_topics: dict[bytes, Topic] = {}
         self.on_forget: list[Callable[[frozenset[bytes]], Awaitable[None]]] = []
         self._mark_records = MarkRecords(records, directory, sealer)
         self._marks = Marks({}, {}, frozenset(), frozenset(), {})
@@ -232,6 +235,8 @@ class Curator:
 
     def _take_marks(self, marks: Marks) -> None:
         old, self._marks = self._marks.forgettings, marks
+        topics = self.unerased_topics | {key: lesson.unit.topic for key in marks.unerased if (lesson := self.view.lesson(key))}
+        self.unerased_topics = {key: topics[key] for key in topics.keys() & marks.unerased}
         self.view.forgotten = frozenset(key for key, mark in marks.forgettings.items() if mark.holds)
         self.view.accepted = {key: (mark.content_id,) for key, mark in marks.acceptances.items() if mark.content_id}
         if changed := {key for key, mark in marks.forgettings.items() if key not in old or old[key].generation != mark.generation}:

@@ -81,8 +81,9 @@ def sessions(node: Node, other: Node) -> dict[str, str]:
 
 
 def decisions(node: Node) -> int:
-    """Count what the permissions known there rest on. All machines have the same sessions, but versions differ in what they learn."""
-    return sum(one["positive"] + one["negative"] for one in node.ask("hive", "lessons") if one["category"] == "permission")
+    """Count the decisions behind the lessons that all versions read: permissions without the wildcard for any options."""
+    permissions = (one for one in node.ask("hive", "lessons") if one["category"] == "permission")
+    return sum(one["positive"] + one["negative"] for one in permissions if "-..." not in one["pattern"])
 
 
 def lasting(node: Node) -> dict[str, Any]:
