@@ -7,6 +7,8 @@ import os
 import re
 import socket
 import ssl
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
 
 import trio
@@ -26,13 +28,13 @@ async def post(url: str, body: bytes, content_type: str) -> None:
     """
     try:
         with trio.fail_after(POST_S):
-            status = await _exchange(urlsplit(url), body, content_type)
+            async with open_request(url, [f"Content-Type: {content_type}"], body) as stream:
+                reply = b""
+                while len(reply) < _STATUS_BYTES and (piece := await stream.receive_some(4096)):
+                    reply += piece
     except trio.TooSlowError:
         raise OurFault(f"the server did not answer within {POST_S:.0f} s") from None
-    except (OSError, trio.BrokenResourceError) as error:
-        raise OurFault(_cause(error)) from None
-    except ValueError:
-        raise OurFault("the URL has an invalid host or port") from None
+    status = status_untrusted(reply)
     if not 200 <= status < 300:
         raise OurFault(f"the server answered with status {status}" + ("; redirects are not followed" if 300 <= status < 400 else ""))
 
@@ -49,23 +51,38 @@ def status_untrusted(reply: bytes) -> int:
     return int(found[1])
 
 
-async def _exchange(url: SplitResult, body: bytes, content_type: str) -> int:
-    if not url.hostname:
-        raise ValueError("no host")
+@asynccontextmanager
+async def open_request(url: str, headers: list[str], body: bytes | None) -> AsyncIterator[trio.abc.ReceiveStream]:
+    """Send a POST, or without a body a GET, past any proxy; yields the stream of the reply.
+
+    Raises:
+        OurFault: The connection failed, also during the block.
+    """
+    try:
+        parts = urlsplit(url)
+        if not parts.hostname:
+            raise ValueError("no host")
+        request = _request(parts, headers, body)
+        context = await trio.to_thread.run_sync(ssl.create_default_context) if parts.scheme == "https" else None
+        async with await trio.open_tcp_stream(parts.hostname, parts.port or (443 if context else 80)) as plain:
+            stream = trio.SSLStream(plain, context, server_hostname=parts.hostname, https_compatible=True) if context else plain
+            await stream.send_all(request)
+            yield stream
+    except (OSError, trio.BrokenResourceError) as error:
+        raise OurFault(_cause(error)) from None
+    except ValueError:
+        raise OurFault("the URL has an invalid host or port") from None
+
+
+def _request(url: SplitResult, headers: list[str], body: bytes | None) -> bytes:
+    method, length = ("GET", []) if body is None else ("POST", [f"Content-Length: {len(body)}"])
     path = quote((url.path or "/") + (f"?{url.query}" if url.query else ""), safe="%/:?@!$&'()*+,;=")
     user, _, host = url.netloc.rpartition("@")
-    head = [f"POST {path} HTTP/1.1", f"Host: {host.encode('idna').decode()}", "User-Agent: hivemesh", "Connection: close"]
-    head += [f"Content-Type: {content_type}", f"Content-Length: {len(body)}"]
+    head = [f"{method} {path} HTTP/1.1", f"Host: {host.encode('idna').decode()}", "User-Agent: hivemesh", "Connection: close"]
+    head += headers + length
     if user:
         head.append(f"Authorization: Basic {base64.b64encode(unquote_to_bytes(user if ':' in user else user + ':')).decode()}")
-    context = await trio.to_thread.run_sync(ssl.create_default_context) if url.scheme == "https" else None
-    async with await trio.open_tcp_stream(url.hostname, url.port or (443 if context else 80)) as plain:
-        stream = trio.SSLStream(plain, context, server_hostname=url.hostname, https_compatible=True) if context else plain
-        await stream.send_all("\r\n".join([*head, "", ""]).encode() + body)
-        reply = b""
-        while len(reply) < _STATUS_BYTES and (piece := await stream.receive_some(4096)):
-            reply += piece
-    return status_untrusted(reply)
+    return "\r\n".join([*head, "", ""]).encode() + (body or b"")
 
 
 def _cause(error: BaseException) -> str:

@@ -78,6 +78,7 @@ class Node:
         self.environ |= {
             "HOME": str(self.user),
             "PYTHONPATH": str(ROOT),
+            "HIVEMESH_MODEL_PORTS": "",
             "GIT_AUTHOR_NAME": "Ana",
             "GIT_AUTHOR_EMAIL": "ana@example.invalid",
             "GIT_COMMITTER_NAME": "Ana",

@@ -1,0 +1,122 @@
+"""HTTP client of a model's server: one connection a request, no proxy, no redirect, and no error repeats the server's words."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+
+import h11
+import trio
+
+from mesh.base.errors import MeshError, PeerFault
+from node.learning.model.chat import (
+    Question,
+    Reply,
+    parse_models_untrusted,
+    parse_reply_untrusted,
+    request_body,
+)
+from node.learning.model.endpoint import Endpoint, read_key
+from node.notices.post import open_request
+
+REPLY_BYTES_MAX = 1 << 20
+"""Size of a server's reply; a larger one is no answer."""
+LIST_S = 3.0
+"""Seconds in which a server must list its models."""
+_REJECTED = (400, 422, 500, 501)
+_CAUSES = {
+    **dict.fromkeys(range(300, 400), "; redirects are not followed"),
+    **dict.fromkeys((401, 403), "; it wants a valid key in the file that brain.key_file names"),
+    **dict.fromkeys((400, 404), "; check brain.url and brain.model"),
+    503: "; it may still be loading the model",
+}
+
+
+async def ask(endpoint: Endpoint, question: Question, forms: Iterable[int], time_s: float) -> tuple[Reply, int]:
+    """Ask in the first of some forms that the server takes; returns the reply and that form.
+
+    Raises:
+        OurFault, PeerFault: There is no verdict.
+    """
+    with trio.move_on_after(time_s):
+        for form in forms:
+            status, body = await _exchange(endpoint, "chat/completions", request_body(endpoint.model, question, form))
+            if status not in _REJECTED:
+                break
+        return parse_reply_untrusted(_accepted(status, body)), form
+    raise PeerFault(f"the model did not answer within {time_s:g} s")
+
+
+async def list_models(endpoint: Endpoint) -> list[str]:
+    """List a server's models.
+
+    Raises:
+        OurFault, PeerFault: It gives no list.
+    """
+    with trio.move_on_after(LIST_S):
+        return parse_models_untrusted(_accepted(*await _exchange(endpoint, "models", None)))
+    raise PeerFault(f"the server did not answer within {LIST_S:g} s")
+
+
+async def find_models(ports: Iterable[int]) -> list[Endpoint]:
+    """List the local chat models of the servers on some loopback ports. No key is sent."""
+    found: dict[str, list[str]] = {f"http://127.0.0.1:{port}/v1": [] for port in ports}
+
+    async def look(url: str) -> None:
+        with suppress(MeshError):
+            found[url] = await list_models(Endpoint(url))
+
+    async with trio.open_nursery() as nursery:
+        for url in found:
+            nursery.start_soon(look, url)
+    models = (Endpoint(url, name) for url, names in found.items() for name in names if "embed" not in name.lower())
+    return [one for one in models if not one.is_remote]
+
+
+def _accepted(status: int, body: bytes) -> bytes:
+    if status != 200:
+        raise PeerFault(f"the server answered with status {status}{_CAUSES.get(status, '')}")
+    return body
+
+
+async def _exchange(endpoint: Endpoint, path: str, body: bytes | None) -> tuple[int, bytes]:
+    headers = ["Content-Type: application/json", "Accept-Encoding: identity"]
+    if endpoint.key_file:
+        headers.append(f"Authorization: Bearer {await trio.to_thread.run_sync(read_key, endpoint.key_file, abandon_on_cancel=True)}")
+    reader = ResponseReader()
+    async with open_request(f"{endpoint.url}/{path}", headers, body) as stream:
+        while not reader.feed_untrusted(bytes(await stream.receive_some(4096))):
+            pass
+    return reader.status, bytes(reader.body)
+
+
+class ResponseReader:
+    """Parser of one HTTP response."""
+
+    def __init__(self) -> None:
+        self._http = h11.Connection(h11.CLIENT)
+        self._http.send(h11.Request(method="GET", target="/", headers=[("Host", "")]))  # h11 reads a response only after a request.
+        self._size_bytes = 0
+        self.status, self.body = 0, bytearray()
+
+    def feed_untrusted(self, piece: bytes) -> bool:
+        """Take the next bytes, or none at the connection's end; returns whether the response is complete.
+
+        Raises:
+            PeerFault: It is too large, cut off, or not HTTP.
+        """
+        self._size_bytes += len(piece)
+        if self._size_bytes > REPLY_BYTES_MAX:
+            raise PeerFault("the server's reply is too large")
+        self._http.receive_data(piece)
+        try:
+            while (event := self._http.next_event()) is not h11.NEED_DATA:
+                if isinstance(event, h11.Response):
+                    self.status = event.status_code
+                elif isinstance(event, h11.Data):
+                    self.body += event.data
+                elif not isinstance(event, h11.InformationalResponse):
+                    return True
+        except (h11.ProtocolError, ValueError):
+            raise PeerFault("the server's reply is cut off or not HTTP") from None
+        return False

@@ -1,0 +1,62 @@
+"""Stored state of the model: the remote address that a person confirmed, and the drill that it passed."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from mesh.base.errors import OurFault
+from mesh.replica.keystore import sync_folder
+from node.gate.storage import read_object, write_object
+from node.learning.model.chat import FORMS
+from node.learning.model.drill import CASES, fingerprint
+from node.learning.model.endpoint import Endpoint
+
+
+@dataclass(frozen=True, slots=True)
+class ModelState:
+    """Content of ``gate/model.json``.
+
+    Attributes:
+        confirmed: The remote URL to which prompts may be sent.
+        passed: The fingerprint of the drill that was passed, or empty.
+        served: The server's name for the model in that drill.
+        form: The form of its requests.
+        right: The number of cases that the model got right.
+    """
+
+    confirmed: str = ""
+    passed: str = ""
+    served: str = ""
+    form: int = 0
+    right: int = 0
+
+    def may_ask(self, endpoint: Endpoint) -> bool:
+        """Return whether anything may be sent to a model."""
+        return not endpoint.is_remote or self.confirmed == endpoint.url
+
+    def has_passed(self, endpoint: Endpoint) -> bool:
+        """Return whether the pass holds for a model."""
+        return self.passed == fingerprint(endpoint)
+
+
+def read_state(gate_dir: str) -> ModelState:
+    """Read the state; with a missing or damaged file nothing is confirmed or passed."""
+    match read_object(f"{gate_dir}/model.json"):
+        case {"confirmed": str(confirmed), "passed": str(passed), "served": str(served), "form": int(form), "right": int(right)}:
+            if 0 <= form < len(FORMS) and 0 <= right <= len(CASES):
+                return ModelState(confirmed, passed, served, form, right)
+    return ModelState()
+
+
+def write_state(gate_dir: str, state: ModelState) -> None:
+    """Replace the state; blocks until it is on disk.
+
+    Raises:
+        OurFault: It cannot be written.
+    """
+    try:
+        write_object(f"{gate_dir}/model.json", asdict(state))
+        sync_folder(Path(gate_dir))
+    except OSError as error:
+        raise OurFault(f"cannot write {gate_dir}/model.json: {error.strerror}") from None
