@@ -12,6 +12,8 @@ import pytest
 from hive.advice.advise import advise
 from hive.knowledge.explain import explain
 from hive.knowledge.trust_store import TABLES, TrustStore
+from hive.knowledge.wildcard_index import WildcardIndex
+from hive.sharing.imported import IMPORTED
 from hive.unit import COUNT_MAX
 from mesh.base.db import Database
 from mesh.base.errors import Usage
@@ -122,6 +124,18 @@ def test_a_lesson_is_found_by_the_start_of_its_id():
             view.resolve(wrong)
     with pytest.raises(Usage, match="several"):
         view.resolve("a")
+
+
+def test_an_imported_lesson_asks_for_acceptance_and_not_for_trust():
+    (lesson,) = view_of(replace(by("file", 1), owner=IMPORTED)).lessons()
+    assert explain(lesson)["warnings"] == ["an imported lesson has no weight; to use it: hivemesh hive accept LESSON"]
+
+
+def test_the_index_offers_only_wildcards_of_the_same_scope_and_program():
+    index, wanted = WildcardIndex(), by("me", 1)
+    for part in (wanted, by("me", 1, scope="global"), by("me", 1, 0, "ls *"), by("me", 1, 0, "pytest -k a")):
+        index.add(part)
+    assert list(index.candidates(["project:app"], "Bash", ["pytest -k a"])) == [(wanted.owner, {wanted.key: "pytest *"})]
 
 
 def test_a_machine_that_changes_its_owner_leaves_nothing_behind():
