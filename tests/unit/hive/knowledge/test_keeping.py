@@ -157,7 +157,7 @@ async def test_security_18_an_acceptance_holds_for_its_bytes_and_its_machine(tmp
         await b.accept(shown.key, shown.unit.content_id)
         await a.count([found(2, text="Set region first!", files=("x.py",))])
         await settle(a, b)
-        assert [(x.state, x.positive) for x in a.lessons() + b.lessons()] == [("mine", 2), ("accepted", 2)]
+        assert [(x.state, x.positive) for x in a.lessons() + b.lessons()] == [("suggested", 2), ("accepted", 2)]
         assert (a.accepted_by(shown.unit), a.accepted_here(shown.unit)) == ({mini.node}, False)
         await a.teach(Statement("SET REGION FIRST", project="app"))
         await settle(a, b)
