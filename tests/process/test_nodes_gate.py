@@ -115,6 +115,7 @@ def test_agents_d_check_8_a_thousand_automatic_yeses_change_no_confidence(nodes:
     assert belief() == before
 
 
+@pytest.mark.soak
 def test_agents_d3_modes_and_lines_outlive_a_kill_and_leave_the_rules_alone(nodes: list[Node]) -> None:
     session = Session(tower := nodes[1], repository(tower, "modes"))
     assert tower.ask("gate")["mode"] == "advise"

@@ -91,12 +91,12 @@ def _ask(arguments: argparse.Namespace, console: Console) -> int:
     console.text(f"{found['verdict']}{by}: {_VERDICTS[found['verdict']]}")
     for cause in found["because"] if found["verdict"] != "none" else ():
         console.text(shown(f"  {cause['id']}: {cause['text']}"))
-    if advice := found["advice"]:
+    if (advice := found["advice"]) and (found["verdict"] == "none" or found["source"] != "evidence"):
         console.text(f"advice at the prompt: {advice['advice']} (gate {found['mode']})")
         for reason in advice["because"]:
             console.text(shown(f"  {reason['lesson'] or 'line'}: {reason['text']}"))
-        for example in found["examples"]:
-            console.text(shown(f"  {example['at'][:10]} {example['answer']}: {example['subject']}"))
+    for example in found["examples"]:
+        console.text(shown(f"  {example['at'][:10]} {example['answer']}: {example['subject']}"))
     return 0
 
 

@@ -114,7 +114,7 @@ class Proposer:
         async with self._showing:
             wanted = [self._proposal(one) for one in self.waiting()[:SHOWN_MAX]]
             if (project := self._gate.lines.state.starter) is not None:
-                text = "\n".join([*NOTES, *(line.text for line in starter_lines(project))])
+                text = "\n".join([*(line.text for line in starter_lines(project)), *NOTES])
                 what = f"the gate proposes to allow reads, searches and test runs in {project or 'every project'}"
                 wanted.append(Proposal(STARTER, what, text, partial(self._settle_starter, project), project))
             before, self._shown = self._shown, {proposal.key for proposal in wanted}

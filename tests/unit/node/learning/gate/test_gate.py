@@ -33,7 +33,9 @@ from node.learning.gate.lines import DECLINED_MS, LINES_MAX, GateState, Line, Li
 from node.learning.gate.prompt import ModelAnswer, Prompt
 from node.learning.gate.proposer import SHOWN_MAX, Proposer
 from node.messages.tasks import AnswerBody, WaitingBody
+from node.tasks.inbox.agent_prompts import OpenPrompt
 from node.tasks.inbox.answer_rules import ALLOW, DENY
+from node.tasks.inbox.prompt_format import read_question_untrusted
 from node.tasks.inbox.waiting_records import BODY_BYTES_MAX, encode_fitting
 from tests.fakes import gate as rules
 from tests.fakes.lessons import by, owner
@@ -294,6 +296,22 @@ async def test_agents_are_stopped_at_the_file_of_lines_and_an_edited_one_answers
     path.write_text(path.read_text().replace("Write", "Edit"))
     lines = Lines(desk.rules.dir)
     assert (lines.listed(), lines.mode("shop", "auto"), len(lines.warnings())) == ([], "advise", 1)
+
+
+async def test_a_tasks_prompt_gets_advice_whatever_it_holds_and_stays_one_decision(desk: Desk) -> None:
+    key, spec = SimpleNamespace(requester=b"r", task=b"t", attempt=1), SimpleNamespace(project="shop", agent=None)
+    task: Any = SimpleNamespace(key=key, spec=spec, text_id="t", hops=[SimpleNamespace(at_ms=0)])
+
+    async def advice(tool: str, given: object, cwd: object) -> Any:
+        data = json.dumps({"tool_name": tool, "tool_input": given, "cwd": cwd}).encode()
+        return await desk.gate.advise_task(OpenPrompt(read_question_untrusted(data, "1", task), task, "1", 0))
+
+    await desk.decide("make deploy", 1, "deny")
+    assert [(await advice("Bash", {"command": "make deploy"}, "/work")).advice for _ in range(2)] == ["deny"] * 2
+    assert len(desk.journal.latest("gate.decided", limit=9)) == 1
+    for text in ("", "\0", "\ud800", "cd ..; cat a", "$(" * 3000, "\ue000", "http://[", 7):
+        for tool in ("Bash", "Edit", "WebFetch", "\ud800"):
+            assert await advice(tool, {"command": text}, text) is None
 
 
 def test_lines_and_advice_are_bounded() -> None:
