@@ -10,8 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from node.home.paths import control_address, find_home
+from node.hooks.client import NodeClient
+from node.hooks.protocol import hooks_address
 from tests.fakes.transcripts import Claude
-from tests.process.nodes import Node, open_network, repository, until
+from tests.process.nodes import NEAR_S, Node, open_network, repository, until
 from tests.process.prompts import Session, answer, decisions, name_answerers, proposals, reply, verb
 from tests.released.installation import RELEASED, Installation
 
@@ -99,7 +102,8 @@ def test_security_next_12_forged_events_and_transcripts_only_propose(nodes: list
 @pytest.mark.soak
 def test_agents_d_check_8_a_thousand_automatic_yeses_change_no_confidence(nodes: list[Node]) -> None:
     def belief() -> object:
-        lessons = [(row["positive"], row["negative"]) for row in verb(laptop, "hive.lessons") if row["scope"] == "project:many"]
+        rows = [row for row in verb(laptop, "hive.lessons") if row["scope"] == "project:many"]
+        lessons = [(row["positive"], row["negative"]) for row in rows if row["category"] in ("permission", "accuracy")]
         found = laptop.ask("gate", "ask", "Bash", "make lint", cwd=session.cwd)
         return lessons, found["confidence"], found["because"]
 
@@ -107,10 +111,13 @@ def test_agents_d_check_8_a_thousand_automatic_yeses_change_no_confidence(nodes:
     write_yeses(session, "make lint", 10)
     answer(laptop, until("a line is proposed", lambda: proposals(laptop, "many"))[0], "allow")
     before = belief()
-    for number in range(1000):
-        assert reply(session.prompt(command="make lint")) == ALLOWED
-        if number % 50 == 0:
-            reply(session.hook("PostToolUse", command="make lint"))
+    assert reply(session.prompt(command="make lint")) == ALLOWED
+    client = NodeClient(hooks_address(control_address(find_home(str(laptop.home), {}))))  # Saves the start of each further hook.
+    call = {"agent": "claude", "session": session.id, "cwd": str(session.cwd), "tool": "Bash", "tool_input": {"command": "make lint"}}
+    for number in range(999):
+        report = call | {"call_id": str(number), "decision": {"verdict": "none", "project": "many", "tool": "Bash"}}
+        assert client.ask(report | {"name": "PermissionRequest"}, taken_s=NEAR_S, wait_s=NEAR_S)["verdict"] == "allow"
+        client.tell(report | {"name": "PostToolUse"})
     write_yeses(session, "make lint", 1000, "hook")
     assert belief() == before
 

@@ -57,6 +57,7 @@ class Gate:
 
     Attributes:
         model: Asked about the calls on which nothing else speaks.
+        on_model_corrected: Called when a review contradicts the model, before that is recorded.
     """
 
     def __init__(self, gate_dir: str, curator: Curator, journal: Journal, default_mode: Callable[[], str], clock: Callable[[], Now]) -> None:
@@ -71,6 +72,7 @@ class Gate:
         self.lines = Lines(gate_dir)
         self.decisions = Decisions(journal, self.now_ms, self._count_nowait)
         self.model: Callable[[Prompt], Awaitable[ModelAnswer | None]] | None = None
+        self.on_model_corrected: list[Callable[[], Awaitable[None]]] = []
 
     def now_ms(self) -> int:
         """Read the wall clock."""
@@ -189,6 +191,9 @@ class Gate:
         one = Decision(text("decision"), text("session"), text("project"), tool_name(text("tool")), text("subject"), person=verdict)
         one.source, one.advice = text("source"), text("advice")
         happened, ended = text("person") or text("verdict"), []
+        if one.source == MODEL and one.advice in _ANSWERS and one.advice != verdict:
+            for listener in self.on_model_corrected:
+                await listener()
         if verdict != happened:
             ended = await self._end_opposed(decision, one)
             cut = "…" * (len(one.subject.encode()) > TEXT_BYTES_MAX - 4)
