@@ -182,7 +182,8 @@ def _forget(arguments: argparse.Namespace, console: Console) -> int:
     named, is_one = arguments.lessons, len(arguments.lessons) == 1
     if not is_one and console.may_ask() and not console.yes:
         named = [row["id"] for row in _confirmed(console, named, "Forget {} on all your machines?")]
-    found: Any = call(console.home, "hive.forget", {"lesson": named[0]} if is_one else {"lessons": named}, timeout_s=SLOW_S)
+    args: dict[str, object] = {"lesson": named[0]} if is_one else {"lessons": named}
+    found: Any = call(console.home, "hive.forget", args, timeout_s=SLOW_S, on_event=console.show_event)
     ids = ", ".join(shown(row["lesson"]) for row in ([found] if is_one else found))
     return _answer(console, found, lambda: console.text(f"forgot {ids}; your other machines do so as soon as they hear of it"))
 
