@@ -18,6 +18,7 @@ import sys
 import tempfile
 import time
 import uuid
+from collections import Counter
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -161,9 +162,10 @@ def compare_learning(network: Network, folder: Path, files: int, commit: str) ->
     for node, what in ((new, "first start"), (old, "upgrade")):
         warm(paths)
         begun_s = time.monotonic()
-        units = node.up().ask("hive", "learn")["units"]
+        node.up().run("hive", "learn", timeout_s=600)
         took_s = time.monotonic() - begun_s
-        print(f"  learning at {what}: {took_s:.1f} s, {scan_s / took_s:.2f} times the speed of {commit}'s scan; {units} lessons")
+        lessons = dict(Counter(one["category"] for one in node.ask("hive", "lessons")))
+        print(f"  learning at {what}: {took_s:.1f} s, {scan_s / took_s:.2f} times the speed of {commit}'s scan; {lessons}")
         node.end()
 
 

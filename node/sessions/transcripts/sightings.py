@@ -83,7 +83,7 @@ class Origin(NamedTuple):
         """Convert sightings to rows; files outside the project are left out."""
         rows = []
         for one in sightings:
-            files, project = self._inside(one.files), _project(self.project)
+            files, project = self._inside(one.files) if one.files else [], _project(self.project)
             pattern = one.pattern or "".join(files)
             if pattern or not one.category:
                 topic = _topic_key(project, one.category, one.tool, pattern) if pattern else None
@@ -111,7 +111,7 @@ def _project(name: str) -> str:
     return project_from(redact(name))
 
 
-@functools.lru_cache(256)
+@functools.lru_cache(1_024)
 def _topic_key(project: str, category: str, tool: str, pattern: str) -> bytes:
     return Topic(scope_of(project), category, tool, pattern).key
 

@@ -27,6 +27,7 @@ def redacted_start(text: str, chars_max: int, redact: Callable[[str], str]) -> s
     return shown if len(text) < chars_max else shown[:-_SECRET_CHARS] + "…"
 
 
+@functools.lru_cache(64)
 def redacted_subject(subject: str, redact: Callable[[str], str]) -> str:
     """Return a call's command, path or URL as it is stored."""
     return fit(redacted_start(subject, TEXT_CHARS_MAX, redact), SUBJECT_BYTES_MAX)
