@@ -18,7 +18,7 @@ COMMANDS_MAX = 8
 TEST, BUILD, LINT, CHANGE, OTHER = "test", "build", "lint", "change", "other"
 CHECKS = (TEST, BUILD, LINT)
 
-_QUOTED = re.compile(r"""\\.|'[^']*+'|"(?:[^"\\]|\\.)*+"|<<.*|(?<!\S)#[^\n]*+""", re.DOTALL)
+_QUOTED = re.compile(r"""\\.|'[^']*+'|"(?:[^"\\]|\\.)*+"|<[a-z-]{3,20}>|<<.*|(?<!\S)#[^\n]*+""", re.DOTALL)
 _REDIRECT = re.compile(r"(?:\b[12]|&)?>>?(?:&[12]| ?[^\s;&|]++)")
 _OPERATOR = re.compile(r"(&&|\|\||[;|&\n])")
 _WRAPPERS = re.compile(
@@ -100,8 +100,10 @@ def classify_untrusted(line: str) -> Line:
 
 
 def _unquoted(found: re.Match[str]) -> str:
-    if found[0][0] in "#<" or found[0] == "\\\n":
+    if found[0].startswith(("#", "<<", "\\\n")):
         return ""
+    if found[0][0] == "<":
+        return "?"  # A placeholder of redaction.
     return found[0][1:-1] if _PLAIN_WORD.fullmatch(found[0][1:-1]) else f"?{checksum(found[0])}"
 
 

@@ -202,6 +202,9 @@ class Tracker:
         return f"{self._last_call} {mark}"
 
     def _failed(self, command: Command, causes: list[Failure], at_ms: int) -> None:
+        for one in causes:  # The first repetition is reported too: it tells a loop from a single failure.
+            if (mark := checksum(one.pattern)) in self._seen and (name := self._first(mark ^ 1)):
+                self.sightings.append(Sighting(name, at_ms, FAILURE, "Bash", one.pattern, one.text, (), command.exact, command.general))
         new = [
             Sighting(name, at_ms, FAILURE, "Bash", one.pattern, one.text, (one.file,) if one.file else (), command.exact, command.general)
             for one in causes

@@ -73,10 +73,10 @@ def test_terminals_d1_the_ends_of_tasks_count_once_on_their_requester(nodes: Net
         tower.environ |= {name: value for name, value in agents.environ.items() if name.startswith("ANTHROPIC")}
         nodes.pair(laptop.up(), tower.up("--runs", "mine"))
         shop = repository(laptop)
+        laptop.run("delegate", "tower", "SAY over", cwd=shop)  # First: a task that is told of a failure counts as a clean run.
         for code in (1, 1, 0):
             (shop / "test.sh").write_text(f'echo "FAILED $PWD/a.py::test_b"; exit {code}\n')
             laptop.run("run", "tower", "--", "sh", "test.sh", cwd=shop, code=code)
-        laptop.run("delegate", "tower", "SAY over", cwd=shop)
         expected = {"a.py::test_b": (2, 1)}, {"claude": (1, 0)}
         until("both machines know", lambda: (counts(tower, "failure"), counts(tower, "accuracy")) == expected, 120)
         laptop.end()

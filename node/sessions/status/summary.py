@@ -198,7 +198,7 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         cache_read=_sum(total.cache_read for total in totals) if totals else None,
         cache_write=_sum(total.write_5m + total.write_1h for total in totals) if totals else None,
         cost_micro=None if not totals or cost.micro is None else min(cost.micro, _TOKENS.high),
-        context_pct=_context_pct(facts.seen, prices),
+        context_pct=context_pct(facts.seen, prices),
         limit=facts.seen.quota,
         health=_health(facts),
         task=None,
@@ -255,7 +255,8 @@ def _time(value_ms: int | None) -> int | None:
     return None if value_ms is None else max(0, min(value_ms, _TIME.high))
 
 
-def _context_pct(seen: TranscriptState, prices: PriceTable) -> int | None:
+def context_pct(seen: TranscriptState, prices: PriceTable) -> int | None:
+    """Return the share of the model's context that is used; None if it is unknown."""
     window = seen.window_tokens or prices.window(seen.model)
     if not window or seen.context_tokens is None or seen.context_tokens > window:
         return None

@@ -9,14 +9,21 @@ from collections.abc import Iterable
 from hive.commands.pattern import tool_name
 from hive.observation.command_kinds import checksum
 from hive.observation.tracker import Change, Tracker, TrackerState
+from hive.redaction.redact import contains_secret
 from node.agents.calls import replaced_text
 from node.agents.transcript import ToolCall, ToolResult, fit
 
 
 @functools.lru_cache(256)
 def absolute(path: str, cwd: str | None) -> str:
-    """Return the path of an edited file as it is stored."""
-    return fit(posixpath.normpath(path if path.startswith("/") else posixpath.join(cwd or "", path)), 1_024)
+    """Return the path of an edited file as it is stored; a name with a secret gives way to its checksum."""
+    whole = fit(posixpath.normpath(path if path.startswith("/") else posixpath.join(cwd or "", path)), 2_048)
+    return fit("/".join(map(_without_secret, whole.split("/"))), 1_024)
+
+
+@functools.lru_cache(1024)
+def _without_secret(name: str) -> str:
+    return f"<{checksum(name):08x}>" if contains_secret(name) else name
 
 
 def checksums(call: ToolCall) -> tuple[int, int]:

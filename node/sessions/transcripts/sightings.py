@@ -174,7 +174,7 @@ def _to_count(connection: Connection, key: bytes, new: list[Stored]) -> list[Sto
         repeats = any(one.session != other.session and other.at_ms - one.at_ms <= REPEAT_MS for one, other in itertools.pairwise(new))
         if not repeats and not connection.execute("SELECT 1 FROM sightings WHERE topic=? AND state=2 LIMIT 1", (key,)).get:
             return []
-    chosen = list({row.session: row for row in new if row.session not in before and row.pattern}.values())
+    chosen = list({row.session: row for row in reversed(new) if row.session not in before and row.pattern}.values())[::-1]
     return chosen[: max(0, COUNTED_MAX - len(before))] if new[0].category == ARTIFACT else chosen
 
 
@@ -212,6 +212,15 @@ def confirm(connection: Connection, settled: Settled) -> None:
     connection.executemany(f"UPDATE sightings SET state=2, {_ERASE} WHERE source=?", [(one.source_id,) for one in settled.findings])
     credited = [(run.session, source) for _, source, run in settled.clean]
     connection.executemany("UPDATE sightings SET clean=clean || char(10) || ? WHERE source=?", credited)
+
+
+def repeated_failures(connection: Connection, since_ms: int, count_min: int, sessions_min: int) -> list[Any]:
+    """List the topic keys of frequent failures, each with its numbers of sightings and of sessions; the most frequent first."""
+    return connection.execute(
+        "SELECT topic, count(*) AS seen, count(DISTINCT session) AS sessions FROM sightings WHERE category='failure' AND at_ms>=?"
+        " GROUP BY topic HAVING seen>=? AND sessions>=? ORDER BY seen DESC",
+        (since_ms, count_min, sessions_min),
+    ).fetchall()
 
 
 def erase_topics(connection: Connection, keys: Iterable[bytes]) -> None:

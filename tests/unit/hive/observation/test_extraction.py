@@ -81,6 +81,7 @@ def test_commands_are_classified_behind_wrappers_and_not_inside_quotes():
         "CI=1 uv run python -m pytest -q 2>&1": [("test", "pytest", True)],
         "cd web && npm run build && npx jest sum": [("build", "npm run build", True), ("test", "jest", False)],
         "git commit -m 'a; make test' && ls": [("other", "git commit", True)],
+        "DB_PASS=<secret> make build": [("build", "make build", True)],
         "cat <<E\nmake test\nE": [],
     }.items():
         assert [(one.kind, one.name, one.whole) for one in classify_untrusted(line).commands] == expected
