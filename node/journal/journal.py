@@ -7,10 +7,12 @@ Both kinds pass one queue, so the rows have the order of the events.
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
+from typing import Any
 
 import trio
 
@@ -48,6 +50,7 @@ class Journal:
     """
 
     def __init__(self, database: Database, clock: Callable[[], Now]) -> None:
+        self.path = database.path
         self._database = database
         self._clock = clock
         self._queued: list[Entry] = []
@@ -105,6 +108,26 @@ class Journal:
                 await self._written.wait()
             else:
                 return
+
+    async def erase(self, find: Callable[[Path], Iterable[int]], change: Callable[[Mapping[str, Any]], Mapping[str, Any]]) -> None:
+        """Change rows, all or none, so that no file has their old fields.
+
+        Args:
+            find: Returns the numbers of the rows in the journal's file; it runs in a thread.
+            change: Returns the new fields of one.
+
+        Raises:
+            Damaged, OurFault: The old fields may still be there.
+        """
+        await self._write()
+        numbers = await trio.to_thread.run_sync(find, self.path)
+        await self._database.write(partial(store.rewrite, numbers=numbers, change=change))
+        await self._database.erase_deleted()  # Also without a row: an earlier attempt may have ended here.
+        try:
+            for copy in self.path.parent.glob(f"{self.path.name}.version-*"):
+                await trio.to_thread.run_sync(copy.unlink)
+        except OSError as error:
+            raise OurFault(f"the copy of {self.path} from before an upgrade cannot be deleted: {error.strerror}") from None
 
     def warnings(self) -> tuple[str, ...]:
         """Say why rows are late or missing."""

@@ -1,13 +1,17 @@
-"""Schema and statements of ``journal.db``: one table whose rows are never changed, and deleted only by age and number."""
+"""Schema and statements of ``journal.db``: one table whose rows are deleted only by age and number, and changed only to erase texts."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing
 from dataclasses import dataclass
-from typing import Any
+from pathlib import Path
+from typing import Any, NamedTuple
 
 from mesh.base.db import Connection
+from mesh.base.errors import Damaged
+from mesh.base.readonly_db import WholeFile
 
 SCHEMA = (
     """
@@ -16,7 +20,39 @@ SCHEMA = (
     CREATE INDEX events_by_name ON events(event, at_ms);
     CREATE TRIGGER events_append_only BEFORE UPDATE ON events BEGIN SELECT RAISE(ABORT, 'the journal is append-only'); END;
     """,
+    """
+    CREATE INDEX amendments ON events(json_extract(fields, '$.decision')) WHERE event = 'gate.amended';
+    CREATE INDEX decisions ON events(json_extract(fields, '$.decision')) WHERE event = 'gate.decided';
+    """,
 )
+AMENDMENTS_MAX = 64
+"""Later rows that are read of one decision; the oldest further ones are ignored."""
+_SCANNED_ROWS = 100
+"""Rows that a scan reads in one transaction, so that a slow reader holds up neither checkpoints nor other threads."""
+_STATEMENT_MS = 600_000
+_DECIDED = f"""
+    SELECT '[' || at_ms || ',' || fields || ',[' || coalesce((
+        SELECT group_concat(fields) FROM (
+            SELECT later.fields FROM events AS later INDEXED BY amendments WHERE later.event = 'gate.amended' AND later.id > events.id
+            AND json_extract(later.fields, '$.decision') = json_extract(events.fields, '$.decision') ORDER BY later.id DESC LIMIT {AMENDMENTS_MAX}
+        )), '') || ']]' FROM events"""
+
+DecisionRows = tuple[int, dict[str, Any], list[dict[str, Any]]]
+"""Time and fields of a ``gate.decided`` row, and the fields of its ``gate.amended`` rows in their order."""
+
+
+class DecisionFilter(NamedTuple):
+    """A choice of decisions.
+
+    Attributes:
+        session: Start of the id of a session or task.
+        pid: Process of a session.
+    """
+
+    since_ms: int = 0
+    project: str | None = None
+    session: str | None = None
+    pid: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +109,62 @@ def read_latest(connection: Connection, event: str, since_ms: int, equal: Mappin
     values = [part for name, value in equal.items() for part in (f"$.{name}", value)]
     statement = f"SELECT at_ms, event, fields, id FROM events WHERE event = ? AND at_ms >= ?{conditions} ORDER BY at_ms DESC, id DESC LIMIT ?"
     return _entries(connection.execute(statement, (event, since_ms, *values, limit)))
+
+
+def rewrite(connection: Connection, numbers: Iterable[int], change: Callable[[Mapping[str, Any]], Mapping[str, Any]]) -> None:
+    """Replace the fields of the rows that still exist."""
+    for number in numbers:
+        for entry in _entries(connection.execute("SELECT at_ms, event, fields, id FROM events WHERE id = ?", (number,))):
+            fields = json.dumps(change(entry.fields), separators=(",", ":"))
+            connection.execute("REPLACE INTO events VALUES(?, ?, ?, ?)", (number, entry.at_ms, entry.event, fields))
+
+
+# The functions below block, and open the file themselves, so that a thread or another process can use them. They raise Damaged.
+
+
+def read_backwards(path: Path) -> Iterator[list[Entry]]:
+    """Read all rows in pages, newest first."""
+    statement = """SELECT '[' || at_ms || ',"' || event || '",' || fields || ',' || id || ']' FROM events WHERE id >= ? AND id < ? ORDER BY id DESC"""
+    with closing(WholeFile(path, changing=True)) as file:
+        for first in _pages(file, 0)[::-1]:
+            yield [Entry(*row) for row in _select(file, statement, first, first + _SCANNED_ROWS)]
+
+
+def read_decisions(path: Path, wanted: DecisionFilter, *, newest_first: bool = False) -> Iterator[DecisionRows]:
+    """Read decisions; rows from before ``since_ms`` are among them if the clock was set back."""
+    statement = f"""{_DECIDED} NOT INDEXED WHERE id >= ?1 AND id < ?1 + {_SCANNED_ROWS} AND event = 'gate.decided'
+        AND (?2 IS NULL OR json_extract(fields, '$.project') = ?2)
+        AND (?3 IS NULL OR instr(json_extract(fields, '$.session'), ?3) = 1 OR instr(json_extract(fields, '$.task'), ?3) = 1)
+        AND (?4 IS NULL OR instr(?4, json_quote(json_extract(fields, '$.session')))) ORDER BY id"""
+    of_process = """SELECT DISTINCT json_quote(json_extract(fields, '$.session')) FROM events
+        WHERE event IN ('session.started', 'session.status', 'session.ended') AND json_extract(fields, '$.pid') = ?"""
+    step = -1 if newest_first else 1
+    with closing(WholeFile(path, changing=True)) as file:
+        sessions = None if wanted.pid is None else json.dumps(_select(file, of_process, wanted.pid))
+        for first in _pages(file, wanted.since_ms)[::step]:
+            for at_ms, fields, later in _select(file, statement, first, wanted.project, wanted.session, sessions)[::step]:
+                yield at_ms, fields, later[::-1]
+
+
+def find_decisions(path: Path, start: str) -> list[DecisionRows]:
+    """Read at most two decisions whose ids start with a text."""
+    statement = f"{_DECIDED} INDEXED BY decisions WHERE event = 'gate.decided' AND json_extract(fields, '$.decision') BETWEEN ? AND ? LIMIT 2"
+    with closing(WholeFile(path, changing=True)) as file:
+        return [(at_ms, fields, later[::-1]) for at_ms, fields, later in _select(file, statement, start, start + "\U0010ffff")]
+
+
+def _pages(file: WholeFile, since_ms: int) -> range:
+    first, last = file.read(lambda connection: (first_number_since(connection, since_ms), last_number(connection)), time_ms_max=_STATEMENT_MS)
+    return range(last + 1 if first is None else first, last + 1, _SCANNED_ROWS)
+
+
+def _select(file: WholeFile, statement: str, *values: str | int | None) -> list[Any]:
+    """Run a statement whose rows are JSON texts; to parse them together takes half the time."""
+    try:
+        texts = file.read(lambda connection: [text for (text,) in connection.execute(statement, values)], time_ms_max=_STATEMENT_MS)
+        return list(json.loads(f"[{','.join(texts)}]"))
+    except ValueError:
+        raise Damaged(f"{file.path} is damaged", path=str(file.path), hint="stop the node, and move the file away") from None
 
 
 def _entries(rows: Iterable[Any]) -> list[Entry]:

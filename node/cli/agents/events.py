@@ -9,10 +9,9 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
-from mesh.base.clock import parse_duration_s
-from mesh.base.errors import Usage
 from node.cli.client import stream
 from node.cli.console import Console, shown
+from node.cli.since import parse_since_ms
 
 SINCE = "24h"
 """Age of the oldest event that is printed without ``--since`` and ``--follow``."""
@@ -26,20 +25,6 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--since", metavar="WHEN", help=f"an age such as 15m, or a date or time; default: {SINCE}, with --follow now")
     parser.add_argument("-f", "--follow", action="store_true", help="keep running and print new events")
     parser.set_defaults(act=_events)
-
-
-def parse_since_ms(text: str, now_ms: int) -> int:
-    """Convert an age, or a date or time in ISO 8601, to milliseconds since 1970; without a zone the time is local.
-
-    Raises:
-        Usage: The text is neither.
-    """
-    try:
-        if "-" not in text:
-            return max(0, now_ms - 1000 * parse_duration_s(text))
-        return max(0, round(1000 * datetime.fromisoformat(text.strip().upper()).timestamp()))
-    except (Usage, ValueError, OverflowError):
-        raise Usage(f"--since {text[:40]!r} is neither an age nor a time", hint="write 15m, 7d, 2027-01-31 or 2027-01-31T08:00") from None
 
 
 def _events(arguments: argparse.Namespace, console: Console) -> int:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from mesh.base.errors import Usage
-from node.cli.agents.events import event_line, parse_since_ms
+from node.cli.agents.events import event_line
+from node.cli.since import parse_since_ms
 
 NOW_MS = 1_800_000_000_000
 

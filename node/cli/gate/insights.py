@@ -1,0 +1,36 @@
+"""``gate insights``: prints recurring trouble once, each with the command that mends it."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any
+
+from node.cli.client import call
+from node.cli.console import Console, shown
+
+
+def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Declare the subcommands of this module."""
+    parser = inner.add_parser("insights", help="show new findings about your sessions, each with a command that mends it")
+    parser.add_argument("--all", action="store_true", help="also those that were shown before")
+    parser.set_defaults(act=_insights)
+
+
+def _insights(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "gate.insights", timeout_s=None)
+    rows = [row for row in found if row["new"] or arguments.all]
+    for row in rows:
+        program, command, rest = row["command"].split(" ", 2)  # A quoted rule in the rest may name the program too.
+        row["command"] = console.advice(f"{program} {command} ") + rest
+    if console.as_json:
+        console.json(rows)
+    elif not rows:
+        console.note("no new insights; for those shown before: hivemesh gate insights --all" if found else "no insights")
+    else:
+        for row in rows:
+            console.text(shown(f"{row['kind'].replace('_', ' ')}: {row['text']}"))
+            console.line(f"    {shown(row['command'])}" + "\n" * (row is not rows[-1]))
+    console.flush()
+    if new := [row["insight"] for row in rows if row["new"]]:
+        call(console.home, "gate.insights.shown", {"insights": new})
+    return 0

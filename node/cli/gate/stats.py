@@ -1,0 +1,115 @@
+"""``stats impact|learning|accuracy``: prints the statistics of the gate's decisions."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from typing import Any
+
+from node.cli.console import Console, counted
+from node.cli.gate.decisions import chosen, declare_filter
+from node.cli.table import Column, print_table
+
+_VIEWS = {
+    "impact": "show what the gate answered, stopped and saved",
+    "learning": "show automatic answers and accuracy week by week",
+    "accuracy": "show how often you agreed with the gate, by tool and by source",
+}
+_WIDTH, _BAR = 56, 28
+_ASCII = str.maketrans("╔╗╚╝╠╣═║█░↓↑→", "++++++=|#.v^=")
+_COLUMNS = (Column("DECISIONS", 1), Column("AUTO", 2), Column("JUDGED"), Column("WRONG YES", 3), Column("WRONG NO", 3), Column("ACCURACY"))
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``stats``."""
+    parser.set_defaults(act=_stats, view="impact", since=None, project=None, session=None, pid=None)
+    inner = parser.add_subparsers(metavar="COMMAND")
+    for view, about in _VIEWS.items():
+        declare_filter(command := inner.add_parser(view, help=about))
+        command.set_defaults(act=_stats, view=view)
+
+
+def _stats(arguments: argparse.Namespace, console: Console) -> int:
+    from node.learning.review.stats import JUDGED_MIN, accuracy, impact, learning
+
+    found = {"impact": impact, "learning": learning, "accuracy": accuracy}[arguments.view](chosen(arguments, console))
+    if console.as_json:
+        console.json(found)
+        return 0
+    if arguments.view == "impact":
+        for line in scorecard(found, boxed=(console.columns or 80) >= _WIDTH + 6):
+            console.text(line if "utf" in (sys.stdout.encoding or "utf-8").lower() else line.translate(_ASCII))
+    elif arguments.view == "learning":
+        _print_groups(console, found, "week")
+    else:
+        _print_groups(console, found, "tool")
+        if found["decisions"]:
+            console.line()
+            _print_groups(console, found, "source")
+    console.flush()
+    if found["decisions"] and found["judged"] < JUDGED_MIN:
+        console.note(f"a dash needs {JUDGED_MIN} judged decisions; to judge more: hivemesh gate review")
+    return 0
+
+
+def _print_groups(console: Console, found: Any, field: str) -> None:
+    groups = [*found[f"{field}s"], found | {field: "all"}] if found["decisions"] else []
+    rows = [
+        (one[field], one["decisions"], _pct(one["auto_pct"]), one["judged"], one["wrong_allows"], one["wrong_denies"], _pct(one["accuracy_pct"]))
+        for one in groups
+    ]
+    print_table(console, (Column(field.upper(), 0, 10), *_COLUMNS), rows, empty="no decisions on this machine match")
+
+
+def scorecard(found: Any, *, boxed: bool = True) -> list[str]:
+    """Draw the result of ``stats impact``."""
+    coverage, stopped, answer_ms = found["coverage"], found["stopped"], found["median_answer_ms"]
+
+    def figure(name: str, value: object) -> str:
+        return f"{name}{value:>{_WIDTH - len(name)}}" if boxed else f"{name}: {value}"
+
+    head = ["IMPACT SCORECARD", f"{counted(found['decisions'], 'decision')} tracked"]
+    body = [
+        figure("Auto-handled", _pct(found["auto_pct"])),
+        f"{_bar(found['auto_pct'])}  {found['auto']}/{found['decisions']}",
+        "",
+        figure("Accuracy", _pct(found["accuracy_pct"])),
+        f"{_bar(found['accuracy_pct'])}  {found['right']}/{found['judged']} judged",
+        "",
+        figure("Coverage vs static rules", f"{coverage['all_pct'] / coverage['rules_pct']:.1f}x" if coverage["rules_pct"] else "-"),
+        f"gate  {_bar(coverage['all_pct'])}  {_pct(coverage['all_pct'])}",
+        f"rules {_bar(coverage['rules_pct'])}  {_pct(coverage['rules_pct'])}",
+        "",
+        figure("Dangerous calls stopped", sum(stopped.values())),
+        f"{stopped['critical']} critical | {stopped['high']} high-risk",
+        "",
+        figure("Time saved", _duration(found["saved_s"])),
+        f"{counted(found['prompts_answered'], 'prompt')} answered for you" + ("" if answer_ms is None else f" x {answer_ms / 1000:.1f}s"),
+        "",
+        figure("Learning: correction rate", _trend(**found["corrections"])),
+    ]
+    if not boxed:
+        return [*head, "", *body]
+    rule = "═" * (_WIDTH + 4)
+    return [f"╔{rule}╗", *(f"║  {line:^{_WIDTH}}  ║" for line in head), f"╠{rule}╣", *(f"║  {line:<{_WIDTH}}  ║" for line in body), f"╚{rule}╝"]
+
+
+def _pct(value: float | None) -> str:
+    return "-" if value is None else f"{value:g}%"
+
+
+def _bar(pct: float | None) -> str:
+    return ("█" * round(_BAR * (pct or 0) / 100)).ljust(_BAR, "░")
+
+
+def _duration(seconds: int | None) -> str:
+    if seconds is None:
+        return "-"
+    return f"{seconds}s" if seconds < 120 else f"{seconds // 60}m" if seconds < 7200 else f"{seconds / 3600:.1f}h"
+
+
+def _trend(now_pct: float | None, before_pct: float | None) -> str:
+    if now_pct is None or before_pct is None:
+        return "-"
+    arrow = "↓" if now_pct < before_pct else "↑" if now_pct > before_pct else "→"
+    return f"{_pct(before_pct)} {arrow} {_pct(now_pct)} ({now_pct - before_pct:+.1f}pp)"

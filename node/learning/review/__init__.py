@@ -1,0 +1,1 @@
+"""Views of the journal: the gate's decisions, their statistics, and insights."""

@@ -1,0 +1,83 @@
+"""The gate's decisions as the journal has them, each joined with its later facts.
+
+A hook reports most fields, so any of them may have any JSON type.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache
+from pathlib import Path
+from typing import Any
+
+from mesh.base.clock import parse_rfc3339_ms, rfc3339
+from node.journal.store import DecisionFilter, read_decisions
+
+Decision = dict[str, Any]
+"""A decision in the shape of ``gate decisions --json``."""
+
+ANSWERS = ("allow", "deny")
+LEARNED = ("evidence", "model")
+CRITICAL = frozenset({"recursive-delete", "force-push", "rewrite-history", "disks", "drop-data", "cloud-delete", "network-to-shell", "read-keys"})
+"""Rows of the danger table that destroy data or give the machine away."""
+_TEXTS = ("decision", "agent", "session", "task", "project", "cwd", "tool", "subject", "source", "advice", "person", "outcome")
+_NUMBERS = ("confidence", "took_ms", "answer_ms")
+
+
+def decisions_in(path: Path, wanted: DecisionFilter, *, newest_first: bool = False) -> Iterator[Decision]:
+    """Read decisions from the journal's file, a page at a time; blocks.
+
+    Raises:
+        Damaged: The file cannot be read.
+    """
+    since = rfc3339(min(wanted.since_ms, 1 << 47)) or ""
+    for rows in read_decisions(path, wanted, newest_first=newest_first):
+        if (one := folded(*rows))["at"] >= since and wanted.project in (None, one["project"]):
+            yield one
+
+
+def folded(at_ms: int, fields: dict[str, Any], amendments: Sequence[Mapping[str, Any]]) -> Decision:
+    """Build a decision from the fields of its row, which are changed, and those of its later rows."""
+    get, answered = fields.get, None
+    for amendment in amendments:
+        fields.update(amendment)
+        if "person" in amendment and "reviewed" not in amendment:
+            answered = amendment["person"]
+    if type(stated := get("decided_at")) is str:
+        at_ms = min(at_ms, parse_rfc3339_ms(stated) or at_ms)
+    one: Decision = {name: value if type(value := get(name)) is str else None for name in _TEXTS}
+    for name in _NUMBERS:
+        one[name] = value if type(value := get(name)) in (int, float) else None
+    one["at"] = f"{_minute(at_ms // 60_000)}{at_ms % 60_000 / 1000:06.3f}Z"
+    one["verdict"] = verdict if (verdict := get("verdict")) in ("allow", "ask", "deny") else "none"
+    causes = get("because")
+    one["because"] = [
+        {"id": cause["id"], "text": cause["text"]}
+        for cause in (causes if type(causes) is list else ())
+        if type(cause) is dict and type(cause.get("id")) is type(cause.get("text")) is str
+    ]
+    one["answered"], one["severity"] = answered, None if verdict == "allow" else _severity(one)
+    one["prompt"], one["reviewed"], one["forgotten"] = "prompt" in fields, "reviewed" in fields, "forgotten" in fields
+    return one
+
+
+@lru_cache(1)
+def _minute(minutes: int) -> str:
+    return (rfc3339(60_000 * minutes) or "")[:17]
+
+
+def _severity(one: Decision) -> str | None:
+    if one["source"] == "danger" and (rows := {cause["id"] for cause in one["because"]} - {"unclear"}):
+        return "critical" if rows & CRITICAL else "high"
+    return "high" if one["verdict"] == "deny" and one["source"] in ("rule", "repository") else None
+
+
+def gate_answer(one: Decision) -> str | None:
+    """Return the ``allow`` or ``deny`` that the gate gave or advised."""
+    answer: str | None = one["verdict"] if one["verdict"] in ANSWERS else one["advice"]
+    return answer if answer in ANSWERS else None
+
+
+def needs_review(one: Decision) -> bool:
+    """Return whether the gate gave or advised an answer that no person has agreed with or reviewed."""
+    return not one["reviewed"] and gate_answer(one) not in (None, one["person"])
