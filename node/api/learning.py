@@ -15,6 +15,7 @@ from mesh.base.ports import Channels, Sealer
 from mesh.replica.replica import Replica
 from node.api.callers import Callers
 from node.api.gate.learned import start_gate
+from node.api.gate.review import start_review
 from node.api.hive.curriculum import show_curriculum
 from node.api.hive.files import LessonFileHandlers
 from node.api.hive.lessons import HiveHandlers
@@ -95,7 +96,7 @@ async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Lear
             nursery, node.home, node.live, node.journal, curator,
             hooks=node.hooks, sessions=node.inbox.sessions, runs=node.runs, observer=observer,
         )  # fmt: skip
-        learning.verbs.update(gate.by_name())
+        learning.verbs.update(gate.by_name() | start_review(nursery, gate, node.watcher).by_name())
         learning.warnings.append(gate.gate.lines.warnings)
         nursery.start_soon(_connect_prompts(curator, node, learning).run)
         curator.start_erasing()

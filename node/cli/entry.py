@@ -58,6 +58,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "deny": ("tasks.inbox", "deny what an inbox item asks for"),
     "rules": ("agents.rules", "list and change the rules for what agents may do, and for notices"),
     "gate": ("gate.command", "get advice or automatic answers at agents' permission prompts"),
+    "stats": ("gate.stats", "count what the gate answered and stopped, and how often it was right"),
     "notify": ("agents.notify", "test the notices of your rules"),
     "claudectl": ("agents.old_commands", "run a command line of claudectl"),
     "anthrex": ("agents.old_commands", "run a command line of anthrex"),
@@ -74,12 +75,12 @@ COMMANDS: dict[str, tuple[str, str]] = {
 """Every command, with its module in ``node.cli`` and its line of help."""
 SHOWN = ("up", "join", "invite", "fleet", "run", "delegate", "inbox", "doctor")
 """Commands that ``hivemesh --help`` describes, in this order; it only names the others."""
-TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "hive", "access")
+TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "access")
 """First words of command lines that may be those of another program."""
 SHORT = frozenset("vqdfh")
 """Letters of all short options, which can be combined, as in ``-vq``."""
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
-PAGES = ("cli", "sessions", "hooks", "rules", "notices", "sharing", "index", "search", "server", "access", "migrating", "limits", "threats", "glossary")
+PAGES = ("cli", "sessions", "hooks", "rules", "review", "notices", "sharing", "index", "search", "server", "access", "migrating", "limits", "threats", "glossary")
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""
 HELP_COLUMNS = 80
 """Width of help without a terminal."""

@@ -70,6 +70,7 @@ PRIVILEGED = frozenset(
         "gate.mode",
         "gate.starter",
         "gate.remove",
+        *("gate.review", "gate.insights", "gate.insights.shown"),
         "rules.remove",
         "rules.import",
         "notify.test",

@@ -15,8 +15,8 @@ from node.agents.transcript import encodable, fit
 
 _TASK_STATES = ("queued", "offered", "asking", "accepted", "starting", "running", "done", "failed", "cancelled", "timed_out", "refused", "lost")
 EVENTS = (
-    *("session.started", "session.status", "session.ended"),
-    *("gate.decided", "gate.amended", "gate.mode", "rule.added", "rule.removed"),
+    *("session.started", "session.status", "session.ended", "session.context"),
+    *("gate.decided", "gate.amended", "gate.mode", "rule.added", "rule.removed", "insight.shown"),
     *("inbox.asked", "inbox.answered", "inbox.expired"),
     *("lessons.given", "lessons.credited"),
     *("say.queued", "say.handed", "say.delivered", "say.dropped"),

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import argparse
 
-from node.cli.gate import ask, lines, mode
+from node.cli.gate import ask, decisions, insights, lines, mode, review
 
-SUBCOMMANDS = (mode, lines, ask)
+SUBCOMMANDS = (mode, lines, ask, review, decisions, insights)
 """Modules of the subcommands, in the order of the help."""
 
 

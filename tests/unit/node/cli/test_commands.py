@@ -65,7 +65,7 @@ def is_remote(words: str) -> bool:
 
 
 def test_every_command_is_called_here():
-    with_their_own_tests = "up down join pair doctor query demo diff init hook events rules gate notify claudectl anthrex"
+    with_their_own_tests = "up down join pair doctor query demo diff init hook events rules gate stats notify claudectl anthrex"
     assert {words.split()[0] for words in ASKING + ALONE} | set(with_their_own_tests.split()) >= set(COMMANDS)
 
 
