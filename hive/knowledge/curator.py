@@ -58,6 +58,8 @@ BATCH_MAX = 500
 """Observations stored in one transaction; a longer list is split into several."""
 ROUND_PERIOD_S = 0.5
 """Least time between two rounds of publishing; a change after a quiet time is published at once."""
+FIRST_SYNC_S = 30.0
+"""Longest wait after a start for the first synchronisation with another machine, before anything is published."""
 UPKEEP_PERIOD_S = 3600.0
 """Interval at which old units are archived and old records renewed."""
 _UNSET_CLOCK_MS = 1_767_225_600_000  # A clock before 2026 was never set, so it does not correct stored times.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import signal
 import time
 from pathlib import Path
 from typing import Any
@@ -83,9 +84,12 @@ def test_terminals_d_check_6_neither_a_backup_nor_a_new_key_revives_or_doubles_a
         expected = counts(mini)
         until("the laptop agrees", lambda: counts(laptop) == expected and laptop.ask("hive", "status")["forgotten"] == 2)
         mini.kill()
+        laptop.process.send_signal(signal.SIGSTOP)
         shutil.rmtree(data)
         shutil.copytree(tmp_path / "backup", data, ignore=shutil.ignore_patterns("sessions.db*"))
-        mini.up().ask("hive", "learn")
+        expected[mini.up().ask("hive", "learn", "this is from before the first sync")["lesson"]] = (1, 0)
+        laptop.process.send_signal(signal.SIGCONT)
+        mini.ask("hive", "learn")
         until("the restored machine agrees", lambda: counts(mini) == counts(laptop) == expected and is_erased(mini))
         mini.ask("doctor", "--accept-restore")
         mini.ask("mesh", "rotate-key", "--yes")
