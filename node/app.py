@@ -21,7 +21,7 @@ from pathlib import Path
 import trio
 
 from hive.knowledge import store as hive_store
-from hive.knowledge.curator import Curator, Keeping, open_curator
+from hive.knowledge.curator import FIRST_SYNC_S, Curator, Keeping, open_curator
 from hive.redaction.redact import redact
 from mesh.base.clock import Now, read_clock, version_ms
 from mesh.base.db import Database
@@ -327,7 +327,7 @@ async def open_node(
         async with (
             open_journal(stores.journal, read_clock) as journal,
             _maybe_discovery(settings, reach, gatehouse, replica) as discovery,
-            open_curator(stores.hive, replica, replica, sealer, read_clock, _lesson_sharing(base), _keeping(live, keeper)) as curator,
+            open_curator(stores.hive, replica, replica, sealer, read_clock, _lesson_sharing(base), _keeping(live, keeper, replica, links)) as curator,
             _open_runs(base, journal) as (runs, notices),
             _open_sessions(base, journal, runs, notices, curator) as sessions,
             trio.open_nursery() as nursery,
@@ -365,8 +365,15 @@ async def open_node(
             nursery.cancel_scope.cancel()
 
 
-def _keeping(live: LiveSettings, keeper: RestoreMarkFile) -> Keeping:
-    return Keeping(lambda: live.current.hive_max_units, lambda: keeper.restored, listeners_follow=True)
+def _keeping(live: LiveSettings, keeper: RestoreMarkFile, replica: Replica, links: dict[NodeId, HeldLink]) -> Keeping:
+    """Hold lessons back after a restore. A home that was restored as a whole shows that only at its first synchronisation."""
+    until_s = trio.current_time() + (FIRST_SYNC_S if replica.members() else 0)
+
+    def may_be_restored() -> bool:
+        synced = (held.exchange.level.is_set() and held.exchange.has_grants for held in links.values())
+        return keeper.restored or (trio.current_time() < until_s and not any(synced))
+
+    return Keeping(lambda: live.current.hive_max_units, may_be_restored, listeners_follow=True)
 
 
 def _lesson_sharing(base: _Base) -> LessonSharing:
