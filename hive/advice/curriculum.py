@@ -126,7 +126,7 @@ def _candidate(lesson: Lesson, sources: Sources) -> _Candidate | None:
     if not lesson.usable or lesson.category == LESSON or lesson.stance == APPROVE:
         return None
     witness = next((part for part in counted if part.unit.stance == lesson.stance and _uses(part.unit) > 0), None)
-    return witness and _Candidate(lesson, witness, False, uses)
+    return _Candidate(lesson, witness, False, uses) if witness else None
 
 
 def _uses(unit: Unit) -> int:

@@ -1,0 +1,54 @@
+"""The readers of lessons: sessions once for each context, and only the tasks of the same person."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+from hive.advice.curriculum import Work
+from hive.knowledge.by_hand import Statement
+from hive.knowledge.curator import open_curator
+from hive.knowledge.store import SCHEMA
+from mesh.base.clock import read_clock
+from mesh.base.db import Database
+from node.hooks.event import HookEvent
+from node.learning.prompts.session_lessons import SessionLessons
+from node.learning.prompts.task_lessons import outcome_of
+from node.learning.prompts.teacher import Teacher
+from node.messages.agents import AgentReport
+from node.tasks.state.task import Task
+from tests.fakes.machines import Fleet
+
+
+async def test_security_33_lessons_reach_each_context_once_and_no_task_of_another_person(tmp_path: Path) -> None:
+    fleet, responders = Fleet(tmp_path), {}
+    tower, laptop, bens = fleet.machine("tower"), fleet.machine("laptop"), fleet.machine("bens", "ben")
+
+    async def hook(name: str, reason: str = "", *, taken: bool = True) -> int:
+        reply = await responders[name](HookEvent("claude", name, "one", 0, str(tmp_path), reason=reason))
+        if reply.on_taken:
+            reply.on_taken(taken)
+        return reply.text.count("accepted note")
+
+    with closing(Database(tmp_path / "hive.db", SCHEMA)) as database:
+        async with open_curator(database, tower.records, tower.directory, tower.sealer, read_clock) as curator:
+            prices = await curator.teach(Statement("Prices are cents."))
+            await curator.teach(Statement("I work late.", class_="personal"))
+            teacher = Teacher(curator, tower.directory, lambda: 5, lambda: [bens.node])
+            assert (await teacher.curriculum(Work, laptop.node)).lessons == [prices.lesson]
+            assert (await teacher.curriculum(Work, bens.node)).text == ""
+
+            SessionLessons(teacher).connect(SimpleNamespace(respond=responders.__setitem__))
+            assert [await hook("SessionStart", reason) for reason in ("startup", "resume", "fork", "compact")] == [2, 0, 0, 2]
+            assert await hook("UserPromptSubmit") == 0
+            await hook("SessionStart", "clear", taken=False)
+            await curator.withdraw_acceptance(prices.key)
+            assert [await hook("UserPromptSubmit") for _ in range(2)] == [1, 0]
+
+
+def test_terminals_d4_only_work_that_was_done_counts() -> None:
+    task = Task(None, None, None, "failed", 0, agent=AgentReport(output_tokens=9))
+    assert [outcome_of(replace(task, state=state)) for state in ("done", "failed", "cancelled", "lost")] == [True, False, None, None]
+    assert outcome_of(replace(task, agent=AgentReport())) is None
