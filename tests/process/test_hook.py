@@ -60,7 +60,7 @@ def test_next_18_o_s12_verdicts_do_not_depend_on_the_node(tmp_path):
         assert verdict(installed(home, "PermissionRequest", "codex"), call("ls")) is None
 
     def decided() -> list[str]:
-        return [row["verdict"] for row in node.lines("events") if row["event"] == "gate.decided"]
+        return [row["verdict"] for row in node.lines("events") if row["event"] == "gate.decided" and not row.get("prompt")]
 
     with open_network(tmp_path) as network:
         node = network.node("a")
