@@ -12,6 +12,7 @@ from typing import Any
 from mesh.base.errors import OurFault, Usage
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
+from node.cli.hive import claude
 from node.cli.hive.sharing import REASONS
 
 _REJECTED_SHOWN = 10
@@ -19,8 +20,9 @@ _REJECTED_SHOWN = 10
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
-    export = inner.add_parser("export", help="write your lessons to a file")
+    export = inner.add_parser("export", help="write your lessons to a file, or for Claude Code")
     export.add_argument("file", nargs="?", metavar="FILE", help="default: standard output")
+    claude.add_export_options(export)
     export.set_defaults(act=_export)
     read = inner.add_parser("import", help="read a file of lessons, as suggestions")
     read.add_argument("file", nargs="?", metavar="FILE", help="a file of hive export, or - for standard input")
@@ -29,6 +31,8 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def _export(arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.claude is not None or arguments.undo is not None or arguments.form or arguments.dry_run:
+        return claude.export(arguments, console)
     found: Any = call(console.home, "hive.export", timeout_s=600.0)
     content, count = found["content"], len(found["content"]["lessons"])
     if arguments.file in (None, "-"):

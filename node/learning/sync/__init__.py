@@ -1,0 +1,1 @@
+"""Changes to Claude Code's files: exported lessons, and offers between the machines of one person."""

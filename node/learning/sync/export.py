@@ -1,0 +1,191 @@
+"""Writes lessons into Claude Code's files and takes them out again, with a receipt for each file. All of it blocks."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Annotated
+
+from hive.knowledge.lessons import Lesson
+from hive.unit import GLOBAL, PERMISSION, PERSONAL, SHORT_CHARS, scope_of
+from mesh.base.codec import Count, Size
+from mesh.base.errors import MeshError, Refused
+from mesh.base.names import base32
+from node.learning.observe.languages import languages_of
+from node.learning.sync import files, section, settings
+from node.learning.sync.store import Store, key_of
+from node.learning.sync.translate import left_out, note_of, rule_of
+from node.sessions.transcripts.workspace import read_place
+
+COPIES_MAX = 500
+"""Exported lessons in one file; an export of more is refused."""
+NOTE = "note"
+
+
+@dataclass(frozen=True, slots=True)
+class Copy:
+    """An exported lesson.
+
+    Attributes:
+        form: ``allow``, ``deny`` or NOTE.
+        accepted: Id of the content whose acceptance it rests on; empty for an own denial that needed none.
+        author: The machine that the content came from.
+    """
+
+    key: Annotated[bytes, Size(16, 16)]
+    form: Annotated[str, Size(1, 8)]
+    text: Annotated[str, Size(1, 32768)]
+    accepted: Annotated[bytes, Size(0, 32)]
+    author: Annotated[bytes, Size(0, 32)]
+
+    @property
+    def lesson(self) -> str:
+        """The lesson's short id."""
+        return base32(self.key)[:SHORT_CHARS]
+
+
+@dataclass(frozen=True, slots=True)
+class Receipt:
+    """All that was added to one file; ``created`` names the file, its folder and its parts that did not exist."""
+
+    file: Annotated[bytes, Size(1, 8192)]
+    in_project: bool
+    copies: Annotated[tuple[Copy, ...], Count(2 * COPIES_MAX)] = ()
+    created: Annotated[tuple[Annotated[str, Size(1, 16)], ...], Count(8)] = ()
+
+    @property
+    def path(self) -> Path:
+        """The path at which Claude Code reads the file."""
+        return Path(os.fsdecode(self.file))
+
+
+@dataclass(frozen=True, slots=True)
+class Edit:
+    """A change of one file, with its receipt before and after."""
+
+    change: files.Change
+    old: Receipt
+    new: Receipt
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """Edits, the reasons by lesson id why others are left out, and remarks for the person."""
+
+    edits: list[Edit] = field(default_factory=list)
+    skipped: dict[str, str] = field(default_factory=dict)
+    notes: list[str] = field(default_factory=list)
+
+
+class Exports:
+    """The exported lessons of this machine; ``receipts`` is replaced as a whole, so any thread may read it."""
+
+    def __init__(self, folder: Path) -> None:
+        self._store = Store(folder, ".export", Receipt)
+        self.receipts = {receipt.path: receipt for _, receipt in self._store.items() if b"\0" not in receipt.file}
+
+    def copies(self) -> list[tuple[Path, Copy]]:
+        """List the exported lessons with their files."""
+        return [(path, copy) for path, receipt in self.receipts.items() for copy in receipt.copies]
+
+    def plan(self, lessons: Sequence[Lesson], form: str | None, claude_dir: Path, cwd: str) -> Plan:
+        """Plan an export as ``rules`` or ``md``, or by category: global lessons for the user, others for the project at ``cwd``."""
+        plan, place = Plan(), read_place(cwd)
+        top = Path(os.path.realpath(place.top or cwd))
+        is_project = not Path(os.path.realpath(claude_dir)).is_relative_to(top) or bool(place.top and top != claude_dir.parent)
+        scopes = {scope_of(place.project or ""), *(scope_of(language=name) for name in languages_of(str(top)))} if is_project else set()
+        wanted: dict[tuple[Path, bool], list[Copy]] = {}
+        for lesson in lessons:
+            in_project, as_rule = lesson.scope != GLOBAL, form == "rules" if form else lesson.category == PERMISSION
+            try:
+                if in_project and lesson.scope not in scopes:
+                    raise left_out(f"it is for {lesson.scope.replace(':', ' ')}; export it in the project's folder")
+                if in_project and not as_rule and lesson.unit.class_ == PERSONAL:
+                    raise left_out("it is personal, and others may read a project's CLAUDE.md")
+                kind, text = rule_of(lesson) if as_rule else (NOTE, note_of(lesson))
+            except Refused as error:
+                plan.skipped[lesson.lesson] = error.message
+                continue
+            if kind == "allow" and lesson.pattern.endswith("*"):
+                plan.notes.append(f"{text} has no *, because Claude Code's would allow more than the lesson does")
+            name = "CLAUDE.md" if not as_rule else ".claude/settings.local.json" if in_project else "settings.json"
+            copy = Copy(lesson.key, kind, text, lesson.unit.content_id if lesson.accepted else b"", lesson.author)
+            wanted.setdefault(((top if in_project else claude_dir) / name, in_project), []).append(copy)
+        for (path, in_project), copies in wanted.items():
+            plan.edits.append(_edit(self.receipts.get(path) or Receipt(os.fsencode(path), in_project), copies, ()))
+        return plan
+
+    def plan_removal(self, copies: Collection[Copy]) -> Plan:
+        """Plan to take copies out of all files; one that cannot be edited is skipped."""
+        plan = Plan()
+        for receipt in self.receipts.values():
+            if gone := [copy for copy in receipt.copies if copy in copies]:
+                try:
+                    plan.edits.append(_edit(receipt, (), gone))
+                except Refused as error:
+                    plan.skipped.update(dict.fromkeys((copy.lesson for copy in gone), error.message))
+        return plan
+
+    def remove(self, copies: Collection[Copy]) -> None:
+        """Take copies out wherever that is possible; the others keep their receipts."""
+        for edit in self.plan_removal(copies).edits:
+            with suppress(MeshError):
+                self.apply([edit])
+
+    def apply(self, edits: Sequence[Edit]) -> None:
+        """Carry out edits. Meanwhile the receipts name old and new copies, so that a crash leaves none unknown."""
+        try:
+            for edit in edits:
+                self._keep(replace(edit.new, copies=tuple(dict.fromkeys(edit.old.copies + edit.new.copies))))
+            files.apply([edit.change for edit in edits])
+        except MeshError:
+            for edit in edits:
+                if files.read(edit.change.path) != edit.change.after:
+                    self._keep(edit.old)
+            raise
+        for edit in edits:
+            self._keep(edit.new)
+            if edit.change.after is None and "folder" in edit.new.created:
+                with suppress(OSError):
+                    edit.change.path.parent.rmdir()
+
+    def _keep(self, receipt: Receipt) -> None:
+        if receipt != self.receipts.get(receipt.path):
+            self._store.put(key_of(str(receipt.path)), receipt if receipt.copies else None)
+            self.receipts = {path: one for path, one in (self.receipts | {receipt.path: receipt}).items() if one.copies}
+
+
+def _edit(receipt: Receipt, added: Sequence[Copy], gone: Collection[Copy]) -> Edit:
+    path = files.project_path(receipt.path) if receipt.in_project else files.own_path(receipt.path)
+    before = files.read(path)
+    text, created, keys = files.text_of(before, path), set(receipt.created), {copy.key for copy in added}
+    if before is None:
+        created |= {"file"} if os.path.isdir(path.parent) or not added else {"file", "folder"}
+    if receipt.path.suffix == ".md":
+        notes = section.notes_of(text)
+        old = [copy for copy in receipt.copies if copy.lesson in notes]
+        new = [*(copy for copy in old if copy not in gone and copy.key not in keys), *added]
+        text, made = section.add_notes(text, {copy.lesson: copy.text for copy in added})
+        created |= made
+        text = section.remove_notes(text, {copy.lesson for copy in gone} - {copy.lesson for copy in new}, created)
+        if any(f"(lesson {copy.lesson})" in text and copy.lesson not in notes for copy in gone):
+            raise files.unusable(path, "has it in a rewritten line; delete that by hand")
+    else:
+        rules = settings.parse_rules_untrusted(text, path)
+        old = [copy for copy in receipt.copies if copy.text in rules.get(copy.form, ())]
+        new = [copy for copy in old if copy not in gone and copy.key not in keys]
+        for action in settings.ACTIONS:
+            ours = {copy.text for copy in old if copy.form == action}
+            new += [copy for copy in added if copy.form == action and (copy.text in ours or copy.text not in rules[action])]
+            wanted = {copy.text for copy in new if copy.form == action}
+            text, made = settings.add_rules(text, action, sorted(wanted - ours))
+            created |= made
+            text = settings.remove_rules(text, action, ours - wanted, created) if ours - wanted else text
+    if added and len(new) > COPIES_MAX:
+        raise Refused(f"{path} would hold more than {COPIES_MAX} lessons", reason="limit", hint="name the lessons to export")
+    after = None if not text and "file" in created and path.name == receipt.path.name and not os.path.islink(receipt.path) else files.bytes_of(text)
+    change = files.Change(path, before, after if text or before is not None else None)
+    return Edit(change, replace(receipt, copies=tuple(old)), replace(receipt, copies=tuple(new), created=tuple(sorted(created))))
