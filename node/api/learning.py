@@ -16,6 +16,7 @@ from mesh.replica.replica import Replica
 from node.api.callers import Callers
 from node.api.gate.learned import start_gate
 from node.api.gate.review import start_review
+from node.api.hive.claude import ClaudeHandlers
 from node.api.hive.curriculum import show_curriculum
 from node.api.hive.files import LessonFileHandlers
 from node.api.hive.lessons import HiveHandlers
@@ -73,6 +74,15 @@ def _connect_prompts(curator: Curator, node: NodeParts, learning: Learning) -> T
     return tasks
 
 
+def _connect_claude(curator: Curator, node: NodeParts, learning: Learning) -> ClaudeHandlers:
+    box = node.inbox.sessions.proposals
+    claude = ClaudeHandlers(node.home, lambda: node.live.current.sessions_claude_dir[0], curator, node.replica, node.channels, box)
+    curator.on_forget.append(claude.remove_ended)
+    learning.verbs.update(claude.by_name(learning.verbs["hive.forget"]))
+    learning.warnings.append(claude.warnings)
+    return claude
+
+
 @asynccontextmanager
 async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Learning]:
     """Learn from sessions and use the lessons during the block."""
@@ -99,6 +109,7 @@ async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Lear
         learning.verbs.update(gate.by_name() | start_review(nursery, gate, node.watcher).by_name())
         learning.warnings.append(gate.gate.lines.warnings)
         nursery.start_soon(_connect_prompts(curator, node, learning).run)
+        nursery.start_soon(_connect_claude(curator, node, learning).run)
         curator.start_erasing()
         yield learning
         nursery.cancel_scope.cancel()

@@ -29,6 +29,7 @@ _FOLDERS_OF_NODE = {
     "tasks": FOLDER_PATTERN,
     "serve": r"(address\.json|(certificate|key)\.pem)(\.\d+)?",
     "repos": r"[a-z2-7]{26}",
+    "claude-changes": r"[0-9a-f-]+\.(export|offer|backup)|\.hivemesh-\w+\.tmp",
     "index": rf".+({_DATABASE}|\.(head|vectors)(\.\d+\.new)?)",
     "index-models": r"\.?(tokenizer\.json|(model_quantized|cross_encoder)\.onnx)(\.\d+\.new)?",
     "index-private": r".+\.(ledger|follow|lock)(\.\d+\.new)?",

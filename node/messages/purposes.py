@@ -40,6 +40,7 @@ PURPOSES = {
     102: Purpose("session prompt"),
     110: Purpose("session message", role="member"),
     122: Purpose("shared project", own_only=False),
+    140: Purpose("offer of files", role="member"),
 }
 
 

@@ -29,9 +29,10 @@ from tests.fuzz.doors_server import SERVER
 from tests.fuzz.doors_sessions import SESSIONS
 from tests.fuzz.doors_share import SHARE
 from tests.fuzz.doors_sharing import SHARING
+from tests.fuzz.doors_sync import SYNC
 from tests.fuzz.doors_tasks import TASKS
 
-DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **NOTICES, **OBSERVATION, **QUERY, **SEARCH, **SERVER, **SESSIONS, **SHARE, **SHARING, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS, **INDEX}
+DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **NOTICES, **OBSERVATION, **QUERY, **SEARCH, **SERVER, **SESSIONS, **SHARE, **SHARING, **SYNC, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS, **INDEX}
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])
