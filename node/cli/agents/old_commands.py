@@ -227,7 +227,7 @@ def translate(words: list[str], console: Console, parser_of: Callable[[str], arg
     program, old = (words[0], words[1:]) if words[0] in TABLE else ("claudectl", words)
     old = [part for word in old for part in (word.split("=", 1) if re.match("--[a-z-]+=[^-]", word) else [word])]
     is_old_grant = old[1:2] == ["grant"] and _GRANT.keys() & old
-    if words[0] in ("hive", "access") and not is_old_grant:
+    if words[0] == "access" and not is_old_grant:
         return None
     if words[1:] in (["-h"], ["--help"], ["help"]) or old == ["relay"]:
         return [program, "--help"]
