@@ -15,6 +15,7 @@ from mesh.base.ports import Channels, Sealer
 from mesh.replica.replica import Replica
 from node.api.callers import Callers
 from node.api.gate.learned import start_gate
+from node.api.gate.model import ModelHandlers
 from node.api.gate.review import start_review
 from node.api.hive.claude import ClaudeHandlers
 from node.api.hive.curriculum import show_curriculum
@@ -107,7 +108,9 @@ async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Lear
             hooks=node.hooks, sessions=node.inbox.sessions, runs=node.runs, observer=observer,
         )  # fmt: skip
         learning.verbs.update(gate.by_name() | start_review(nursery, gate, node.watcher).by_name())
-        learning.warnings.append(gate.gate.lines.warnings)
+        model = ModelHandlers(gate.gate, node.home.gate_dir, node.live)
+        learning.verbs["gate.drill"] = model.drill
+        learning.warnings.extend((gate.gate.lines.warnings, model.warnings))
         nursery.start_soon(_connect_prompts(curator, node, learning).run)
         nursery.start_soon(_connect_claude(curator, node, learning).run)
         curator.start_erasing()

@@ -31,7 +31,7 @@ PATHS_MAX = 32
 
 Kind = Literal[
     "text", "line", "switch", "number", "choice", "addresses", "address or off", "folders", "paths", "places", "policy", "rules",
-    "variables", "machines", "names", "words",
+    "variables", "machines", "names", "words", "url", "file",
 ]  # fmt: skip
 
 
@@ -238,6 +238,22 @@ def _check_line(setting: Setting, raw: object) -> Value | None:
     return raw.strip() if isinstance(raw, str) and raw.isprintable() and len(raw.encode()) <= PATH_BYTES_MAX else None
 
 
+def _check_url(setting: Setting, raw: object) -> Value | None:
+    url = _check_line(setting, raw)
+    if url != "":
+        from node.learning.model.endpoint import api_base
+
+        api_base(str(url or ""))
+    return url
+
+
+def _check_file(setting: Setting, raw: object) -> Value | None:
+    path = _check_line(setting, raw)
+    if path != "" and not str(path).startswith(("/", "~/")):
+        raise Usage(f"{setting.key} must be the absolute path of a file")  # Without the value, which may be the key itself.
+    return path
+
+
 _WORD = re.compile(r"[\w.:-]{1,64}", re.ASCII)
 _NAME = re.compile(r"(?!.{200})(~/)?(?!\.{1,2}(/|$)|\.git(/|$))[\w.+@-]+(/(?!\.{1,2}(/|$))[\w.+@-]+)*", re.ASCII)
 _MACHINE = re.compile(r"([^~]{1,63}~)?[a-z2-7]{26}")
@@ -258,6 +274,8 @@ _CHECKS = {
     "names": _check_names,
     "words": _check_words,
     "line": _check_line,
+    "url": _check_url,
+    "file": _check_file,
 }
 SINGLE_WORDS = ("switch", "number", "choice", "address or off")
 """Kinds of settings whose value is one word or number; letter case and quotation marks make no difference."""

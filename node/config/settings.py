@@ -125,8 +125,9 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("hive.exclude_tools", "words", [], "Tools whose lessons never leave this machine.", stops=True),
     Setting("hive.max_units", "number", 10_000, "Lessons of this machine that are in use; the weakest further ones are archived.", 1, 10_000),
     Setting("hive.max_prompt_units", "number", 5, "Lessons that one session or delegated agent gets.", 0, 32),
-    Setting("brain.url", "line", "", "Address of an OpenAI-compatible API whose model advises at permission prompts; empty uses none."),
+    Setting("brain.url", "url", "", "Address of an OpenAI-compatible API whose model advises at permission prompts; empty uses none."),
     Setting("brain.model", "line", "", "Name of the model at brain.url."),
+    Setting("brain.key_file", "file", "", "File with the API key for brain.url, if it needs one."),
     Setting("query.allowed_hosts", "places", [], "Further host names that requests to query serve may be for, such as that of a TLS proxy in front of it."),
     Setting("log.level", "choice", "info", "Lowest level of messages that are logged.", choices=("debug", "info", "warning", "error")),
     Setting("log.bytes_max", "number", 32 << 20, "Total size of all log files, in bytes.", 1 << 20, _GIB),
@@ -190,6 +191,7 @@ class Settings:
     hive_max_prompt_units: int
     brain_url: str
     brain_model: str
+    brain_key_file: str
     query_allowed_hosts: tuple[str, ...]
     log_level: str
     log_bytes_max: int

@@ -68,6 +68,7 @@ PRIVILEGED = frozenset(
         "session.say.list",
         "session.say.drop",
         "fleet.looked",
+        "gate.drill",
         "gate.mode",
         "gate.starter",
         "gate.remove",

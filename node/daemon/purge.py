@@ -21,7 +21,7 @@ _DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.ver
 _OF_INIT = rf"plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
 _OF_NODE = rf"moving|moved|\.?grants\.pepper(\.\d+\.new)?|grants\.head|notices\.json(\.\d+)?|\.?(mesh|hive|tasks|sessions|grants|say){_DATABASE}"
 _FOLDERS_OF_INIT = {
-    "gate": r"(rules|learned|facts)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions",
+    "gate": r"(rules|learned|model|facts)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions",
     "run": r"(lock|makers|service\.asked|control\.(sock|at)|hooks\.sock|api\.(json|token))(\.\d+)?",
 }
 _FOLDERS_OF_NODE = {

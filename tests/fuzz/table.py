@@ -18,6 +18,7 @@ from tests.fuzz.doors_index import INDEX
 from tests.fuzz.doors_join import JOIN
 from tests.fuzz.doors_links import LINKS
 from tests.fuzz.doors_mesh import MESH_DOORS
+from tests.fuzz.doors_model import MODEL
 from tests.fuzz.doors_notices import NOTICES
 from tests.fuzz.doors_observation import OBSERVATION
 from tests.fuzz.doors_pair import PAIR
@@ -32,7 +33,11 @@ from tests.fuzz.doors_sharing import SHARING
 from tests.fuzz.doors_sync import SYNC
 from tests.fuzz.doors_tasks import TASKS
 
+<<<<<<< Updated upstream
 DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **NOTICES, **OBSERVATION, **QUERY, **SEARCH, **SERVER, **SESSIONS, **SHARE, **SHARING, **SYNC, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS, **INDEX}
+=======
+DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **MODEL, **NOTICES, **OBSERVATION, **QUERY, **SEARCH, **SERVER, **SESSIONS, **SHARE, **SHARING, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS, **INDEX}
+>>>>>>> Stashed changes
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import argparse
 
-from node.cli.gate import ask, decisions, insights, lines, mode, review
+from node.cli.gate import ask, decisions, drill, insights, lines, mode, review
 
-SUBCOMMANDS = (mode, lines, ask, review, decisions, insights)
+SUBCOMMANDS = (mode, lines, ask, review, decisions, insights, drill)
 """Modules of the subcommands, in the order of the help."""
 
 
