@@ -139,6 +139,8 @@ def _change(arguments: argparse.Namespace, console: Console) -> int:
         return 0
     console.line(f"{arguments.key} = {_text(found['value'])}")
     console.note("applied" if found["applied"] else "applies at the next start of the node")
+    if key == "brain.url" and found["value"]:
+        console.note("to test the model, and to confirm one that is not on this machine: hivemesh gate drill")
     return 0
 
 

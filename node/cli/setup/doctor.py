@@ -68,6 +68,10 @@ def _doctor(arguments: argparse.Namespace, console: Console) -> int:
         settings = load_settings(console.home, console.environ)
         checks += [check_settings(settings), check_kept(console.home, settings), *check_agents(settings)]
         checks += [Check(*row) for row in check_hooks(console, settings)]
+        if settings.brain_url:
+            from node.cli.setup.model import check_model
+
+            checks.append(Check("model", *check_model(console.home.gate_dir, settings)))
         of_node = _node_checks(console, settings)
         # The node knows the other machines, so its results for clock and root key replace those above.
         checks = [check for check in checks if check.check not in {one.check for one in of_node}] + of_node

@@ -127,6 +127,7 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
         _print(console, "the node starts at login")
     if console.may_ask() and not console.yes:
         _ask_rest(arguments, console)
+        _offer_model(console)
     if lock_holder(console.home) is None:
         console.note("status and inbox need the node, rules do not; to start it: hivemesh up -d")
     return answer
@@ -143,6 +144,18 @@ def _ask_rest(arguments: argparse.Namespace, console: Console) -> None:
     settle_runs(console)
     if arguments.answer_from is None:
         settle_answer_from(console)
+
+
+def _offer_model(console: Console) -> None:
+    from node.cli.setup.model import choose_model
+
+    settings = _settings(console)
+    if not settings.brain_url and (chosen := choose_model(console)):
+        if settings.brain_key_file:
+            _set(console, "brain.key_file", "")  # It is another server's key.
+        _set(console, "brain.model", chosen.model)
+        _set(console, "brain.url", chosen.url)
+        console.note("the model only advises; to let it answer in `gate auto`: hivemesh gate drill")
 
 
 def _set(console: Console, key: str, value: str) -> None:
