@@ -32,6 +32,7 @@ from node.learning.gate.gate import INTERRUPTIONS_MAX, Gate
 from node.learning.gate.lines import DECLINED_MS, LINES_MAX, GateState, Line, Lines
 from node.learning.gate.prompt import ModelAnswer, Prompt
 from node.learning.gate.proposer import SHOWN_MAX, Proposer
+from node.learning.gate.starter import starter_lines
 from node.messages.tasks import AnswerBody, WaitingBody
 from node.tasks.inbox.agent_prompts import OpenPrompt
 from node.tasks.inbox.answer_rules import ALLOW, DENY
@@ -146,6 +147,7 @@ async def test_agents_d4_reads_greps_and_test_runs_pass_once_the_starter_set_is_
     assert await desk.verdict("pytest") == "none"
     desk.restart()
     await desk.answer(*await desk.proposals())
+    assert [line.text for line in desk.gate.lines.listed()] == [line.text for line in starter_lines("")]
     passing = ("pytest", "python -m pytest -q src", "uv run pytest -x", "grep -rn total src | head -5", "ls web && npm test", "make test", "pwd")
     assert [one for one in passing if await desk.verdict(one) != "allow"] == []
     asked = ("cat .env", "cat ../notes", "cat out/notes", "rg --pre ./x a", "find src -delete", "git diff --output=x", "ls; rm -r src", "cd ..; ls")
