@@ -47,7 +47,7 @@ def lint(terminal: Terminal, words: str, *, asks: bool) -> None:
 
 @needs("make")
 @pytest.mark.parametrize("agent", ["claude", "codex"])
-def test_agents_d_check_7_ten_yeses_an_acceptance_and_its_end(machines: Machines, agent: str) -> None:
+def test_agents_d_check_7_ten_yeses_an_acceptance_and_a_correction(machines: Machines, agent: str) -> None:
     (laptop, agents), name = machines[0], f"shop-{agent}"
     laptop.run("gate", "auto")
     terminal = agents.terminal(agent, shop := project(laptop, name))
@@ -64,7 +64,7 @@ def test_agents_d_check_7_ten_yeses_an_acceptance_and_its_end(machines: Machines
     found = [(row["verdict"], row.get("person"), row.get("answer_ms", 0) > 0, row.get("outcome")) for row in rows]
     assert found == [("none", "allow", True, "ok")] * 10 + [("allow", None, False, "ok")]
     assert [one["positive"] for one in verb(laptop, "hive.lessons") if (one["scope"], one["pattern"]) == (f"project:{name}", "make lint")] == [10]
-    laptop.run("gate", "remove", rows[-1]["because"][0]["id"])
+    laptop.run("gate", "review", rows[-1]["decision"], "deny")
     lint(terminal := agents.terminal(agent, shop), "asked again", asks=True)
     terminal.close()
 
