@@ -193,8 +193,8 @@ class _Rejected:
 
 
 @dataclass(slots=True)
-class _GrantsProgress:
-    """Progress of the sync of grants and revocations on one link.
+class _Progress:
+    """Progress of the sync of one category's records on one link.
 
     Attributes:
         own: This side's last digest of them.
@@ -260,7 +260,7 @@ class Reconciler:
         self._comparison: _Comparison | None = None
         self._awaited: set[bytes] = set()
         self._in_sync: set[Category] = set()
-        self._grants = _GrantsProgress()
+        self._progress = {category: _Progress() for category in (Category.CONTROL, Category.HIVE, Category.GRANTS)}
 
     @property
     def control_settled(self) -> bool:
@@ -270,7 +270,19 @@ class Reconciler:
     @property
     def grants_settled(self) -> bool:
         """True if grants and revocations were compared on this link, and the missing ones have arrived."""
-        return self._grants.settled
+        return self._progress[Category.GRANTS].settled
+
+    @property
+    def lasting_settled(self) -> bool:
+        """True if control records, hive records and grants were compared on this link, and the missing ones have arrived."""
+        return all(progress.settled for progress in self._progress.values())
+
+    def abandon_hive_requests(self) -> bool:
+        """Require a new comparison of the hive's records if some that the last one found are missing; returns whether any are."""
+        progress = self._progress[Category.HIVE]
+        if is_waiting := progress.compared and not progress.settled:
+            self._progress[Category.HIVE] = _Progress(own=progress.own, theirs=progress.theirs)
+        return is_waiting
 
     # Digests ---------------------------------------------------------------------------------------------------
 
@@ -292,7 +304,8 @@ class Reconciler:
         for name in over:
             del self._rejected[name]
         digests = tuple(self._digest(category) for category in CATEGORIES)
-        self._grants.note_own(digests[Category.GRANTS.value], is_open=self._is_open(Category.GRANTS))
+        for category, progress in self._progress.items():
+            progress.note_own(digests[category.value], is_open=self._is_open(category))
         return [Digests(digests)]
 
     def _digest(self, category: Category) -> bytes:
@@ -308,14 +321,16 @@ class Reconciler:
 
         Answers with own digests, or starts to compare them, control records first.
         """
-        earlier = self._grants.own
-        self._grants.note_theirs(dict(zip(CATEGORIES, message.lanes, strict=False)).get(Category.GRANTS, b""))
+        earlier = {category: progress.own for category, progress in self._progress.items()}
+        for category, progress in self._progress.items():
+            progress.note_theirs(dict(zip(CATEGORIES, message.lanes, strict=False)).get(category, b""))
         (own,) = self.start(now_ms, era)
         assert isinstance(own, Digests)
         differing = [category for category, mine, theirs in zip(CATEGORIES, own.lanes, message.lanes, strict=False) if mine != theirs]
         self._in_sync = set(CATEGORIES[: len(message.lanes)]).difference(differing)
-        if Category.GRANTS in self._in_sync and earlier not in (b"", self._grants.own):
-            differing.append(Category.GRANTS)  # The peer saw the earlier digest, and waits for a comparison.
+        for category, progress in self._progress.items():
+            if category in self._in_sync and earlier[category] not in (b"", progress.own):
+                differing.append(category)  # The peer saw the earlier digest, and waits for a comparison.
         # A store may change between the two digests, so the other side answers every category once that the leading side compares.
         self._differing = differing if self._leads else list(CATEGORIES)
         self._comparison = None
@@ -345,7 +360,8 @@ class Reconciler:
     def _finish(self, category: Category) -> None:
         """End the comparison of a category, which is now in sync."""
         self._in_sync.add(category)
-        self._grants.compared |= category is Category.GRANTS
+        if category in self._progress:
+            self._progress[category].compared = True
         self._comparison = None
 
     # Rounds ----------------------------------------------------------------------------------------------------
@@ -452,18 +468,19 @@ class Reconciler:
 
     # Records ---------------------------------------------------------------------------------------------------
 
-    def on_offered(self, category: Category, names: Iterable[bytes]) -> None:
+    def on_offered(self, category: Category, names: Sequence[bytes]) -> None:
         """Note that the peer has records which are missing here and are now requested. Until those of the control category arrive, it does not count as in sync."""
         if category is Category.CONTROL and len(self._awaited) < OFFERED_MAX:
             self._awaited.update(names)
-        elif category is Category.GRANTS and len(self._grants.awaited) < OFFERED_MAX:
-            self._grants.awaited.update(names)
+        if (progress := self._progress.get(category)) and len(progress.awaited) < OFFERED_MAX:
+            progress.awaited.update(names)
 
     def on_arrived(self, name: bytes) -> None:
         """Note that a missing record has arrived, from this peer or another one."""
         self._awaited.discard(name)
-        self._grants.awaited.discard(name)
-        self._grants.overdue.discard(name)
+        for progress in self._progress.values():
+            progress.awaited.discard(name)
+            progress.overdue.discard(name)
 
     def on_wanted(self, names: Iterable[bytes]) -> None:
         """Forget refusals of records that the peer requests: it no longer has them, so they must not count as present."""

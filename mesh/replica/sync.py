@@ -46,6 +46,8 @@ and the sync goes on."""
 SETTLE_BYTES_MAX = 1 << 20
 """After this many bytes of records have arrived over a new link, its channels open even if the control records are
 not in sync yet."""
+STALLED_S = 2.0
+"""Time without arriving records after which a new link that still lacks hive records compares the stores once more."""
 FORGED_MAX = 8
 """Number of records with false signatures that a peer may send; more end the link. A correct peer sends none."""
 LOOK_S = 0.25
@@ -214,7 +216,7 @@ class PeerSync:
         self._copied_in, self.copied = trio.open_memory_channel[Statement](1)
         self.settled = trio.Event()
         self.level = trio.Event()
-        """Set if the control records were in sync before the wait for them was given up."""
+        """Set once the peer's control records, hive records and grants have all arrived, however long that took."""
 
     @property
     def reduced(self) -> str:
@@ -223,7 +225,7 @@ class PeerSync:
 
     @property
     def has_grants(self) -> bool:
-        """True if the peer's grants and revocations are here; ``level`` covers the control records only."""
+        """True if the peer's grants and revocations are here."""
         return self._reconciler.grants_settled
 
     def _is_open(self, category: Category) -> bool:
@@ -238,6 +240,7 @@ class PeerSync:
     async def compare(self) -> None:
         """Start a comparison now, in addition to the periodic ones, because more categories may be synced than before."""
         await self._send(self._reconciler.start(self._now().wall_ms, self._replica.members_now))
+        self._note_settled()
 
     async def run(self) -> None:
         """Sync records until the link closes or this is cancelled. A malformed message ends the link, nothing else.
@@ -252,6 +255,7 @@ class PeerSync:
                 nursery.start_soon(self._run_comparisons)
                 nursery.start_soon(self._run_answers)
                 nursery.start_soon(self._bound_settling)
+                nursery.start_soon(self._repeat_if_stalled)
                 nursery.start_soon(self._run_keys)
                 nursery.start_soon(self._run_key_pushes)
                 async for data in self.link.messages:
@@ -317,7 +321,7 @@ class PeerSync:
             await self._send([Keys(keys)])
 
     def _note_settled(self) -> None:
-        if self._reconciler.control_settled and not self.settled.is_set():
+        if self._reconciler.lasting_settled:
             self.level.set()
         if self._reconciler.control_settled or self._settling_bytes > SETTLE_BYTES_MAX:
             self.settled.set()
@@ -327,6 +331,19 @@ class PeerSync:
             await self.settled.wait()
         self._reconciler.give_up_waiting()
         self.settled.set()
+
+    async def _repeat_if_stalled(self) -> None:
+        """Repeat the first comparison at most once: a hive record that was replaced after it was offered never arrives."""
+        with trio.move_on_after(COMPARE_S / 2) as waiting:
+            while True:
+                received = self._settling_bytes
+                with trio.move_on_after(STALLED_S):
+                    await self.level.wait()
+                    return
+                if received == self._settling_bytes and self._reconciler.abandon_hive_requests():
+                    break
+        if not waiting.cancelled_caught:
+            await self.compare()
 
     def _ready(self) -> list[bytes]:
         """Take further messages that have already arrived, so that their records are stored in one transaction."""

@@ -1,6 +1,6 @@
 """Recovery after the node's databases were restored from a backup: suspends grants and joins until the node is up to date.
 
-Revocations, expulsions and used invites may be missing in the backup. They come back with one sync with another
+Revocations, expulsions, forgettings and used invites may be missing in the backup. They come back with one sync with another
 member, and then the node resumes by itself. If there is no other member, the user has to accept the old state
 (``doctor --accept-restore``).
 """
@@ -83,7 +83,7 @@ class RestoreRecovery:
                 self.warnings()[0])
         if self.suspended:
             await self.register.hold(True)
-            if any(held.exchange.level.is_set() and held.exchange.has_grants for held in self.links.values()):
+            if any(held.exchange.level.is_set() for held in self.links.values()):
                 await self._resume("this node has synchronised with another machine")
         if self.signed_until() - self.keeper.mark.newest >= int(NOTE_S * 1000) << 16:
             self.keeper.note(self.signed_until())

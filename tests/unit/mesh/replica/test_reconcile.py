@@ -616,3 +616,16 @@ def test_grants_do_not_settle_by_digests_that_are_processed_after_a_later_offer(
     two.shelf.held[Category.GRANTS] = {item(2)}
     level(one, two)
     assert one.core.grants_settled, "a record that was replaced is not awaited for ever"
+
+
+@pytest.mark.parametrize("leads", [True, False])
+def test_either_side_can_stop_waiting_for_a_hive_record_that_was_replaced(leads):
+    one, two = pair({}, {})
+    side, other = (one, two) if leads else (two, one)
+    level(one, two)
+    side.core.on_offered(Category.HIVE, [b"replaced"])
+    for each in (one, two):
+        each.shelf.held[Category.HIVE].add(item(2))
+    assert (side.core.abandon_hive_requests(), side.core.lasting_settled) == (True, False)
+    deliver(side.start(), other, side)
+    assert (side.core.abandon_hive_requests(), side.core.lasting_settled) == (False, True)

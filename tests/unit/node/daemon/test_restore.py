@@ -18,9 +18,10 @@ from mesh.base.clock import read_clock
 from mesh.base.codec import encode
 from mesh.base.errors import Refused
 from mesh.base.names import base32
-from mesh.records.kinds import GRANT, GRANT_REVOCATION, LESSON, Role
+from mesh.records.kinds import ACCEPTANCE, GRANT, GRANT_REVOCATION, LESSON, Role
 from mesh.records.record import parse_untrusted
 from mesh.records.schemas import AboutBody
+from mesh.replica import sync
 from node.api.access import AccessHandlers
 from node.control.call import Call
 from node.daemon.restore import RestoreRecovery
@@ -189,15 +190,17 @@ async def test_a_revoked_grant_stays_revoked_when_its_register_came_back(tmp_pat
     assert os.stat(folder / "mark").st_mode & 0o077 == 0
 
 
-async def test_a_restored_node_stays_suspended_while_a_revocation_is_on_its_way(tmp_path: Path):
+@pytest.mark.parametrize(("kind", "settle_s"), [(GRANT_REVOCATION, 60), (ACCEPTANCE, 60), (ACCEPTANCE, 0)])
+async def test_a_restored_node_is_suspended_until_revocations_and_forgettings_arrive_however_late(tmp_path: Path, monkeypatch, kind, settle_s):
+    monkeypatch.setattr(sync, "SETTLE_S", settle_s)
     async with open_machine(tmp_path / "one", founder()) as one:
         goods = await one.invited("two")
-        await one.replica.publish(GRANT_REVOCATION, b"grant", encode(AboutBody(one.id, b"")))
+        await one.replica.publish(kind, b"key", one.sealer.seal(b"marks") if kind == ACCEPTANCE else encode(AboutBody(one.id, b"")))
         async with open_machine(tmp_path / "two", goods) as two:
             take, held, release = two.replica.take_untrusted, trio.Event(), trio.Event()
 
             async def take_slowly(wires, source):
-                if any(parse_untrusted(wire).kind == GRANT_REVOCATION for wire in wires):
+                if any(parse_untrusted(wire).kind == kind for wire in wires):
                     held.set()
                     await release.wait()
                 return await take(wires, source)
@@ -210,7 +213,7 @@ async def test_a_restored_node_stays_suspended_while_a_revocation_is_on_its_way(
             await recovery._check()
             assert recovery.suspended
             release.set()
-            await until(lambda: two.overlay.links[one.id].exchange.has_grants)
+            await until(lambda: two.overlay.links[one.id].exchange.level.is_set())
             await recovery._check()
             assert not recovery.suspended
             register.close()
