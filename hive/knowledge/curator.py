@@ -404,7 +404,7 @@ class Curator:
         return await self.teach(Statement(text, verdict, tool, subject, project))
 
     async def distill(self) -> list[Lesson]:
-        """Derive language and global lessons from all of this machine's, archive old ones, and list the new or grown."""
+        """Derive wider lessons from all of this machine's, archive old ones, and list the new or grown."""
         now_ms = self._now_ms()
 
         def work(connection: Connection) -> list[bytes]:

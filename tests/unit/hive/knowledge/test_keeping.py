@@ -320,3 +320,13 @@ def test_a_typed_lesson_is_refused_with_its_reason_and_never_cut() -> None:
     }.items():  # fmt: skip
         with pytest.raises(Usage, match=reason):
             evidence_of(statement, NOW_MS)
+
+
+def test_three_calls_of_a_program_that_agree_are_widened_unless_it_is_unknown() -> None:
+    def calls(*lines: str) -> list[OwnUnit]:
+        return [OwnUnit(Topic("project:app", "permission", "Bash", line), Tally(1)) for line in lines]
+
+    units = calls("cargo test a", "cargo test --lib", "cargo test", "deploy a", "deploy b", "deploy c")
+    (wide,) = widened(units)
+    assert (wide.topic.pattern, wide.unit.positive, widened([*units, wide])) == ("cargo test -... *", 3, [])
+    assert widened([*units, replace(*calls("cargo test b"), counted=Tally(0, 1))]) == []
