@@ -120,6 +120,7 @@ SETTINGS: tuple[Setting, ...] = (
         "gate.mode", "choice", "advise", "Use of lessons at permission prompts: off, advise, or auto (lines that you accepted answer).",
         choices=("off", "advise", "auto"),
     ),
+    Setting("gate.insights", "switch", True, "Look for insights daily and every ten decisions, and mention new ones below the inbox."),
     Setting("hive.lessons", "switch", True, "Give lessons to new sessions and to delegated agents."),
     Setting("hive.share_categories", "words", list(_CLASSES), "Classes of lessons that may leave this machine.", choices=_CLASSES, stops=True),
     Setting("hive.exclude_tools", "words", [], "Tools whose lessons never leave this machine.", stops=True),
@@ -184,6 +185,7 @@ class Settings:
     sessions_answer_from: tuple[str, ...]
     sessions_codex_wait_s: int
     gate_mode: str
+    gate_insights: bool
     hive_lessons: bool
     hive_share_categories: tuple[str, ...]
     hive_exclude_tools: tuple[str, ...]
