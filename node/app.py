@@ -370,8 +370,10 @@ def _keeping(live: LiveSettings, keeper: RestoreMarkFile, replica: Replica, link
     until_s = trio.current_time() + (FIRST_SYNC_S if replica.members() else 0)
 
     def may_be_restored() -> bool:
-        synced = (held.exchange.level.is_set() and held.exchange.has_grants for held in links.values())
-        return keeper.restored or (trio.current_time() < until_s and not any(synced))
+        nonlocal until_s
+        if any(held.exchange.level.is_set() for held in links.values()):
+            until_s = 0
+        return keeper.restored or trio.current_time() < until_s
 
     return Keeping(lambda: live.current.hive_max_units, may_be_restored, listeners_follow=True)
 
