@@ -113,6 +113,24 @@ def test_an_exported_lesson_outlives_a_restart_but_no_forget_withdrawal_or_expul
 
 
 @pytest.mark.soak
+def test_security_next_13_another_machine_takes_no_deny_rule_out_of_the_settings(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, mini = network.mesh("laptop", "mini")
+        taught = (("--deny", "make deploy"), ("--approve", "make lint"), ("--deny", "make clean"))
+        *there, here = (laptop.ask("hive", "learn", verdict, "Bash", command)["lesson"] for verdict, command in taught)
+        settings = save(laptop, "settings.json", "{}")
+        laptop.run("hive", "export", "--claude", "--yes")
+        until("mini has them", lambda: len(mini.ask("hive", "lessons")) == 3)
+        mini.run("hive", "forget", *there)
+        until("the allow rule goes", lambda: "make lint" not in settings.read_text())
+        laptop.run("hive", "forget", here)
+        assert ("make deploy" in settings.read_text(), "make clean" in settings.read_text()) == (True, False)
+        until("status names it", lambda: f"--undo {there[0]}" in laptop.run("status", "--json").out)
+        laptop.run("hive", "export", "--claude", "--undo", there[0], "--yes")
+        assert settings.read_text() == "{}"
+
+
+@pytest.mark.soak
 @needs("claude")
 def test_claude_code_obeys_exported_rules_and_imports_nothing(tmp_path: Path) -> None:
     with open_network(tmp_path) as network, open_agents(laptop := network.node("laptop")) as agents:

@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import trio
 
@@ -66,22 +67,26 @@ class ClaudeHandlers:
         is_expelled = author is not None and author.state == "expelled" and view.lesson(copy.key) is None
         return self._curator.is_forgotten(copy.key) or is_withdrawn or is_expelled
 
-    async def remove_ended(self, forgotten: Collection[bytes] = ()) -> None:
-        """Remove the copies of lessons that are forgotten, no longer accepted, or gone with an expelled machine."""
+    async def remove_ended(self, forgotten: Collection[bytes] = (), named_here: Collection[str] = ()) -> None:
+        """Remove the copies of lessons that are forgotten, no longer accepted, or gone with an expelled machine.
+
+        To remove a deny rule gives a permission, so that needs a person on this machine who named its lesson.
+        """
         async with self._lock:
-            if ended := {copy for _, copy in self._exports.copies() if copy.key in forgotten or self._has_ended(copy)}:
+            removable = (copy for _, copy in self._exports.copies() if copy.form != "deny" or copy.lesson in named_here)
+            if ended := {copy for copy in removable if copy.key in forgotten or self._has_ended(copy)}:
                 await trio.to_thread.run_sync(self._exports.remove, ended)
                 self._proposer.wake()
 
     def warnings(self) -> tuple[str, ...]:
-        """Name the files from which ended lessons could not be removed."""
+        """Name the files that still have ended lessons."""
         left = {} if self._lock.locked() else {path: copy for path, copy in self._exports.copies() if self._has_ended(copy)}
         return tuple(_still_in(path, copy) for path, copy in left.items())
 
     async def _forget(self, forget: VerbHandler, call: Call) -> object:
         before = self._exports.copies()
-        result = await forget(call)
-        await self.remove_ended()
+        result: Any = await forget(call)
+        await self.remove_ended(named_here=[row["lesson"] for row in (result if isinstance(result, list) else [result])])
         left = set(self._exports.copies())
         for path, copy in before:
             if (path, copy) not in left:

@@ -124,11 +124,13 @@ def _undo(console: Console, name: str | None) -> int:
     if not console.as_json:
         for line in found["diff"].split("\n"):
             console.line(escaped_exactly(line.expandtabs()))
-    edited = "You have edited it since; another --undo brings that back. " * found["edited"]
+    edited = "It has changed since; a copy will be kept. " * bool(found["kept"])
     _confirm(console, f"{edited}Put back the earlier {shown(found['name'])}?")
     found = call(console.home, "hive.sync.undo", {"name": name, "plan": found["plan"]}, timeout_s=_SLOW_S)
     if console.as_json:
         console.json(found)
     else:
-        console.text(f"put back the earlier {shown(found['name'])}" + "; another --undo brings your later edits back" * found["edited"])
+        console.text(f"put back the earlier {shown(found['name'])}")
+        for path in found["kept"]:
+            console.text(f"the later version is in {shown(path)}")
     return 0

@@ -52,15 +52,23 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _write(path: str, content: dict[str, Any]) -> None:
-    """Write a file that only the user can read; of existing files, only an earlier export is replaced."""
+    """Write a file that only the user can read; of existing files, only an earlier export is replaced, and atomically."""
+    from pathlib import Path
+
+    from node.learning.sync.files import write
+
+    data = (json.dumps(content, indent=2, ensure_ascii=False) + "\n").encode()
     try:
-        if os.path.isfile(path):
+        if os.path.isfile(path) and os.path.getsize(path):
             with open(path, "rb") as earlier:
-                start = earlier.read(200)
-            if start and content["format"].encode() not in start:
-                raise Usage(f"{shown(path)} exists, and is no export of lessons", hint="choose another name, or delete it first")
-        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
-            file.write(json.dumps(content, indent=2, ensure_ascii=False) + "\n")
+                start = b"".join(earlier.read(200).split())
+            if not start.startswith(f'{{"format":"{content["format"]}"'.encode()):
+                hint = "choose another name; for Claude Code's files: hivemesh hive export --claude"
+                raise Usage(f"{shown(path)} exists, and is no export of lessons", hint=hint)
+            write(Path(path).resolve(), data)
+        else:
+            with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
+                file.write(data)
     except OSError as error:
         family = Usage if isinstance(error, FileNotFoundError | IsADirectoryError | NotADirectoryError | PermissionError) else OurFault
         raise family(f"{shown(path)} cannot be written: {error.strerror}") from None

@@ -124,7 +124,8 @@ class Exports:
         for receipt in self.receipts.values():
             if gone := [copy for copy in receipt.copies if copy in copies]:
                 try:
-                    plan.edits.append(_edit(receipt, (), gone))
+                    plan.edits.append(edit := _edit(receipt, (), gone))
+                    plan.skipped.update({copy.lesson: _edited(receipt.path, copy).message for copy in gone if copy in edit.new.copies})
                 except Refused as error:
                     plan.skipped.update(dict.fromkeys((copy.lesson for copy in gone), error.message))
         return plan
@@ -158,6 +159,10 @@ class Exports:
             self.receipts = {path: one for path, one in (self.receipts | {receipt.path: receipt}).items() if one.copies}
 
 
+def _edited(path: Path, copy: Copy) -> Refused:
+    return files.unusable(path, f"has lesson {copy.lesson} in a line that was edited; delete that line by hand")
+
+
 def _edit(receipt: Receipt, added: Sequence[Copy], gone: Collection[Copy]) -> Edit:
     path = files.project_path(receipt.path) if receipt.in_project else files.own_path(receipt.path)
     before = files.read(path)
@@ -166,13 +171,19 @@ def _edit(receipt: Receipt, added: Sequence[Copy], gone: Collection[Copy]) -> Ed
         created |= {"file"} if os.path.isdir(path.parent) or not added else {"file", "folder"}
     if receipt.path.suffix == ".md":
         notes = section.notes_of(text)
-        old = [copy for copy in receipt.copies if copy.lesson in notes]
-        new = [*(copy for copy in old if copy not in gone and copy.key not in keys), *added]
-        text, made = section.add_notes(text, {copy.lesson: copy.text for copy in added})
+        old = [copy for copy in receipt.copies if f"(lesson {copy.lesson})" in text]
+        known = {(copy.lesson, copy.text) for copy in old}
+        edited = {name for name, note in notes.items() if (name, note) not in known}
+        for copy in added:
+            if copy.lesson in edited and (copy.lesson, copy.text) not in known and copy.text not in notes[copy.lesson]:
+                raise _edited(path, copy)
+        text, made = section.add_notes(text, {copy.lesson: copy.text for copy in added if copy.lesson not in edited})
         created |= made
-        text = section.remove_notes(text, {copy.lesson for copy in gone} - {copy.lesson for copy in new}, created)
-        if any(f"(lesson {copy.lesson})" in text and copy.lesson not in notes for copy in gone):
-            raise files.unusable(path, "has it in a rewritten line; delete that by hand")
+        needed = {(copy.lesson, copy.text) for copy in old if copy not in gone}
+        text = section.remove_notes(text, {(copy.lesson, copy.text) for copy in gone} - needed, created)
+        settled = {name for name, _ in needed}
+        stuck = [copy for copy in gone if copy.lesson not in settled and f"(lesson {copy.lesson})" in text]
+        new = [*(copy for copy in old if copy not in gone and copy.key not in keys), *stuck, *added]
     else:
         rules = settings.parse_rules_untrusted(text, path)
         old = [copy for copy in receipt.copies if copy.text in rules.get(copy.form, ())]

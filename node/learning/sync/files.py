@@ -87,9 +87,12 @@ def write(path: Path, data: bytes | None, *, checked: Change | None = None) -> N
     temporary = f".hivemesh-{secrets.token_hex(6)}.tmp"
     try:
         with _open_parent(path, make=True) as at:
-            mode = 0o600
+            mode, group = 0o600, -1
             with suppress(FileNotFoundError):
-                mode = os.lstat(path.name, dir_fd=at).st_mode & 0o777
+                found = os.lstat(path.name, dir_fd=at)
+                mode, group = found.st_mode & 0o777, found.st_gid
+                if checked and found.st_nlink > 1:
+                    raise unusable(path, "has a hard link, which a replacement would break; use a symbolic link")
             if not mode & stat.S_IWUSR:
                 raise unusable(path, "is read-only")
             try:
@@ -97,6 +100,8 @@ def write(path: Path, data: bytes | None, *, checked: Change | None = None) -> N
                     with open(open_file(at, temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
                         file.write(data)
                         file.flush()
+                        with suppress(OSError):
+                            os.fchown(file.fileno(), -1, group)
                         os.fchmod(file.fileno(), mode)
                         os.fsync(file.fileno())
                 if checked and read(path) != checked.before:

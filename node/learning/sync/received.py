@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import count
 from pathlib import Path
 from typing import Annotated
 
@@ -21,7 +22,7 @@ from node.messages.sync import FILES_MAX, RULE_BYTES_MAX, RULES_MAX, Offer
 WAITING_MAX = 256
 """Offers of all machines that wait for an answer; a further one is refused."""
 BACKUPS_MAX = 10
-"""Earlier contents that are kept under one name; the oldest gives way."""
+"""Earlier contents that are kept under one name; the second oldest gives way, because the oldest exists on no other machine."""
 _IMPORT = re.compile(r"(?<![^\W_])@[\w~./]")
 _RUNS = re.compile(r"""\A#!|!`|```!|\b(?:hooks|allowed-tools)["']?\s*:""")
 
@@ -108,20 +109,22 @@ class Received:
             raise Usage("no accepted offer" + f" named {name!r}" * bool(name) + " is left to undo")
         preview = self._rule_removal(backup) if backup.name == RULES else self._replacement(backup.name, list(backup.old))
         written = {one.path: one.replaced_by for one in backup.old}
-        edited = any(_hash(one.data) != written[one.path] for one in preview.backup.old)
+        copies = [
+            files.Change(_free_name(change.path), None, one.data)
+            for change, one in zip(preview.changes, preview.backup.old, strict=False)
+            if one.data and _hash(one.data) != written[one.path]
+        ]
         plan = key_of(keys[-1] + preview.text)
         if confirmed is not None:
             if confirmed != plan:
                 raise Refused("a file changed after it was shown", reason="changed", hint="run the command again")
-            if edited:
-                self._apply(preview)
-            else:
-                files.apply(preview.changes)
+            files.apply([*copies, *preview.changes])
             self._backups.put(keys[-1], None)
             for folder in (self._claude_dir() / backup.name / parent for one in backup.old if one.data is None for parent in Path(one.path).parents):
                 with suppress(OSError):
                     folder.rmdir()
-        return {"name": backup.name, "diff": preview.text, "edited": edited, "plan": plan, "written": confirmed is not None}
+        kept = [str(copy.path) for copy in copies]
+        return {"name": backup.name, "diff": preview.text, "kept": kept, "plan": plan, "written": confirmed is not None}
 
     def _backup_keys(self, name: str | None) -> list[str]:
         return [key for key in self._backups.listed() if re.fullmatch("[0-9]{10}-" + (key_of(name) if name else ".+"), key)]
@@ -135,7 +138,7 @@ class Received:
             if all(files.read(change.path) != change.after for change in preview.changes):
                 self._backups.put(key, None)
             raise
-        for old in self._backup_keys(preview.backup.name)[:-BACKUPS_MAX]:
+        for old in self._backup_keys(preview.backup.name)[1 : 1 - BACKUPS_MAX]:
             self._backups.put(old, None)
 
     def _settings(self) -> tuple[Path, bytes | None, str, set[str]]:
@@ -170,6 +173,11 @@ class Received:
             diffs.append(call_text_untrusted("Write", call, (head + tail).replace("\r\n", "\n")).text)
             cautions += [f"# Caution: {file.path} {caution}." for caution in _cautions(name, path, new)]
         return Preview(changes, "\n".join([*cautions, *diffs, f"# change {files.fingerprint(changes)}"]), Backup(name, tuple(old)))
+
+
+def _free_name(path: Path) -> Path:
+    """Name a copy of a file as ``cp --backup=numbered`` does."""
+    return next(one for one in (Path(f"{path}.~{number}~") for number in count(1)) if not os.path.lexists(one))
 
 
 def _hash(data: bytes | None) -> str:

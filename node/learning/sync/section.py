@@ -51,11 +51,19 @@ def add_notes(text: str, notes: Mapping[str, str]) -> tuple[str, set[str]]:
     return joined, set() if joined == text + section else {"newline"}
 
 
-def remove_notes(text: str, names: Collection[str], created: Collection[str]) -> str:
-    """Remove lines, and with the last one the section's frame; a person's own lines in it stay."""
-    text = _NOTE.sub(lambda found: "" if found[1] in names else found[0], text)
+def remove_notes(text: str, notes: Collection[tuple[str, str]], created: Collection[str]) -> str:
+    """Remove notes, given by id and text, and with the last one the section's frame; all that a person wrote or reworded stays."""
+
+    def rest(line: re.Match[str]) -> str:
+        known = [note for name, note in notes if name == line[1] and note in line[2]]
+        if not known:
+            return line[0]
+        words = line[2].replace(max(known, key=len), "").strip()
+        return f"- {words}{line.string[line.end(2) : line.end()]}" if words else ""
+
+    text = _NOTE.sub(rest, text)
     head, section, tail = split(text)
-    if not names or not section or notes_of(section):
+    if not notes or not section or notes_of(section):
         return text
     own = "".join(line for line in section.splitlines(keepends=True) if line.strip() not in (BEGIN, _INTRO, END))
     tail = own + tail if own.strip() else tail

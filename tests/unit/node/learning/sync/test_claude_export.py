@@ -101,6 +101,27 @@ def test_an_undo_keeps_later_edits_and_rules_that_another_lesson_needs(tmp_path:
     assert (settings.read_text(), memory.read_text()) == ('{"model": "x", "permissions": {"allow": ["Read"]}}', "above\ninside\nbelow\n")
 
 
+def test_words_that_a_person_wrote_into_an_exported_line_stay(tmp_path: Path) -> None:
+    export(tmp_path, note("first"), note("second"), note("third"))
+    memory = tmp_path / "CLAUDE.md"
+    memory.write_text(edited := memory.read_text().replace('"first"', '"first" but not in CI').replace("second", "my words"))
+    export(tmp_path, note("first"), note("second"))
+    assert memory.read_text() == edited
+    with pytest.raises(Refused, match="edited"):
+        export(tmp_path, note("Second."))
+    undo(tmp_path)
+    assert [words in memory.read_text() for words in ("- but not in CI\n", "my words", "first", "third")] == [True, True, False, False]
+    exports = Exports(tmp_path / "state")
+    assert list(exports.plan_removal([copy for _, copy in exports.copies()]).skipped) == [note("second").lesson]
+
+
+def test_a_hard_link_is_not_broken(tmp_path: Path) -> None:
+    (tmp_path / "dotfile").write_text("mine\n")
+    os.link(tmp_path / "dotfile", tmp_path / "CLAUDE.md")
+    with pytest.raises(Refused, match="hard link"):
+        export(tmp_path, note("one"))
+
+
 def test_unreadable_settings_are_refused_with_the_cause(tmp_path: Path) -> None:
     causes = {b"{\n// x\n}": "line 2: a comment", b'{"a": 1,\n}': "comma", "{}".encode("utf-16"): "UTF-16", b"[]": "no JSON object"}
     for data, cause in (causes | {b'{"permissions": {"deny": "x"}}': "no list", b" " * (2 << 20): "larger"}).items():

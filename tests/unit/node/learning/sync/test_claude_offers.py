@@ -101,10 +101,21 @@ def test_exported_lessons_stay_and_an_undo_loses_no_edit(tmp_path: Path) -> None
     assert "imports other files" in accept(store, offer)
     assert "canary" in path.read_text()
     assert not any(b"canary" in one.read_bytes() for one in (tmp_path / "state").iterdir())
-    path.write_text(edited := "edit\n" + path.read_text())
-    for expected in (before, edited):
+    path.write_text("edit\n" + path.read_text())
+    (tmp_path / "CLAUDE.md.~1~").write_text("taken")
+    undo(store)
+    assert [one.read_text().strip() for one in sorted(tmp_path.glob("CLAUDE.md*"))] == [before, "taken", "edit\nnew @~/x"]
+
+
+def test_a_machine_s_own_file_outlives_any_number_of_offers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(received, "BACKUPS_MAX", 2)
+    store, path = Received(tmp_path / "state", lambda: tmp_path), tmp_path / "CLAUDE.md"
+    path.write_bytes(b"own")
+    for data in (b"1", b"2", b"3"):
+        accept(store, Offer("CLAUDE.md", (OfferedFile("CLAUDE.md", data),)))
+    for expected in (b"2", b"own"):
         undo(store)
-        assert path.read_text() == expected
+        assert path.read_bytes() == expected
 
 
 async def test_a_flood_is_bounded_and_an_expelled_machine_s_offer_is_void(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
