@@ -61,6 +61,8 @@ def tokens(pattern: str) -> list[str]:
 
 def segments(pattern: str) -> list[str]:
     """Split a pattern at its wildcards and unescape the literal texts between them."""
+    if "\\" not in pattern:
+        return pattern.split("*")
     pieces: list[list[str]] = [[]]
     at = 0
     while at < len(pattern):

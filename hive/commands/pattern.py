@@ -8,7 +8,7 @@ secret has no pattern. A denial may cover more, see :func:`hive.commands.command
 Two tool calls match the same pattern if :func:`pattern_of` gives the same result for both. Hand-written patterns obey
 the same rules.
 
-A line of several commands teaches a pattern for each (:func:`taught_patterns`). Those also generalise the commands of
+A line of several commands teaches a pattern for each (:func:`taught_patterns`). Wide patterns generalise the commands of
 ``hive.commands.plain_programs``. Stored lessons fix the meaning of ``pytest *``, so such a pattern is written ``pytest -... *``, where
 ``-...`` stands for the options of that table.
 """
@@ -107,7 +107,7 @@ def taught_patterns(tool: str, subject: str, *, folder: str = "", denied: bool =
     if denied:
         parts = parts[:1] if len({part.pattern for part in parts if part.rank == parts[0].rank}) == 1 else []
     found = [lesson_pattern(part, denied=denied) for part in parts]
-    if not found or (len(found) == 1 and parts[0].rank == OTHER and _is_whole(parts[0], subject)):
+    if not found or (len(found) == 1 and WIDE_END not in (found[0] or "") and _is_whole(parts[0], subject)):
         found = [pattern_of(tool, subject, folder=folder, denied=denied)]
     return list(dict.fromkeys(filter(None, found)))
 
@@ -124,9 +124,8 @@ def split_commands(line: str, folder: str = "") -> list[str]:
 
 
 def lesson_pattern(part: Part, *, denied: bool = False) -> str | None:
-    """Choose the pattern of the lesson in which an answer to one command counts."""
-    narrow = pattern_of("Bash", _text(part), denied=denied)
-    return narrow if (narrow and wildcards(narrow)) or part.words == part.pattern[:-1] else _wide_pattern(part) or narrow
+    """Choose the pattern of the lesson in which an answer to one command counts: the one that all versions read, if there is one."""
+    return pattern_of("Bash", _text(part), denied=denied) or _wide_pattern(part)
 
 
 def _separate_parts(tool: str, line: str, folder: str) -> list[Part]:
@@ -225,7 +224,7 @@ def pattern_problem(tool: str, pattern: str) -> str | None:
 
 def is_plain(text: str) -> bool:
     """Return whether a text is free of control, bidirectional, zero-width, private, unassigned and line-break characters."""
-    return not any(unicodedata.category(c)[0] == "C" or unicodedata.category(c) in ("Zl", "Zp") for c in text)
+    return text.isprintable() or not any(unicodedata.category(c)[0] == "C" or unicodedata.category(c) in ("Zl", "Zp") for c in text)
 
 
 def wildcards(pattern: str) -> int:

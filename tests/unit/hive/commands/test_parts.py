@@ -13,11 +13,12 @@ from hive.commands.plain_arguments import below
 @pytest.mark.parametrize(
     ("line", "approved", "denied"),
     [
-        ("cd /home/ana/shop/web && timeout 9 make lint 2>&1 | tail -20", ["make lint", "cd web", "tail -... *"], "make lint"),
+        ("cd /home/ana/shop/web && timeout 9 make lint 2>&1 | tail -20", ["make lint", "cd web", "tail -20"], "make lint"),
         ("bash -lc 'pytest -q tests'", ["pytest *"], "pytest *"),
         ("ls\nrm -rf build", ["rm -rf build", "ls *"], "rm -rf *"),
         ("make a && make b", ["make a", "make b"], "make a && make b"),
-        ("uv run ruff check src --fix", ["uv run ruff check --fix -... *"], "uv run ruff check --fix -... *"),
+        ('cargo test --lib "price"', ['cargo test --lib "price"'], 'cargo test --lib "price"'),
+        ("git commit -m 'Round prices\n\nHalf up.'", ["git commit -... *"], "git commit -... *"),
     ],
 )
 def test_a_yes_teaches_each_command_and_a_no_the_one_to_blame(line, approved, denied):
