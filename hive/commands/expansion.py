@@ -120,22 +120,22 @@ class Expander:
         return self.variables.get({"+": "PWD", "-": "OLDPWD"}.get(user, ""), TEXT) + slash + rest
 
     def _alternatives(self, text: str) -> list[str]:
-        """Expand ``{a,b}`` and ``{1..3}``, innermost first."""
-        done: dict[str, None] = {}
+        """Expand ``{a,b}`` and ``{1..3}`` in bash's order; a word that comes twice is two arguments."""
+        done: list[str] = []
         waiting = [text]
         while waiting:
             text = waiting.pop()
-            before, closed, after = text.partition(_CLOSE)
-            if not closed:
-                done[text.replace(_OPEN, "{").replace(_COMMA, ",")] = None
+            before, opened, rest = text.partition(_OPEN)
+            if not opened or _CLOSE not in rest:
+                done.append(text.replace(_OPEN, "{").replace(_COMMA, ",").replace(_CLOSE, "}"))
                 continue
-            start, opened, inner = before.rpartition(_OPEN)
-            choices = _choices(inner) if opened else [inner + "}"]
+            self.budget.spend(sum(map(rest.count, (_OPEN, _COMMA, _CLOSE))) << 7)
+            choices, after = _choices(rest) if before or rest[0] != _CLOSE else (["{"], rest)
             if len(done) + len(waiting) + len(choices) > ALTERNATIVES_MAX:
                 return [WORDS]
             self.budget.spend(len(text) * len(choices))
-            waiting += [start + choice + after for choice in reversed(choices)]
-        return list(done)
+            waiting += [before + choice + after for choice in reversed(choices)]
+        return done
 
 
 def _spelling(part: Part) -> str:
@@ -146,12 +146,28 @@ def _without(value: str, suffix: str) -> str:
     return TEXT if is_glob(suffix) else value.removesuffix(suffix)
 
 
-def _choices(inner: str) -> list[str]:
-    if _COMMA in inner:
-        return inner.split(_COMMA)
+def _choices(rest: str) -> tuple[list[str], str]:
+    """Split the text after an opening brace into the alternatives and the text after them."""
+    choices: list[str] = []
+    level, start, at = 0, 0, -1
+    for piece in rest.replace(_OPEN, _COMMA).replace(_CLOSE, _COMMA).split(_COMMA)[:-1]:
+        at += len(piece) + 1
+        if rest[at] == _OPEN or level:
+            level += (rest[at] == _OPEN) - (rest[at] == _CLOSE)
+        elif rest[at] == _COMMA:
+            choices.append(rest[start:at])
+            start = at + 1
+        elif choices:
+            return [*choices, rest[start:at]], rest[at + 1 :]
+        elif at == len(piece) and ".." in piece:
+            return _sequence(piece), rest[at + 1 :]
+    return ["{"], rest
+
+
+def _sequence(inner: str) -> list[str]:
     ends = inner.split("..")
     if len(ends) in (2, 3) and all(end.lstrip("-").isdigit() for end in ends):
         return [ends[0], NAME, ends[1]]
     if len(ends) in (2, 3) and all(len(end) == 1 and end.isascii() for end in ends[:2]):
-        return [chr(code) for code in range(ord(min(ends[:2])), ord(max(ends[:2])) + 1)]
+        return [chr(code) for code in range(ord(min(ends[:2])), ord(max(ends[:2])) + 1)][:: 1 if ends[0] <= ends[1] else -1]
     return ["{" + inner + "}"]

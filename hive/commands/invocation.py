@@ -29,7 +29,7 @@ class Invocation:
         wrapper: The command that starts it with some of its own words.
         wraps: It starts commands that are listed on their own.
         transparent: A wrapper such as ``timeout``, which adds no effect to the commands that it starts.
-        globs: The shell may replace one of its words by names of files.
+        globs: Its words that the shell may replace by names of files, or made from braces.
     """
 
     def __init__(self, words: list[str], folder: str, stdin: str | None = None, assignments: list[str] | None = None) -> None:
@@ -48,7 +48,7 @@ class Invocation:
         self.wrapper: Invocation | None = None
         self.wraps = False
         self.transparent = False
-        self.globs = False
+        self.globs: list[str] = []
 
     @property
     def has_effect(self) -> bool:

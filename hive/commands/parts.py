@@ -88,12 +88,12 @@ def part_of(command: Invocation, line: list[Invocation], top: str) -> Part:
         return Part(words, words, OTHER, False, False)
     wrapped = all(_is_simple_wrapper(outer) and outer.words[-len(inner.words) :] == inner.words for outer in chain[:-1])
     settings = (setting.partition("=") for setting in inner.assignments)
-    tame = wrapped and not inner.wraps and not command.globs and not any(map(is_unknown, words))
+    tame = wrapped and not inner.wraps and not (command.globs and inner.wrapper) and not any(map(is_unknown, words))
     tame = tame and all(name in VARIABLES and is_plain_path(below(value, command.folder, top)) for name, _, value in settings)
     found = _generalised(inner, top) if tame else None
     if found is None:
         alone = alone and command.stdin is None
-        return Part(words, words, OTHER, alone, alone and tame and _is_fixed(inner, top))
+        return Part(words, words, OTHER, alone, alone and tame and not command.globs and _is_fixed(inner, top))
     pattern, rank = found
     alone = alone and (command.stdin is None or rank <= READER)
     return Part(words, (*words[: -len(inner.words)], *pattern), OTHER if command.writes else rank, alone, alone)
@@ -137,7 +137,9 @@ def _generalised(command: Invocation, top: str) -> tuple[list[str], int] | None:
         head = " ".join([_name(command), *words[1:size]])
         row = READERS.get(head, WORKERS.get(head))
         if row is not None and head.count(" ") == size - 1 and len(words) >= size and " " not in "".join(words[:size]):
-            kept = kept_options(row, words[size:], command.folder, top)
+            if command.globs and (head in WORKERS or command.program == "git"):  # git's own globs match hidden files too
+                return None
+            kept = kept_options(row, words[size:], command.folder, top, command.globs)
             rank = WORKER if head in WORKERS else GLUE if command.stdin is not None or head in ("echo", "true") else READER
             return None if kept is None else ([*words[:size], *kept, *(["*"] if row else [])], rank)
     return None

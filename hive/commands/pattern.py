@@ -49,6 +49,8 @@ _URL = re.compile(r"(https?)://([A-Za-z0-9.-]{1,253}(?::[0-9]{1,5})?|\[[0-9A-Fa-
 _EXTENSION = re.compile(r".+(\.[A-Za-z0-9]{1,10})\Z")
 _FOLDER_DEPTH_MIN = 1
 """Slashes that a session's folder must contain before paths are made relative to it; excludes ``/`` and ``~``."""
+_TRAILER = re.compile(r"(?im)^(?:co-authored|signed-off)-by: [\w .()-]++<<email>>$")
+"""A commit message's last line, whose redacted address hides nothing of the command."""
 _BLANKS = re.compile(r"[ \t]+")
 _QUOTING = re.compile(r"['\"\\\\#]")
 """Characters that make blanks part of a word; a line with one of them keeps its blanks as they are."""
@@ -130,6 +132,8 @@ def lesson_pattern(part: Part, *, denied: bool = False) -> str | None:
 
 def _separate_parts(tool: str, line: str, folder: str) -> list[Part]:
     clean = _clean(line) if kind_of(tool) == "command" else None
+    if clean is None and kind_of(tool) == "command" and len(line) <= SUBJECT_CHARS_MAX and strip_hidden(line) == line:
+        clean = _clean(_TRAILER.sub("", redact(line)))
     parts = parts_of(clean, redact(folder)) if clean else []
     return parts if all(part.alone for part in parts) else []
 

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import fnmatch
 import re
 
 from hive.commands.command_pattern import is_sensitive
 from hive.commands.placeholders import fits
-from hive.commands.plain_programs import CONTROL_FILES
+from hive.commands.plain_programs import CONTROL_FILES, SECRET_FILES
 
 _NAME = re.compile(r"[\w\[(][\w.,+@ \[\]()-]*+")
 _VALUE = re.compile(r"\+?\w[\w.,-]*+(?:::\w*+)*+")
 _REVISION = re.compile(r"\w[\w~^-]*+(?:(?:/|\.{1,3})\w[\w~^-]*+)*+")
 _SUBSTITUTION = re.compile(r"s(?:/(?:[^/\\\[\n]|\\[b.()])*+){2}/g?")
+_GLOB = re.compile(r"(?:[\w./-]++\*|\*\.)[\w.-]*+")
+_SECRET = re.compile("|".join(map(fnmatch.translate, SECRET_FILES)), re.IGNORECASE)
 _LINES = re.compile(r"[0-9]+(?:,(?:[0-9]+|\$))?p")
 
 
@@ -22,12 +25,17 @@ def below(path: str, folder: str, top: str) -> str | None:
     return "/".join(names) if top.strip("/") and (whole + "/").startswith(top + "/") and ".." not in names else None
 
 
+def holds_secrets(name: str) -> bool:
+    """Check whether a file's name is one of ``SECRET_FILES``, and no template of one."""
+    return _SECRET.match(name) is not None and not name.endswith((".example", ".sample", ".template"))
+
+
 def is_plain_path(inside: str | None, *, written: bool = False) -> bool:
     """Check a result of :func:`below`: no part is hidden or sensitive, or, if it is written, one of ``CONTROL_FILES``."""
     if not inside:
         return inside is not None
     names = inside.lower().split("/")
-    if is_sensitive(inside) or not all(map(_NAME.fullmatch, names)):
+    if is_sensitive(inside) or holds_secrets(names[-1]) or not all(map(_NAME.fullmatch, names)):
         return False
     return not written or not (names[0] == "hooks" or any(fits(pattern, name) for name in names for pattern in CONTROL_FILES))
 
@@ -40,7 +48,7 @@ def is_plain_elsewhere(path: str, home: str) -> bool:
     return path.startswith(("/tmp/", "/private/tmp/", "/usr/", "/opt/", "/var/log/")) and "/etc/" not in path and is_plain_path(path[1:])
 
 
-def kept_options(row: str, words: list[str], folder: str, top: str) -> list[str] | None:
+def kept_options(row: str, words: list[str], folder: str, top: str, globs: list[str]) -> list[str] | None:
     """Check arguments against a row of ``hive.commands.plain_programs``; returns the options that stay in the pattern, or None."""
     known, rest = set(row.split()), words[::-1]
     kept: set[str] = set()
@@ -52,13 +60,16 @@ def kept_options(row: str, words: list[str], folder: str, top: str) -> list[str]
             operands.append(word)
         elif "!" + word in known:
             kept.add(word)
-        elif not _take_option(known, word, rest, is_late=len(rest) < late):
+        elif not _take_option(known, word, rest, is_late=len(rest) < late or (word == "-d" and bool(operands))):  # BSD's cut
             return None
     if operands and "SUBSTITUTION" in known and not (len(operands) == 2 and _SUBSTITUTION.fullmatch(operands[0])):
         return None
     if operands and "LINES" in known and not _LINES.fullmatch(operands[0]):
         return None
     operands = operands[bool(known & {"SEARCH", "LINES", "SUBSTITUTION"}) :]
+    if not all(_GLOB.fullmatch(glob) and 0 < words.count(glob) == operands.count(glob) for glob in globs):
+        return None
+    operands = [word.replace("*", "x") if word in globs else word for word in operands]
     return sorted(kept) if all(_is_operand(known, word, folder, top) for word in operands) else None
 
 
@@ -89,9 +100,12 @@ def _is_operand(known: set[str], word: str, folder: str, top: str) -> bool:
     if "NAMES" in known:
         return _VALUE.fullmatch(word) is not None
     if "REVISIONS" in known and _REVISION.fullmatch(word):
-        return not is_sensitive(word)
+        return not is_sensitive(word) and not holds_secrets(word.rpartition("/")[2])
     if "PACKAGES" in known:
         return word.startswith(".") and is_plain_path(below(word.removesuffix("/..."), folder, top))
-    path, _, test = word.partition("::")
+    if "TESTS" in known:
+        path, _, test = word.partition("::")
+        inside = below(path, folder, top)
+        return "/" not in test and is_plain_path(inside) and re.search(r"test|spec|^[^.]*$", inside or "") is not None
     takes_paths = bool(known & {"PATHS", "FILES", "SEARCH", "LINES", "REVISIONS"})
-    return takes_paths and "/" not in test and is_plain_path(below(path, folder, top), written="FILES" in known)
+    return takes_paths and is_plain_path(below(word, folder, top), written="FILES" in known)

@@ -7,6 +7,7 @@ A row lists options. ``-k:`` takes any text, ``-n=`` a plain word, ``-#`` stands
 so it stays in the pattern. Its capitals say what the operands are; a row without any takes none:
 
 - ``PATHS``: plain paths inside the work tree; ``FILES``: the same, and no build file, script or setting, since it changes them
+- ``TESTS``: such paths of folders, or with ``test`` or ``spec`` in them, since a runner executes any file that it is given
 - ``PACKAGES``: such paths that begin with a dot; ``NAMES``: names of tests; ``REVISIONS``: git's revisions, or paths
 - ``SEARCH``: a text, then paths; ``LINES``: a range such as ``1,20p``, then paths; ``TEXTS``: any texts
 - ``SUBSTITUTION``: a simple ``s/a/b/g``, then one file; with two, BSD's sed would read the first as its script
@@ -55,14 +56,14 @@ READERS = {
 
 _CARGO = "-q -v -p= --package= --features= --quiet --release --workspace --all --all-targets --all-features --lib --tests --locked --offline"
 _GO = "PACKAGES WORDS -v -race"
-_JS_TESTS = "PATHS WORDS -t: --run --runInBand --coverage --silent --verbose --ci --watch=false --watchAll=false --reporter=verbose !-u"
+_JS_TESTS = "TESTS WORDS -t: --run --runInBand --coverage --silent --verbose --ci --watch=false --watchAll=false --reporter=verbose !-u"
 
 WORKERS = {
-    "pytest": "PATHS -q -v -x -s -l -k: -m: -n= -ra --lf --ff --tb= --maxfail= --durations= --no-header --collect-only --cov --no-cov",
+    "pytest": "TESTS -q -v -x -s -l -k: -m: -n= -ra --lf --ff --tb= --maxfail= --durations= --no-header --collect-only --cov --no-cov",
     "mypy": "PATHS --strict --pretty --ignore-missing-imports",
     "ruff check": "PATHS -q --diff --statistics --select= !--fix",
     **dict.fromkeys(("ruff format", "black", "isort"), "PATHS -q !--check !--diff"),
-    **dict.fromkeys(("pyright", "flake8", "shellcheck"), "PATHS"),
+    **dict.fromkeys(("pyright", "flake8", "shellcheck", "yamllint", "helm lint"), "PATHS"),
     "cargo test": f"NAMES {_CARGO} --test= --doc --no-fail-fast -- --nocapture --exact --test-threads=",
     "cargo build": f"{_CARGO} --bin=",
     "cargo check": _CARGO,
@@ -76,7 +77,7 @@ WORKERS = {
     "tsc": "WORDS !--noEmit --pretty",
     "eslint": "PATHS --quiet --max-warnings= --ext= !--fix",
     "prettier": "PATHS !--check !--write",
-    "rspec": "PATHS --fail-fast -e:",
+    "rspec": "TESTS --fail-fast -e:",
     "sed -i": "SUBSTITUTION FILES",
     "mkdir": "FILES -p",
     "touch": "FILES",
@@ -104,6 +105,13 @@ NEVER_ALLOWED = (
 
 PROMPTS = ("python", "ipython", "node", "deno", "bun", "ruby", "irb", "perl", "php", "lua", "r", "julia", "ghci", "iex", "pwsh")
 """Interpreters that read code from their terminal unless they are given a file."""
+
+SECRET_FILES = (
+    "*.env", ".env.*", ".envrc", ".dev.vars", ".netrc", ".npmrc", ".pypirc", ".pgpass", "*credentials", "*credentials.json", "*.pem", "*.key",
+    "*.p12", "*.pfx", "*.p8", "*.jks", "*.keystore", "*.kdbx", "id_rsa", "id_*dsa", "id_ed25519", "*.tfvars", "*.tfstate*", "kubeconfig",
+    "service?account*.json", "token.json", "token.txt", "*secret*.json", "*secret*.y*ml", "*secret*.toml", "*secret*.txt", "*password*.txt",
+)  # fmt: skip
+"""Names of files that usually hold secrets; no learned line reads them, also not by a search of their folder."""
 
 CONTROL_FILES = (
     "*makefile*", "*.mk", "justfile", "taskfile*", "rakefile", "gemfile", "*dockerfile*", "*compose*.y*ml", "jenkinsfile", "cmakelists.txt",

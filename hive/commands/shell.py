@@ -285,14 +285,20 @@ class _Walker:
     # Simple commands
 
     def _simple(self, node: Node, state: State) -> Outcome:
+        if not self.functions and [part.text for word in node.words[:2] for part in word] == ["git", "commit"]:
+            node.words = [list(map(_as_message, word)) for word in node.words]
         expander = self._expander(node, state)
         words: list[str] = []
+        globs: list[str] = []
         for word in node.words:
             declares = words and words[0] in _DECLARATIONS and is_assignment(word)
             has_braces = any("{" in part.text and not part.quoted for part in word)
-            words += [expander.text(word)] if declares and not has_braces else expander.fields(word)
+            fields = [expander.text(word)] if declares and not has_braces else expander.fields(word)
+            words += fields
+            is_list = has_braces and (len(fields) > 1 or any("," in part.text and not part.quoted for part in word))
+            globs += fields if is_list or (any(map(is_glob, fields)) and _has_glob(word)) else ()
         command = Invocation(words, state[_FOLDER], self.stdin)
-        command.globs = any(map(is_glob, words)) and any(map(_has_glob, node.words))
+        command.globs = globs
         self._redirect(node, expander, command)
         if command.words == ["exec"] and command.stdin is not self.stdin and command.stdin:
             self.reading.problem = "it replaces the shell's input"
@@ -366,7 +372,7 @@ class _Walker:
         inherited = {name: value for name, value in state.items() if name in self.exported}
         inherited |= {_FOLDER: command.folder, "PWD": command.folder, "@": _array(arguments[1:]), "0": "".join(arguments[:1]) or "sh"}
         command.transparent = command.words[0] in (folder + name for folder in ("", "/bin/", "/usr/bin/") for name in ("sh", "bash", "zsh"))
-        command.transparent &= command.words[1:] in (["-c", code], ["-lc", code])
+        command.transparent &= command.words[1:] in (["-c", code], ["-lc", code]) and not command.globs
         self.stdin = None if code is command.stdin else command.stdin
         self.script(code, self._assigned(inherited, command.assignments))
 
@@ -476,6 +482,20 @@ def _may_fail(redirect: tuple[str, str, Word]) -> bool:
 def _has_glob(word: Word) -> bool:
     """Check for an unquoted wildcard, except in grep's ``--include=*.py``, which stays that option whatever it matches."""
     return any(not part.quoted and mark in part.text for part in word for mark in "*?[") and not word[0].text.startswith("--include=")
+
+
+def _as_message(part: Part) -> Part:
+    """Turn ``"$(cat <<'EOF' ...)"`` into its text. Bash 3.2 looks for the end inside that text, so its quotes and parentheses must pair."""
+    if part.kind != "command" or not part.quoted or part.script is None or part.script.operators != [";"]:
+        return part
+    match part.script.children[0]:
+        case Node(kind="simple", prefix=[], assignments=[], words=[[Part(kind="text", text="cat")]], redirects=[("", "<<", [body])]):
+            import re  # slow to import
+
+            inner = r"""(?:[^\s'"`$\\()]| (?!#))*+"""
+            if body.kind == "text" and re.fullmatch(rf"""(?:[^'"`$\\()]|'{inner}'|"{inner}"|`{inner}`|\({inner}\))*+""", body.text):
+                return Part("text", body.text.rstrip("\n"), True)
+    return part
 
 
 def _array(words: list[str]) -> str:

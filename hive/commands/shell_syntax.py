@@ -41,7 +41,8 @@ class Part:
     """A piece of a word.
 
     Attributes:
-        kind: ``text``, ``escapes`` (``$'..'``), ``variable``, ``braces`` (``${..}``), ``arithmetic``, ``array``, ``command`` or ``process``.
+        kind: ``text``, ``escapes`` (``$'..'``), ``variable``, ``braces`` (``${..}``), ``arithmetic``, ``array``, ``command``,
+            ``process``, or ``unusual``: text that some shells evaluate.
         text: The characters without quoting, a variable's name, or the direction of a process substitution.
         script: The commands of a substitution.
         words: The content of braces and arithmetic, or the elements of an array.
@@ -383,7 +384,7 @@ class _Parser:
                 self._expect(")")
             elif last and last in "?*+@!" and self._take("("):  # an extended glob, widened to a star
                 word[-1].text = word[-1].text[:-1] + "*"
-                word += [Part("escapes", "", True), *(part for part in self._balanced() if part.kind != "text")]
+                word += [Part("unusual", "", True), *(part for part in self._balanced() if part.kind != "text")]
             else:
                 self.depth -= 1
                 break
@@ -472,7 +473,8 @@ class _Parser:
             name = self._run_of("0123456789@*#?$!-", 1) or self._run_of(NAME_CHARS, 256)
             if name and self._sees("\\\n") and self.text[self.at + 2 : self.at + 3] in NAME_CHARS:
                 raise Unparsable("it has an unusual substitution")
-            part = Part("variable", name, quoted) if name else Part("escapes", "$", True)
+            kind = "unusual" if self._sees(*"[=~^+") else "escapes"  # bash's $[1+1], zsh's $=NAME
+            part = Part("variable", name, quoted) if name else Part(kind, "$", True)
         self.depth -= 1
         return part
 

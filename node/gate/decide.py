@@ -229,7 +229,18 @@ class Decider:
             covered = (call.tool == "WebFetch" or "tool" in rule) and part is None and [self._match_url(rule, url) for url in call.urls] == [YES]
         else:
             covered = call.tool != "exec"
-        return covered and ("tool" not in rule or _names_tool(rule, {call.tool.lower()})) and self._applies(rule)
+        covered = covered and ("tool" not in rule or _names_tool(rule, {call.tool.lower()})) and self._applies(rule)
+        if covered and isinstance(part, Invocation) and "words" in rule and rule.keys() & {"branch", "not_branch"}:
+            covered = not any(map(_may_change_branch, call.commands[: call.commands.index(part)]))
+        return covered and not (part and rule.get("plain") == "yes" and self._reaches_too_far(part))
+
+    def _reaches_too_far(self, part: Invocation | Access) -> bool:
+        """Check for secrets, and for paths of ``deny`` and ``ask`` lines, among the files that a program finds by itself."""
+        from node.gate.plain import reaches_too_far  # slow to import
+
+        rules = (*self._repositories.rules.values(), *self._compiled["rules"])
+        guards = [rule for rule in rules if rule["action"] != "allow" and "path" in rule and self._applies(rule)]
+        return reaches_too_far(self._call, part, (lambda access: any(self._match_access(one, access) for one in guards)) if guards else None)
 
     def _allows_words(self, rule: Rule, command: Invocation) -> bool:
         """Match a command itself, or its wrapper if the pattern goes on to the command's program, as ``uv run pytest*`` does."""
@@ -262,6 +273,10 @@ class Decider:
 
             return self._places.holds(rule["path"], access.real) and allows_file(rule["path"], self._call, access)
         return self._is_exact_path(rule, access) if rule.get("exact") == "yes" else self._places.holds(rule["path"], access.real)
+
+
+def _may_change_branch(command: Invocation) -> bool:
+    return command.program in ("git", "gh") and not {"checkout", "switch", "rebase", "branch"}.isdisjoint(command.arguments.operands[:2])
 
 
 def _is_in_scope(name: str, wanted: str, scope: dict[str, str | None]) -> bool:

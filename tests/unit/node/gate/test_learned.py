@@ -113,7 +113,7 @@ def test_no_spelling_of_a_force_push_is_allowed_by_lines_learned_from_it(gate):
 def test_a_plain_wildcard_takes_no_program_and_leaves_no_work_tree(gate):
     gate.set(*EVERY_LINE)
     (gate.shop / "out").symlink_to(gate.home)
-    good = ["grep -rn 'a.*b' src --include=*.py", "pytest -xq t.py::a -k 'a or b'", "find . -name '*.py'", "git log -5 main..HEAD", "go test ./..."]
+    good = ["grep -rn 'a.*b' src --include=*.py", "pytest -xq test.py::a -k 'a or b'", "find . -name '*.py'", "git log -5 main..HEAD", "go test ./..."]
     assert not gate.other_than("allow", [*good, "git commit -am 'Fix it; now'", "sed -n 1,5p a", "sed -i s/a/b/g a", f"cat {gate.shop}/a | head -n3"])
     assert not allowed(gate, [
         "pytest -p x", "pytest -qpx", "pytest @a", "pytest -k -px", "pytest out/a.py", "ls out", "cat out/a", "rg --pre x a", "rg -- -g /etc/a",
