@@ -169,6 +169,7 @@ class Viewpoint:
         accepted: Ids of the contents that the user accepted, by lesson key.
         muted: Keys of the muted lessons.
         forgotten: Keys of the forgotten lessons; other people's units of them are listed as muted.
+        people: The results of ``look_up`` so far.
     """
 
     owner: OwnerId
@@ -178,6 +179,11 @@ class Viewpoint:
     accepted: Mapping[bytes, Collection[bytes]] = field(default_factory=dict)
     muted: Collection[bytes] = frozenset()
     forgotten: Collection[bytes] = frozenset()
+    people: dict[OwnerId, tuple[str, str, float]] = field(default_factory=dict, init=False, compare=False)
+
+    def look_up(self, owner: OwnerId) -> tuple[str, str, float]:
+        """Return a person's name, standing and weight, and remember them."""
+        return self.people.setdefault(owner, (self.name_of(owner), self.standing(owner), self.weight(owner)))
 
     def weight(self, owner: OwnerId) -> float:
         """Return the factor of a person's evidence."""
@@ -195,7 +201,8 @@ def decay(age_ms: int) -> float:
 
 def mass(decisions: float) -> float:
     """Saturate one person's decayed decisions for one side: their logarithm, from 0 to MASS_MAX."""
-    return min(MASS_MAX, math.log2(1.0 + decisions)) if decisions > 0 else 0.0
+    found = math.log2(1.0 + decisions) if decisions > 0 else 0.0
+    return found if found < MASS_MAX else MASS_MAX
 
 
 def fold(contributions: Iterable[Contribution], view: Viewpoint) -> Lesson | None:
@@ -203,7 +210,12 @@ def fold(contributions: Iterable[Contribution], view: Viewpoint) -> Lesson | Non
     by_owner: dict[OwnerId, list[Contribution]] = {}
     for part in contributions:
         by_owner.setdefault(part.owner, []).append(part)
-    votes = [_vote(owner, parts, view) for owner, parts in sorted(by_owner.items()) if view.standing(owner) != NONE]
+    votes, names = [], set()
+    for owner in sorted(by_owner):
+        name, standing, weight = view.people.get(owner) or view.look_up(owner)
+        if standing != NONE:
+            votes.append(_vote(owner, by_owner[owner], weight, view.now_ms))
+            names.add(name)
     if not votes:
         return None
     score, positive, negative, last_ms, own = 0.0, 0, 0, 0, None
@@ -221,22 +233,22 @@ def fold(contributions: Iterable[Contribution], view: Viewpoint) -> Lesson | Non
         state, usable = "muted", False
     elif key in view.accepted and (accepted := _accepted(votes, own, view)):
         chosen, stance, state, usable = accepted, accepted.unit.stance, "accepted", True
-    unit, names = chosen.unit, tuple(sorted({view.name_of(vote.owner) for vote in votes}))
+    unit = chosen.unit
     return Lesson(
-        key, unit.scope, unit.category, unit.tool, unit.pattern, stance, positive, negative, round(score, 3) + 0.0, state, names,
-        last_ms, unit, chosen.author, chosen.owner, own is not None, usable, votes, view,
+        key, unit.scope, unit.category, unit.tool, unit.pattern, stance, positive, negative, round(score, 3) + 0.0, state,
+        tuple(sorted(names)), last_ms, unit, chosen.author, chosen.owner, own is not None, usable, votes, view,
     )  # fmt: skip
 
 
-def _vote(owner: OwnerId, parts: list[Contribution], view: Viewpoint) -> Vote:
+def _vote(owner: OwnerId, parts: list[Contribution], weight: float, now_ms: int) -> Vote:
     unit = parts[0].unit
     if len(parts) == 1:
-        factor = decay(view.now_ms - unit.last_observed_ms)
+        factor = decay(now_ms - unit.last_observed_ms)
         yes, no, stance = unit.positive * factor, unit.negative * factor, unit.stance
     else:
         parts.sort(key=lambda part: (-part.unit.last_observed_ms, part.author))
-        (yes, no), stance, unit = _decayed(parts, view.now_ms), _stance(parts), parts[0].unit
-    weight, fresh = view.weight(owner), view.now_ms - unit.last_observed_ms <= STALE_MS
+        (yes, no), stance, unit = _decayed(parts, now_ms), _stance(parts), parts[0].unit
+    fresh = now_ms - unit.last_observed_ms <= STALE_MS
     return Vote(owner, weight, yes, no, weight * mass(yes), weight * mass(no), stance, fresh, parts)
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
-from functools import cache
+from operator import attrgetter
 from typing import Any
 
 from hive.knowledge.explain import is_inflated
@@ -79,7 +79,7 @@ class View:
 
     def viewpoint(self) -> Viewpoint:
         """Fix the clock, the names and the trust for one reading."""
-        return Viewpoint(self.me().owner, self._now_ms(), cache(self._name_of), self.trust, self.accepted, self.muted, self.forgotten)
+        return Viewpoint(self.me().owner, self._now_ms(), self._name_of, self.trust, self.accepted, self.muted, self.forgotten)
 
     def lesson(self, key: bytes, viewpoint: Viewpoint | None = None) -> Lesson | None:
         """Fold one topic; None if it has no unit to show."""
@@ -94,7 +94,8 @@ class View:
             is_wanted = parts and category in (None, parts[0].unit.category) and (scopes is None or parts[0].unit.scope in scopes)
             if is_wanted and (lesson := fold(parts, viewpoint)):
                 found.append(lesson)
-        return sorted(found, key=lambda lesson: (-abs(lesson.score), lesson.key))
+        found.sort(key=attrgetter("key"))
+        return sorted(found, key=lambda lesson: -abs(lesson.score))
 
     def contributions(self, key: bytes) -> list[Contribution]:
         """List the units that a lesson is folded from, by machine."""

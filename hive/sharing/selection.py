@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import astuple, dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from functools import lru_cache
 
 from hive.redaction.redact import redact
@@ -107,7 +107,12 @@ def _strings(value: object) -> Iterator[str]:
 
 def has_secret(unit: Unit) -> bool:
     """Return whether any text of a unit contains a secret, whatever fields a unit has."""
-    return any(redact(text) != text for text in _strings(astuple(unit)))
+    return any(map(_is_secret, _strings(tuple(getattr(unit, one.name) for one in fields(unit)))))
+
+
+@lru_cache(maxsize=128)  # Scopes, tools and the fixed words repeat.
+def _is_secret(text: str) -> bool:
+    return redact(text) != text
 
 
 @lru_cache(maxsize=2 * PAGES_MAX * PAGE_UNITS_MAX)

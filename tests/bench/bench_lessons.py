@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import shutil
 import statistics
 import tempfile
 import time
 from pathlib import Path
 
+import psutil
 import trio
 
 from node.cli.client import call
@@ -29,6 +31,23 @@ def latency(folder: Path) -> None:
                     time.sleep(0.005)
                 times.append(1000 * (time.monotonic() - start))
             print(f"advice on another node, {pause_s} s apart: median {statistics.median(times):.0f} ms, longest {max(times):.0f} ms")
+
+
+def memory(folder: Path) -> None:
+    """Start a real node on the database of ``storing``."""
+    with open_network(folder) as network:
+        node = network.node("full").up()
+        assert node.process is not None
+        print(f"node without lessons: {psutil.Process(node.process.pid).memory_info().rss / 1e6:.0f} MB")
+        node.end()
+        shutil.copy(folder / "hive.db", node.home / "hive.db")
+        node.up().ask("doctor", "--accept-restore")
+        time.sleep(3)
+        node.end()
+        node.up()
+        time.sleep(3)
+        size = psutil.Process(node.process.pid).memory_info().rss
+        print(f"node with {node.ask('hive', 'status')['units']} of 10,000 lessons in use: {size / 1e6:.0f} MB")
 
 
 async def storing(folder: Path) -> None:
@@ -54,3 +73,4 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary:
         latency(Path(temporary))
         trio.run(storing, Path(temporary) / "store")
+        memory(Path(temporary) / "store")
