@@ -26,7 +26,7 @@ from hive.knowledge.erase import erase_in_copy
 from hive.knowledge.job import Job
 from hive.knowledge.lessons import Contribution, Lesson, fold
 from hive.knowledge.mark_store import Marks
-from hive.knowledge.marks import MarkRecords
+from hive.knowledge.marks import MarkRecords, trust_pages
 from hive.knowledge.peers import WAKING_KINDS, PeerLessons, Sharing
 from hive.knowledge.trust_store import TrustStore
 from hive.knowledge.view import View
@@ -134,7 +134,7 @@ class Curator:
         self._keeping = keeping or Keeping()
         self.peers = PeerLessons(records, directory, sealer, sharing)
         self.view = View(lambda: directory.me, self._now_ms, self.peers.owner_name)
-        self.trust = TrustStore(database, self.view, self._notify)
+        self.trust = TrustStore(database, self.view, self._own_changed)
         self.unerased_topics: dict[bytes, Topic] = {}
         self.on_forget: list[Callable[[frozenset[bytes]], Awaitable[None]]] = []
         self._mark_records = MarkRecords(records, directory, sealer)
@@ -281,7 +281,7 @@ class Curator:
     async def _read(self) -> None:
         """Read changed records; the view gets them even if the disk is full."""
         me = self._directory.me.node
-        changes = self.peers.read(self._now_ms())
+        changes = await self.peers.read(self._now_ms())
         for author, key, part in changes:
             if author != me:
                 self._take_peer(author, key, part)
@@ -313,6 +313,8 @@ class Curator:
         if not self._are_marks_merged and (heard.forgettings or heard.acceptances or tombstones):
             own = [machines[me] for machines in heard.acceptances.values() if me in machines]
             await self._write(partial(mark_store.merge, forgettings=heard.forgettings.values(), own=own, tombstones=tombstones), marks=True)
+        if not self._are_marks_merged:
+            await self.trust.adopt(heard.trusts)
         self._are_marks_merged = True
 
     async def publish_now(self) -> None:
@@ -325,7 +327,7 @@ class Curator:
         elif "member" in self._directory.me.roles:
             await self._reading.do()
             await self._redate()
-            await self._mark_records.publish(self._marks.pages, self._now_ms())
+            await self._mark_records.publish(self._marks.pages | trust_pages(self.view.trust), self._now_ms())
             for key in [key for key in self._own_records if self.is_forgotten(key)]:
                 await self._records.withdraw(LESSON_KIND, key)  # the record for older versions, if there is one
             await self.peers.publish(self.offers(), self._is_void, self._now_ms())
@@ -466,7 +468,7 @@ class Curator:
         return lesson
 
     async def forget_all(self, lessons: Collection[Lesson]) -> None:
-        """Forget lessons on all of the user's machines; other people's parts stay, muted. Only ``teach`` restores one.
+        """Forget lessons on all of the user's machines; other people's parts stay, muted.
 
         Raises:
             Refused: Too many lessons are forgotten; none of these was.
@@ -481,6 +483,10 @@ class Curator:
         await self._write(partial(mark_store.forget, before_ms=before_ms), marks=True)
         await self._publishing.attempt()
         await self._erasing.do()
+
+    async def lift_forgettings(self) -> int:
+        """Let new evidence teach all forgotten lessons again, on all of the user's machines; returns their number."""
+        return await self._write(mark_store.lift_all, marks=True)
 
     def is_forgotten(self, key: bytes) -> bool:
         """Return whether a lesson is forgotten."""

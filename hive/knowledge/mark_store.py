@@ -138,6 +138,14 @@ def lift(connection: Connection, key: bytes) -> None:
     connection.execute(f"UPDATE forgotten SET generation=generation+1, serial={_NEXT_SERIAL} WHERE key=? AND generation%2", (key,))
 
 
+def lift_all(connection: Connection) -> int:
+    """Let all forgotten lessons be learned again, from new evidence; returns their number."""
+    rows: list[Any] = connection.execute("SELECT key FROM forgotten WHERE generation%2 ORDER BY serial").fetchall()
+    for (key,) in rows:
+        lift(connection, key)
+    return len(rows)
+
+
 def set_erased(connection: Connection, marks: Iterable[Forgetting]) -> None:
     """Record that forgotten lessons are gone from all files."""
     connection.executemany("UPDATE forgotten SET erased=1 WHERE key=? AND generation=?", [(mark.key, mark.generation) for mark in marks])

@@ -2,25 +2,29 @@
 
 Marks travel in sealed pages under numbered record keys, so other people learn nothing from them. Every machine repeats
 the forgettings that it has heard of, so they outlive the machine on which they were made. An acceptance is only
-published by its own machine.
+published by its own machine. So is its trust in people, which only that machine reads, after a restore.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from typing import Annotated, TypeVar
 
+from hive.knowledge.trust import Trust
 from hive.unit import ACCEPTANCE_KIND, KEY_BYTES, LESSON_KIND, TIME_MS_MAX
 from mesh.base.clock import FUTURE_MS_MAX, version_ms
 from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted, encode
-from mesh.base.names import NodeId
+from mesh.base.names import NodeId, OwnerId
 from mesh.base.ports import Directory, Entry, Records, Sealer
 
 PAGE_FORGETTINGS = 12
 PAGE_ACCEPTANCES = 7
 PAGES = 96
 """Pages of each sort that one machine publishes; a further one replaces the oldest."""
+PAGE_TRUSTS = 10
+TRUSTS_MAX = 80
+"""People whose trust a machine gets back after a restore: those changed last. For the others it is as in the backup."""
 RENEW_MS = 60 * 86_400_000
 """Age at which a page is published again, because records expire."""
 
@@ -61,11 +65,22 @@ class Acceptance:
 
 
 @dataclass(frozen=True, slots=True)
+class TrustMark:
+    """One machine's trust in a person, with the fields of ``Trust``."""
+
+    owner: Annotated[bytes, Size(16, 16)]
+    level: Annotated[str, Size(1, 10)]
+    muted: bool
+    at_ms: Annotated[int, Range(0, TIME_MS_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
 class MarkPage:
     """Body of one record of marks."""
 
     forgettings: Annotated[tuple[Forgetting, ...], Count(PAGE_FORGETTINGS)] = ()
     acceptances: Annotated[tuple[Acceptance, ...], Count(PAGE_ACCEPTANCES)] = ()
+    trusts: Annotated[tuple[TrustMark, ...], Count(PAGE_TRUSTS)] = ()
 
 
 def decode_marks_untrusted(body: bytes, written_ms: int) -> MarkPage:
@@ -78,6 +93,7 @@ def decode_marks_untrusted(body: bytes, written_ms: int) -> MarkPage:
     return MarkPage(
         tuple(replace(mark, before_ms=min(mark.before_ms, latest_ms)) for mark in page.forgettings if mark.generation <= latest_ms),
         tuple(replace(mark, at_ms=min(mark.at_ms, latest_ms)) for mark in page.acceptances),
+        tuple(replace(mark, at_ms=min(mark.at_ms, latest_ms)) for mark in page.trusts),
     )
 
 
@@ -86,6 +102,13 @@ def pages_of(forgettings: Mapping[int, Forgetting], acceptances: Mapping[int, Ac
     pages = {b"f%d" % slot: MarkPage(forgettings=marks) for slot, marks in _slots(forgettings, PAGE_FORGETTINGS).items()}
     pages |= {b"a%d" % slot: MarkPage(acceptances=marks) for slot, marks in _slots(acceptances, PAGE_ACCEPTANCES).items()}
     return {key: encode(page) for key, page in pages.items()}
+
+
+def trust_pages(people: Mapping[OwnerId, Trust]) -> dict[bytes, bytes]:
+    """Encode the trust that was changed last; returns the bodies by record key."""
+    newest = sorted(sorted(people, key=lambda owner: (people[owner].at_ms, owner))[-TRUSTS_MAX:])
+    marks = (TrustMark(owner, people[owner].level, people[owner].muted, people[owner].at_ms) for owner in newest)
+    return {b"t%d" % slot: encode(MarkPage(trusts=page)) for slot, page in _slots(dict(enumerate(marks)), PAGE_TRUSTS).items()}
 
 
 def _slots(marks: Mapping[int, T], size: int) -> dict[int, tuple[T, ...]]:
@@ -101,6 +124,7 @@ class MarkRecords:
     Attributes:
         forgettings: The greatest of each lesson, as of the last ``read``.
         acceptances: The newest of each lesson and machine, as of the last ``read``.
+        trusts: The newest that this machine published for each person.
         tombstones: Versions of this machine's withdrawn records of single lessons, which is how older versions forget.
     """
 
@@ -111,6 +135,7 @@ class MarkRecords:
         self._pages: dict[bytes, tuple[NodeId, MarkPage]] = {}
         self.forgettings: dict[bytes, Forgetting] = {}
         self.acceptances: dict[bytes, dict[NodeId, Acceptance]] = {}
+        self.trusts: dict[OwnerId, Trust] = {}
         self.tombstones: dict[bytes, int] = {}
         self._revisions: dict[NodeId, int] = {}
         self._lessons_revision: int | None = None
@@ -140,8 +165,10 @@ class MarkRecords:
         except Malformed:
             return None
 
-    def _merge(self, pages: Iterable[tuple[NodeId, MarkPage]]) -> None:
-        self.forgettings, self.acceptances = {}, {}
+    def _merge(self, pages: Collection[tuple[NodeId, MarkPage]]) -> None:
+        self.forgettings, self.acceptances, me = {}, {}, self._directory.me.node
+        trusts = sorted((mark for author, page in pages if author == me for mark in page.trusts), key=lambda mark: mark.at_ms)
+        self.trusts = {OwnerId(mark.owner): Trust(mark.level, mark.muted, at_ms=mark.at_ms) for mark in trusts}
         for author, page in pages:
             for mark in page.forgettings:
                 self.forgettings[mark.key] = max(mark, self.forgettings.get(mark.key, mark), key=lambda m: (m.generation, m.before_ms))

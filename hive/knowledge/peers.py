@@ -92,17 +92,18 @@ class PeerLessons:
         self._names: dict[bytes, str] = {IMPORTED: "imported"}
         self._selected: tuple[object, Selection] = (None, Selection())
         self._written: object = None
+        self._loading = trio.Lock()
         self._imports: dict[bytes, Unit | None] = {}
 
     # Reading.
 
-    def read(self, now_ms: int) -> list[Change]:
-        """List the changes since the last call, those of this machine's own records included."""
+    async def read(self, now_ms: int) -> list[Change]:
+        """List the changes since the last call, those of this machine's own records included; other tasks run after each page."""
         me, work = self._directory.me, 0
         changed = self._changed(now_ms)
         for author in sorted(changed, key=lambda author: (author != me.node, author in self._seen)):
             if work < READ_STEP:
-                work += self._load(author, changed.pop(author))
+                work += await self._load(author, changed.pop(author))
         # A machine that was never read may retract units of its owner's other machines, so these wait for it.
         waiting = {member.owner for author in changed if author not in self._seen and (member := self._directory.member(author))}
         ready = sorted(author for author in self._unreported if self._authors[author].mine or self._authors[author].owner not in waiting)
@@ -135,25 +136,30 @@ class PeerLessons:
         revisions = dict.fromkeys((*seen, self._directory.me.node), -1) | self._records.revisions(LESSON_KIND)
         return {node: number for node, number in revisions.items() if node not in seen or seen[node][0] != number or seen[node][1] <= now_ms}
 
-    def _load(self, author: NodeId, revision: int) -> int:
-        """Open the changed records of one machine; returns the work done."""
+    async def _load(self, author: NodeId, revision: int) -> int:
+        """Open the changed records of one machine; returns the work done, in records and units."""
+        async with self._loading:
+            return await self._load_alone(author, revision)
+
+    async def _load_alone(self, author: NodeId, revision: int) -> int:
         me = self._directory.me
         member = me if author == me.node else self._directory.member(author)
         entries = self._records.entries(LESSON_KIND, author) if member and (member.mine or (member.is_in and me.is_in)) else []
-        self._seen.pop(author, None)
-        self._seen[author] = revision, min((version_ms(entry.version) + writer.LIFE_MS for entry in entries), default=float("inf"))
-        held = self._authors.get(author)
+        held, work = self._authors.get(author), len(entries)
         if member is not None and (held is None or held.owner != member.owner):
             self._names.setdefault(member.owner, member.owner_name)
             pair_key = partial(self.sharing.pair_key, author, me.node)
             held = self._authors[author] = AuthorRecords(member.owner, member.owner == me.owner, self._sealer, pair_key)
-        if held is None:
-            return 0
-        retracted = held.items(RETRACTIONS)
-        work = held.update(entries)
-        self._unreported.add(author)
-        if held.items(RETRACTIONS) != retracted:
-            self._unreported.update(node for node, other in self._authors.items() if other.owner == held.owner)
+        if held is not None:
+            retracted = held.items(RETRACTIONS)
+            for units in filter(None, held.opening(entries)):
+                work += units
+                await trio.lowlevel.checkpoint()
+            self._unreported.add(author)
+            if held.items(RETRACTIONS) != retracted:
+                self._unreported.update(node for node, other in self._authors.items() if other.owner == held.owner)
+        self._seen.pop(author, None)
+        self._seen[author] = revision, min((version_ms(entry.version) + writer.LIFE_MS for entry in entries), default=float("inf"))
         return work
 
     def _changes_of(self, author: NodeId, reader: OwnerId) -> list[Change]:
@@ -187,7 +193,7 @@ class PeerLessons:
             return Selection([Route(offer.unit.topic.key, offer.unit, False, "role") for offer in offers]), {}
         for number, offer in enumerate(offers):
             serialise(offer.unit)  # The search for secrets is slow the first time, so it is done in steps.
-            if number % 64 == 63:
+            if number % 32 == 31:
                 await trio.lowlevel.checkpoint()
         me, policy = self._directory.me.node, self.sharing.policy()
         people = {person for audience in policy.shared.values() for person in audience}
@@ -217,8 +223,8 @@ class PeerLessons:
         me = self._directory.me
         if "member" not in me.roles:
             return
+        own = await self._own(now_ms)
         selection, readers = await self.select(offers)
-        own = self._own(now_ms)
         retractions = self._retractions(is_forgotten)
         inputs = (selection, readers, retractions, self.sharing.has_old_machine(), now_ms // _DAY_MS)
         revision = self._seen[me.node]
@@ -233,21 +239,21 @@ class PeerLessons:
                 await self._records.withdraw(LESSON_KIND, key)
             elif key not in drafts and opened.units and opened.content != copies.get(key, Draft(b"")).content:
                 await self._write(key, Draft(b""))  # A tombstone under the key of a topic would mean that it is forgotten.
-        own = self._own(now_ms)
+        own = await self._own(now_ms)
         if changed := writer.due(drafts, own, now_ms):
             versions = self._records.withdrawn(LESSON_KIND) | {key: opened.version for key, opened in own.records.items()}
             for key in writer.write_order(changed, drafts, versions):
                 await self._write(key, drafts[key])
-            if writer.due(drafts, self._own(now_ms), now_ms):
+            if writer.due(drafts, await self._own(now_ms), now_ms):
                 raise Refused("published lessons are outdated at once; this machine's clock may be wrong", reason="clock")
         self._written = inputs, revision  # After any write the revision differs, so the next call checks once more.
 
-    def _own(self, now_ms: int) -> AuthorRecords:
+    async def _own(self, now_ms: int) -> AuthorRecords:
         """Read the changed records of the user's machines, and return those of this one."""
         me = self._directory.me.node
         for author, revision in self._changed(now_ms).items():
             if author == me or ((member := self._directory.member(author)) and member.mine):
-                self._load(author, revision)
+                await self._load(author, revision)
         return self._authors[me]
 
     def _copies(self, selection: Selection, own: AuthorRecords) -> dict[bytes, Draft]:

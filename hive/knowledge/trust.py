@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 QUARANTINE: Final = "quarantine"
@@ -23,11 +23,13 @@ class Trust:
         level: QUARANTINE or a key of WEIGHTS. With ``none`` the person's units are not even listed.
         muted: The person's units are listed but not used, whatever the level.
         overrides: Approvals against the person's caution since the user last trusted or unmuted them.
+        at_ms: Grows with each change.
     """
 
     level: str = QUARANTINE
     muted: bool = False
     overrides: int = 0
+    at_ms: int = field(default=0, compare=False)
 
     @property
     def word(self) -> str:

@@ -1,9 +1,9 @@
-"""Tables of ``hive.db`` for the trust in other people and the muted lessons; neither leaves this machine."""
+"""Tables of ``hive.db`` for the trust in other people and the muted lessons; both hold on this machine only."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
-from dataclasses import replace
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import astuple, replace
 from typing import Any
 
 import trio
@@ -19,7 +19,7 @@ MUTED_MAX = 10_000
 
 TABLES = """
 CREATE TABLE IF NOT EXISTS trust(
-  owner BLOB PRIMARY KEY, level TEXT NOT NULL, muted INTEGER NOT NULL, overrides INTEGER NOT NULL) WITHOUT ROWID;
+  owner BLOB PRIMARY KEY, level TEXT NOT NULL, muted INTEGER NOT NULL, overrides INTEGER NOT NULL, at_ms INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS muted(key BLOB PRIMARY KEY) WITHOUT ROWID;
 """
 
@@ -32,8 +32,8 @@ class TrustStore:
         self._view = view
         self._on_change = on_change
         self._writing = trio.Lock()
-        rows: list[tuple[Any, ...]] = database.reader.execute("SELECT owner, level, muted, overrides FROM trust").fetchall()
-        view.trust = {OwnerId(owner): Trust(level, bool(muted), overrides) for owner, level, muted, overrides in rows}
+        rows: list[tuple[Any, ...]] = database.reader.execute("SELECT owner, level, muted, overrides, at_ms FROM trust").fetchall()
+        view.trust = {OwnerId(owner): Trust(level, bool(muted), *numbers) for owner, level, muted, *numbers in rows}
         view.muted = frozenset(key for (key,) in database.reader.execute("SELECT key FROM muted"))
 
     async def set_level(self, owner: OwnerId, level: str) -> None:
@@ -70,18 +70,27 @@ class TrustStore:
             self._view.muted = keys
         self._on_change()
 
+    async def adopt(self, published: Mapping[OwnerId, Trust]) -> None:
+        """Take back the trust that this machine published after the backup from which its database was restored."""
+        async with self._writing:
+            if newer := {owner: trust for owner, trust in published.items() if trust.at_ms > self._view.trust.get(owner, UNNAMED).at_ms}:
+                await self._store(newer)
+
     async def _change(self, owners: Collection[OwnerId], change: Callable[[Trust], Trust]) -> None:
         async with self._writing:
-            changed = {owner: change(self._view.trust.get(owner, UNNAMED)) for owner in owners}
-            with trio.CancelScope(shield=True):
-                await self._database.write(lambda connection: _put_trust(connection, changed))
-            self._view.trust = {**self._view.trust, **changed}
+            now_ms, old = self._view.viewpoint().now_ms, {owner: self._view.trust.get(owner, UNNAMED) for owner in owners}
+            await self._store({owner: replace(change(trust), at_ms=max(now_ms, trust.at_ms + 1)) for owner, trust in old.items()})
+
+    async def _store(self, changed: dict[OwnerId, Trust]) -> None:
+        with trio.CancelScope(shield=True):
+            await self._database.write(lambda connection: _put_trust(connection, changed))
+        self._view.trust = {**self._view.trust, **changed}
         self._on_change()
 
 
 def _put_trust(connection: Connection, changed: dict[OwnerId, Trust]) -> None:
     for owner, trust in changed.items():
-        connection.execute("INSERT OR REPLACE INTO trust VALUES(?,?,?,?)", (owner, trust.level, int(trust.muted), trust.overrides))
+        connection.execute("INSERT OR REPLACE INTO trust VALUES(?,?,?,?,?)", (owner, *astuple(trust)))
 
 
 def _put_muted(connection: Connection, key: bytes, muted: bool) -> None:

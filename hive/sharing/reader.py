@@ -52,21 +52,20 @@ class AuthorRecords:
         self._pair_key = pair_key
         self.records: dict[bytes, Opened] = {}
 
-    def update(self, entries: Sequence[Entry]) -> int:
-        """Replace the records by the author's current ones; returns the work done, in records and units."""
-        earlier, self.records = self.records, {}
+    def opening(self, entries: Sequence[Entry]) -> Iterator[int]:
+        """Open the author's current records, which replace ``records`` at the end; yields the number of units in each new one."""
+        records: dict[bytes, Opened] = {}
         keys: dict[bytes, bytes] = {}
-        work = len(entries)
         for entry in sorted(entries, key=lambda one: (one.key.startswith(SHARED), one.key)):
-            opened = earlier.get(entry.key)
+            opened = self.records.get(entry.key)
             is_locked = opened is None or not opened.content or (opened.audience_key and pages.key_id(opened.audience_key) not in keys)
             if opened is None or is_locked or opened.record_id != entry.record_id:
                 opened = self._open(entry, keys)
-                work += len(opened.units) + len(opened.rejected)
+                yield len(opened.units) + len(opened.rejected)
             if pages.series_of(entry.key) in (WRAPS, AUDIENCES):
                 keys |= {pages.key_id(item[:32]): item[:32] for item in opened.items}
-            self.records[entry.key] = opened
-        return work
+            records[entry.key] = opened
+        self.records = records
 
     def series(self, series: bytes | None) -> Iterator[tuple[bytes, Opened]]:
         """List the records of a series with their keys; for None, those that are no pages."""

@@ -119,7 +119,11 @@ class KnowledgeWorld(World):
 
     async def settled(self) -> None:
         await trio.sleep(1.5)
-        await self.until(lambda: self.t1_level() or self.t5_expelled() or self.t3_counts() or self.t2_views())
+        await self.until(lambda: self.t1_level() or self.t5_expelled() or self.t3_counts())
+        first = self.machines[0]
+        peers = PeerLessons(first.replica, first.replica, first.sealer, first.sharing)
+        await peers.read(first.now().wall_ms)
+        await self.until(lambda: self.t2_views(peers))
         await self.until(lambda: self.t4_bound() or self.t3_scores(), 0)
 
     # Steps -----------------------------------------------------------------------------------------------------
@@ -225,11 +229,9 @@ class KnowledgeWorld(World):
         holds = join(a, b) == join(b, a) and join(join(a, b), c) == join(a, join(b, c)) and join(a, a[::-1]) == join(a)
         return "" if holds else "T1: the order or grouping of merges changes a store"
 
-    def t2_views(self) -> str:
+    def t2_views(self, peers: PeerLessons) -> str:
         """All of ana's machines show the lessons that a new reader makes of the first one's records."""
         first = self.machines[0]
-        peers = PeerLessons(first.replica, first.replica, first.sealer, first.sharing)
-        peers.read(first.now().wall_ms)
         cold = View(lambda: first.replica.me, lambda: first.now().wall_ms, peers.owner_name)
         cold.trust = first.curator.view.trust
         cold.replace(peers.published())

@@ -146,6 +146,8 @@ class HiveHandlers:
 
     async def forget(self, call: Call) -> object:
         """Delete lessons on all of the user's machines; the argument ``lesson`` gives one row instead of a list."""
+        if call.flag("reset"):
+            return {"reset": await self.curator.lift_forgettings()}
         lessons = self._named(call)
         await self.curator.forget_all(lessons)
         rows = [_row(lesson) | {"state": "muted"} for lesson in lessons]

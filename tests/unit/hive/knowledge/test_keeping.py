@@ -18,6 +18,7 @@ from hive.knowledge.curator import Curator, Keeping
 from hive.knowledge.distill import widened
 from hive.knowledge.erase import erase_in_copy
 from hive.knowledge.marks import Acceptance, Forgetting, MarkPage, pages_of
+from hive.knowledge.trust import Trust
 from hive.unit import ACCEPTANCE_KIND, TIME_MS_MAX, Context, Finding, Topic
 from mesh.base.codec import encode
 from mesh.base.db import Database
@@ -229,6 +230,7 @@ def test_the_most_and_largest_marks_fit_the_quota_of_the_mesh() -> None:
     pages = pages_of(
         dict.fromkeys(range(2000), Forgetting(key, TIME_MS_MAX, TIME_MS_MAX)), dict.fromkeys(range(2000), Acceptance(key, key * 2, TIME_MS_MAX))
     )
+    pages |= marks.trust_pages({n.to_bytes(16): Trust(at_ms=TIME_MS_MAX) for n in range(200)})
     sealer = FleetSealer(key, {65535: key * 2}, lambda _: True, entropy=secrets.token_bytes)
     assert len(pages) <= rule.quota
     assert max(len(sealer.seal(page)) for page in pages.values()) <= rule.body_bytes_max
@@ -330,3 +332,36 @@ def test_three_calls_of_a_program_that_agree_are_widened_unless_it_is_unknown() 
     (wide,) = widened(units)
     assert (wide.topic.pattern, wide.unit.positive, widened([*units, wide])) == ("cargo test -... *", 3, [])
     assert widened([*units, replace(*calls("cargo test b"), counted=Tally(0, 1))]) == []
+
+
+async def test_a_backup_does_not_bring_back_old_trust_and_no_other_machine_sets_it(tmp_path: Path) -> None:
+    mesh = FakeMesh()
+    node, ben = mesh.node("a", "me"), mesh.node("c", "ben").owner
+    for level in ("high", "none"):
+        async with running(node, tmp_path / "a") as here:
+            await here.trust.set_level(ben, level)
+            await settle(here)
+        shutil.copytree(tmp_path / "a", tmp_path / level)
+    async with running(node, tmp_path / "high") as restored, running(mesh.node("b", "me"), tmp_path / "b") as other:
+        assert (restored.view.trust, other.view.trust) == ({ben: Trust("none")}, {})
+
+
+async def test_after_a_reset_only_new_decisions_teach_what_a_stolen_machine_made_all_forget(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(mark_store, "FORGOTTEN_MAX", 1)
+    mesh = FakeMesh()
+    thief = mesh.node("c", "me")
+    async with running(mesh.node("a", "me"), tmp_path / "a") as a, running(mesh.node("b", "me"), tmp_path / "b") as b:
+        await b.observe([seen(1)])
+        page = encode(MarkPage((Forgetting(b.lessons()[0].key, NOW_MS | 1, TIME_MS_MAX),)))
+        await thief.records.publish(ACCEPTANCE_KIND, b"f0", thief.sealer.seal(page))
+        await settle(a, b)
+        mesh.nodes.remove(thief)
+        mesh.wall_ms += store.DAY_MS
+        decisions = [seen(1), seen(2, at_ms=mesh.wall_ms)]
+        assert (await b.observe(decisions), await a.lift_forgettings()) == (0, 1)
+        await settle(a, b)
+        assert await b.observe(decisions) == 1
+        await settle(a, b)
+        assert [(x.state, x.negative) for x in a.lessons()] == [("mine", 1)]
+        await until(lambda: not a.database.read(mark_store.read).unerased)
+        await a.forget((await a.teach(Statement("there is room again"))).lesson)

@@ -30,7 +30,7 @@ def read(part, body=None, **more):
     body = encode_unit(part.unit) if body is None else body
     entry = Entry(part.author, part.owner, LESSON_KIND, part.key, NOW_MS << 16, part.record_id, body, NOW_MS)
     reader = AuthorRecords(part.owner, True, SimpleNamespace(unseal=lambda body, _: body), lambda: None)
-    reader.update([replace(entry, **more)])
+    list(reader.opening([replace(entry, **more)]))
     return next((replace(part, unit=unit) for opened in reader.records.values() for unit in opened.units.values()), None)
 
 

@@ -7,6 +7,7 @@ from dataclasses import fields, replace
 from types import SimpleNamespace
 
 import pytest
+import trio
 
 from hive.knowledge import peers
 from hive.knowledge.peers import PeerLessons
@@ -58,10 +59,10 @@ class Machine(Node):
     async def sync(self, other):
         """Take another machine's records; returns the units of other machines that this one then has."""
         await self.take(*other.records())
-        return self.read()
+        return await self.read()
 
-    def read(self):
-        self.known |= {(author, key): part for author, key, part in self.peers.read(self.now.wall_ms)}
+    async def read(self):
+        self.known |= {(author, key): part for author, key, part in await self.peers.read(self.now.wall_ms)}
         assert {part for part in self.known.values() if part} == set(self.peers.published())
         return {part.unit for part in self.peers.published() if part.author != self.id}
 
@@ -116,7 +117,8 @@ async def test_another_machine_takes_a_lesson_back_while_its_author_is_off(w, ac
     assert await w.cy.sync(w.mini) == ({LINT} if act == "forget" else {MAKE, LINT})
     monkeypatch.setattr(peers, "READ_STEP", 1)
     w.desk.restart()
-    assert all(MAKE not in w.desk.read() for _ in range(5))
+    for _ in range(5):
+        assert MAKE not in await w.desk.read()
     assert not w.desk.peers.is_behind
 
 
@@ -130,9 +132,9 @@ async def test_an_expelled_machine_reads_nothing_new_and_its_lessons_go(w):
         await machine.take(expulsion)
     (page,) = (record for record in await w.laptop.publish() if record.key.startswith(pages.SHARED))
     assert (len(old_keys), pages.unseal_page_untrusted(page.body, old_keys, w.laptop.id)) == (1, None)
-    assert (w.tablet.read(), await w.desk.sync(w.laptop)) == (set(), {MAKE})
+    assert (await w.tablet.read(), await w.desk.sync(w.laptop)) == (set(), {MAKE})
     await w.desk.take(w.mesh.expel(w.mesh.founder.key, w.laptop.id))
-    assert w.desk.read() == set()
+    assert await w.desk.read() == set()
 
 
 async def test_hiding_outlasts_the_machine_that_hid_and_has_a_limit(w, monkeypatch):
@@ -220,12 +222,12 @@ async def test_a_changed_unit_costs_one_page_and_unchanged_ones_are_renewed_befo
     await w.desk.take(*written)
     decoded, decode = [], reader.decode_unit_untrusted
     monkeypatch.setattr(reader, "decode_unit_untrusted", lambda *given: decoded.append(given) or decode(*given))
-    assert [part.unit.negative for _, _, part in w.desk.peers.read(NOW.wall_ms)] == [9]
-    assert (len(written), len(decoded), w.desk.peers.read(NOW.wall_ms)) == (2, 2, [])
+    assert [part.unit.negative for _, _, part in await w.desk.peers.read(NOW.wall_ms)] == [9]
+    assert (len(written), len(decoded), await w.desk.peers.read(NOW.wall_ms)) == (2, 2, [])
     w.laptop.jump_ms(31 * DAY_MS)
     assert len(await w.laptop.publish()) == len(first)
     w.desk.jump_ms(181 * DAY_MS)
-    assert w.desk.read() == set()
+    assert await w.desk.read() == set()
 
 
 async def test_records_for_an_old_machine_never_push_pages_out_of_the_quota(w):
@@ -272,5 +274,15 @@ async def test_o_h1_a_machine_without_the_role_member_writes_no_lesson(w, tmp_pa
     assert (await viewer.peers.select([Offer(MAKE, True)]))[0].routes[0].withheld == "role"
     await w.mini.sync(viewer)
     record = viewer.replica.sign(LESSON, pages.slot(pages.OWN, 0), viewer.sealer.seal(pages.encode_page([encode_unit(MAKE)])))
-    assert (len((await w.mini.take(record)).refused), w.mini.read()) == (1, set())
+    assert (len((await w.mini.take(record)).refused), await w.mini.read()) == (1, set())
     viewer.database.close()
+
+
+async def test_other_tasks_run_between_pages_and_a_cancelled_reading_loses_nothing(w, monkeypatch):
+    await w.laptop.publish(*many(40))
+    await w.mini.take(*w.laptop.records())
+    decoded, decode = [], reader.decode_unit_untrusted
+    with trio.CancelScope() as scope:
+        monkeypatch.setattr(reader, "decode_unit_untrusted", lambda *given: decoded.append(scope.cancel()) or decode(*given))
+        await w.mini.read()
+    assert (len(decoded), await w.mini.read()) == (16, set(many(40)))
