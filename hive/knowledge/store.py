@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import base64
 import re
+import sys
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import reduce
@@ -28,10 +29,14 @@ from hive.knowledge.count_decisions import (
 from hive.unit import (
     APPROVE,
     BROKE,
+    CATEGORIES,
+    CLASSES,
+    COUNT_MAX,
     DENY,
     FAILURE,
     KEY_BYTES,
     PERMISSION,
+    TIME_MS_MAX,
     Context,
     Outcome,
     OwnDecision,
@@ -116,6 +121,15 @@ three below, and ``serial`` numbers the write that last changed it."""
 _WARM, _CROWDED_OUT, _ENDED = 0, 1, 2
 _PINNED = "(stance IS NOT NULL OR key IN (SELECT key FROM accepted WHERE content!=x''))"
 _STRENGTH = f"({_PINNED} << 48) + last_observed_ms + {3 * DAY_MS} * min(30, max(positive + negative, floor_positive + floor_negative))"
+_COUNTERS = ("positive", "negative", "broke", "floor_positive", "floor_negative", "floor_broke", "streak")
+_RANGES = dict.fromkeys(_COUNTERS, COUNT_MAX) | {"last_observed_ms": TIME_MS_MAX, "floor_ms": TIME_MS_MAX}
+_IS_VALID = " AND ".join(
+    [f"typeof({name})='integer' AND {name} BETWEEN 0 AND {high}" for name, high in _RANGES.items()]
+    + [f"typeof({name})='text'" for name in ("scope", "tool", "pattern", "text", "files", "language")]
+    + [f"category IN {CATEGORIES} AND class IN {('', *CLASSES)}"]
+)
+_VALID_UNITS = f"(SELECT * FROM units WHERE {_IS_VALID})"
+"""A damaged row counts as missing, so this machine's record or new evidence replaces it."""
 _HORIZONS = ("horizon_ms", "findings_horizon_ms")
 
 
@@ -281,26 +295,27 @@ def _verdict(stored: int) -> Verdict:
 def _own_unit(row: Any) -> OwnUnit:
     stance, text, files, class_, language, streak = row[13:19]
     return OwnUnit(
-        Topic(*row[1:5]), Tally(*row[5:9]), Tally(*row[9:13]), row[11], None if stance is None else _verdict(stance),
+        Topic(sys.intern(row[1]), sys.intern(row[2]), sys.intern(row[3]), row[4]),
+        Tally(*row[5:9]), Tally(*row[9:13]), row[11], None if stance is None else _verdict(stance),
         text, tuple(files.splitlines()), class_, language, streak,
     )  # fmt: skip
 
 
 def unit(connection: Connection, key: bytes) -> OwnUnit | None:
     """Read one of this machine's units, archived or not."""
-    row = connection.execute("SELECT * FROM units WHERE key=?", (key,)).fetchone()
+    row = connection.execute(f"SELECT * FROM {_VALID_UNITS} WHERE key=?", (key,)).fetchone()
     return None if row is None else _own_unit(row)
 
 
 def changed_units(connection: Connection, after: int) -> tuple[dict[bytes, Unit | None], int]:
     """Read the units that changed after a serial number, None for archived ones; with the newest serial number."""
-    rows: Any = connection.execute("SELECT * FROM units WHERE " + (f"serial>{after}" if after else f"place={_WARM}"))
+    rows: Any = connection.execute(f"SELECT * FROM {_VALID_UNITS} WHERE " + (f"serial>{after}" if after else f"place={_WARM}"))
     return {row[0]: _own_unit(row).unit if row[20] == _WARM else None for row in rows}, _read_value(connection, "serial")
 
 
 def archived_units(connection: Connection) -> list[Unit]:
     """Read the archive."""
-    return [_own_unit(row).unit for row in connection.execute("SELECT * FROM units WHERE place>0")]
+    return [_own_unit(row).unit for row in connection.execute(f"SELECT * FROM {_VALID_UNITS} WHERE place>0")]
 
 
 def units_starting_with(connection: Connection, prefix: str) -> list[Unit]:
@@ -309,13 +324,13 @@ def units_starting_with(connection: Connection, prefix: str) -> list[Unit]:
     if not re.fullmatch("[a-z2-7]{1,26}", wanted):
         return []
     low = base64.b32decode(wanted.ljust(32, "a"), casefold=True)[:KEY_BYTES]
-    rows: list[Any] = connection.execute("SELECT * FROM units WHERE key>=? ORDER BY key LIMIT 2", (low,)).fetchall()
+    rows: list[Any] = connection.execute(f"SELECT * FROM {_VALID_UNITS} WHERE key>=? ORDER BY key LIMIT 2", (low,)).fetchall()
     return [_own_unit(row).unit for row in rows if base32(row[0]).startswith(wanted)]
 
 
 def permissions(connection: Connection) -> list[OwnUnit]:
     """Read all permission units, archived ones included."""
-    return [_own_unit(row) for row in connection.execute("SELECT * FROM units WHERE category=?", (PERMISSION,))]
+    return [_own_unit(row) for row in connection.execute(f"SELECT * FROM {_VALID_UNITS} WHERE category=?", (PERMISSION,))]
 
 
 def decisions(connection: Connection, project: str | None, key: bytes | None, since_ms: int) -> list[OwnDecision]:
@@ -323,7 +338,7 @@ def decisions(connection: Connection, project: str | None, key: bytes | None, si
     filters = ("" if project is None else " AND scope=:scope") + ("" if key is None else f" AND {mark_store.COUNTED_IN_KEY}")
     rows: Any = connection.execute(
         "SELECT source, scope, category, tool, pattern, subject, verdict, at_ms, agent, session, branch, cost_cents, errors, hour, correction,"
-        " outcome, folder FROM units JOIN observations ON unit=key"
+        f" outcome, folder FROM {_VALID_UNITS} JOIN observations ON unit=key"
         f" WHERE category=:category AND at_ms>=:since AND subject!=''{filters} ORDER BY at_ms, source",
         {"category": PERMISSION, "since": since_ms, "scope": scope_of(project or ""), "key": key},
     )
