@@ -124,7 +124,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("hive.lessons", "switch", True, "Give lessons to new sessions and to delegated agents."),
     Setting("hive.share_categories", "words", list(_CLASSES), "Classes of lessons that may leave this machine.", choices=_CLASSES, stops=True),
     Setting("hive.exclude_tools", "words", [], "Tools whose lessons never leave this machine.", stops=True),
-    Setting("hive.max_units", "number", 10_000, "Lessons of this machine that are in use; the weakest further ones are archived.", 1, 10_000),
+    Setting("hive.max_units", "number", 2000, "Lessons of this machine that are in use; the weakest further ones are archived.", 1, 10_000),
     Setting("hive.max_prompt_units", "number", 5, "Lessons that one session or delegated agent gets.", 0, 32),
     Setting("brain.url", "url", "", "Address of an OpenAI-compatible API whose model advises at permission prompts; empty uses none."),
     Setting("brain.model", "line", "", "Name of the model at brain.url."),
