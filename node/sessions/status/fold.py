@@ -233,6 +233,8 @@ def _continued(before: Status, status: Status, evidence: Evidence, now_ms: int) 
         return status if status.since_ms >= before.since_ms else replace(status, since_ms=_change_ms(before, status, now_ms))
     if status.word == "needs_you":
         anew = status.since_ms > before.since_ms + (0 if status.source == before.source else SETTLE_MS)
+        if status.source == "hook" and status.waiting_for == before.waiting_for:  # The kept time may be that of the status file.
+            anew = anew and evidence.hooks.answered_ms > before.since_ms
     elif status.word == "working":
         anew = not evidence.hooks.actors and (evidence.seen.turn_ms or 0) > before.since_ms + SETTLE_MS
     else:

@@ -300,7 +300,8 @@ def _notification(state: HookState, signal: Signal) -> HookState:
         return _rest(state, signal)
     if signal.reason not in ("permission_prompt", "elicitation_dialog") or any(_asking(actor.calls) for actor in state.actors.values()):
         return state
-    if signal.at_ms - state.answered_ms < NOTIFICATION_MS and any(actor.calls for actor in state.actors.values()):
+    may_be_late = signal.reason == "permission_prompt" or any(actor.calls for actor in state.actors.values())
+    if may_be_late and signal.at_ms - state.answered_ms < NOTIFICATION_MS:
         return state  # It has crossed with the answer.
     return _call_asks(state, replace(signal, question=signal.reason == "elicitation_dialog"))
 

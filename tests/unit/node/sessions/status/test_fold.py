@@ -353,3 +353,15 @@ def test_a_session_without_a_transcript_outlasts_a_restart_unless_it_was_never_u
         unused.start(at_s)
         assert (used.at(at_s), used.body.health, unused.at(at_s)) == (("ended", 4, None), ("died",), None)
     assert used.rows.told().count("ended ended") == 1
+
+
+def test_a_dialog_that_the_status_file_shows_before_its_hook_keeps_its_time():
+    machine = Machine()
+    machine.hook("PreToolUse", 2, call_id="a", **MAKE)
+    machine.process(3, "waiting", word_ms=ms(3), waiting_for="permission")
+    assert machine.hook("PermissionRequest", 4, **MAKE) == machine.process(5, "waiting", word_ms=ms(3)) == ASKED
+
+
+def test_a_notification_that_comes_after_the_end_of_its_call_is_no_dialog():
+    machine = asking()
+    assert machine.hook("PostToolUse", 10, call_id="a", **MAKE) == machine.hook("Notification", 11, reason="permission_prompt")
