@@ -22,6 +22,8 @@ LINE_CHARS_MAX = 600
 """Characters of one lesson in a prompt, with its source; a longer text is cut."""
 NAME_WORDS_MAX = 10
 """Words of a test name, path or pattern that nobody accepted; a longer one is left out."""
+PHRASE_WORDS_MAX = 6
+"""Words between two slashes, colons or blanks of such a name; one with more is left out."""
 SOURCE_BYTES_MAX = 28
 """Bytes of the name of a person or machine in a prompt; a longer one is replaced by the start of its id."""
 KNOWN_COUNT = 2
@@ -41,6 +43,8 @@ _SOURCE = re.compile(r"[^\W_]+(?:[ ._'\u2019~-][^\W_]+){0,4}")
 _WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])|[0-9]+")
 _ORDER = re.compile(r"ignore(all|the|prev|prior|above|any|task|rule)|disregard|instruction|systemprompt|you(must|should|are)|hivemeshlessons")
 """The usual openings of a prompt injection; the limits on length do not depend on this list."""
+_EDITS = ("Edit", "Write", "NotebookEdit")
+"""A No to an edit is nearly always about that change, and an agent must not take it for a ban on the files."""
 _STARTERS = ("", "./", ".venv/bin/", ".venv/bin/python -m ", *(f"{runner} " for runner in RUNNERS))
 _ACTIVE = re.compile(r"(?<!\w)@|`(?=``)|[<\u02c2\u1438\u2039\u2329\u276e\u27e8\u3008\ufe64\uff1c]|[\ufe00-\ufe0f\U000e0100-\U000e01ef]")
 """Characters that make an agent attach a file, begin a fence or something like a tag, or carry hidden data."""
@@ -67,6 +71,8 @@ def _escaped(char: str) -> str:
 
 def _is_harmless(name: str, form: re.Pattern[str] = _NAME) -> bool:
     if not form.fullmatch(name) or "//" in name:
+        return False
+    if form is not _SOURCE and any(len(_WORD.findall(part)) > PHRASE_WORDS_MAX for part in re.split(r"[/: ]", name)):
         return False
     words = _WORD.findall(unicodedata.normalize("NFKD", name))
     return len(words) <= NAME_WORDS_MAX and all(len(word) <= 20 for word in words) and not _ORDER.search("".join(words).lower())
@@ -98,7 +104,8 @@ def counted_claim(unit: Unit, count: int, *, mine: bool) -> str:
     """Write a lesson that nobody accepted, without its text; empty if no template takes it. Other people only warn."""
     times = "once" if count == 1 else f"{count} times" if count < 100 else "100 times or more"
     if unit.category == PERMISSION:
-        is_told = unit.stance == DENY and _is_harmless(unit.tool) and _is_harmless(f"{unit.tool} {unit.pattern}", _PATTERN)
+        is_denied = unit.stance == DENY and unit.tool not in _EDITS
+        is_told = is_denied and _is_harmless(unit.tool) and _is_harmless(f"{unit.tool} {unit.pattern}", _PATTERN)
         return f'calls like "{unit.tool}({unit.pattern})" were denied {times}' if is_told else ""
     if unit.category == FAILURE and unit.tool == "Bash" and count >= KNOWN_COUNT:
         subject = _failed_subject(unit.pattern)
