@@ -112,10 +112,12 @@ class Skimmer:
 
     Args:
         left_out: Gets each such call with its result, the time and the working folder.
+        count: Gets the usage of each reply that is left out because it changes nothing else.
     """
 
-    def __init__(self, left_out: Callable[[ToolCall, ToolResult, int, str | None], None]) -> None:
-        self._left_out = left_out
+    def __init__(self, left_out: Callable[[ToolCall, ToolResult, int, str | None], None], count: Callable[[TokenUsage], None]) -> None:
+        self._left_out, self._count = left_out, count
+        self._context: object = None
         self._calls: dict[str | None, tuple[Record, Block]] = {}
         self._counted: object = None
         self._last: Record | None = None
@@ -124,17 +126,11 @@ class Skimmer:
         """Return the events of the next line; raises BadLine if it is not a record."""
         if (record := _record(line)) is None:
             return ()
-        message = record.message
-        block = message.content[0] if isinstance(message.content, list) and len(message.content) == 1 else None
+        content = record.message.content
+        block = content[0] if type(content) is list and len(content) == 1 else None
         if record.type == "assistant":
-            for one in message.content[:CALLS_MAX] if isinstance(message.content, list) else ():
-                if one.type == "tool_use":
-                    self._calls[one.id] = record, one
-            counted, self._counted = self._counted, (message.id, message.model, message.usage)
-            if block and block.type == "tool_use" and counted == self._counted:
-                self._last = record
-                return ()
-        elif block and block.type == "tool_result":
+            return self._skim_reply(record, block)
+        if block and block.type == "tool_result":
             asked, use = self._calls.pop(block.tool_use_id, (None, None))
             if _verdict(record) is None:
                 self._last = record
@@ -142,8 +138,31 @@ class Skimmer:
                     self._left_out(tool_call(use.id, use.name, mapping(use.input)), _result(record, block), _time(record) or 0, record.cwd)
                 return ()
             if asked and (row := _parse(record)):
+                self._context = None
                 return replace(_reply(asked), message_id=None, text=""), row
-        return (row,) if (row := _parse(record)) else ()
+        if (row := _parse(record)) is None:
+            return ()
+        self._context = None
+        return (row,)
+
+    def _skim_reply(self, record: Record, block: Block | None) -> Sequence[Row]:
+        message, context = record.message, None
+        for one in message.content[:CALLS_MAX] if type(message.content) is list else ():
+            if one.type == "tool_use":
+                self._calls[one.id] = record, one
+        counted, self._counted = self._counted, (message.id, message.model, message.usage)
+        if block and block.type == "tool_use" and counted == self._counted:
+            self._last = record
+            return ()
+        if message.stop_reason in ("tool_use", None) and message.model != _SYNTHETIC and not record.is_api_error_message:
+            context = (record.cwd, record.git_branch, record.is_sidechain, record.agent_id, message.model)
+            if block and context == self._context and (usage := _usage(record)):
+                self._last = record
+                self._count(usage)
+                return ()
+        row = _reply(record)
+        self._context = context if row.usage else None
+        return (row,)
 
     def last_ms(self) -> int:
         """Return the time of the last line that was left out, or 0."""

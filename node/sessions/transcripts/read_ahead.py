@@ -7,6 +7,7 @@ whatever the process has not reached, could not read, or lost by ending. All cal
 from __future__ import annotations
 
 import functools
+import gc
 import logging
 import pickle
 import select
@@ -17,6 +18,8 @@ import weakref
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from typing import Any
+
+import msgspec
 
 from node.sessions.transcripts.reader import CONTENT_FAULTS, ReadOutcome, TranscriptFile
 from node.sessions.transcripts.transcript_state import VERSION
@@ -30,6 +33,7 @@ ANSWER_S = 10.0
 """Seconds that the process has to answer; then it is ended, and the scan goes on without it."""
 
 _CODE = f"import sys; sys.path[:] = sys.argv[1:]; from {__name__} import serve; serve({VERSION})"
+_RESULT = msgspec.msgpack.Decoder(tuple[TranscriptFile, ReadOutcome])  # Several times as fast as pickle.
 _log = logging.getLogger(__name__)
 
 
@@ -53,10 +57,11 @@ class ReadAhead:
         try:
             if self._socket is None and not self._failed and sum(found.size for found in files) >= START_BYTES_MIN:
                 self._socket = self._start()
-            if self._socket is not None:
+                self._socket.sendall(pickle.dumps((files, read)))  # No answer: the node works while the process starts.
+            elif self._socket is not None:
                 self._socket.sendall(pickle.dumps((files, read)))
-                return dict(map(pickle.loads, _receive(self._socket)))
-        except (OSError, pickle.PickleError, ImportError, *CONTENT_FAULTS) as error:
+                return dict(map(_RESULT.decode, _receive(self._socket)))
+        except (OSError, pickle.PickleError, msgspec.DecodeError, ImportError, *CONTENT_FAULTS) as error:
             _log.warning("transcripts are read without a second process: %r", error)
             self._failed = True
             self.close()
@@ -78,23 +83,25 @@ class ReadAhead:
 
 
 def _receive(connection: socket.socket) -> Any:
-    """Read one message; both ends are this program, and each sends only in its turn."""
+    """Read one message; both ends are this program, and the process sends only when asked."""
     with connection.makefile("rb") as file:
         return pickle.load(file)
 
 
 def serve(version: int) -> None:
-    """Answer each request with the results so far, then read its files until the next one arrives; the process's main function."""
-    done: list[bytes] = []
+    """Answer each request but the first with the results so far, then read its files until the next one arrives; the process's main function."""
+    done: list[bytes] | None = None
+    gc.freeze()
     place_of = functools.lru_cache(500)(read_place)
-    with socket.socket(fileno=0) as connection, suppress(EOFError, OSError):
+    with socket.socket(fileno=0) as connection, connection.makefile("rb", buffering=1) as requests, suppress(EOFError, OSError):
         while version == VERSION:  # They differ if the program was updated under a running node.
-            files, read = _receive(connection)
-            connection.sendall(pickle.dumps(done))
+            files, read = pickle.load(requests)  # Nothing is buffered, so select sees the next one.
+            if done is not None:
+                connection.sendall(pickle.dumps(done))
             done = []
             for found in files:
                 if select.select([connection], [], [], 0)[0]:
                     break
                 with suppress(*CONTENT_FAULTS):
                     if outcome := read(found, place_of=place_of):
-                        done.append(pickle.dumps((found, outcome)))
+                        done.append(msgspec.msgpack.encode((found, outcome)))

@@ -118,6 +118,7 @@ class _Progress:
 
     Attributes:
         latest_ms: Latest time that a line can have; a later one counts as unknown.
+        own: The last event was not that of a sub-agent inside its parent's transcript.
     """
 
     reducer: TranscriptReducer
@@ -130,6 +131,7 @@ class _Progress:
     oversized: int = 0
     last_ms: int = 0
     priced: int = 0
+    own: bool = True
     cost_micro: int | None = 0
 
     def take(self, lines: list[bytes]) -> None:
@@ -154,6 +156,7 @@ class _Progress:
         """Process one event; Codex names the model only once a turn, so it is added to the usage here."""
         if row.at_ms and row.at_ms > self.latest_ms:
             row.at_ms = None
+        self.own = self.reducer.helper or not row.helper
         answer = self.reducer.apply(row)
         if answer is not None:
             self.answers.append(replace(answer, cost_micro=self._cost_micro()))
@@ -161,6 +164,16 @@ class _Progress:
             known = self.usages.get(usage.message_id)
             if known is None or usage.output >= known.output:
                 self.usages[usage.message_id] = usage if usage.model else msgspec.structs.replace(usage, model=self.reducer.model or "unknown")
+
+    def count(self, usage: TokenUsage) -> None:
+        """Process a reply that differs from the last event only in its id and usage."""
+        reducer, known = self.reducer, self.usages.get(usage.message_id)
+        if known is None or usage.output >= known.output:
+            self.usages[usage.message_id] = usage
+        if self.own:
+            reducer.turns += usage.message_id != reducer.message_id
+            reducer.message_id = usage.message_id
+            reducer.context_tokens = usage.input + usage.cache_read + usage.write_5m + usage.write_1h + usage.output
 
     def _cost_micro(self) -> int | None:
         """Return the cost of the replies of this reading so far."""
@@ -326,8 +339,9 @@ def _read(
     start = _START if fresh or position is None else position
     latest_ms = max(status.st_mtime_ns, status.st_ctime_ns) // 1_000_000 + AHEAD_MS_MAX
     reducer = TranscriptReducer(found.agent, start.state, helper=found.helper)
-    skimmer = Skimmer(reducer.tracker.skimmed) if brief and found.agent == "claude" else None
-    progress = _Progress(reducer, latest_ms, skimmer)
+    progress = _Progress(reducer, latest_ms)
+    skimmer = Skimmer(reducer.tracker.skimmed, progress.count) if brief and found.agent == "claude" else None
+    progress.skimmer = skimmer
     sidecar = _sidecar(found)
     if sidecar:  # Before the lines for its working folder, and after them because it is newer.
         progress.apply(sidecar)
@@ -357,7 +371,9 @@ def _read(
         last_ms=moment_ms,
         state=freeze(reducer),
     )
-    return progress.outcome(position, fresh, count + checked + tail_bytes, progress.lines, more)
+    outcome = progress.outcome(position, fresh, count + checked + tail_bytes, progress.lines, more)
+    progress.skimmer = None  # Ends a reference cycle.
+    return outcome
 
 
 def _sidecar(found: TranscriptFile) -> Row | None:
