@@ -93,15 +93,15 @@ def _drop_pem_tails(text: str) -> str:
 
 _PEM_ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/= \t\r\n\\"
 
-# Keys and tokens with a known prefix.
+# Keys and tokens with a known prefix; a project's name has them in lower case.
 
 _PREFIXED = re.compile(
-    r"(?P<aws>(?:AKIA|ASIA|AGPA|AIDA|AROA|ANPA|ANVA|ABIA|ACCA)[A-Z0-9]{16})"
+    r"(?P<aws>(?:AKIA|ASIA|AGPA|AIDA|AROA|ANPA|ANVA|ABIA|ACCA)[A-Z0-9]{16}|akia[a-z0-9]{16}(?![a-z0-9]))"
     r"|(?P<github>(?:gh[pousr]_|github_pat_)\w{6,}+)"
     r"|(?P<gitlab>gl(?:pat|ptt|dt|rt|cbt|soat)-[\w-]{8,}+)"
     r"|(?P<slack>xox[a-z]-[A-Za-z0-9-]{8,}+|xapp-[A-Za-z0-9-]{8,}+)"
     r"|(?P<api>(?<![A-Za-z0-9])sk-[\w-]{12,}+|[rsp]k_(?:live|test)_\w{8,}+)"
-    r"|(?P<google>AIza[\w-]{24,}+|ya29\.[\w-]{16,}+)"
+    r"|(?P<google>AIza[\w-]{24,}+|aizasy[\w-]{24,}+|ya29\.[\w-]{16,}+)"
     r"|(?P<token>npm_[A-Za-z0-9]{20,}+|pypi-[\w-]{20,}+|hf_[A-Za-z0-9]{16,}+|dop_v1_[a-f0-9]{32,}+"
     r"|SG\.[\w-]{16,}+(?:\.[\w-]++)?|AGE-SECRET-KEY-1[A-Z0-9]{16,}+|fq_[\w-]{20,}+|shp(?:at|ca|pa|ss)_[A-Fa-f0-9]{16,}+"
     r"|(?<![A-Za-z0-9])(?:dapi[a-f0-9]{24,}+|key-[a-f0-9]{24,}+|SK[a-f0-9]{32}(?![A-Za-z0-9])|EAA[A-Z][A-Za-z0-9]{24,}+)"

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from node.sessions.transcripts.transcript_state import WAITED_MS_MIN
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.transcripts import Claude, Codex
 from tests.process.nodes import Network, Node, open_network, repository, until
@@ -64,6 +65,47 @@ def test_agents_d10_d12_each_answer_to_a_real_agent_counts_once(nodes: Network, 
             agents.headless(agent, shop, "DO sh test.sh", *options)
         until("the failure is known", lambda: counts(laptop, "failure") == {"a.py::test_b": (2, 0)})
         assert counts(laptop, "permission") == expected
+
+
+@needs("codex", "tmux")
+@pytest.mark.parametrize("model", [(), ("--model", "gpt-5-codex")], ids=["scripts", "calls"])
+def test_agents_d10_patches_of_a_real_codex_count_and_the_answers_of_rules_never(nodes: Network, model: tuple[str, ...]) -> None:
+    laptop = nodes.node("laptop")
+    with open_agents(laptop) as agents:
+        laptop.up().run("init", "--yes")
+        agents.trust_hooks()
+        verb(laptop, "config.set", key="rules", value='allow command="touch ruled"', how="add")
+        verb(laptop, "config.set", key="rules", value='deny command="touch barred"', how="add")
+        verb(laptop, "config.set", key="sessions.codex_wait_s", value="1")
+        terminal = agents.terminal("codex", shop := repository(laptop), "--sandbox", "read-only", *model)
+        terminal.prompt("ESCALATE touch ruled", "ESCALATE touch barred", "SAY ruled")
+        terminal.wait_said("ruled")
+        assert (shop / "ruled").exists()
+        (shop / "src").mkdir(exist_ok=True)
+        for step, key in (("WRITE src/a.py one", "Enter"), ("WRITE docs/b.md two", "Escape")):
+            terminal.prompt(step, "SAY written")
+            terminal.wait_dialog()
+            time.sleep(WAITED_MS_MIN / 1000)  # A quicker answer is not taken for a person's.
+            terminal.answer(key)
+            terminal.wait_said("written")
+        terminal.prompt("SAY over")
+        terminal.wait_said("over")
+        verb(laptop, "hive.learn")
+        assert counts(laptop, "permission") == {"src/*.py": (1, 0), "docs/*.md": (0, 1)}
+
+
+@needs("claude", "tmux")
+@pytest.mark.parametrize("mode", ["auto", "acceptEdits"])
+def test_agents_d10_the_automatic_modes_of_a_real_claude_teach_no_permission(nodes: Network, mode: str) -> None:
+    laptop = nodes.node("laptop")
+    with open_agents(laptop) as agents:
+        laptop.up().run("init", "--yes")
+        terminal = agents.terminal("claude", shop := repository(laptop), "--permission-mode", mode)
+        terminal.prompt(f"WRITE {shop}/a.py one", "DO touch b", "SAY over")
+        terminal.wait_said("over")
+        assert (shop / "a.py").exists()
+        verb(laptop, "hive.learn")
+        assert counts(laptop, "permission") == {}
 
 
 @needs("claude")

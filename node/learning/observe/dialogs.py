@@ -6,6 +6,7 @@ A call that had a dialog and then ran was approved there, unless the node answer
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
@@ -15,6 +16,7 @@ from node.hooks.event import HookEvent
 from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
 from node.inbox.dialog import call_key
 from node.sessions.status.summary import SessionState
+from node.sessions.transcripts.call_tracker import PATCH_SINCE
 from node.sessions.transcripts.sightings import CallOutcome
 from node.sessions.transcripts.store import PromptDecision, source_id
 from node.sessions.transcripts.transcript_state import WAITED_MS_MIN
@@ -60,10 +62,17 @@ class Dialogs:
 
     def answer(self, ended: CallOutcome) -> PromptDecision | None:
         """Return the answer that the end of a call shows, if it had a dialog for long enough."""
-        asked = self._open.pop(source_id(ended.agent, ended.call_id), None)
+        asked = self._open.pop(self._source_of(ended), None)
         if asked is None or not ended.unattributed or ended.at_ms - asked.at_ms < WAITED_MS_MIN:
             return None
-        return replace(asked, verdict=APPROVE if ended.outcome else DENY, at_ms=ended.at_ms)
+        return replace(asked, verdict=APPROVE if ended.outcome else DENY, at_ms=ended.at_ms, outcome=ended.outcome)
+
+    def _source_of(self, ended: CallOutcome) -> bytes:
+        since = re.fullmatch(f"{PATCH_SINCE}([0-9]+)", ended.call_id)
+        if since is None:
+            return source_id(ended.agent, ended.call_id)
+        patches = (one for one in reversed(self._open.values()) if (one.session, one.tool) == (ended.session, "apply_patch"))
+        return next((one.source_id for one in patches if int(since[1]) <= one.at_ms <= ended.at_ms), b"")
 
 
 def teaches(event: HookEvent) -> bool:

@@ -24,6 +24,7 @@ from mesh.base.clock import Now
 from mesh.base.db import Connection
 from mesh.base.errors import MeshError
 from node.hooks.event import HookEvent
+from node.hooks.protocol import CODEX, PRE_TOOL_USE
 from node.learning.observe.dialogs import Dialogs, teaches
 from node.learning.observe.languages import languages_of
 from node.sessions.transcripts import sightings, store
@@ -74,6 +75,8 @@ class Observer:
     def observe(self, event: HookEvent) -> None:
         """Take a hook's event."""
         self._dialogs.observe(event)
+        if (event.agent, event.name, (event.decision or {}).get("verdict")) == (CODEX, PRE_TOOL_USE, "allow") and event.call_id:
+            self.answered_automatically(event)  # If Codex asks, the hook answers without the node.
 
     def answered(self, event: HookEvent, allowed: bool, words: str = "") -> None:
         """Take an answer that a person gave in the inbox."""
@@ -189,7 +192,7 @@ def _prepared(decision: PromptDecision, words: str) -> tuple[PromptDecision, lis
     verdict = decision.verdict if project else ""
     subject = redacted_subject(decision.subject, redact) if verdict else ""
     seen = Origin(decision.agent, decision.session, project).stored(tracker.sightings)
-    return replace(decision, project=project, branch=branch, subject=subject, verdict=verdict), seen
+    return replace(decision, project=project, branch=branch, tool=redacted_name(decision.tool, redact), subject=subject, verdict=verdict), seen
 
 
 def _put_answer(decision: PromptDecision, seen: list[Stored], connection: Connection) -> None:

@@ -9,21 +9,19 @@ from collections.abc import Iterable
 from hive.commands.pattern import tool_name
 from hive.observation.command_kinds import checksum
 from hive.observation.tracker import Change, Tracker, TrackerState
-from hive.redaction.redact import contains_secret
 from node.agents.calls import replaced_text
 from node.agents.transcript import ToolCall, ToolResult, fit
+from node.sessions.transcripts.stored_paths import concealed
+
+PATCH_SINCE = "patch since "
+"""Start of the id for a patch whose hooks got an id that is not in the transcript; the time of its call follows (Codex)."""
 
 
 @functools.lru_cache(256)
 def absolute(path: str, cwd: str | None) -> str:
     """Return the path of an edited file as it is stored; a name with a secret gives way to its checksum."""
     whole = fit(posixpath.normpath(path if path.startswith("/") else posixpath.join(cwd or "", path)), 2_048)
-    return fit("/".join(map(_without_secret, whole.split("/"))), 1_024)
-
-
-@functools.lru_cache(1024)
-def _without_secret(name: str) -> str:
-    return f"<{checksum(name):08x}>" if contains_secret(name) else name
+    return fit(concealed(whole), 1_024)
 
 
 def checksums(call: ToolCall) -> tuple[int, int]:
@@ -51,6 +49,12 @@ class CallTracker(Tracker):
             self.ran(result.call_id, at_ms, result.failed, subject, result.output, cwd or "")
         else:
             self.called(result.call_id, at_ms, result.failed)
+
+    def patch_ended(self, called_ms: int, result: ToolResult, at_ms: int) -> None:
+        """Take the end of a patch about which a person may have been asked."""
+        if result.complete:
+            self.unattributed.add(name := f"{PATCH_SINCE}{called_ms}")
+            self.outcomes[name] = ("" if result.verdict else "failed" if result.failed else "ok", at_ms)
 
     def changed(self, call_id: str, at_ms: int, paths: Iterable[str], old: int, new: int) -> None:
         """Take the files that a call has edited."""

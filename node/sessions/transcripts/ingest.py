@@ -266,7 +266,7 @@ class Transcripts:
                 session=read.position.session,
                 project=project,
                 cwd=fit(answer.cwd or "", 4_096),
-                tool=fit(answer.tool, 800),
+                tool=redacted_name(answer.tool, self._redact),
                 subject=redacted_subject(answer.subject, self._redact),
                 verdict=answer.verdict,
                 at_ms=answer.at_ms,

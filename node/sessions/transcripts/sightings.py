@@ -20,6 +20,7 @@ from hive.unit import ARTIFACT, FAILURE, FILES_MAX, LESSON, Finding, Outcome, To
 from mesh.base.crypto import digest
 from mesh.base.db import Connection
 from mesh.base.names import project_from
+from node.sessions.transcripts.stored_paths import concealed
 
 REPEAT_MS = 14 * 86_400_000
 """Time within which two sessions must show a failure or fact to make it known."""
@@ -83,7 +84,7 @@ class Origin(NamedTuple):
         """Convert sightings to rows; files outside the project are left out."""
         rows = []
         for one in sightings:
-            files, project = self._inside(one.files) if one.files else [], _project(self.project)
+            files, project = self._inside(one.files) if one.files else [], redacted_project(self.project)
             pattern = one.pattern or "".join(files)
             if pattern or not one.category:
                 topic = _topic_key(project, one.category, one.tool, pattern) if pattern else None
@@ -98,7 +99,7 @@ class Origin(NamedTuple):
         return self.source(fix.sighting), "\n".join(files), f"It passed after {' and '.join(steps)}." if steps else ""
 
     def _inside(self, paths: Iterable[str]) -> list[str]:
-        return [inner for path in paths if _is_safe(inner := path.removeprefix(posixpath.join(self.top, "")))]
+        return [inner for path in paths if _is_safe(inner := path.removeprefix(posixpath.join(concealed(self.top), "")))]
 
 
 @functools.lru_cache(256)
@@ -107,7 +108,8 @@ def _is_safe(path: str) -> bool:
 
 
 @functools.lru_cache(256)
-def _project(name: str) -> str:
+def redacted_project(name: str) -> str:
+    """Return a project's name as the hive has it."""
     return project_from(redact(name))
 
 
@@ -167,7 +169,7 @@ def settle(connection: Connection, limit: int) -> Settled:
 def _to_count(connection: Connection, key: bytes, new: list[Stored]) -> list[Stored]:
     """Choose the sightings of one topic that count now, one a session."""
     since = (key, new[0].at_ms - REPEAT_MS)
-    before = {session for (session,) in connection.execute("SELECT session FROM sightings WHERE topic=? AND state=2 AND at_ms>=?", since)}
+    before = dict(connection.execute("SELECT session, at_ms FROM sightings WHERE topic=? AND state=2 AND at_ms>=?", since))
     if not before and new[0].category != LESSON:
         held = connection.execute(f"SELECT {_COLUMNS} FROM sightings WHERE topic=? AND state=1 AND at_ms>=? AND pattern!=''", since)
         new = sorted([*(Stored(*row) for row in held), *new], key=lambda row: row.at_ms)
@@ -175,7 +177,8 @@ def _to_count(connection: Connection, key: bytes, new: list[Stored]) -> list[Sto
         if not repeats and not connection.execute("SELECT 1 FROM sightings WHERE topic=? AND state=2 LIMIT 1", (key,)).get:
             return []
     chosen = list({row.session: row for row in reversed(new) if row.session not in before and row.pattern}.values())[::-1]
-    return chosen[: max(0, COUNTED_MAX - len(before))] if new[0].category == ARTIFACT else chosen
+    room = COUNTED_MAX - sum(at_ms >= new[-1].at_ms - REPEAT_MS for at_ms in before.values())
+    return chosen[max(0, len(chosen) - room) :] if new[0].category == ARTIFACT else chosen
 
 
 def _clean_runs(connection: Connection, rows: list[Stored], counted: list[Stored]) -> list[tuple[bytes, bytes, Stored]]:

@@ -20,9 +20,11 @@ from hive.unit import Outcome
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.db import Connection
 from node.agents.pricing import PRICES, ModelTotal, cost_of
-from node.agents.transcript import Kind, TokenUsage
+from node.agents.transcript import Kind, TokenUsage, fit
 from node.sessions.transcripts import schema, sightings
+from node.sessions.transcripts.stored_paths import concealed, revealed
 from node.sessions.transcripts.transcript_state import STATE_BYTES_MAX, VERSION, TranscriptState
+from node.sessions.transcripts.workspace import read_place
 
 KEEP_D = 90
 """Days that sessions without transcripts, and answers that the hive has stored, are kept in the database."""
@@ -206,12 +208,12 @@ _ESCAPED = re.compile(r"\\udc([89a-f][0-9a-f])")
 
 def _stored(path: str) -> str:
     r"""Return a path as SQLite can store it: a byte that is not UTF-8, such as 0xE9, becomes ``\udce9``."""
-    return path.encode(errors="backslashreplace").decode()
+    return concealed(path).encode(errors="backslashreplace").decode()
 
 
 def _restored(stored: str) -> str:
     """Return the path that :func:`_stored` converted."""
-    return _ESCAPED.sub(lambda byte: chr(0xDC00 + int(byte[1], 16)), stored) if "\\udc" in stored else stored
+    return revealed(_ESCAPED.sub(lambda byte: chr(0xDC00 + int(byte[1], 16)), stored) if "\\udc" in stored else stored)
 
 
 _POSITION_COLUMNS = (
@@ -228,7 +230,17 @@ _PUT_FILE = (
 @functools.lru_cache(256)
 def _state(stored: bytes) -> TranscriptState:
     """Decode a state; those of a session's sub-agents are loaded again whenever one of them changes."""
-    return decode_untrusted(TranscriptState, stored, bytes_max=STATE_BYTES_MAX)
+    state = decode_untrusted(TranscriptState, stored, bytes_max=STATE_BYTES_MAX)
+    if "<" not in f"{state.cwd}{state.folder}{state.project}":
+        return state
+    cwd, folder = (path and revealed(path) for path in (state.cwd, state.folder))
+    return replace(state, cwd=cwd, folder=folder, project=read_place(folder).project if "<" in (state.project or "") else state.project)
+
+
+def _encoded(state: TranscriptState) -> bytes:
+    names = [state.cwd, state.folder, state.project]
+    cwd, folder, project = stored = [name and fit(concealed(name), 4_096) for name in names]
+    return encode(state if stored == names else replace(state, cwd=cwd, folder=folder, project=project))
 
 
 def _position(row: Sequence[object]) -> ReadPosition:
@@ -384,7 +396,7 @@ def _put_file(connection: Connection, reading: FileReading) -> int:
     values = (
         _stored(position.path), position.agent, position.session, int(position.helper), position.device, position.inode, position.size, position.mtime_ns,
         position.offset, int(position.skipping), position.head_bytes, position.head, position.tail, position.bad, position.oversized, position.last_ms,
-        encode(position.state),
+        _encoded(position.state),
     )  # fmt: skip
     connection.execute(_PUT_FILE, values)
     file_id = old[0] if old else connection.last_insert_rowid()
@@ -498,11 +510,11 @@ def put_decision(connection: Connection, one: PromptDecision) -> int:
     """Store a decision; returns 0 if its call has one already, else 1."""
     if one.former_id and has_decision(connection, one.former_id):
         return 0
-    head = (one.source_id, one.agent, one.session, one.project, one.cwd, one.tool, one.subject, one.verdict, one.at_ms)
-    context = (one.call_id, one.branch, one.cost_micro and min(one.cost_micro, 1 << 53), one.errors, one.outcome)
+    head = (one.source_id, one.agent, one.session, sightings.redacted_project(one.project), concealed(one.cwd), one.tool, one.subject)
+    context = (one.verdict, one.at_ms, one.call_id, one.branch, one.cost_micro and min(one.cost_micro, 1 << 53), one.errors, one.outcome)
     connection.execute(f"INSERT OR IGNORE INTO decisions({_DECISION_COLUMNS}) VALUES({','.join('?' * 14)})", (*head, *context))
     new = connection.changes()
-    if new and one.call_id and one.agent == "codex":
+    if new and one.verdict and one.call_id and one.agent == "codex":
         connection.execute("DELETE FROM decisions WHERE source=? AND at_ms<=?", (unidentified(one), one.at_ms))
         if connection.changes():
             take_decisions(connection, [one.source_id], one.at_ms)
@@ -527,7 +539,7 @@ def _bound_decisions(connection: Connection, now_ms: int) -> None:
 def decisions_waiting(connection: Connection, limit: int) -> list[PromptDecision]:
     """List the decisions that the hive has not stored yet, oldest first."""
     rows = connection.execute(f"SELECT {_DECISION_COLUMNS} FROM decisions WHERE taken_ms IS NULL ORDER BY seq LIMIT ?", (limit,))
-    return [PromptDecision(*row) for row in rows]
+    return [replace(PromptDecision(*row), cwd=revealed(row[4])) for row in rows]
 
 
 def take_decisions(connection: Connection, source_ids: Iterable[bytes], now_ms: int) -> None:
@@ -550,6 +562,9 @@ def rename_file(connection: Connection, old_path: str, new_path: str) -> None:
 
 def prune(connection: Connection, now_ms: int) -> None:
     """Delete sessions whose last transcript was deleted KEEP_D days ago, with their decisions, and old sightings."""
+    for (path,) in list(connection.execute("SELECT path FROM files WHERE size=0")):  # As an older version stored them.
+        if concealed(path) != path:
+            connection.execute("UPDATE OR IGNORE files SET path=? WHERE path=?", (concealed(path), path))
     limit_ms = now_ms - KEEP_D * DAY_MS
     old = connection.execute("SELECT DISTINCT agent, session FROM files WHERE gone_ms < ?", (limit_ms,)).fetchall()
     for agent, session in old:

@@ -348,6 +348,8 @@ class TranscriptReducer:
                 asked = self.pending.pop(call_id)
                 if row.ran_ms is not None and row.at_ms is not None:
                     asked = replace(asked, ran=True, waited_ms=row.at_ms - asked.at_ms - row.ran_ms)
+                if self.asks_person and (result.verdict if asked.tool == "apply_patch" else asked.subject.startswith("apply_patch")):
+                    self.tracker.patch_ended(asked.at_ms, result, row.at_ms or 0)
                 if _in_script(asked):
                     if asked.asks and result.verdict is None:
                         self.pending[call_id] = replace(asked, detached=True)
@@ -532,7 +534,7 @@ class TranscriptReducer:
             project=self.project,
             costs=self.costs,
             last_words=redacted_line(self.last_words, self._stored.last_words, WORDS_BYTES_MAX, redact),
-            finished=tuple(self.finished.values()),
+            finished=tuple(FinishedCall(c.call_id, redacted_name(c.tool, redact) or "?", c.at_ms, c.ended_ms, c.ran) for c in self.finished.values()),
             edits=tuple(Edit(path, _time(at_ms) or 0) for path, at_ms in self.edits.items()),
             planned=tuple(self.planned),
             errors=self.errors,
@@ -541,7 +543,7 @@ class TranscriptReducer:
             subagent=_fit(self.subagent, 64),
             started_by=_fit(self.started_by, 64),
             started_in=self.started_in,
-            role=self.role,
+            role=self.role and redacted_name(self.role, redact),
             turn_ms=_time(self.turn_ms),
             named=self.named,
             version=0 if brief else VERSION,
@@ -565,7 +567,7 @@ def _frozen(call: PendingCall, redact: Redact) -> PendingCall:
     subject = redacted_subject(call.subject, redact)
     return PendingCall(
         fit(call.call_id, 800) or "?",
-        fit(call.tool, 800) or "?",
+        redacted_name(call.tool, redact) or "?",
         subject,
         max(0, call.at_ms),
         call.asks,

@@ -21,7 +21,7 @@ from node.sessions.transcripts import ingest, schema, store
 from node.sessions.transcripts.store import DAY_MS
 from node.sessions.watcher import Watcher
 from tests.fakes.records import FakeMesh
-from tests.fakes.transcripts import START_MS, Claude, Codex, claude_usage
+from tests.fakes.transcripts import START_MS, Claude, Codex, claude_usage, write
 
 RED = "Exit code 1\nFAILED tests/test_a.py::test_b - assert 1 == 2"
 TOKEN = "gh" + "p_aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1eF3hJ5"
@@ -168,6 +168,48 @@ async def test_o_h3_no_secret_reaches_a_database_and_the_useful_sentence_does(ma
     assert machine.units("lesson")[0].text == "Always deploy with <secret> from the vault."
 
 
+@pytest.mark.parametrize("secret", [TOKEN, "AK" + "IAQ7X2M4N8P3R5T6VW"], ids=["github", "aws"])
+async def test_o_h4_a_secret_in_the_name_of_a_folder_or_tool_reaches_no_database(machine, secret):
+    (folder := machine.folder / secret).mkdir()
+    made = session("s", 0, cwd=str(folder))
+    path = machine.folder / "Claude/projects" / f"-srv-{secret.replace('_', '-')}" / f"{made.session}.jsonl"
+    for _ in range(2):
+        made.approved(made.call(arguments={"command": "make test"}))
+        made.approved(made.call(f"mcp__{secret}", {}))
+        made.call(f"mcp__{secret}", {})
+        write(path, made.text, made.at_ms)
+        assert await machine.learn() == 1
+    assert secret[4:].lower().encode() not in machine.stored().lower()
+    position = store.position_of(machine.watcher.database.reader, str(path))
+    assert (position.path, position.state.cwd, position.state.project) == (str(path), str(folder), secret.lower())
+
+
+async def test_a_path_that_an_older_version_stored_with_a_secret_stays_one_file(machine):
+    path = (made := session("s", cwd=f"/srv/{TOKEN}")).path(machine.folder / "Claude")
+    await machine.learn(made)
+    await machine.watcher.database.write(lambda connection: connection.execute("UPDATE files SET size=0, path=?", (str(path),)).get)
+    await machine.learn(run(made, "make"))
+    assert [row[0] for row in store.known_files(machine.watcher.database.reader)] == [str(path)]
+
+
+async def test_a_fact_from_a_long_history_has_the_time_of_its_latest_sessions(machine):
+    for days in (range(200, 206), range(2, 200, 10)):
+        await machine.learn(*(run(session(f"s{day}", day), "make test") for day in days))
+    assert machine.units("artifact")[0].last_observed_ms > START_MS - 3 * DAY_MS
+
+
+async def test_agents_d10_the_yes_of_a_rule_to_codex_never_counts_however_slow_the_hook_is(machine):
+    made = Codex("s")
+    made.start()
+    for verdict in ("allow", "none"):
+        call = made.call(f"make {verdict}", escalated=True)
+        machine.observer.observe(HookEvent("codex", "PreToolUse", made.session, made.at_ms, call_id=call, decision={"verdict": verdict}))
+        made.ran(call)
+        made.output(call)
+    await machine.learn(made)
+    assert [one.subject for one in await machine.curator.decisions()] == ["make none"]
+
+
 @pytest.mark.parametrize("identified", [True, False])
 async def test_agents_d10_in_codex_an_answer_from_the_inbox_counts_once_and_the_nodes_own_never(machine, identified):
     made, heard = Codex("s"), []
@@ -205,16 +247,17 @@ async def test_a_command_in_a_script_that_an_older_version_counted_does_not_coun
 async def test_agents_d12_patches_of_codex_are_approved_reverted_and_declined(machine):
     made = Codex("s")
     made.start()
-    for old, new, status in (("one", "two", "completed"), ("two", "one", "completed"), ("one", "three", "declined")):
+    for old, new, status in (("one", "two", "completed"), ("two", "one", "completed"), ("one", "three", "declined"), ("one", "four", "")):
         patch = f"*** Begin Patch\n*** Update File: /srv/demo/a.py\n-{old}\n+{new}\n*** End Patch"
         script, given = made.script(f"await tools.apply_patch(`{patch}`)"), {"tool": "apply_patch", "tool_input": {"command": patch}}
         machine.observer.observe(HookEvent("codex", "PermissionRequest", made.session, made.at_ms, made.cwd, call_id=new, **given))
         await machine.learn(made)
-        made.event("item_completed", item={"type": "FileChange", "id": new, "status": status, "changes": {"/srv/demo/a.py": {}}})
-        made.output(script, "Script completed")
+        if status:
+            made.event("item_completed", item={"type": "FileChange", "id": new, "status": status, "changes": {"/srv/demo/a.py": {}}})
+        made.output(script, "Script completed" if status else "aborted by user after 1.1s")
         await machine.learn(made)
     found = [(one.verdict, one.outcome) for one in await machine.curator.decisions()]
-    assert found == [("approve", "undone"), ("approve", "ok"), ("deny", "")]
+    assert found == [("approve", "undone"), ("approve", "ok"), ("deny", ""), ("deny", "")]
 
 
 async def test_a_dialog_shows_a_yes_that_the_transcript_lacks_but_hooks_alone_teach_nothing(machine):
