@@ -6,6 +6,7 @@ import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -122,12 +123,20 @@ def rewrite(connection: Connection, numbers: Iterable[int], change: Callable[[Ma
 # The functions below block, and open the file themselves, so that a thread or another process can use them. They raise Damaged.
 
 
-def read_backwards(path: Path) -> Iterator[list[Entry]]:
-    """Read all rows in pages, newest first."""
-    statement = """SELECT '[' || at_ms || ',"' || event || '",' || fields || ',' || id || ']' FROM events WHERE id >= ? AND id < ? ORDER BY id DESC"""
+def read_backwards(path: Path, is_wanted: Callable[[str | None, str], bool]) -> Iterator[list[Entry]]:
+    """Read rows in pages, newest first; ``is_wanted`` gets the subject of a decision, or None, and the fields before they are parsed."""
+    statement = """SELECT CASE event WHEN 'gate.decided' THEN CAST(json_extract(fields, '$.subject') AS TEXT) END, at_ms, event, fields, id
+        FROM events WHERE id >= ?1 AND id < ?1 + ?2 ORDER BY id DESC"""
+
+    def page(first: int, connection: Connection) -> list[Any]:
+        return connection.execute(statement, (first, _SCANNED_ROWS)).fetchall()
+
     with closing(WholeFile(path, changing=True)) as file:
         for first in _pages(file, 0)[::-1]:
-            yield [Entry(*row) for row in _select(file, statement, first, first + _SCANNED_ROWS)]
+            try:
+                yield _entries(row[1:] for row in file.read(partial(page, first), time_ms_max=_STATEMENT_MS) if is_wanted(row[0], row[3]))
+            except ValueError:
+                raise _damaged(file) from None
 
 
 def read_decisions(path: Path, wanted: DecisionFilter, *, newest_first: bool = False) -> Iterator[DecisionRows]:
@@ -164,7 +173,11 @@ def _select(file: WholeFile, statement: str, *values: str | int | None) -> list[
         texts = file.read(lambda connection: [text for (text,) in connection.execute(statement, values)], time_ms_max=_STATEMENT_MS)
         return list(json.loads(f"[{','.join(texts)}]"))
     except ValueError:
-        raise Damaged(f"{file.path} is damaged", path=str(file.path), hint="stop the node, and move the file away") from None
+        raise _damaged(file) from None
+
+
+def _damaged(file: WholeFile) -> Damaged:
+    return Damaged(f"{file.path} is damaged", path=str(file.path), hint="stop the node, and move the file away")
 
 
 def _entries(rows: Iterable[Any]) -> list[Entry]:

@@ -11,7 +11,7 @@ import re
 from array import array
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -40,10 +40,12 @@ from node.journal.store import Entry, read_backwards
 RULED_CALLS_MAX = 5_000
 """Different calls decided by rules alone, which teach nothing, that are compared with forgotten lessons; older ones only by their text."""
 _REMEMBERED_CALLS = 100_000
+_REMEMBERED_SUBJECTS = 8_192
 _NO_LETTERS = re.compile("[^a-z0-9]+")
 _SPELLING = re.compile(r"\$'|\w[${]|\}\w")
 _FOLDERS_MAX = 16
 _TEXTS = ("subject", "command", "text", "waiting_for")
+_HAS_TEXT = re.compile(f'"(?:{"|".join(_TEXTS)})":"')
 
 
 async def erase_forgotten(journal: Journal, keys: frozenset[bytes], topics: Mapping[bytes, Topic]) -> None:
@@ -63,11 +65,11 @@ def without_texts(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 def _find_rows(search: _Search, path: Path) -> Sequence[int]:
     numbers = array("q")
-    for page in read_backwards(path):
+    for page in read_backwards(path, search.may_match):
         trio.from_thread.check_cancelled()
         for entry in page:
             search.examine(entry)
-    for page in read_backwards(path) if search.texts else ():
+    for page in read_backwards(path, search.may_have) if search.texts else ():
         trio.from_thread.check_cancelled()
         numbers.extend(entry.number for entry in page if search.has(entry))
     return numbers
@@ -79,6 +81,7 @@ class _Search:
     def __init__(self, keys: frozenset[bytes], topics: Mapping[bytes, Topic]) -> None:
         self.texts: set[int] = set()
         self._keys, self._ids = keys, {base32(key)[:SHORT_CHARS] for key in keys}
+        self._subjects: set[int] = set()
         self._sessions: set[str] = set()
         self._reviewed: set[str] = set()
         self._compared: set[int] = set()
@@ -86,6 +89,16 @@ class _Search:
         self._words = {required_words(topics[key]) for key in keys if key in topics and topics[key].category != LESSON}
         if not keys <= topics.keys():
             self._words = {()}
+        self._may_teach = lru_cache(_REMEMBERED_SUBJECTS)(partial(may_teach, topics_words=self._words))
+        self._marked = re.compile(f'"(?:{"|".join([*self._ids, "reviewed", NOTE_TOOL])})"').search
+
+    def may_match(self, subject: str | None, fields: str) -> bool:
+        """Return False for an unparsed row that :meth:`examine` would ignore."""
+        return bool((_HAS_TEXT.search(fields) if subject is None else self._may_teach(subject)) or self._marked(fields))
+
+    def may_have(self, subject: str | None, fields: str) -> bool:
+        """Return False for an unparsed row that :meth:`has` would reject."""
+        return bool(_HAS_TEXT.search(fields)) if subject is None else hash(subject) in self._subjects
 
     def examine(self, entry: Entry) -> None:
         """Take a row; later rows come first."""
@@ -96,6 +109,7 @@ class _Search:
         for tool, text in _calls(entry):
             if not self._ids.isdisjoint(_causes(fields)) or self._is_new_match(project, tool, text, text_of(fields, "cwd"), is_ruled):
                 self.texts |= {hash((project, text)), hash((project, escaped_exactly(text)))}
+                self._subjects |= {hash(text), hash(escaped_exactly(text))}
                 self._sessions.add(text_of(fields, "session"))
 
     def has(self, entry: Entry) -> bool:
@@ -105,7 +119,7 @@ class _Search:
         return any(hash((text_of(entry.fields, "project"), text)) in self.texts for _, text in _calls(entry))
 
     def _is_new_match(self, project: str, tool: str, text: str, folder: str, is_ruled: bool) -> bool:
-        if tool != NOTE_TOOL and not may_teach(text, self._words):
+        if tool != NOTE_TOOL and not self._may_teach(text):
             return False
         if (mark := hash((project, tool, text, folder))) in self._compared or (is_ruled and self._ruled >= RULED_CALLS_MAX):
             return False

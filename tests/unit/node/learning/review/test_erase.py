@@ -34,7 +34,7 @@ async def test_no_file_has_a_forgotten_text_and_all_rows_stay(tmp_path, known):
     by_key = {topic.key: topic for topic in (wide, *(Topic("project:shop", *topic) for topic in topics))}
     rows = [
         ("gate.decided", {"tool": "Bash", "subject": "make zebra && ls", "because": [{"id": "1", "text": 'ask command="make zebra"'}]}),
-        ("gate.decided", {"tool": "Bash", "subject": "cat zebras", "prompt": True, "because": [{"id": base32(wide.key)[:8], "text": ""}]}),
+        ("gate.decided", {"tool": "Bash", "subject": "\x00 less zebras", "prompt": True, "because": [{"id": base32(wide.key)[:8], "text": ""}]}),
         ("inbox.asked", {"what": "claude wants to use Edit", "command": "--- ~/shop/zebra/a.py"}),
         ("inbox.expired", {"what": "codex wants to use Bash", "command": 'make zebra\n# with {"a": 1}'}),
         ("inbox.answered", {"text": f"Why would you? {WORDS}"}),
