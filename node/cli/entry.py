@@ -62,7 +62,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "notify": ("agents.notify", "test the notices of your rules"),
     "claudectl": ("agents.old_commands", "run a command line of claudectl"),
     "anthrex": ("agents.old_commands", "run a command line of anthrex"),
-    "hive": ("hive.command", "show and delete lessons: what you allowed and denied in sessions"),
+    "hive": ("hive.command", "list, teach, accept, share and forget lessons from agent sessions"),
     "lessons": ("hive.lessons", "list, approve, reject and forget lessons"),
     "access": ("query.access", "create, audit and revoke tokens for outsiders"),
     "query": ("query.command", "index a project, search it, and answer outsiders"),
@@ -77,10 +77,15 @@ SHOWN = ("up", "join", "invite", "fleet", "run", "delegate", "inbox", "doctor")
 """Commands that ``hivemesh --help`` describes, in this order; it only names the others."""
 TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "access")
 """First words of command lines that may be those of another program."""
+DEFAULT_SUBCOMMANDS = {"gate": "status", "stats": "impact", "lessons": "list"}
+"""Subcommands that run when none is named, also with options."""
 SHORT = frozenset("vqdfh")
 """Letters of all short options, which can be combined, as in ``-vq``."""
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
-PAGES = ("cli", "sessions", "hooks", "rules", "review", "notices", "sharing", "index", "search", "server", "access", "migrating", "limits", "threats", "glossary")
+PAGES = (
+    "cli", "sessions", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "sharing",
+    "index", "search", "server", "access", "migrating", "limits", "threats", "glossary",
+)  # fmt: skip
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""
 HELP_COLUMNS = 80
 """Width of help without a terminal."""
@@ -112,7 +117,9 @@ class _Subcommands(argparse._SubParsersAction):  # type: ignore[type-arg]  # gen
 
     def add_parser(self, name: str, **options: Any) -> Any:
         """Add a subcommand; ``help`` is required."""
-        return super().add_parser(name, description=_sentence(options["help"]), **options)
+        parser = super().add_parser(name, description=_sentence(options["help"]), **options)
+        parser.set_defaults(subparser=parser)
+        return parser
 
 
 class ArgumentParser(argparse.ArgumentParser):
@@ -303,15 +310,22 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
         return 0
     if name not in COMMANDS:
         raise Usage(f"{name[:40]!r} is not a command of hivemesh", hint=_nearest(name))
+    found = _parse(name, rest, given)
+    act: Callable[[argparse.Namespace, Console], int] = found.act
+    return act(found, console)
+
+
+def _parse(name: str, rest: list[str], given: GlobalOptions) -> argparse.Namespace:
     parser = command_parser(name)
+    if name in DEFAULT_SUBCOMMANDS and (not rest or (rest[0].startswith("--") and rest[0] != "--help")):
+        rest.insert(0, DEFAULT_SUBCOMMANDS[name])
     if name != "run" and given.tail is not None:
         rest += ["--", *given.tail]
     found, unknown = parser.parse_known_args(rest)
     if unknown and (given.tail is not None or not getattr(found, "bare", None)):
-        parser.error(f"unrecognized arguments: {' '.join(unknown)}")
+        getattr(found, "subparser", parser).error(f"unrecognized arguments: {' '.join(unknown)}")
     found.tail, found.command_line = given.tail, given.words
-    act: Callable[[argparse.Namespace, Console], int] = found.act
-    return act(found, console)
+    return found
 
 
 def command_parser(name: str) -> ArgumentParser:
@@ -356,6 +370,7 @@ def _without_command(given: GlobalOptions, console: Console) -> int:
 _MEANT = {
     "version": "--version", "start": "up", "stop": "down", "restart": "down", "ls": "fleet", "list": "fleet", "sessions": "fleet", "ps": "tasks",
     "nodes": "peers", "machines": "peers", "exec": "run", "ssh": "run", "settings": "config",
+    "review": "gate review", "decisions": "gate decisions", "insights": "gate insights", "brain": "gate", "policy": "rules",
 }  # fmt: skip
 """Commands of other programs, with the one that does the same here."""
 
@@ -363,7 +378,8 @@ _MEANT = {
 def _nearest(name: str) -> str:
     import difflib
 
-    close = [_MEANT[name]] if name in _MEANT else difflib.get_close_matches(name[:40], COMMANDS, 1, 0.7)
+    swapped = [command for command in COMMANDS if sorted(command) == sorted(name)]
+    close = [_MEANT[name]] if name in _MEANT else swapped or difflib.get_close_matches(name[:40], COMMANDS, 1, 0.7)
     return f"did you mean: hivemesh {close[0]}" if close else "list all commands: hivemesh --help"
 
 

@@ -7,6 +7,7 @@ Both kinds pass one queue, so the rows have the order of the events.
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -51,6 +52,8 @@ class Journal:
 
     def __init__(self, database: Database, clock: Callable[[], Now]) -> None:
         self.path = database.path
+        self.counts = Counter[str]()
+        """Events since the start, by name."""
         self._database = database
         self._clock = clock
         self._queued: list[Entry] = []
@@ -108,6 +111,10 @@ class Journal:
                 await self._written.wait()
             else:
                 return
+
+    async def wait_written(self) -> None:
+        """Wait until the next rows are written."""
+        await self._written.wait()
 
     async def erase(self, find: Callable[[Path], Iterable[int]], change: Callable[[Mapping[str, Any]], Mapping[str, Any]]) -> None:
         """Change rows, all or none, so that no file has their old fields.
@@ -169,6 +176,7 @@ class Journal:
 
     def _entry(self, event: str, fields: Mapping[str, object]) -> Entry:
         assert event in EVENTS, f"{event} is not in the list of events"
+        self.counts[event] += 1
         return Entry(self._clock().wall_ms, event, stored(fields))
 
     async def _write(self, *more: Entry) -> None:

@@ -52,7 +52,30 @@ OPEN_INVITE: dict[str, Any] = {
 
 SHARE = {"project": "p", "person": HOSTILE, "person_id": "7f3kaaaa", "see": "detail", "since": "2027-01-31T08:00:00.000Z"}
 SHARING = [{"node": "k7q2aaaa", "name": HOSTILE, "state": state} for state in ("confirmed", "pending", "old_version")]
+NOTE = {**LESSON, "id": "les-1", "class": "technique", "text": HOSTILE, "files": [HOSTILE], "content": "00", "accepted_on": [HOSTILE]}
+PERSON = {"owner": HOSTILE, "trust": "high", "weight": 0.5, "machines": 1, "units": 1, "inflated": 0, "overrides": 0}
+LINE = {"id": "a", "kind": "learned", "project": "p", "line": HOSTILE}
+LESSON_SHARE = {"lesson": "les-1", "people": [SHARE], "offered": 1, "withheld": ["secret"], "machines": SHARING}
+LEARNING: dict[str, Any] = {
+    "hive.stats": {"lessons": 1, "states": {"mine": 1}}, "hive.teach": NOTE, "hive.contents": [NOTE], "hive.accept": [NOTE], "hive.withdraw": [NOTE],
+    "hive.distill": {"widened": [NOTE], "units": 1, "archived": 0}, "hive.people": [PERSON], "hive.trust": PERSON, "hive.mute": PERSON,
+    "hive.advise": {"advice": "ask", "score": -1.0, "because": [{"lesson": "les-1", "owner": HOSTILE, "text": HOSTILE}]},
+    "hive.curriculum": {"text": "", "enabled": True, "project": "p"}, "hive.share": LESSON_SHARE, "hive.hide": LESSON_SHARE,
+    "hive.preview": {"own_machines": [NOTE], "people": [{**SHARE, "lessons": [NOTE]}], "withheld": [], "choices": [], "suspended": False},
+    "hive.export": {"content": {"format": "hivemesh-lessons", "lessons": [NOTE]}, "withheld": {}}, "hive.import.clear": {"removed": 1},
+    "hive.export.claude": {
+        "files": [{"file": HOSTILE, "added": [{"lesson": "les-1", "form": "deny", "text": HOSTILE}], "removed": []}],
+        "skipped": [{"lesson": "les-2", "reason": HOSTILE}], "notes": [HOSTILE], "plan": "p", "written": True,
+    },
+    "hive.sync": {"withheld": [], "machines": [{"name": HOSTILE, "state": "refused", "reason": HOSTILE, "offers": [{"name": HOSTILE, "state": "offered"}]}]},
+    "hive.sync.undo": {"name": HOSTILE, "diff": HOSTILE, "kept": [HOSTILE], "plan": "p"},
+    "gate.lines": [LINE], "gate.remove": [LINE], "gate.starter": {"id": "wait-1"}, "gate.decisions": {"project": None},
+    "gate.review": {"corrected": True, "ended": [HOSTILE], "source": "rule"}, "gate.insights.shown": {}, "gate.insights.new": 0,
+    "gate.insights": [{"insight": "i", "kind": "friction", "text": HOSTILE, "command": f"hivemesh rules add {HOSTILE}", "new": True}],
+    "gate.drill": {"passed": True, "cases": 40, "wrong_yes": 0, "right_yes": 20, "right_yes_min": 10, "unanswered": 0, "results": [{"took_ms": 5}]},
+}  # fmt: skip
 MANY: dict[str, Any] = {
+    **LEARNING,
     "status": STATUS, "fleet": [SESSION, {**SESSION, "status": "needs_you", "waiting_for": "rm -rf x", "session": "2", "age_s": None}],
     "fleet.looked": {}, "session.turns": [{"turn": 1, "role": "user", "at": None, "state": "done", "parts": [{"kind": "text", "at": None, "text": HOSTILE, "tool": None}]}],
     "session.recent": [{"at": "2026-01-01T00:00:00.000Z", "kind": "prompt", "text": HOSTILE}], "session.show": {"session": SESSION["session"], "agent": "claude", "state": SESSION, "recent": []}, "peers": [PEER, {**PEER, "link": None, "rtt_ms": None, "last_seen_s": None, "mine": False}],
@@ -72,5 +95,5 @@ MANY: dict[str, Any] = {
 }  # fmt: skip
 """A node that has much to tell."""
 
-EMPTY: dict[str, Any] = {**MANY, **{verb: [] for verb in ("fleet", "peers", "discover", "tasks", "inbox", "hive.lessons", "access.list", "doctor", "invite.list", "share.list")}}
+EMPTY: dict[str, Any] = {**MANY, **{verb: [] for verb in ("fleet", "peers", "discover", "tasks", "inbox", "hive.lessons", "access.list", "doctor", "invite.list", "share.list", "hive.people", "gate.lines", "gate.insights")}}
 """A node that has nothing to tell."""

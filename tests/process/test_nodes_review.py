@@ -72,7 +72,7 @@ def answered_by_a_line(node, project):
 
 
 def test_agents_d17_d_check_7_one_key_corrects_and_teaches_and_the_gate_asks_again(node):
-    session, _ = answered_by_a_line(node, "shop")
+    session, decision = answered_by_a_line(node, "shop")
     with Terminal(node.words("gate", "review", "--project", "shop"), node.environ, columns=80) as terminal:
         terminal.until("[c] correct to deny")
         terminal.say("c")
@@ -83,6 +83,8 @@ def test_agents_d17_d_check_7_one_key_corrects_and_teaches_and_the_gate_asks_aga
     assert ask(node, "gate review --project shop") == []
     assert [(one["verdict"], one["person"]) for one in ask(node, "gate decisions --project shop")] == [("allow", "deny")]
     assert [(one["positive"], one["negative"]) for one in ask(node, "hive lessons --project shop --category permission")] == [(10, 5)]
+    assert not ask(node, f"gate review {decision['decision']} deny")["corrected"]
+    assert [one["negative"] for one in ask(node, "hive lessons --project shop --category permission")] == [5], "it teaches once"
     hook = session.prompt(command="make lint")
     answer(node, session.item(node), "deny")
     assert reply(hook)["behavior"] == "deny"
@@ -209,6 +211,53 @@ def test_security_next_24_an_agent_reviews_nothing_and_reads_no_other_project(no
     for line in ("gate review a allow", "gate insights", "gate decisions --project acme"):
         assert node.fault(*line.split(), code=5, CLAUDECODE="1")["reason"] == "agent_caller"
     assert "acme" not in node.run("gate", "decisions", code=None, CLAUDECODE="1").out
+
+
+@pytest.mark.soak
+def test_security_next_24_an_agent_reads_the_decisions_of_its_own_project(node):
+    folder = repository(node, "acme")
+    (agent := node.user / "claude").symlink_to("/bin/sh")
+    other = Session(node, repository(node, "canary"))
+    reply(other.hook("PreToolUse", command="git push --force"))
+    until("it has its row", lambda: ask(node, "gate decisions --project canary"))
+    for line in ("gate decisions", "stats impact"):
+        script = f"(cd ../canary && CLAUDECODE=1 {shlex.join(node.words('--json', *line.split()))}); true"
+        assert json.loads(subprocess.check_output([agent, "-c", script], cwd=folder, env=node.environ)) == ask(node, f"{line} --project acme")
+
+
+@pytest.mark.soak
+def test_agents_d19_the_inbox_mentions_an_insight_after_ten_decisions_until_it_is_shown(tmp_path):
+    with open_network(tmp_path) as network:
+        node = network.node("laptop").up()
+        session = Session(node, repository(node))
+        for one in (transcript(session.cwd), transcript(session.cwd)):
+            one.reply(usage=claude_usage(170_000, 20_000))
+            learn(node, one)
+        for _ in range(10):
+            reply(session.hook("PreToolUse", command="git push --force"))
+        until("the inbox mentions it", lambda: "1 new insight:" in here(node, "inbox").err)
+        for line, is_mentioned in (("--insights off", False), ("--insights on", True), ("--insights", False)):
+            here(node, f"claudectl --brain {line}")
+            assert ("new insight" in here(node, "gate").err) == is_mentioned
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("is_away", [False, True])
+def test_a_lesson_that_is_forgotten_on_another_machine_leaves_the_journal(tmp_path, is_away):
+    with open_network(tmp_path) as network:
+        mini, laptop = network.mesh("mini", "laptop")
+        session = Session(laptop, repository(laptop))
+        hook = session.prompt(command="make zebra")
+        answer(laptop, session.item(laptop), "deny")
+        reply(hook)
+        (lesson,) = until("mini has it", lambda: ask(mini, "hive lessons --category permission"))
+        if is_away:
+            laptop.end()
+        here(mini, f"hive forget {lesson['lesson']}")
+        if is_away:
+            laptop.up()
+        until("its row has no text", lambda: [row["forgotten"] for row in ask(laptop, "gate decisions")] == [True])
+        until("no file has it", lambda: b"zebra" not in laptop.bytes_at_rest() + mini.bytes_at_rest())
 
 
 def test_the_lines_of_claudectl_and_anthrex_run_as_written(node, monkeypatch):

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
 
 import trio
 
@@ -21,6 +21,7 @@ from node.learning.review import insights
 from node.learning.review.decisions import ANSWERS, Decision, decisions_in, folded, gate_answer
 from node.learning.review.erase import erase_forgotten
 from node.learning.review.insights import WEEK_MS, WEEKLY, Insight
+from node.learning.review.schedule import run_searching
 from node.learning.review.session_use import FULL_EVENT, read_sessions, run_recording_context
 from node.sessions.watcher import Watcher
 
@@ -37,10 +38,15 @@ class ReviewHandlers:
     learned: GateHandlers
     journal: Journal
     watcher: Watcher
+    _kinds: dict[str, str] = field(default_factory=dict)
+    """Kinds of the insights of the last search, by id."""
 
     def by_name(self) -> dict[str, VerbHandler]:
         """Return the handlers by the name of their operation."""
-        return {"gate.decisions": self.decisions, "gate.review": self.review, "gate.insights": self.insights, "gate.insights.shown": self.shown}
+        return {
+            "gate.decisions": self.decisions, "gate.review": self.review,
+            "gate.insights": self.insights, "gate.insights.new": self.count_new, "gate.insights.shown": self.shown,
+        }  # fmt: skip
 
     async def decisions(self, call: Call) -> object:
         """Complete the journal's file for a command that reads it, and name the project to which that command must keep."""
@@ -71,18 +77,31 @@ class ReviewHandlers:
 
     async def insights(self, call: Call) -> object:
         """List the insights that hold now."""
-        await self.journal.flush()
         await self.learned.proposer.learn()
+        found = [*await self.search(), *insights.repeated_answers(self.learned.proposer.waiting())]
+        is_new = self._new_test()
+        rows = [one.json() | {"new": is_new(one.id, one.kind)} for one in found]
+        return sorted(rows, key=lambda row: not row["new"])[:INSIGHTS_MAX]
+
+    async def count_new(self, call: Call) -> object:
+        """Count the insights of the last search that were not shown."""
+        is_wanted = self._kinds and call.agent is None and self.learned.live.current.gate_insights
+        return sum(map(self._new_test(), self._kinds, self._kinds.values())) if is_wanted else 0
+
+    async def search(self) -> list[Insight]:
+        """Find the insights other than repeated answers, which the inbox has as proposals."""
+        await self.journal.flush()
         now_ms = self.learned.gate.now_ms()
         were_full = [row.fields["session"] for row in self.journal.latest(FULL_EVENT, since_ms=now_ms - WEEK_MS, limit=_RECALLED_ROWS)]
         found = await trio.to_thread.run_sync(self._find, were_full, now_ms)
-        found += insights.repeated_answers(self.learned.proposer.waiting())
+        self._kinds.clear()
+        self._kinds.update({one.id: one.kind for one in found})
+        return found
+
+    def _new_test(self) -> Callable[[str, str], bool]:
+        now_ms = self.learned.gate.now_ms()
         shown_ms = {name: row.at_ms for row in self.journal.latest(_SHOWN, limit=_RECALLED_ROWS)[::-1] for name in row.fields["insights"]}
-
-        def is_new(one: Insight) -> bool:
-            return one.id not in shown_ms or (one.kind in WEEKLY and now_ms - shown_ms[one.id] > WEEK_MS)
-
-        return [one.json() | {"new": is_new(one)} for one in sorted(found, key=is_new, reverse=True)[:INSIGHTS_MAX]]
+        return lambda name, kind: name not in shown_ms or (kind in WEEKLY and now_ms - shown_ms[name] > WEEK_MS)
 
     def _find(self, were_full: list[str], now_ms: int) -> list[Insight]:
         view, gate, rules = self.learned.curator.view, self.learned.gate, set(self.learned.live.current.rules)
@@ -108,7 +127,9 @@ class ReviewHandlers:
 
 
 def start_review(nursery: trio.Nursery, learned: GateHandlers, watcher: Watcher) -> ReviewHandlers:
-    """Have forgotten lessons erased from the journal and full contexts recorded in it, and return the handlers."""
+    """Start to erase forgotten lessons from the journal, record full contexts and look for insights, and return the handlers."""
     learned.curator.on_forget.append(lambda keys: erase_forgotten(learned.journal, keys, learned.curator.unerased_topics))
     nursery.start_soon(run_recording_context, watcher, learned.journal, learned.gate.now_ms())
-    return ReviewHandlers(learned, learned.journal, watcher)
+    handlers = ReviewHandlers(learned, learned.journal, watcher)
+    nursery.start_soon(run_searching, learned.journal, handlers.search, lambda: learned.live.current.gate_insights)
+    return handlers

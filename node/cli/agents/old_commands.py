@@ -84,12 +84,6 @@ def _word(option: str, forms: Mapping[str, str]) -> Callable[[list[str], dict[st
     return finish
 
 
-def _insights(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    if rest[:1] in (["on"], ["off"], ["status"]):
-        console.note("insights have no switch: they are found when you ask for them")
-    return _word("--insights", {"": "", "on": "", "status": ""})(rest, values, console)
-
-
 def _in_folder(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Change to the folder of ``--cwd``, whose tree is sent: a task never names a path on the worker."""
     if "--cwd" in values:
@@ -184,7 +178,9 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "--brain-review": Row("gate review", _BRAIN),
         "--brain-export": Row("gate decisions", _BRAIN, _word("--brain-export", _EXPORTS)),
         "--brain-stats": Row("stats", {"--project": "--project {}", "--since": "--since {}", **_BRAIN}, _word("--brain-stats", _STATS)),
-        "--insights": Row("gate insights", _BRAIN, _insights),
+        **{f"--insights {word}": Row(f"config set gate.insights {word}", _BRAIN) for word in ("on", "off")},
+        "--insights status": Row("config get gate.insights", _BRAIN),
+        "--insights": Row("gate insights", _BRAIN),
         "--mode": Row("gate", {"--project": "--project {}", **_BRAIN}, _word("--mode", _MODES)),
         "--auto-run": Row("gate auto", _BRAIN),
         "--brain": Row("gate advise"),

@@ -13,6 +13,5 @@ SUBCOMMANDS = (mode, lines, ask, review, decisions, insights, drill)
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``gate``."""
     inner = parser.add_subparsers(metavar="COMMAND")
-    parser.set_defaults(act=mode.show_status, project=None)
     for module in SUBCOMMANDS:
         module.add_to(inner)

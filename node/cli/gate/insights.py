@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import argparse
+from contextlib import suppress
 from typing import Any
 
-from node.cli.client import call
-from node.cli.console import Console, shown
+from node.cli.client import NodeError, call
+from node.cli.console import Console, counted, shown
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -14,6 +15,13 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = inner.add_parser("insights", help="show new findings about your sessions, each with a command that mends it")
     parser.add_argument("--all", action="store_true", help="also those that were shown before")
     parser.set_defaults(act=_insights)
+
+
+def mention_new(console: Console) -> None:
+    """Say if the node has found insights that were not shown."""
+    with suppress(NodeError):  # A node of an older version still runs.
+        if isinstance(count := call(console.home, "gate.insights.new"), int) and count:
+            console.note(f"{counted(count, 'new insight')}: hivemesh gate insights")
 
 
 def _insights(arguments: argparse.Namespace, console: Console) -> int:

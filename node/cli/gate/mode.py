@@ -8,6 +8,7 @@ from typing import Any
 from mesh.base.names import project_name
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
+from node.cli.gate.insights import mention_new
 from node.config.settings import load_settings, set_setting
 from node.control.caller import agents_behind_me, read_makers, refuse_agents_here
 from node.home.lock import lock_holder
@@ -67,6 +68,8 @@ def _print(console: Console, found: Any) -> int:
         console.note("the node is down, so only rules and the danger table hold: hivemesh up -d")
         return 0
     console.text(f"{counted(found['lines'], 'line')} accepted, {found['proposed']} proposed; rules and the danger table always hold")
+    console.flush()
+    mention_new(console)
     if found["proposed"]:
         console.note("to see the proposals: hivemesh inbox")
     if found["mode"] == "auto" and not found["lines"]:

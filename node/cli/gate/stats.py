@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+from collections.abc import Iterator
 from typing import Any
 
 from node.cli.console import Console, counted
@@ -15,6 +16,7 @@ _VIEWS = {
     "learning": "show automatic answers and accuracy week by week",
     "accuracy": "show how often you agreed with the gate, by tool and by source",
 }
+_PROGRESS_DECISIONS = 100_000
 _WIDTH, _BAR = 56, 28
 _ASCII = str.maketrans("╔╗╚╝╠╣═║█░↓↑→", "++++++=|#.v^=")
 _COLUMNS = (Column("DECISIONS", 1), Column("AUTO", 2), Column("JUDGED"), Column("WRONG YES", 3), Column("WRONG NO", 3), Column("ACCURACY"))
@@ -22,7 +24,6 @@ _COLUMNS = (Column("DECISIONS", 1), Column("AUTO", 2), Column("JUDGED"), Column(
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``stats``."""
-    parser.set_defaults(act=_stats, view="impact", since=None, project=None, session=None, pid=None)
     inner = parser.add_subparsers(metavar="COMMAND")
     for view, about in _VIEWS.items():
         declare_filter(command := inner.add_parser(view, help=about))
@@ -32,7 +33,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _stats(arguments: argparse.Namespace, console: Console) -> int:
     from node.learning.review.stats import JUDGED_MIN, accuracy, impact, learning
 
-    found = {"impact": impact, "learning": learning, "accuracy": accuracy}[arguments.view](chosen(arguments, console))
+    found = {"impact": impact, "learning": learning, "accuracy": accuracy}[arguments.view](_with_progress(chosen(arguments, console), console))
     if console.as_json:
         console.json(found)
         return 0
@@ -50,6 +51,13 @@ def _stats(arguments: argparse.Namespace, console: Console) -> int:
     if found["decisions"] and found["judged"] < JUDGED_MIN:
         console.note(f"a dash needs {JUDGED_MIN} judged decisions; to judge more: hivemesh gate review")
     return 0
+
+
+def _with_progress(decisions: Iterator[dict[str, Any]], console: Console) -> Iterator[dict[str, Any]]:
+    for count, one in enumerate(decisions, 1):
+        if count % _PROGRESS_DECISIONS == 0 and console.on_terminal:
+            console.note(f"counted {count:,} decisions, up to {one['at'][:10]}; --since 7d is faster")
+        yield one
 
 
 def _print_groups(console: Console, found: Any, field: str) -> None:

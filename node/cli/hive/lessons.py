@@ -12,7 +12,7 @@ from node.cli.console import Console, counted, shown
 from node.cli.table import Column, print_fields, print_table
 
 HEADS = (
-    Column("LESSON"), Column("STATE", 3), Column("VERDICT", 1), Column("YES/NO", 4), Column("WEIGHT", 6), Column("SEEN BY", 5), Column("SCOPE", 2),
+    Column("LESSON"), Column("STATE", 3), Column("VERDICT", 1), Column("YES/NO", 4), Column("SCORE", 6), Column("SEEN BY", 5), Column("SCOPE", 2),
     Column("PATTERN", 0, 24),
 )  # fmt: skip
 SLOW_S = 600.0
@@ -43,7 +43,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``lessons``."""
-    parser.set_defaults(act=_lessons, category=None, project=None, all=False, undo=False)
+    parser.set_defaults(undo=False)
     inner = parser.add_subparsers(metavar="COMMAND")
     _list_arguments(inner.add_parser("list", help="the same as hive lessons"))
     _id_arguments(inner.add_parser("approve", help="the same as hive accept"), _accept)
@@ -101,9 +101,13 @@ def _answer(console: Console, found: object, for_people: Callable[[], None]) -> 
 
 def _lessons(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: value for name in ("category", "project", "all") if (value := getattr(arguments, name))}
-    found = call(console.home, "hive.lessons", args)
+    found: Any = call(console.home, "hive.lessons", args)
     empty = "no lesson matches" if args.keys() - {"all"} else "no lessons yet; they come from what you allow and deny in agent sessions"
-    return _answer(console, found, lambda: _print_lessons(console, found, empty))
+    _answer(console, found, lambda: _print_lessons(console, found, empty))
+    if not console.as_json and any(row["state"] == "suggested" for row in found):
+        console.flush()
+        console.note("to use a suggested one: hivemesh hive accept LESSON; to weigh other people's: hivemesh hive trust")
+    return 0
 
 
 def _status(arguments: argparse.Namespace, console: Console) -> int:
@@ -133,7 +137,20 @@ def _learn(arguments: argparse.Namespace, console: Console) -> int:
     if empty := next((name for name in ("project", "language", "class") if args.get(name) == ""), None):
         raise Usage(f"--{empty} is empty")
     found = call(console.home, "hive.teach", args)
-    return _answer(console, found, lambda: _print_content(console, found, "learned "))
+    _answer(console, found, lambda: _print_content(console, found, "learned "))
+    _note_effect(console, [found])
+    return 0
+
+
+def _note_effect(console: Console, rows: Any) -> None:
+    """Say what accepted lessons do, and where."""
+    if console.as_json:
+        return
+    console.flush()
+    if any(row["category"] == "permission" for row in rows):
+        console.note("in `gate auto` this answers prompts on this machine, except for dangerous calls")
+    if any(row["text"] and row["class"] != "personal" for row in rows):
+        console.note("agents on another machine get the text once you accept it there too, or if its sessions.answer_from names this one")
 
 
 def _print_content(console: Console, row: Any, prefix: str = "", *, to_confirm: bool = False) -> None:
@@ -164,10 +181,11 @@ def _confirmed(console: Console, prefixes: list[str], question: str) -> Any:
 def _accept(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.undo:
         return _withdraw(arguments, console)
-    rows = _confirmed(console, arguments.lessons, "Agents may follow what you accept. Accept {}?")
+    rows = _confirmed(console, arguments.lessons, "Agents and `gate auto` may follow what you accept. Accept {}?")
     found = call(console.home, "hive.accept", {"lessons": [row["id"] for row in rows], "contents": [row["content"] for row in rows]})
-    where = "accepted as shown, on this machine; the text also holds on your machines whose sessions.answer_from names this one"
-    return _answer(console, found, lambda: console.text(where))
+    _answer(console, found, lambda: console.text("accepted as shown, on this machine"))
+    _note_effect(console, rows)
+    return 0
 
 
 def _withdraw(arguments: argparse.Namespace, console: Console) -> int:

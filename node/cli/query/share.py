@@ -50,7 +50,7 @@ def _share(arguments: argparse.Namespace, console: Console) -> int:
     project, theirs = found["project"], ", ".join(map(machine, found["their_machines"]))
     console.text(shown(f"shared {project} with {_person(found)}, from all your machines"))
     console.text(shown(f"{found['person']} (on {theirs}) sees {SEEN[found['see']]}, and can ask its index"))
-    if found["lessons"]:
+    if found.get("lessons"):
         console.text("its lessons are included; to see which: hivemesh hive preview")
     else:
         console.text("its lessons are not included, because they name commands; --see detail includes them")

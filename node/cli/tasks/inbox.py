@@ -10,6 +10,7 @@ from typing import Any
 from mesh.base.errors import Usage
 from node.cli.client import NodeError, call
 from node.cli.console import Console, age, counted, shown
+from node.cli.gate.insights import mention_new
 from node.cli.table import machine, print_table
 from node.cli.tasks.task_report import answer_command
 from node.cli.text_width import width_of
@@ -55,6 +56,7 @@ def _inbox(arguments: argparse.Namespace, console: Console) -> int:
     if not arguments.id and not console.quiet:
         console.flush()
         _print_hooks(console)
+        mention_new(console)
     return 0
 
 

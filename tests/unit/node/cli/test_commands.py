@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from mesh.base.errors import OurFault, Refused, Unreachable
-from node.cli.entry import COMMANDS, PAGES
+from node.cli.entry import COMMANDS, PAGES, command_parser
 from node.home.paths import find_home
 from tests.fakes.answers import EMPTY, HOSTILE, MANY, SESSION, TASK, WAITING
 from tests.fakes.commands import PROGRAM, ROOT, Ran, call_here, call_process, environ_of
@@ -27,10 +27,19 @@ ASKING = [
     "hive knowledge", "hive learn", "hive show les", "hive forget les", "access grant proj --label x", "access list", "access revoke g",
     "expel mini --yes", "leave --yes", "invite --code", "invite list", "invite revoke i", "peers forget mini", "peers forget --gone",
     "share list", "share p --with ben", "unshare p",
+    "hive stats", "hive learn text", "hive accept les --yes", "hive accept les --undo", "hive distill", "hive advise Bash ls", "hive trust",
+    "hive trust ben high", "hive mute les", "hive curriculum", "hive share les --with ben", "hive hide les", "hive preview", "hive import --clear",
+    "hive export --claude --yes", "hive sync --mine", "hive sync --undo --yes", "lessons --all", "lessons list", "lessons approve les --yes",
+    "lessons reject les", "lessons forget les", "gate lines", "gate remove a", "gate review a deny", "gate insights", "gate drill",
 ]  # fmt: skip
 """A call of every command that needs a node."""
-ALONE = ["service status", "config show", "config get runs", "config set tasks.slots 3", "completion bash", "completion zsh", "completion fish", "--version", "--help"]
-"""A call of every command that does not."""
+COMPUTING = ["hive export", "gate starter", "gate decisions", "gate review", "stats --since 7d", "stats impact", "stats learning", "stats accuracy"]
+"""Commands that need a node, but print more than its answer."""
+ALONE = [
+    "gate", "gate --project p", "gate status", "gate off", "gate advise", "gate auto --project p", "gate reset --project p", "gate ask Bash ls",
+    "service status", "config show", "config get runs", "config set tasks.slots 3", "completion bash", "completion zsh", "completion fish", "--version", "--help",
+]  # fmt: skip
+"""A call of every command that needs no node."""
 
 
 @pytest.fixture
@@ -65,11 +74,20 @@ def is_remote(words: str) -> bool:
 
 
 def test_every_command_is_called_here():
-    with_their_own_tests = "up down join pair doctor query demo diff init hook events rules gate stats notify claudectl anthrex"
-    assert {words.split()[0] for words in ASKING + ALONE} | set(with_their_own_tests.split()) >= set(COMMANDS)
+    with_their_own_tests = "up down join pair doctor query demo diff init hook events rules notify claudectl anthrex"
+    assert {words.split()[0] for words in ASKING + COMPUTING + ALONE} | set(with_their_own_tests.split()) >= set(COMMANDS)
+    for name in ("hive", "lessons", "gate", "stats"):
+        subcommands = {(name, word) for action in command_parser(name)._actions for word in action.choices or ()}
+        assert subcommands <= {tuple(words.split()[:2]) for words in ASKING + COMPUTING + ALONE}
 
 
-@pytest.mark.parametrize("words", ASKING)
+def test_an_export_of_lessons_replaces_only_an_earlier_one(homes, tmp_path):
+    (memory := tmp_path / "CLAUDE.md").write_text(text := "<hivemesh-lessons>\n</hivemesh-lessons>\nmine\n")
+    codes = [call_here(homes["many"], "hive", "export", str(tmp_path / name)).code for name in ("a.json", "a.json", "CLAUDE.md")]
+    assert (codes, memory.read_text()) == ([0, 0, 2], text)
+
+
+@pytest.mark.parametrize("words", ASKING + COMPUTING)
 def test_with_the_node_down_every_command_says_so(tmp_path, words):
     """O-C1, O-C3: exit 3 (125 where the remote command owns it), one error on stdout, and the hint starts a node."""
     for plain in (False, True):
@@ -113,7 +131,7 @@ def test_with_nothing_to_tell_json_is_still_one_value_and_plain_says_so_on_stder
         assert call_here(homes["empty"], "-q", *shlex.split(words)).err == ""
 
 
-@pytest.mark.parametrize("words", ASKING)
+@pytest.mark.parametrize("words", ASKING + COMPUTING)
 def test_with_a_failing_node_the_error_is_passed_on(homes, words):
     """O-C1: errors are JSON too, and the exit code is the contract's."""
     ran = call_here(homes["failing"], "--json", *shlex.split(words))
@@ -291,6 +309,7 @@ def test_a_variable_goes_along_with_the_value_it_has_here_and_stands_on_no_comma
         "invite --ttl never", "invite --uses x", "access grant UPPER", "access grant p --expires 0d", "access grant p --rate 0", "access", "hive", "mesh",
         "session", "query", "answer x", "logs a --since x", "logs a --since -1", "config get nothing", "config set runs all", "config set nothing 1",
         "up --runs all", "access grant p --scope write", "invite --for ''", "invite --for ' '", "up --listen nonsense", "up --api :1", "completion ksh", "init --check --remove", "fleet --wat", "status extra",
+        "gate --project p auto", "stats x", "lessons -x", "hive import", "hive export --undo",
     ],
 )  # fmt: skip
 def test_a_user_s_mistake_is_one_line_and_exit_2_also_as_json(tmp_path, words):
@@ -322,7 +341,7 @@ def test_a_bare_word_behind_run_is_never_a_prompt(tmp_path):
     [
         ("run mini ls -la", "hivemesh run mini -- ls -la"), ("run mini pytest -q", "hivemesh run mini -- pytest -q"), ("run mini 'fix the bug'", "hivemesh run mini -- 'fix the bug'"),
         ("run --timeout 5s mini ls", "hivemesh run mini -- ls"), ("version", "did you mean: hivemesh --version"), ("start", "did you mean: hivemesh up"),
-        ("stop", "did you mean: hivemesh down"), ("ls", "did you mean: hivemesh fleet"), ("stauts", "did you mean: hivemesh status"), ("bogus", "list all commands: hivemesh --help"),
+        ("stop", "did you mean: hivemesh down"), ("ls", "did you mean: hivemesh fleet"), ("hive preview ben", "hivemesh hive preview --help"), ("stauts", "did you mean: hivemesh status"), ("bogus", "list all commands: hivemesh --help"),
     ],
 )  # fmt: skip
 def test_a_mistake_is_answered_with_the_command_that_was_meant(tmp_path, words, hint):

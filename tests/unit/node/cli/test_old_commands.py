@@ -45,7 +45,7 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
         ("claudectl --mode fast", "only for status, on, off, auto"),
         ("claudectl --mode off --auto-run", "--auto-run"),
         ("claudectl --brain-export csv", "only for md"),
-        ("claudectl --brain --insights off", "no switch"),
+        ("claudectl --brain --insights never", "unrecognized"),
         ("claudectl --notify --budget 5", "--budget"),
         ("claudectl --headless --budget 5", "--budget"),
         ("claudectl init --budget 5", "--budget"),
