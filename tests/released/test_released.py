@@ -53,7 +53,6 @@ class Fleet:
         tasks: What the laptop had mini do before, by what became of it.
         said: What its home held then.
         token: An outsider's, from then.
-        learned: The decisions that the three had learned before they met.
     """
 
     version: str
@@ -66,7 +65,6 @@ class Fleet:
     tasks: dict[str, str]
     said: dict[str, Any]
     token: str
-    learned: int
 
 
 def changes(node: Node, other: Node, script: str, shop: Path, code: int = 0) -> str:
@@ -81,9 +79,8 @@ def sessions(node: Node, other: Node) -> dict[str, str]:
 
 
 def decisions(node: Node) -> int:
-    """Count the decisions behind the lessons that all versions read: permissions without the wildcard for any options."""
-    permissions = (one for one in node.ask("hive", "lessons") if one["category"] == "permission")
-    return sum(one["positive"] + one["negative"] for one in permissions if "-..." not in one["pattern"])
+    """Count what all permissions rest on that are known there; every machine here has the same sessions to learn from."""
+    return sum(one["positive"] + one["negative"] for one in node.ask("hive", "lessons") if one["category"] == "permission")
 
 
 def lasting(node: Node) -> dict[str, Any]:
@@ -131,7 +128,7 @@ def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         for node in (laptop, mini, tower):
             node.facts = node.first_line()
             node.ask("hive", "learn")
-        learned = 2 * decisions(laptop) + decisions(tower)
+        own = decisions(laptop)
         for node in (mini, tower):
             network.pair(laptop, node)
         shop = repository(laptop)
@@ -151,7 +148,7 @@ def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         tasks["agent"] = laptop.ask("tasks")[0]["task"]
         laptop.ask("apply", tasks["applied"])
         laptop.ask("config", "set", "tasks.keep_d", "30")
-        until("the lessons of all are known", lambda: decisions(laptop) == learned)
+        until("the lessons of all are known", lambda: decisions(laptop) == 3 * own)
         laptop.ask("query", "index", str(shop), "--project", "shop")
         token = laptop.ask("access", "grant", "shop", "--label", "carol", "--expires", "1h")["token"]
         said = lasting(laptop)
@@ -159,7 +156,7 @@ def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         laptop.program = PROGRAM
         laptop.environ["PYTHONPATH"] = str(ROOT)
         laptop.up("--runs", "mine")
-        yield Fleet(request.param.parent.name, network, released, laptop, mini, tower, shop, tasks, said, token, learned)
+        yield Fleet(request.param.parent.name, network, released, laptop, mini, tower, shop, tasks, said, token)
 
 
 def test_a_released_home_opens_whole(fleet: Fleet) -> None:
@@ -230,7 +227,7 @@ def test_released_and_new_machines_are_one_fleet(fleet: Fleet) -> None:
         call(find_home(str(laptop.home), {}), "session.say", {"node": "mini", "agent": "claude", "session": "s", "text": "go on"})
     assert laptop.ask("say", "list") == []
     for node in (laptop, mini, fleet.tower, attic):
-        until("the lessons of all are known", lambda: decisions(node) == fleet.learned + own)
+        until("the lessons of all are known", lambda: decisions(node) == 4 * own)
 
 
 def marked(node: Node, mark: str) -> Path:
