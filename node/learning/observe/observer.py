@@ -128,7 +128,7 @@ class Observer:
         self._due.set()
 
     async def _erase(self, keys: frozenset[bytes]) -> None:
-        await self._database.write(partial(sightings.erase_topics, keys=keys))
+        await self._database.write(partial(sightings.erase_topics, topics={key: self._curator.unerased_topics.get(key) for key in keys}))
         await self._watcher.erase_deleted()
 
     async def _transfer(self) -> bool:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import functools
 import itertools
 import posixpath
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from hive.observation.tracker import Fix, Sighting
@@ -226,9 +226,13 @@ def repeated_failures(connection: Connection, since_ms: int, count_min: int, ses
     ).fetchall()
 
 
-def erase_topics(connection: Connection, keys: Iterable[bytes]) -> None:
-    """Remove the texts of forgotten lessons."""
-    connection.executemany(f"UPDATE sightings SET {_ERASE} WHERE topic=?", [(key,) for key in keys])
+def erase_topics(connection: Connection, topics: Mapping[bytes, Topic | None]) -> None:
+    """Remove the texts of forgotten lessons, and those that quote their patterns; for an unknown topic, all that are held back."""
+    quotes = {quote for topic in topics.values() if topic and (quote := topic.pattern.split("*")[0].removesuffix("-... ").strip())}
+    if None in topics.values():
+        connection.execute(f"UPDATE sightings SET {_ERASE} WHERE state=1 AND pattern!=''")
+    connection.executemany(f"UPDATE sightings SET {_ERASE} WHERE topic=?", [(key,) for key in topics])
+    connection.executemany(f"UPDATE sightings SET {_ERASE} WHERE pattern!='' AND instr(pattern || text || fix, ?)", [(one,) for one in quotes])
 
 
 def prune(connection: Connection, before_ms: int) -> None:
