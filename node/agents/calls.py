@@ -35,6 +35,8 @@ _PATCH_PATH = re.compile(r"^\*\*\* (?:(?:Add|Update|Delete) File|Move to): ([^\r
 
 def tool_call(call_id: str, tool: str, arguments: dict[str, Any]) -> ToolCall:
     """Describe a call from its arguments, as a transcript or a hook gives them."""
+    if tool == "Bash" and "sandbox_permissions" not in arguments:  # Most calls of a first scan.
+        return ToolCall(call_id, tool, subject_of(arguments), False, False, (), arguments)
     edits = edited_paths(tool, arguments)
     asks = arguments.get("sandbox_permissions") == "require_escalated" or arguments.get("with_escalated_permissions") is True
     subject = " ".join(edits)[:TEXT_CHARS_MAX] if edits and tool != "exec_command" else subject_of(arguments)
@@ -46,7 +48,7 @@ def tool_call(call_id: str, tool: str, arguments: dict[str, Any]) -> ToolCall:
 
 def _first(arguments: dict[str, Any], *keys: str) -> str:
     for key in keys:
-        if text := word(arguments.get(key), EDIT_CHARS_MAX):
+        if key in arguments and (text := word(arguments[key], EDIT_CHARS_MAX)):
             return text
     return ""
 

@@ -374,6 +374,8 @@ def objects(value: Any) -> list[dict[str, Any]]:
 
 def text_of(content: Any, chars_max: int) -> str:
     """Return the text of a message's content, which is a string or a list of blocks with a field ``text``."""
+    if type(content) is str:
+        return encodable(content[:chars_max])
     if type(content) is list:
         texts = [block.get("text") for block in objects(content)]
         content = "\n".join([text[:chars_max] for text in texts if type(text) is str and text])

@@ -17,7 +17,7 @@ PATCH_SINCE = "patch since "
 """Start of the id for a patch whose hooks got an id that is not in the transcript; the time of its call follows (Codex)."""
 
 
-@functools.lru_cache(256)
+@functools.lru_cache(1024)
 def absolute(path: str, cwd: str | None) -> str:
     """Return the path of an edited file as it is stored; a name with a secret gives way to its checksum."""
     whole = fit(posixpath.normpath(path if path.startswith("/") else posixpath.join(cwd or "", path)), 2_048)
