@@ -126,6 +126,7 @@ def test_security_next_13_another_machine_takes_no_deny_rule_out_of_the_settings
         laptop.run("hive", "forget", here)
         assert ("make deploy" in settings.read_text(), "make clean" in settings.read_text()) == (True, False)
         until("status names it", lambda: f"--undo {there[0]}" in laptop.run("status", "--json").out)
+        assert laptop.ask("hive", "forget", "--reset") == {"reset": 3}
         laptop.run("hive", "export", "--claude", "--undo", there[0], "--yes")
         assert settings.read_text() == "{}"
 

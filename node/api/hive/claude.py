@@ -86,7 +86,7 @@ class ClaudeHandlers:
     async def _forget(self, forget: VerbHandler, call: Call) -> object:
         before = self._exports.copies()
         result: Any = await forget(call)
-        await self.remove_ended(named_here=[row["lesson"] for row in (result if isinstance(result, list) else [result])])
+        await self.remove_ended(named_here=[row.get("lesson") for row in (result if isinstance(result, list) else [result])])
         left = set(self._exports.copies())
         for path, copy in before:
             if (path, copy) not in left:

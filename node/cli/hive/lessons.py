@@ -37,13 +37,16 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     learn.set_defaults(act=_learn)
     accept = _id_arguments(inner.add_parser("accept", help="read lessons, and let agents be told them"), _accept)
     accept.add_argument("--undo", action="store_true", help="withdraw the acceptance")
-    _id_arguments(inner.add_parser("forget", help="delete lessons on all your machines for good"), _forget)
+    forget = inner.add_parser("forget", help="delete lessons on all your machines for good")
+    forget.add_argument("lessons", nargs="*", metavar="LESSON", help="id of a lesson, or the start of the id")
+    forget.add_argument("--reset", action="store_true", help="let new decisions teach all forgotten lessons again")
+    forget.set_defaults(act=_forget)
     inner.add_parser("distill", help="widen lessons that hold in several projects, archive old ones").set_defaults(act=_distill)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``lessons``."""
-    parser.set_defaults(undo=False)
+    parser.set_defaults(undo=False, reset=False)
     inner = parser.add_subparsers(metavar="COMMAND")
     _list_arguments(inner.add_parser("list", help="the same as hive lessons"))
     _id_arguments(inner.add_parser("approve", help="the same as hive accept"), _accept)
@@ -198,6 +201,11 @@ def _withdraw(arguments: argparse.Namespace, console: Console) -> int:
 
 def _forget(arguments: argparse.Namespace, console: Console) -> int:
     named, is_one = arguments.lessons, len(arguments.lessons) == 1
+    if bool(named) == arguments.reset:
+        raise Usage("give either the ids of lessons or --reset", hint="list them with: hivemesh hive lessons")
+    if arguments.reset:
+        done: Any = call(console.home, "hive.forget", {"reset": True}, timeout_s=SLOW_S)
+        return _answer(console, done, lambda: console.text(f"new decisions can teach {counted(done['reset'], 'forgotten lesson')} again"))
     if not is_one and console.may_ask() and not console.yes:
         named = [row["id"] for row in _confirmed(console, named, "Forget {} on all your machines?")]
     args: dict[str, object] = {"lesson": named[0]} if is_one else {"lessons": named}
@@ -210,7 +218,7 @@ def _distill(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "hive.distill", timeout_s=SLOW_S)
 
     def for_people() -> None:
-        _print_lessons(console, found["widened"], "nothing new holds in three or more projects")
+        _print_lessons(console, found["widened"], "nothing new holds in three or more projects or calls")
         console.text(f"{counted(found['units'], 'lesson')} of this machine in use, {found['archived']} archived")
 
     return _answer(console, found, for_people)

@@ -91,7 +91,8 @@ def _asked(console: Console, row: Mapping[str, Any], now: datetime) -> list[str]
         lines.append(f"gate: {row['why']}")
     if advice := row.get("advice"):
         opening = "hive: " if advice["advice"] == "none" else f"advice: {advice['advice']}; "
-        lines.append(opening + "; ".join(reason["text"] for reason in advice["because"][:3]))
+        reasons = advice["because"] if row["kind"] == "proposal" else advice["because"][:3]
+        lines.append(opening + "; ".join(reason["text"] for reason in reasons))
     if row.get("until") and row["mode"] != "there":
         left = age((datetime.fromisoformat(row["until"]) - now).total_seconds())
         lines.append("denied for now; a yes lets it pass once; " * (row["mode"] == "pass") + f"{left} left to answer")

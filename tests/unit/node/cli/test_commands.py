@@ -69,6 +69,12 @@ def as_json(ran: Ran) -> list[object]:
     return [json.loads(line) for line in ran.out.splitlines()]
 
 
+def sampled(lines: list[str]) -> list[object]:
+    """Leave two of three commands of the hive and the gate to ``--soak``; they share the code for errors."""
+    is_rare = [words.split()[0] in ("hive", "lessons", "gate", "stats") and at % 3 for at, words in enumerate(lines)]
+    return [pytest.param(words, marks=pytest.mark.soak) if rare else words for words, rare in zip(lines, is_rare, strict=True)]
+
+
 def is_remote(words: str) -> bool:
     return words.split()[0] in ("run", "delegate", "wait") or words.endswith("-f")
 
@@ -87,7 +93,7 @@ def test_an_export_of_lessons_replaces_only_an_earlier_one(homes, tmp_path):
     assert (codes, memory.read_text()) == ([0, 0, 2], text)
 
 
-@pytest.mark.parametrize("words", ASKING + COMPUTING)
+@pytest.mark.parametrize("words", sampled(ASKING + COMPUTING))
 def test_with_the_node_down_every_command_says_so(tmp_path, words):
     """O-C1, O-C3: exit 3 (125 where the remote command owns it), one error on stdout, and the hint starts a node."""
     for plain in (False, True):
@@ -119,7 +125,7 @@ def test_with_much_to_tell_json_is_the_node_s_own_answer(homes, words):
         assert "\\x1b[31mb\\u202ec\\nd" in plain.out + plain.err
 
 
-@pytest.mark.parametrize("words", [w for w in ASKING if "answer" not in w and "allow" not in w and "deny" not in w])
+@pytest.mark.parametrize("words", sampled([w for w in ASKING if "answer" not in w and "allow" not in w and "deny" not in w]))
 def test_with_nothing_to_tell_json_is_still_one_value_and_plain_says_so_on_stderr(homes, words):
     """O-C1: empty."""
     ran = call_here(homes["empty"], *shlex.split(words), *([] if "--" in words.split() else ["--json"]))
@@ -131,7 +137,7 @@ def test_with_nothing_to_tell_json_is_still_one_value_and_plain_says_so_on_stder
         assert call_here(homes["empty"], "-q", *shlex.split(words)).err == ""
 
 
-@pytest.mark.parametrize("words", ASKING + COMPUTING)
+@pytest.mark.parametrize("words", sampled(ASKING + COMPUTING))
 def test_with_a_failing_node_the_error_is_passed_on(homes, words):
     """O-C1: errors are JSON too, and the exit code is the contract's."""
     ran = call_here(homes["failing"], "--json", *shlex.split(words))
@@ -309,7 +315,7 @@ def test_a_variable_goes_along_with_the_value_it_has_here_and_stands_on_no_comma
         "invite --ttl never", "invite --uses x", "access grant UPPER", "access grant p --expires 0d", "access grant p --rate 0", "access", "hive", "mesh",
         "session", "query", "answer x", "logs a --since x", "logs a --since -1", "config get nothing", "config set runs all", "config set nothing 1",
         "up --runs all", "access grant p --scope write", "invite --for ''", "invite --for ' '", "up --listen nonsense", "up --api :1", "completion ksh", "init --check --remove", "fleet --wat", "status extra",
-        "gate --project p auto", "stats x", "lessons -x", "hive import", "hive export --undo",
+        "gate --project p auto", "stats x", "lessons -x", "hive import", "hive forget", "hive export --undo",
     ],
 )  # fmt: skip
 def test_a_user_s_mistake_is_one_line_and_exit_2_also_as_json(tmp_path, words):
