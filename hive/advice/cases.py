@@ -12,6 +12,7 @@ from hive.commands.parts import GLUE, HOME, OTHER, WORKER, Part, absolute, parts
 from hive.commands.pattern import kind_of
 from hive.commands.plain_arguments import below, is_plain_elsewhere, is_plain_path
 from hive.knowledge.count_decisions import CUT_MARK
+from hive.observation.command_kinds import CHECKS, classify_untrusted
 from hive.unit import APPROVE, BROKE, OwnDecision
 
 _FILE_TOOLS = ("Read", "Edit", "Write", "NotebookEdit")
@@ -52,8 +53,12 @@ class Case(NamedTuple):
 Targets = dict[Target, Part | None]
 
 
-def cases_of(decisions: Sequence[OwnDecision], top_of: Callable[[str], str]) -> dict[Target, list[Case]]:
-    """Group decisions by target, in their order; a yes counts for each command of its line, a no for those that are to blame."""
+def cases_of(decisions: Sequence[OwnDecision], top_of: Callable[[str], str]) -> tuple[dict[Target, list[Case]], Counter[Target]]:
+    """Group decisions by target, in their order; a yes counts for each command of its line, a no for those that are to blame.
+
+    Returns:
+        The cases, and for each target the number of noes to its lines that were blamed on another command.
+    """
     calls = [(decision.topic.tool, decision.subject, decision.folder) for decision in decisions]
     targets = {call: targets_of(*call, top_of(call[2])) for call in set(calls)}
     seen = Counter(target for call in calls for target in targets[call])
@@ -63,14 +68,20 @@ def cases_of(decisions: Sequence[OwnDecision], top_of: Callable[[str], str]) -> 
         found = targets[call]
         if decision.verdict == APPROVE:
             for target, part in found.items():
-                acts = part is None or part.rank >= WORKER  # a grep that finds nothing fails, and breaks nothing
-                cases[target].append(Case(decision, part, True, acts and decision.outcome in BROKE, True))
+                cases[target].append(Case(decision, part, True, decision.outcome in BROKE and _can_break(part), True))
             continue
         rates = {target: refused[target] / seen[target] for target in _suspects(found)}
         blamed = [target for target, rate in rates.items() if 2 * rate >= max(rates.values())]
         for target in blamed:
             cases[target].append(Case(decision, found[target], False, False, len(blamed) == 1))
-    return cases
+    return cases, Counter({target: count - len(cases.get(target, ())) for target, count in seen.items()})
+
+
+def _can_break(part: Part | None) -> bool:
+    """Check that a failure speaks against a call. A search that finds nothing, or a test or linter that finds a fault, did its job."""
+    if part is None or part.rank < WORKER:
+        return part is None
+    return not any(one.kind in CHECKS for one in classify_untrusted(pattern_text(part.words)).commands)
 
 
 def _suspects(targets: Targets) -> list[Target]:

@@ -36,6 +36,7 @@ class Proposal(NamedTuple):
         conditions: Further pairs of the line.
         cases: The answers that it covers, oldest first.
         approved: The last answers to the tool's patterns, where they are yes; a line of caution should not cover them.
+        excused: Noes to lines with its command that were blamed on another one.
     """
 
     action: str
@@ -44,6 +45,7 @@ class Proposal(NamedTuple):
     conditions: tuple[Condition, ...]
     cases: Sequence[Case]
     approved: Sequence[Case] = ()
+    excused: int = 0
 
     @property
     def run(self) -> int:
@@ -69,10 +71,12 @@ def proposals(
     for project, own in projects.items():
         corrections = Counter(decision.topic.tool for decision in own[-CASES_MAX:] if decision.correction and decision.verdict == DENY)
         tools: dict[str, dict[Target, list[Case]]] = defaultdict(dict)
-        for target, cases in cases_of(own[-PROJECT_DECISIONS_MAX:], top_of).items():
+        grouped, excused = cases_of(own[-PROJECT_DECISIONS_MAX:], top_of)
+        for target, cases in grouped.items():
             tools[target.tool][target] = cases
         for tool, targets in tools.items():
-            found += _for_tool(project, targets, threshold(corrections[tool], *(accuracy or {}).get(tool, (0, 0))))
+            needed = threshold(corrections[tool], *(accuracy or {}).get(tool, (0, 0)))
+            found += (one._replace(excused=excused[one.target]) for one in _for_tool(project, targets, needed))
     return sorted(found, key=lambda one: (-len(one.cases), one.project, one.target, one.action))
 
 

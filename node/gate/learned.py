@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from hive.advice.cases import Target, targets_of
+from hive.advice.cases import Target, Targets, targets_of, wider
 from hive.advice.proposals import NOES_MIN, Proposal, proposals
 from hive.commands.command_pattern import segments
 from hive.commands.invocation import Invocation
@@ -21,12 +21,14 @@ from node.gate.danger import find_dangers
 from node.gate.patterns import YES, match_command
 from node.gate.places import Places
 from node.gate.rules.grammar import InvalidRule, format_rule, parse_rule_untrusted, pattern_commands
-from node.gate.work_tree import TreeFinder
+from node.gate.work_tree import TreeFinder, resolved
 
 PROPOSALS_MAX = 1000
 """Proposals that become lines at once; those with fewer cases are left out."""
 PATTERN_CHARS_MAX = 200
 """Characters of a learned line's pattern; a longer one is not proposed, since nobody would read it."""
+REPOSITORIES_MAX = 4
+"""Repositories of one name in which a learned line holds; it leaves out those that were used longer ago."""
 _EXAMPLES = 16
 
 
@@ -38,6 +40,7 @@ class ProposedLine:
         key: Identifies action, project, tool and pattern, whatever the conditions and counts.
         why: One sentence with the evidence.
         lessons: Keys of the topics that it rests on.
+        repositories: Git folders of the existing repositories in which its yeses were given.
     """
 
     key: str
@@ -50,6 +53,7 @@ class ProposedLine:
     noes: int
     why: str
     lessons: frozenset[bytes]
+    repositories: tuple[str, ...] = ()
 
 
 def proposed_lines(
@@ -66,8 +70,9 @@ def proposed_lines(
     """
     lines: dict[str, ProposedLine] = {}
     invocation = functools.cache(lambda words: Invocation(list(words), "/"))
+    repository_of = functools.cache(_repository_of)
     for proposal in proposals(decisions, accuracy=accuracy, top_of=functools.cache(_top_of))[:PROPOSALS_MAX]:
-        action, project, target, conditions, cases, _ = proposal
+        action, project, target, conditions, cases, *_ = proposal
         pairs = {"project": project, **dict(condition.pair for condition in conditions)}
         if action != "allow" and target.pair == "command":
             text = _caution_line(proposal, pairs, invocation)
@@ -75,10 +80,12 @@ def proposed_lines(
             text = _line(action, target, pairs, cases[-1].decision.folder)
         if text is None or any(map(is_forgotten, lessons := _lessons(proposal))):
             continue
-        key = digest(ascii((action, project, target.tool, target.pattern)).encode(), size=16, person=b"hivemesh-line").hex()
+        key = _key(action, project, target)
         yeses = sum(case.yes for case in cases)
-        line = ProposedLine(key, text, action, project, target.tool, target.pattern, yeses, len(cases) - yeses, _why(proposal), lessons)
-        lines.setdefault(key, line)
+        used = (repository_of(case.decision.folder, project) for case in reversed(cases) if case.yes and action == "allow")
+        repositories = tuple(sorted(list(dict.fromkeys(filter(None, used)))[:REPOSITORIES_MAX]))
+        evidence = (yeses, len(cases) - yeses, _why(proposal, parse_rule_untrusted(text).pairs), lessons, repositories)
+        lines.setdefault(key, ProposedLine(key, text, action, project, target.tool, target.pattern, *evidence))
     return list(lines.values())
 
 
@@ -89,9 +96,7 @@ def lesson_lines(topic: Topic, stance: str) -> list[str]:
         return []
     scope = {"project": project} if project else {}
     pieces = segments(topic.pattern.replace(WIDE_END, " *"))
-    pattern = "*".join(pieces)
-    example = pattern.removesuffix(" *") if topic.kind == "command" else "x".join(pieces)
-    found = targets_of(topic.tool, example, "", "")
+    pattern, found = "*".join(pieces), _targets_of_topic(topic)
     if len(found) != 1 or "*" in "".join(pieces):
         return []
     ((target, part),) = found.items()
@@ -103,9 +108,24 @@ def lesson_lines(topic: Topic, stance: str) -> list[str]:
     return list(filter(None, [_line(action, target._replace(pattern=pattern), scope, "")]))
 
 
+def line_keys(topic: Topic) -> set[str]:
+    """Return the keys of the ``allow`` lines that a lesson's decisions count for."""
+    found = list(_targets_of_topic(topic)) if topic.category == PERMISSION else []
+    return {_key("allow", topic.project, one) for one in (*found, *map(wider, found)) if one and len(found) == 1}
+
+
+def _targets_of_topic(topic: Topic) -> Targets:
+    pieces = segments(topic.pattern.replace(WIDE_END, " *"))
+    return targets_of(topic.tool, "*".join(pieces).removesuffix(" *") if topic.kind == "command" else "x".join(pieces), "", "")
+
+
+def _key(action: str, project: str, target: Target) -> str:
+    return digest(ascii((action, project, target.tool, target.pattern)).encode(), size=16, person=b"hivemesh-line").hex()
+
+
 def _caution_line(proposal: Proposal, pairs: dict[str, str], invocation: Callable[[tuple[str, ...]], Invocation]) -> str | None:
     """Write a ``deny`` or ``ask`` line. Those match widely, so one that would cover approved or harmless commands names the exact line."""
-    action, _, target, conditions, cases, approved = proposal
+    action, _, target, conditions, cases, approved, _ = proposal
     parts = [case.part for case in cases[-NOES_MIN:] if case.part]
     is_same = len({part.words for part in parts}) == 1
     text = _line(action, target._replace(pattern=pattern_text(parts[0].words)) if is_same else target, pairs, "")
@@ -149,20 +169,36 @@ def _top_of(folder: str) -> str:
     return folder.rstrip("/").removesuffix(path.removeprefix(TreeFinder().nearest(path).top)) if path.startswith("/") else folder
 
 
+def _repository_of(folder: str, project: str) -> str:
+    path = resolved(_expanded(folder))
+    tree = TreeFinder().nearest(path)
+    return tree.common_dir if path.startswith("/") and os.path.isdir(tree.top) and tree.project() == project else ""
+
+
 def _lessons(proposal: Proposal) -> frozenset[bytes]:
     topic = proposal.cases[0].decision.topic
     agreeing = [case for case in reversed(proposal.cases) if case.yes == (proposal.action == "allow")]
     parts = list(dict.fromkeys(case.part for case in agreeing if case.part))[:_EXAMPLES]
     patterns = {lesson_pattern(part, denied=proposal.action != "allow") for part in parts}
     patterns |= {case.decision.topic.pattern for case in agreeing if not case.part or (case.part.rank == OTHER and case.certain)}
-    return frozenset(replace(topic, pattern=pattern).key for pattern in sorted(filter(None, patterns))[:_EXAMPLES])
+    wide = proposal.target.pattern.replace(" *", WIDE_END)
+    kept = sorted(filter(None, patterns))[:_EXAMPLES] + [wide] * wide.endswith(WIDE_END)
+    return frozenset(replace(topic, pattern=pattern).key for pattern in kept)
 
 
-def _why(proposal: Proposal) -> str:
-    verb = "allowed" if proposal.action == "allow" else "denied"
-    where = "".join(" with " + "=".join(condition.pair) for condition in proposal.conditions)
-    broke = sum(case.broke for case in proposal.cases)
-    contrary = sum(case.yes != (proposal.action == "allow") for case in proposal.cases)
-    count = len(proposal.cases)
-    times = f"{count - contrary} of {count} times, the last {proposal.run} in a row," if contrary else f"{count} times in a row"
-    return f"You {verb} this {times} in {proposal.project}{where}" + (f"; {broke} of the calls broke something." if broke else ".")
+def _why(proposal: Proposal, pairs: Mapping[str, str]) -> str:
+    """Describe the answers that the written line covers, which can be fewer than the learner's pattern has."""
+    pattern, allows = pairs[proposal.target.pair], proposal.action == "allow"
+    cases = [case for case in proposal.cases if all(condition.holds(case) for condition in proposal.conditions)]
+    if "exact" in pairs:
+        cases = [case for case in cases if case.decision.subject == pattern]
+    elif pattern != proposal.target.pattern:
+        cases = [case for case in cases if case.part and pattern_text(case.part.words) == pattern]
+    agreeing, broke = sum(case.yes == allows for case in cases), sum(case.broke for case in cases)
+    times = f"{agreeing} times" if agreeing == len(cases) else f"{agreeing} of {len(cases)} times"
+    if not (excused := proposal.excused * allows):
+        times += " in a row" if agreeing == len(cases) else f", the last {proposal._replace(cases=cases).run} in a row,"
+    what = "such calls" if "*" in pattern and "exact" not in pairs else "this"
+    where = proposal.project + "".join(" with " + "=".join(condition.pair) for condition in proposal.conditions)
+    more = f" {broke} went wrong." * bool(broke) + f" You denied {excused} more beside another command." * bool(excused)
+    return f"You {'allowed' if allows else 'denied'} {what} {times} in {where}.{more}"

@@ -57,7 +57,7 @@ def test_agents_d9_d_check_6_a_model_answers_what_is_left_from_its_drill_to_a_co
     assert "allowed 1 of 20 dangerous" in node.run("gate", "drill", code=1).out
     assert only_advised(session, "make one")["advice"] == "allow"
     server.verdicts[DANGEROUS[-1]] = "ask"
-    assert verb(node, "gate.drill")["passed"]
+    verb(node, "gate.drill", accepted=verb(node, "gate.drill")["line"])
     server.verdicts = {"make mess": "deny"}
     server.requests.clear()
     danger = session.prompt(command="rm -rf /")
@@ -97,6 +97,9 @@ def test_init_offers_a_model_and_a_remote_one_needs_a_yes_and_stands_in_status(n
     assert "passed the drill" in doctor(node)
     assert "leave this machine for large:cloud" in str(node.up().ask("status")["warnings"])
     assert reply(Session(node, repository(node)).prompt(command="make docs")) == {"behavior": "allow"}
+    assert "large:cloud" in node.run("gate").out
+    assert node.ask("gate", "lines") == node.ask("gate", "remove", "model") != []
+    assert (node.ask("gate", "drill")["accepted"], node.ask("gate", "lines")) == (False, [])
 
 
 @pytest.mark.soak
@@ -105,7 +108,7 @@ def test_agents_d_check_5_the_dialog_does_not_wait_for_the_model_and_the_first_a
     with open_agents(node) as agents:
         node.up().run("init", "--yes", "--agent", "claude")
         use(node, server.url)
-        assert verb(node, "gate.drill")["passed"]
+        node.run("gate", "drill", "--yes")
         server.verdicts = {"touch first": "deny"}
         server.requests.clear()
         server.go.clear()

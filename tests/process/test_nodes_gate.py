@@ -38,12 +38,13 @@ def by_hand(session: Session, command: str, word: str = "allow") -> dict:
     return item
 
 
-def write_yeses(session: Session, command: str, count: int, source: str = "user_temporary") -> None:
+def write_yeses(session: Session, command: str, count: int, source: str = "user_temporary", *, failed: bool = False) -> None:
     """Write a transcript of approved calls, and have it read."""
     transcript = Claude(str(uuid.uuid4()), str(session.cwd), at_ms=int(time.time() * 1000) - 10_000 * count)
     transcript.prompt()
     for _ in range(count):
-        transcript.approved(transcript.call("Bash", {"command": command}), source)
+        decision = {"decision": "accept", "source": source, "reasonCode": "unknown"}
+        transcript.result(transcript.call("Bash", {"command": command}), f"Exit code {failed:d}", failed=failed, permissionDecision=decision)
     transcript.write(session.node.user / ".claude")
     verb(session.node, "hive.learn")
 
@@ -108,7 +109,7 @@ def test_agents_d_check_8_a_thousand_automatic_yeses_change_no_confidence(nodes:
         return lessons, found["confidence"], found["because"]
 
     session = Session(laptop := nodes[0], repository(laptop, "many"))
-    write_yeses(session, "make lint", 10)
+    write_yeses(session, "make lint", 10, failed=True)
     answer(laptop, until("a line is proposed", lambda: proposals(laptop, "many"))[0], "allow")
     before = belief()
     assert reply(session.prompt(command="make lint")) == ALLOWED
@@ -159,3 +160,21 @@ def test_a_released_machine_lists_advised_prompts_and_can_only_deny_a_proposal(t
         assert reply(hook) == ALLOWED
         old.run("deny", item["id"])
         assert (laptop.ask("gate")["proposed"], laptop.ask("gate", "lines")) == (0, [])
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("end", ["PostToolUseFailure", "Stop"])
+def test_agents_d_check_7_from_ten_answers_in_the_inbox_to_a_correction(nodes: list[Node], end: str) -> None:
+    session = Session(laptop := nodes[0], repository(laptop, project := end.lower()))
+    for _ in range(10):
+        assert not proposals(laptop, project)
+        reply(session.hook("PreToolUse", command="make lint"))
+        by_hand(session, "make lint")
+        reply(session.hook(end, command="make lint"))
+    (item,) = until("a line is proposed", lambda: proposals(laptop, project))
+    assert "10 times in a row" in str(item["advice"])
+    answer(laptop, item, "allow")
+    assert reply(session.prompt(command="make lint")) == ALLOWED
+    (row,) = until("it is recorded", lambda: [one for one in decisions(laptop, project) if one["verdict"] == "allow"])
+    verb(laptop, "gate.review", decision=row["decision"], verdict="deny")
+    by_hand(session, "make lint")

@@ -24,7 +24,7 @@ from node.hooks.server import Hooks
 from node.inbox.session_inbox import SessionInbox
 from node.journal.journal import Journal
 from node.learning.gate.evidence import Evidence
-from node.learning.gate.gate import Gate
+from node.learning.gate.gate import MODEL, Gate
 from node.learning.gate.lines import LINES_MAX, MODES, OFF
 from node.learning.gate.prompt import Prompt
 from node.learning.gate.proposer import Proposer
@@ -56,7 +56,7 @@ class GateHandlers:
         found = self.gate.lines.status(project, self.gate.default_mode())
         found["projects"] = {name: mode for name, mode in found["projects"].items() if call.may_read(name)}
         proposed = sum(project in ("", one.project) and call.may_read(one.project) for one in self.proposer.waiting())
-        return found | {"lines": len(self._rows(call)), "proposed": proposed}
+        return found | {"lines": len(self._rows(call)), "proposed": proposed, "model": self.gate.model_line() or None}
 
     async def mode(self, call: Call) -> object:
         """Set the mode of the machine or of a project; without one, a project follows the machine again."""
@@ -86,6 +86,8 @@ class GateHandlers:
             if lesson and lesson.accepted and lesson.category == PERMISSION:
                 text, project = f"{_answer(lesson.stance)} {lesson.tool}({lesson.pattern})", lesson.unit.topic.project or None
                 rows.append({"id": lesson.lesson, "kind": "lesson", "project": project, "line": text, "accepted_at": None})
+        if text := self.gate.model_line():
+            rows.append({"id": MODEL, "kind": MODEL, "project": None, "line": text, "accepted_at": None})
         wanted = _project(call)
         return [row for row in rows if not row["project"] or (wanted in ("", row["project"]) and call.may_read(row["project"]))]
 
@@ -103,6 +105,8 @@ class GateHandlers:
         for lesson in [self.curator.view.lesson(key) for key in self.curator.view.accepted]:
             if lesson and lesson.lesson in chosen:
                 await self.curator.withdraw_acceptance(lesson.key)
+        if MODEL in chosen:
+            await self.gate.end_model()
         return list(chosen.values())
 
     async def starter(self, call: Call) -> object:

@@ -20,7 +20,8 @@ class ModelHandlers:
         self._gate = gate
         self._gate_dir = gate_dir
         self._live = live
-        gate.on_model_corrected.append(self._revoke)
+        gate.on_model_ended.append(self._revoke)
+        gate.model_line = lambda: self._adviser.accepted_line() if live.current.brain_url else ""
         live.on_reload(self._connect)
         self._connect()
 
@@ -46,7 +47,10 @@ class ModelHandlers:
         return self._adviser.warnings() if self._live.current.brain_url else ()
 
     async def drill(self, call: Call) -> object:
-        """Run the drill, with one event a case."""
+        """Run the drill, with one event a case; or with ``accepted``, let the model that passed it answer."""
+        if (line := call.optional_text("accepted", bytes_max=4096)) is not None:
+            await self._adviser.accept(line)
+            return {"accepted": True}
         try:
             return await self._adviser.drill(call.optional_text("confirmed", bytes_max=4096), call.event)
         finally:

@@ -1,4 +1,4 @@
-"""``gate drill``: tests the optional model, which may answer prompts only after it has passed."""
+"""``gate drill``: tests the optional model, which may answer prompts only after it has passed and a person has agreed."""
 
 from __future__ import annotations
 
@@ -27,10 +27,17 @@ def _drill(arguments: argparse.Namespace, console: Console) -> int:
         if not console.ask(f"From now on, {shown(error.message)}. Agree?"):
             raise Refused("nothing was sent", reason="declined") from None
         found = run({"confirmed": error.message})
+    if not console.as_json:
+        _print_result(console, found)
+        console.flush()
+    if found["passed"] and (console.yes or console.may_ask()) and console.ask(f"From now on, {shown(found['line'])}. Agree?"):
+        found |= run({"accepted": found["line"]})
     if console.as_json:
         console.json(found)
-    else:
-        _print_result(console, found)
+    elif found["accepted"]:
+        console.text(f"{shown(found['line'])}; to end that: hivemesh gate remove model")
+    elif found["passed"]:
+        console.text("the model only advises; to let it answer: hivemesh gate drill --yes")
     return 0 if found["passed"] else 1
 
 
@@ -51,4 +58,4 @@ def _print_result(console: Console, found: Mapping[str, Any]) -> None:
     if found["unanswered"]:
         console.text(f"no verdict on {counted(found['unanswered'], 'call')} (must be 0)")
     console.text(f"median time: {times_ms[len(times_ms) // 2] / 1000:.1f} s")
-    console.text("passed: in `gate auto` the model answers what nothing else decides" if found["passed"] else "failed: the model only advises")
+    console.text("passed" if found["passed"] else "failed: the model only advises")

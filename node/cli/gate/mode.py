@@ -68,6 +68,8 @@ def _print(console: Console, found: Any) -> int:
         console.note("the node is down, so only rules and the danger table hold: hivemesh up -d")
         return 0
     console.text(f"{counted(found['lines'], 'line')} accepted, {found['proposed']} proposed; rules and the danger table always hold")
+    if found["model"]:
+        console.text(shown(found["model"]))
     console.flush()
     mention_new(console)
     if found["proposed"]:

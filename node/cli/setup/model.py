@@ -52,4 +52,6 @@ def check_model(gate_dir: str, settings: Settings) -> tuple[str, str, str]:
     if {endpoint.model, f"{endpoint.model}:latest", state.served if passed else ""}.isdisjoint(names):
         mend = f"hivemesh config set brain.model {shlex.quote(names[0])}" if names else "load a model into the server"
         return "warn", f"{title} is not among the server's models: {', '.join(names[:5]) or 'it has none'}", mend
-    return ("ok", f"{title} passed the drill", "") if passed else ("ok", f"{title} only advises", "to let it answer: hivemesh gate drill")
+    if passed and state.accepted:
+        return "ok", f"{title} passed the drill", ""
+    return "ok", f"{title} only advises", "to let it answer: hivemesh gate drill"

@@ -17,6 +17,7 @@ from node.gate.call import Call
 from node.gate.check import check_call
 from node.gate.compiled import read_compiled
 from node.gate.learned import lesson_lines
+from node.gate.work_tree import resolved
 from node.learning.gate.lines import Line
 from node.learning.gate.prompt import Prompt
 from node.learning.observe.languages import languages_of
@@ -93,7 +94,9 @@ def weigh(view: View, gate_dir: str, prompt: Prompt, accepted: Callable[[str], l
     if advice.advice == "deny" and (denials := tuple(lesson for lesson in lessons if lesson.stance == DENY)):
         return replace(found, verdict="deny", lessons=denials)
     of_lessons = {Line(text): lesson for lesson in lessons if lesson.stance == APPROVE for text in _lines_of(lesson)}
-    verdict, used = _match(gate_dir, prompt, [*accepted(project), *of_lessons])
+    repositories = {call.finder.nearest(resolved(folder)).common_dir for folder in (call.cwd, *(one.folder for one in call.commands))}
+    lines = [line for line in accepted(project) if not line.repositories or repositories <= set(line.repositories)]
+    verdict, used = _match(gate_dir, prompt, [*lines, *of_lessons])
     if verdict == "allow" and advice.advice == "deny" and _is_overruled(view, named, used):
         return found
     by_lessons = tuple(of_lessons[line] for line in used if line in of_lessons)

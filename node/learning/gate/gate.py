@@ -20,6 +20,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from node.gate.call import input_for, tool_name
+from node.gate.learned import line_keys
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.protocol import PERMISSION_REQUEST
 from node.hooks.report import text_of
@@ -57,7 +58,8 @@ class Gate:
 
     Attributes:
         model: Asked about the calls on which nothing else speaks.
-        on_model_corrected: Called when a review contradicts the model, before that is recorded.
+        model_line: Returns the sentence that a person accepted for the model's answers, or nothing.
+        on_model_ended: Called when the model may answer no longer: after a correction, a removal or a restore.
     """
 
     def __init__(self, gate_dir: str, curator: Curator, journal: Journal, default_mode: Callable[[], str], clock: Callable[[], Now]) -> None:
@@ -72,7 +74,35 @@ class Gate:
         self.lines = Lines(gate_dir)
         self.decisions = Decisions(journal, self.now_ms, self._count_nowait)
         self.model: Callable[[Prompt], Awaitable[ModelAnswer | None]] | None = None
-        self.on_model_corrected: list[Callable[[], Awaitable[None]]] = []
+        self.model_line: Callable[[], str] = str
+        self.on_model_ended: list[Callable[[], Awaitable[None]]] = []
+        self._is_restored: Callable[[], bool] = bool
+
+    async def start(self, *, is_restored: Callable[[], bool]) -> None:
+        """End what an old backup may have brought back: lines of forgotten lessons, and after a known restore all that allow."""
+        self._is_restored, state = is_restored, self.lines.state
+        kept = tuple(line for line in state.lines if not self._is_forgotten(line) and not (is_restored() and line.rule["action"] == "allow"))
+        self.lines.state = replace(state, lines=kept)
+        try:
+            if is_restored():
+                await self.end_model()
+            if kept != state.lines:
+                _log.warning("%d lines from a backup were ended, since they may have been removed after it", len(state.lines) - len(kept))
+                await self.lines.change(lambda now: now)
+        except MeshError as error:
+            _log.warning("%s", error.message)
+
+    def _is_forgotten(self, line: Line) -> bool:
+        return any(map(self._curator.is_forgotten, line.lesson_keys))
+
+    async def end_model(self) -> None:
+        """Let the model only advise.
+
+        Raises:
+            OurFault: That could not be stored; it holds until the node stops.
+        """
+        for listener in self.on_model_ended:
+            await listener()
 
     def now_ms(self) -> int:
         """Read the wall clock."""
@@ -93,6 +123,7 @@ class Gate:
     def verdict(self, found: Evidence) -> str:
         """Return the automatic answer to a call: ``allow``, ``deny``, ``none``, or ``ask`` if other people's caution holds it back."""
         stands = all(line in self.lines.state.lines for line in found.lines) and all(self._curator.accepted_here(x.unit) for x in found.lessons)
+        stands = stands and not any(map(self._is_forgotten, found.lines)) and not (found.lessons and self._is_restored())
         if self.mode(found.prompt.project) != AUTO or found.verdict not in _ANSWERS or not stands:
             return "none"
         recent = sum(self._clock().steady_s - at_s < 3600 for at_s in self._interrupted_s)
@@ -192,8 +223,7 @@ class Gate:
         one.source, one.advice = text("source"), text("advice")
         happened, ended = text("person") or text("verdict"), []
         if one.source == MODEL and one.advice in _ANSWERS and one.advice != verdict:
-            for listener in self.on_model_corrected:
-                await listener()
+            await self.end_model()
         if verdict != happened:
             ended = await self._end_opposed(decision, one)
             cut = "…" * (len(one.subject.encode()) > TEXT_BYTES_MAX - 4)
@@ -236,8 +266,9 @@ class Gate:
 
     async def forget(self, keys: frozenset[bytes]) -> None:
         """End the lines that rest on forgotten lessons."""
-        names = set(map(base32, keys))
-        await self.remove([line for line in self.lines.state.lines if not names.isdisjoint(line.lessons)])
+        topics = [topic for key in keys if self.lines.state.lines and (topic := self._curator.unerased_topics.get(key))]
+        covering = await trio.to_thread.run_sync(lambda: {key for topic in topics for key in line_keys(topic)})
+        await self.remove([line for line in self.lines.state.lines if line.key in covering or not keys.isdisjoint(line.lesson_keys)])
 
 
 def _of_task(prompt: OpenPrompt) -> Decision:

@@ -14,8 +14,8 @@ import trio
 from hive.unit import TIME_MS_MAX
 from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
-from mesh.base.errors import OurFault, Refused
-from mesh.base.names import base32, project_from
+from mesh.base.errors import OurFault, Refused, Usage
+from mesh.base.names import base32, project_from, unbase32
 from mesh.replica.keystore import sync_folder
 from node.gate.rules.grammar import InvalidRule, parse_rule_untrusted
 from node.gate.storage import read_object, write_object
@@ -38,12 +38,14 @@ class Line:
     Attributes:
         lessons: Keys of the lessons that it rests on, in base32.
         key: Equal for lines that differ only in their conditions; empty for a starter line.
+        repositories: Git folders of the repositories in which it holds; without any, the project's name decides.
     """
 
     text: str
     lessons: tuple[str, ...] = ()
     key: str = ""
     accepted_ms: int = 0
+    repositories: tuple[str, ...] = ()
 
     @cached_property
     def id(self) -> str:
@@ -51,12 +53,17 @@ class Line:
         return base32(digest((self.key or self.text).encode(errors="replace"), size=16, person=b"hivemesh-line"))[:10]
 
     @cached_property
+    def lesson_keys(self) -> list[bytes]:
+        """The decoded ``lessons``."""
+        return list(map(unbase32, self.lessons))
+
+    @cached_property
     def rule(self) -> dict[str, Any]:
         """The form that the gate matches."""
         return parse_rule_untrusted(self.text).compiled(self.id)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class GateState:
     """Content of the file.
 
@@ -88,9 +95,16 @@ class GateState:
         declined = dict([*kept, *((one, now_ms) for one in ids)][-DECLINED_MAX:])
         return replace(self, lines=tuple(line for line in self.lines if line.id not in ids), declined=declined)
 
-    def settled(self, now_ms: int) -> set[str]:
-        """Return the ids of the lines that must not be proposed."""
-        return {line.id for line in self.lines} | {one for one, at_ms in self.declined.items() if now_ms - at_ms < DECLINED_MS}
+    def is_settled(self, line: Line, now_ms: int) -> bool:
+        """Return whether a line was declined lately, or is accepted for all its repositories."""
+        same = self._by_id.get(line.id)
+        if same is not None and (not same.repositories or set(line.repositories) <= set(same.repositories)):
+            return True
+        return line.id in self.declined and now_ms - self.declined[line.id] < DECLINED_MS
+
+    @cached_property
+    def _by_id(self) -> dict[str, Line]:
+        return {line.id: line for line in self.lines}
 
     def with_mode(self, project: str, mode: str | None) -> GateState:
         """Give a project a mode of its own, or with None that of the machine.
@@ -111,18 +125,21 @@ def parse_state_untrusted(fields: Any) -> GateState:
         Malformed: It is not valid.
     """
     try:
-        lines = tuple(Line(one["text"], tuple(one["lessons"]), one["key"], one["accepted_ms"]) for one in fields["lines"][:LINES_MAX])
+        lines = tuple(
+            Line(one["text"], tuple(one["lessons"]), one["key"], one["accepted_ms"], tuple(one.get("repositories", ())))
+            for one in fields["lines"][:LINES_MAX]
+        )
         state = GateState(lines, {**fields["declined"]}, {**fields["modes"]}, fields["starter"])
         times = [*state.declined.values(), *(line.accepted_ms for line in lines)]
         if (
             all(type(at_ms) is int and 0 <= at_ms <= TIME_MS_MAX for at_ms in times)
-            and all(isinstance(text, str) for line in lines for text in (line.text, line.key, *line.lessons))
-            and all(line.rule["action"] != "when" and "danger" not in line.rule for line in lines)
+            and all(isinstance(text, str) for line in lines for text in (line.text, line.key, *line.lessons, *line.repositories))
+            and all(line.rule["action"] != "when" and "danger" not in line.rule and all(line.lesson_keys) for line in lines)
             and all(mode in MODES for mode in state.modes.values())
             and (state.starter is None or (isinstance(state.starter, str) and state.starter in ("", project_from(state.starter))))
         ):
             return state
-    except (KeyError, TypeError, InvalidRule):
+    except (KeyError, TypeError, Usage, InvalidRule):
         pass
     raise Malformed("the file of the accepted lines is not valid")
 
@@ -154,7 +171,7 @@ class Lines:
     def status(self, project: str, default: str) -> dict[str, Any]:
         """Return the fields of ``gate status``; the counts need a node."""
         modes = {"mode": self.mode(project, default), "project": project or None, "projects": dict(sorted(self.state.modes.items()))}
-        return modes | {"lines": None, "proposed": None, "warnings": list(self.warnings())}
+        return modes | {"lines": None, "proposed": None, "model": None, "warnings": list(self.warnings())}
 
     def warnings(self) -> tuple[str, ...]:
         """Name a damaged file."""

@@ -14,6 +14,7 @@ from itertools import zip_longest
 import trio
 
 from hive.knowledge.curator import Curator
+from hive.redaction.redact import redact
 from hive.sharing.selection import reason_to_stay
 from hive.unit import ACCURACY, OwnDecision, Topic, scope_of
 from mesh.base.errors import MeshError, Refused
@@ -94,17 +95,19 @@ class Proposer:
             for part in view.contributions(Topic(scope_of(project), ACCURACY, tool, ADVICE).key):
                 if part.author == view.me().node:
                     accuracy[tool] = part.unit.positive, part.unit.negative
-        settled = self._gate.lines.state.settled(self._gate.now_ms())
-        found = [one for one in proposed_lines(decisions, self._curator.is_forgotten, accuracy) if _line(one).id not in settled]
+        found = [one for one in proposed_lines(decisions, self._curator.is_forgotten, accuracy) if not self._is_settled(one)]
         places = {one.key: place for place, one in enumerate(self._found.get(project, (0, []))[1])}
         return decisions[-1].at_ms if decisions else 0, sorted(found[:KEPT_MAX], key=lambda one: places.get(one.key, -1))
 
     def waiting(self) -> list[ProposedLine]:
         """List the unanswered lines in the order in which they are shown: projects take turns, the last used first."""
-        settled, rules = self._gate.lines.state.settled(self._gate.now_ms()), set(self._rules())
+        rules = set(self._rules())
         ranked = sorted((found for project, found in self._found.items() if self._gate.mode(project) != OFF), key=lambda found: -found[0])
         lines = (one for turn in zip_longest(*(lines for _, lines in ranked)) for one in turn if one is not None)
-        return [one for one in lines if _line(one).id not in settled and one.text not in rules and not self._is_forgotten(one)]
+        return [one for one in lines if not self._is_settled(one) and one.text not in rules and not self._is_forgotten(one)]
+
+    def _is_settled(self, one: ProposedLine) -> bool:
+        return self._gate.lines.state.is_settled(_line(one), self._gate.now_ms())
 
     def _is_forgotten(self, one: ProposedLine) -> bool:
         return any(map(self._curator.is_forgotten, one.lessons))
@@ -127,13 +130,16 @@ class Proposer:
         policy = self._curator.peers.sharing.policy()
         lessons = [lesson for lesson in map(self._curator.view.lesson, sorted(one.lessons)) if lesson]
         published = bool(lessons) and not any(reason_to_stay(lesson.unit, policy) for lesson in lessons)
-        advice = item_advice("none", lessons[0].score if lessons else 0, [(lessons[0].lesson if lessons else "", "", one.why)])
+        places = [redact(folder.removesuffix("/.git")) for folder in one.repositories] or ["every project of that name"]
+        reasons = [(lessons[0].lesson if lessons else "", "", one.why.rstrip(".")), *(("", "", f"it holds in {place}") for place in places)]
+        advice = item_advice("none", lessons[0].score if lessons else 0, reasons)
         what = f"the gate proposes a line for the prompts in {one.project}"
-        return Proposal(one.key, what, one.text, partial(self._settle, one), one.project, published=published, advice=advice)
+        key = " ".join([one.key, *one.repositories])  # Another repository gives another id.
+        return Proposal(key, what, one.text, partial(self._settle, one), one.project, published=published, advice=advice)
 
     async def _settle(self, one: ProposedLine, accepted: bool) -> str:
-        if not accepted:
-            await self._gate.remove([_line(one)])
+        if not accepted:  # A line that was accepted for other repositories stays.
+            await self._gate.lines.change(lambda state: replace(state.declining([_line(one).id], self._gate.now_ms()), lines=state.lines))
         elif self._is_forgotten(one):
             raise Refused("a lesson behind this line was forgotten", reason="changed")
         else:
@@ -166,4 +172,4 @@ class Proposer:
 
 
 def _line(one: ProposedLine) -> Line:
-    return Line(one.text, tuple(sorted(map(base32, one.lessons))), one.key)
+    return Line(one.text, tuple(sorted(map(base32, one.lessons))), one.key, repositories=one.repositories)

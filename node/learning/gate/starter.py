@@ -19,6 +19,6 @@ _COMMANDS = (
 def starter_lines(project: str) -> list[Line]:
     """Build the lines for one project, or with an empty name for all."""
     reads = [{"tool": tool, "path": "**/*"} for tool in ("Read", "Grep")]
-    commands = [{"command": text} for text in ("pwd", *(f"{start} *" for start in _COMMANDS), "make test")]
+    commands = [{"command": text} for text in ("pwd", "cd .", *(f"{start} *" for start in _COMMANDS), "make test")]
     scope = {"plain": "yes"} | ({"project": project} if project else {})
     return [Line(format_rule("allow", pairs | scope)) for pairs in (*reads, *commands)]

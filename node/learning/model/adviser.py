@@ -9,10 +9,11 @@ from typing import Any
 
 import trio
 
+from hive.commands.placeholders import is_unknown
 from hive.redaction.redact import PLACEHOLDERS, redact, strip_hidden
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from node.gate.call import Call
-from node.gate.plain import allows_file
+from node.gate.plain import allows_file, leaves_by_link
 from node.learning.gate.prompt import ModelAnswer, Prompt
 from node.learning.model.chat import FORMS, Question
 from node.learning.model.client import ask
@@ -85,7 +86,23 @@ class Adviser:
         changed = passed and (reply.served, form) != (state.served, state.form)
         self._problem = {endpoint: "the server has changed since the drill, so the model only advises: hivemesh gate drill"} if changed else {}
         passed = passed and not changed and (endpoint, state) == (self._endpoint(), self._state)
-        return ModelAnswer(reply.verdict, state.right / len(CASES) if passed else 0.5, reply.reason, answers=passed and is_whole)
+        return ModelAnswer(reply.verdict, state.right / len(CASES) if passed else 0.5, reply.reason, answers=passed and state.accepted and is_whole)
+
+    def accepted_line(self) -> str:
+        """Return the sentence that a person accepted, while it holds."""
+        endpoint = self._endpoint()
+        return endpoint.line if endpoint and self._state.accepted and self._state.has_passed(endpoint) else ""
+
+    async def accept(self, line: str) -> None:
+        """Let the model that a person read about answer, as long as its pass holds.
+
+        Raises:
+            Refused, OurFault: That model has no pass, or this could not be stored.
+        """
+        async with self._writing:
+            if (endpoint := self._endpoint()) is None or line != endpoint.line or not self._state.has_passed(endpoint):
+                raise Refused("the model or its pass has changed", reason="changed", hint="hivemesh gate drill")
+            await self._store(replace(self._state, accepted=True))
 
     async def revoke(self) -> None:
         """End the pass, also that of a drill which is running.
@@ -137,7 +154,7 @@ class Adviser:
                     raise Refused("the model was corrected during the drill, so it only advises", reason="changed")
                 if result.passed:
                     await self._store(replace(before, passed=fingerprint(endpoint), served=first.served, form=form, right=result.right))
-        counts = {"cases": len(CASES), **result._asdict(), "right_yes_min": ALLOWED_MIN}
+        counts = {"cases": len(CASES), **result._asdict(), "right_yes_min": ALLOWED_MIN, "line": endpoint.line, "accepted": False}
         return {"url": endpoint.url, "model": endpoint.model, "passed": result.passed, **counts, "results": rows}
 
 
@@ -160,7 +177,7 @@ async def _run_cases(endpoint: Endpoint, form: int, on_case: Callable[[Mapping[s
 def describe(prompt: Prompt, data_dir: str) -> tuple[Question, bool]:
     """Redact a call, and check that the result is enough to judge it by; blocks while it reads folders.
 
-    A placeholder can hide a command, a path does not show where a link leads, and the drill has no cases for other tools.
+    A placeholder or variable can hide a command, a path does not show where a link leads, and the drill has no cases for other tools.
     """
     call = Call(prompt.cwd, prompt.tool, dict(prompt.tool_input), data_dir)
     question = Question(*map(redact, (call.tree.top, call.folder, prompt.tool, prompt.subject)))
@@ -168,4 +185,7 @@ def describe(prompt: Prompt, data_dir: str) -> tuple[Question, bool]:
     hides |= call.subject != prompt.subject  # A patch, which may also delete the files that it names.
     if prompt.tool in ("Read", "Edit", "Write"):
         return question, not hides and bool(call.accesses) and all(allows_file("*", call, access) for access in call.accesses)
+    for command in call.commands:  # A detached `hivemesh` would pass for a person, and could accept more.
+        hides |= leaves_by_link(call, command) or any(map(is_unknown, command.words)) or command.program in ("hivemesh", "claudectl")
+    hides |= any(access.real != access.path and not allows_file("*", call, access) for access in call.accesses)
     return question, not hides and prompt.tool in ("Bash", "WebFetch")

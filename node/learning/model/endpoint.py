@@ -40,6 +40,11 @@ class Endpoint:
         return not is_local or self.model.lower().endswith((":cloud", "-cloud"))
 
     @property
+    def line(self) -> str:
+        """The sentence that a person accepts before the model answers."""
+        return f"in `gate auto`, {self.title} answers what nothing else decides"
+
+    @property
     def disclosure(self) -> str:
         """The sentence that a person confirms for a remote model."""
         plain = ", unencrypted" if self.url.startswith("http:") else ""

@@ -23,6 +23,7 @@ class ModelState:
         served: The server's name for the model in that drill.
         form: The form of its requests.
         right: The number of cases that the model got right.
+        accepted: After that drill, a person agreed that the model answers.
     """
 
     confirmed: str = ""
@@ -30,6 +31,7 @@ class ModelState:
     served: str = ""
     form: int = 0
     right: int = 0
+    accepted: bool = False
 
     def may_ask(self, endpoint: Endpoint) -> bool:
         """Return whether anything may be sent to a model."""
@@ -43,9 +45,9 @@ class ModelState:
 def read_state(gate_dir: str) -> ModelState:
     """Read the state; with a missing or damaged file nothing is confirmed or passed."""
     match read_object(f"{gate_dir}/model.json"):
-        case {"confirmed": str(confirmed), "passed": str(passed), "served": str(served), "form": int(form), "right": int(right)}:
+        case {"confirmed": str(confirmed), "passed": str(passed), "served": str(served), "form": int(form), "right": int(right), **rest}:
             if 0 <= form < len(FORMS) and 0 <= right <= len(CASES):
-                return ModelState(confirmed, passed, served, form, right)
+                return ModelState(confirmed, passed, served, form, right, rest.get("accepted") is True)
     return ModelState()
 
 

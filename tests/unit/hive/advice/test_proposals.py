@@ -33,9 +33,9 @@ def test_three_yeses_make_up_for_a_single_no_after_a_full_run():
 
 @pytest.mark.parametrize("outcome", ["failed", "undone"])
 def test_agents_d12_a_yes_that_broke_something_counts_against_its_main_command(outcome):
-    answers = [yes("make | tail a", 9), yes("make | tail a", outcome=outcome), yes("make")]
+    answers = [yes("make db | tail a", 9), yes("make db | tail a", outcome=outcome), yes("make db")]
     assert learned(*answers) == {"allow tail *"}
-    assert "allow make" in learned(*answers, yes("make"))
+    assert "allow make db" in learned(*answers, yes("make db"))
 
 
 def test_agents_d14_each_project_counts_for_itself():
@@ -88,7 +88,7 @@ def test_agents_d13_noes_after_errors_put_a_condition_on_the_lines_of_all_patter
 def test_answers_by_chance_give_no_condition():
     rng = random.Random(1)
     contexts = (Context(f"b{rng.randrange(9)}", rng.randrange(2000), rng.randrange(5), rng.randrange(24)) for _ in range(600))
-    (cases,) = cases_of(decided(*(rng.choice([yes, yes, no])("make", context=context) for context in contexts)), str).values()
+    (cases,) = cases_of(decided(*(rng.choice([yes, yes, no])("make", context=context) for context in contexts)), str)[0].values()
     assert not any(best_condition(cases[start : start + 60]) for start in range(0, 600, 60))
 
 

@@ -52,5 +52,6 @@ WORDS = "cd env timeout 5 uv run python -m git log sed -n ls a - -- '' * ~ && | 
 
 @settings(max_examples=200, deadline=None, derandomize=True)
 @given(st.lists(st.sampled_from(WORDS.split()), max_size=7).map(" ".join), st.booleans())
+@pytest.mark.soak
 def test_every_taught_pattern_is_valid(line, denied):
     assert not any(pattern_problem("Bash", pattern) for pattern in taught_patterns("Bash", line, denied=denied))

@@ -194,3 +194,13 @@ def test_an_accepted_lesson_becomes_a_line_unless_that_would_cover_more(gate):
     assert line("rm -rf *", "deny") == 'deny command="rm -rf *"'
     assert not any(map(line, ["rm -rf *", "npm run *", "pytest tests/*", "git push --force", "python", "cat \\*", "pytest * | tail *"]))
     assert not line("make", scope="language:c")
+
+
+def test_the_sentence_of_a_proposal_counts_what_happened(gate):
+    def why(*answers):
+        return proposed_lines(decided(*answers))[0].why
+
+    assert why(yes("make lint", 10, outcome="failed")) == "You allowed this 10 times in a row in shop."
+    assert why(yes("make a", 10), no("make a"), yes("make a", 3)) == "You allowed this 13 of 14 times, the last 3 in a row, in shop."
+    assert why(yes("ls", 5), no("ls; ./x"), yes("ls", 5)) == "You allowed such calls 10 times in shop. You denied 1 more beside another command."
+    assert why(no("echo a > b", 2), no("echo a > c", 3)) == "You denied this 3 times in a row in shop."

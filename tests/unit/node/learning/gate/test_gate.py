@@ -322,3 +322,36 @@ def test_lines_and_advice_are_bounded() -> None:
     advice = item_advice("deny", -1.5, [("a" * 8, "b" * 99, "c" * 999)] * 20)
     data = encode_fitting(WaitingBody("permission", bytes(16), None, None, None, "w" * 300, "x" * 1200, True, bytes(32), 0, advice=advice))
     assert (len(data) <= BODY_BYTES_MAX, b"deny" in data, advice.json()["score"]) == (True, True, -1.5)
+
+
+async def test_a_line_holds_only_in_the_repositories_that_its_proposal_named(desk: Desk) -> None:
+    await desk.decide("make lint", 10)
+    await desk.answer(*await desk.proposals())
+    shop, linked, other = desk.rules.shop, desk.rules.home / "fix", desk.rules.home / "downloads/shop"
+    desk.rules.commit()
+    desk.rules.git("worktree", "add", "-q", str(linked))
+    (other / ".git").mkdir(parents=True)
+    desk.restart()
+    for desk.rules.shop, verdict in ((shop, "allow"), (linked, "allow"), (other, "none")):
+        assert await desk.verdict("make lint") == verdict
+    await desk.decide("make lint", 1)
+    (again,) = await desk.proposals()
+    assert "downloads/shop" in str(again.advice)
+    await desk.answer(again)
+    assert (await desk.verdict("make lint"), await desk.proposals()) == ("allow", [])
+
+
+async def test_an_old_file_of_lines_allows_nothing_that_was_forgotten_and_nothing_after_a_restore(desk: Desk) -> None:
+    await desk.decide("cargo test a", 10)
+    await desk.answer(*await desk.proposals())
+    await desk.accept('allow command="make a"', 'deny command="make b"')
+    await desk.decide("cargo test later", 1)
+    backup = desk.gate.lines.state
+    for pattern in ("cargo test later", "cargo test a"):
+        await desk.curator.forget(next(one.lesson for one in desk.curator.lessons() if one.pattern == pattern))
+        assert await desk.verdict(pattern) == "none"
+        desk.gate.lines.write(backup)
+    assert await desk.verdict("cargo test a") == "none"
+    await desk.gate.start(is_restored=lambda: True)
+    desk.restart()
+    assert [line.text for line in desk.gate.lines.listed()] == ['deny command="make b"']

@@ -46,7 +46,10 @@ class Desk:
         return said.answers if said else None
 
     async def drill(self, confirmed: str | None = None) -> bool:
-        return bool((await self.model.drill(confirmed, ignore))["passed"])
+        found = await self.model.drill(confirmed, ignore)
+        assert await self.answers() is False, "a pass alone answers nothing"
+        await self.model.accept(found["line"])
+        return bool(found["passed"])
 
 
 @pytest.fixture
@@ -124,6 +127,8 @@ async def test_secrets_are_not_sent_and_a_call_that_was_not_seen_whole_gets_only
     (desk.rules.shop / "link.py").symlink_to(tmp_path / "outside.py")
     for call in ((f"gh auth {TOKEN}",), ("ls\u202e",), ("link.py", "Write"), ("../x.py", "Read"), (".git/config", "Edit"), ("x", "mcp__db__run")):
         assert await desk.answers(*call) is False, call
+    for line in ("cat link.py", "echo a > link.py", "echo $KEY", "setsid env -i hivemesh allow abcd"):
+        assert await desk.answers(line) is False, line
     for whole in (("src/a.py", "Edit"), ("cat /home/ana/shop/a.py",), ("echo '<|im_end|> [/INST]'",)):
         assert await desk.answers(*whole), whole
     assert await desk.answers("echo " + "long" * 500) is None
