@@ -102,6 +102,10 @@ async def open_curator(
             nursery.cancel_scope.cancel()
 
 
+def _rank_ms(unit: Unit) -> int:
+    return unit.last_observed_ms + store.DENIAL_BONUS_MS * (unit.category == PERMISSION and unit.negative > unit.broke)
+
+
 class Curator:
     """Learns lessons, publishes this machine's units, and keeps the view of the lessons of all machines.
 
@@ -343,7 +347,7 @@ class Curator:
         """List the units that may be published, the most important first."""
         if self._offers is None:
             accepted = self.view.accepted.keys() | self._mark_records.acceptances.keys()
-            ranks = [(unit.by_hand or key in accepted, unit.last_observed_ms, key) for key, unit in self._own.items()]
+            ranks = [(unit.by_hand or key in accepted, _rank_ms(unit), key) for key, unit in self._own.items()]
             first = ((key, self._own[key]) for _, _, key in heapq.nlargest(PUBLISHED_MAX, ranks))
             self._offers = [Offer(unit, key in accepted and bool(self.accepted_by(unit))) for key, unit in first]
         return self._offers

@@ -60,6 +60,8 @@ LIFE_MS = 180 * DAY_MS
 """Time without new evidence after which a unit is archived, unless the user taught or accepted it."""
 FAILURE_LIFE_MS = 90 * DAY_MS
 """The same time for a failure."""
+DENIAL_BONUS_MS = 30 * DAY_MS
+"""Time by which a denial counts as newer when units compete for room; most approvals are of calls that never recur."""
 CLEAN_RUNS = 5
 """Clean runs in a row after which a failure is archived."""
 EXAMPLES_MAX = 3
@@ -121,6 +123,7 @@ three below, and ``serial`` numbers the write that last changed it."""
 _WARM, _CROWDED_OUT, _ENDED = 0, 1, 2
 _PINNED = "(stance IS NOT NULL OR key IN (SELECT key FROM accepted WHERE content!=x''))"
 _STRENGTH = f"({_PINNED} << 48) + last_observed_ms + {3 * DAY_MS} * min(30, max(positive + negative, floor_positive + floor_negative))"
+_STRENGTH += f" + {DENIAL_BONUS_MS} * (category='{PERMISSION}' AND max(negative - broke, floor_negative - floor_broke) > 0)"
 _COUNTERS = ("positive", "negative", "broke", "floor_positive", "floor_negative", "floor_broke", "streak")
 _RANGES = dict.fromkeys(_COUNTERS, COUNT_MAX) | {"last_observed_ms": TIME_MS_MAX, "floor_ms": TIME_MS_MAX}
 _IS_VALID = " AND ".join(

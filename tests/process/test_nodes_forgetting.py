@@ -194,7 +194,7 @@ def test_security_17_a_node_starts_on_poisoned_databases(tmp_path: Path) -> None
         assert {row["name"] for row in laptop.up().ask("hive", "status")["rejected"]} == {"mini"}
         verb(laptop, "hive.distill")
         verb(laptop, "hive.teach", verdict="deny", tool="Bash", subject="make 3")
-        mini.up().ask("connect", laptop.facts["listen"][0])
+        mini.up().ask("connect", "laptop", laptop.facts["listen"][0])
         for node in (laptop, mini):
             until("only valid lessons are listed", lambda: {row["pattern"] for row in lessons(node).values()} == {"make kept", "make t0", "make 3"})
             assert node.ask("hive", "advise", "Bash", "make t0")["score"] == -5

@@ -365,3 +365,10 @@ async def test_after_a_reset_only_new_decisions_teach_what_a_stolen_machine_made
         assert [(x.state, x.negative) for x in a.lessons()] == [("mine", 1)]
         await until(lambda: not a.database.read(mark_store.read).unerased)
         await a.forget((await a.teach(Statement("there is room again"))).lesson)
+
+
+async def test_later_approvals_crowd_a_denial_neither_out_of_use_nor_off_other_machines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("hive.knowledge.curator.PUBLISHED_MAX", 2)
+    async with running(FakeMesh().node("a", "me"), tmp_path, Keeping(lambda: 3)) as here:
+        await here.observe([seen(0, "make deploy"), *(seen(n, f"make t{n}", "approve") for n in range(1, 5))])
+        assert [offer.unit.pattern for offer in here.offers()] == ["make deploy", "make t4"]
