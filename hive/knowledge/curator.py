@@ -381,6 +381,11 @@ class Curator:
         """Record how an approved call ended; False if no such decision is stored, or nothing has changed."""
         return await self._write(partial(store.amend, source_id=source_id, outcome=outcome, now_ms=self._now_ms()))
 
+    async def extend(self, key: bytes, sentence: str, files: tuple[str, ...], *, unless: str) -> None:
+        """Add to the text and files of an own unit, unless its text has some words already, or the user has accepted it."""
+        if (unit := self._own.get(key)) and unless not in unit.text and not self.accepted_by(unit):
+            await self._write(partial(store.extend, key=key, sentence=sentence, files=files, now_ms=self._now_ms()))
+
     async def credit(self, key: bytes, source_id: bytes, good: bool) -> None:
         """Count the outcome of work that a lesson of the user applied to; for a failure, a good one is a clean run.
 

@@ -21,6 +21,7 @@ from hive.knowledge.count_decisions import (
     OwnUnit,
     Tally,
     added,
+    cleaned,
     raised,
     tally_of,
     with_evidence,
@@ -205,6 +206,14 @@ def amend(connection: Connection, source_id: bytes, outcome: Outcome, now_ms: in
     if own := unit(connection, row[0]):
         put_units(connection, [raised(own, Tally(0, 1, row[1], 1)) if outcome in BROKE else own], now_ms)
     return True
+
+
+def extend(connection: Connection, key: bytes, sentence: str, files: tuple[str, ...], now_ms: int) -> None:
+    """Add a sentence and files to a unit; nothing is counted."""
+    if own := unit(connection, key):
+        raw = Evidence(bytes(16), own.topic, APPROVE, 0, text=f"{own.text.rstrip('.')}. {sentence}", files=own.files + files)
+        if piece := cleaned(raw, now_ms):
+            put_units(connection, [replace(own, text=piece.text, files=piece.files)], now_ms)
 
 
 def teach(connection: Connection, piece: Evidence, now_ms: int) -> None:

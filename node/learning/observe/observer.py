@@ -144,7 +144,10 @@ class Observer:
             # A scan reads the newest transcripts first, and sightings must be counted in the order of time.
             if settling := self._watcher.progress is None and self._database.read(sightings.has_new):
                 await self._transfer_sightings()
-            return settling or bool(outcomes)
+            for key, fix, files in (fixes := self._database.read(sightings.late_fixes)):
+                await self._curator.extend(key, fix, tuple(filter(None, files.split("\n"))), unless=sightings.FIXED)
+                await self._database.write(partial(sightings.take_fixes, key=key))
+            return settling or bool(outcomes or fixes)
 
     async def _pass_on(self, one: sightings.CallOutcome) -> None:
         if one.outcome:

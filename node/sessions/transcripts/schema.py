@@ -44,6 +44,7 @@ SCHEMA = (
     CREATE INDEX sightings_new ON sightings(at_ms) WHERE state=0;
     CREATE INDEX sightings_of_topic ON sightings(topic, state, at_ms) WHERE topic IS NOT NULL;
     CREATE INDEX known_failures ON sightings(project) WHERE state=2 AND category='failure';
+    CREATE INDEX late_fixes ON sightings(seq) WHERE state=2 AND fix!='';
     CREATE TABLE outcomes(
         seq INTEGER PRIMARY KEY AUTOINCREMENT, agent TEXT NOT NULL, session TEXT NOT NULL, call_id TEXT NOT NULL, outcome TEXT NOT NULL,
         at_ms INTEGER NOT NULL, unattributed INTEGER NOT NULL) STRICT;

@@ -32,6 +32,7 @@ OUTCOMES_MAX = 50_000
 """Outcomes that wait for the hive; beyond it those stored first are dropped."""
 COUNTED_MAX = 5
 """Sessions in REPEAT_MS that count for one fact; more would only crowd decisions out of the hive."""
+FIXED = "It passed after"
 
 
 class Stored(NamedTuple):
@@ -96,7 +97,7 @@ class Origin(NamedTuple):
         """Convert a fix to the source id of its failure, its files, and a sentence."""
         files = self._inside(fix.files)
         steps = [*(f"`{command}`" for command in fix.commands), *([f"changes to {', '.join(files[:3])}"] if files else [])]
-        return self.source(fix.sighting), "\n".join(files), f"It passed after {' and '.join(steps)}." if steps else ""
+        return self.source(fix.sighting), "\n".join(files), f"{FIXED} {' and '.join(steps)}." if steps else ""
 
     def _inside(self, paths: Iterable[str]) -> list[str]:
         return [inner for path in paths if _is_safe(inner := path.removeprefix(posixpath.join(concealed(self.top), "")))]
@@ -123,11 +124,21 @@ _ERASE = "pattern='', text='', files='', fix=''"
 
 
 def put_sightings(connection: Connection, rows: Sequence[Stored], fixes: Sequence[tuple[bytes, str, str]] = ()) -> None:
-    """Store new sightings, and add fixes to the failures that the hive does not have yet."""
+    """Store new sightings, and add fixes to their failures."""
     if rows:
         connection.executemany(f"INSERT OR IGNORE INTO sightings({_COLUMNS}) VALUES({','.join('?' * len(Stored._fields))})", rows)
         connection.execute("DELETE FROM sightings WHERE seq <= (SELECT max(seq) FROM sightings) - ?", (SIGHTINGS_MAX,))
-    connection.executemany("UPDATE sightings SET files=files || char(10) || ?2, fix=?3 WHERE source=?1 AND pattern!='' AND fix=''", fixes)
+    connection.executemany("UPDATE sightings SET files=files || char(10) || ?2, fix=?3 WHERE source=?1 AND (pattern!='' OR state=2) AND fix=''", fixes)
+
+
+def late_fixes(connection: Connection) -> list[Any]:
+    """List topic key, sentence and files of the fixes that came after the hive had their failure."""
+    return connection.execute("SELECT topic, fix, files FROM sightings WHERE state=2 AND fix!='' ORDER BY seq LIMIT 100").fetchall()
+
+
+def take_fixes(connection: Connection, key: bytes) -> None:
+    """Record that the hive has got a late fix of a failure."""
+    connection.execute(f"UPDATE sightings SET {_ERASE} WHERE topic=? AND state=2", (key,))
 
 
 def has_sighting(connection: Connection, source: bytes) -> bool:

@@ -192,6 +192,16 @@ async def test_a_path_that_an_older_version_stored_with_a_secret_stays_one_file(
     assert [row[0] for row in store.known_files(machine.watcher.database.reader)] == [str(path)]
 
 
+async def test_terminals_d1_a_known_failure_gets_its_first_fix(machine):
+    await machine.learn(*(both := [run(session(name), "pytest", RED) for name in "ab"]))
+    for made in both:
+        made.result(edit(made, "one", "two"))
+        await machine.learn(run(made, "pytest"))
+    (unit,) = machine.units("failure")
+    assert unit.text == "The test tests/test_a.py::test_b failed. It passed after changes to src/a.py."
+    assert (unit.files, unit.positive) == (("src/a.py", "tests/test_a.py"), 2)
+
+
 async def test_a_fact_from_a_long_history_has_the_time_of_its_latest_sessions(machine):
     for days in (range(200, 206), range(2, 200, 10)):
         await machine.learn(*(run(session(f"s{day}", day), "make test") for day in days))
