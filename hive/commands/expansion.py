@@ -159,7 +159,7 @@ def _choices(rest: str) -> tuple[list[str], str]:
             start = at + 1
         elif choices:
             return [*choices, rest[start:at]], rest[at + 1 :]
-        elif at == len(piece) and ".." in piece:
+        elif at == len(piece) and ".." in piece[:-1]:
             return _sequence(piece), rest[at + 1 :]
     return ["{"], rest
 

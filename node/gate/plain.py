@@ -93,11 +93,11 @@ class _Files:
         paths = [path for word in operands for path in self._paths(command, word)]
         if name in _LISTERS or command.wraps:
             return READS, [], []
-        if name == "diff":
+        if name == "diff" or ([name, *operands[:1]] == ["git", "diff"] and not os.path.lexists(f"{self._top}/.git")):
             return READS, paths, self.under(paths, follows=True)
         if (name == "rg" and (paths or command.stdin is None)) or (name == "grep" and given.has("-r", "-R")):
             only = given.values("--include", "-g", "--glob")
-            hidden = name == "grep" or bool(only) or given.has("--hidden", "-u")
+            hidden = name == "grep" or bool(only) or given.has("--hidden", "-u") or bool({"sh", "all"} & {*given.values("-t")})
             found = self.under(paths or [command.folder], hidden=hidden, follows=name == "grep" and "-R" in command.words)
             if only and not given.has("--exclude", "-t", "--type") and not any(mark in "".join(only) for mark in "!{/\\ "):
                 found = [path for path in found if any(fits(widened(glob), path.rpartition("/")[2]) for glob in only)]

@@ -19,7 +19,7 @@ def allowed(gate, *subjects, **options) -> list[str]:
 
 
 def test_braces_give_the_words_that_bash_gives(gate):
-    line = "echo a{,} {a,{b,c},d} {a,b}{1,2} {x{a,b}} {a,{b,c} {c..a} {} a,b} {a},b} {},a} {a,b}}"
+    line = "echo a{,} {a,{b,c},d} {a,b}{1,2} {x{a,b}} {a,{b,c} {c..a} {} a,b} {a},b} {..},b} {},a} {a,b}}"
     (command,) = read_line_untrusted(line, "/", {}).invocations
     assert command.words[1:] == subprocess.check_output(["bash", "-c", line], text=True).split()
     assert not gate.other_than("ask", ["grep -v ~/.ssh/id_rsa{,}", "{git,{-C,.},push,-f}"])
@@ -43,6 +43,8 @@ def test_a_search_of_a_folder_is_plain_only_if_it_meets_no_secret(gate, monkeypa
     assert not allowed(gate, "grep -r x", "grep -rn '' .", "grep -r x db", "rg x db", "rg -g '*env' x", "diff -N . build", "diff -rN web build")
     assert allowed(gate, ".", "src", tool="Grep") == ["src"]
     assert not gate.other_than("allow", ["grep -r x src web", "grep -r x . --include=*.py", "rg -g '*.py' x", "cat a | grep x", "cat a | rg x"])
+    gate.write("", "../plain/.env")
+    assert allowed(gate, "git diff . empty", "rg -t sh x", "rg -t py x", cwd=gate.home / "plain") == ["rg -t py x"]
     monkeypatch.setattr(plain, "ENTRIES_MAX", 1)
     assert not allowed(gate, "grep -r x src")
 
