@@ -110,6 +110,7 @@ async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Lear
         learning.verbs.update(gate.by_name() | start_review(nursery, gate, node.watcher).by_name())
         model = ModelHandlers(gate.gate, node.home.gate_dir, node.live)
         learning.verbs["gate.drill"] = model.drill
+        await gate.gate.start(is_restored=node.shares.table.is_restored)
         learning.warnings.extend((gate.gate.lines.warnings, model.warnings))
         nursery.start_soon(_connect_prompts(curator, node, learning).run)
         nursery.start_soon(_connect_claude(curator, node, learning).run)
