@@ -12,7 +12,6 @@ SPLIT_TRIES_MAX = 64
 
 _BEGIN, _END = "<hivemesh-lessons", "</hivemesh-lessons>"
 _COLOUR = re.compile(r"\x1b\[[0-9;?]{0,32}[A-Za-z]")
-_PLAIN = b"\t\n\r" + bytes(range(32, 127))
 _GAP = r"""(?:\\[nr]|[\s"'`\\+,]){1,16}+"""
 _RANDOM = r"(?=[\w/-]{0,12}(?:[A-Za-z][0-9]|[0-9][A-Za-z]|[a-z][A-Z]|[A-Z]{4}|[0-9]{4}))\w[\w/-]{2,}+(?![=.:]\S)"
 _PIECES = re.compile(rf"(?<![\w/-])[\w/-]++(?:{_GAP}{_RANDOM})++")
@@ -29,8 +28,6 @@ def without_recalled(text: str) -> str:
 
 def uncoloured(text: str) -> str:
     """Remove terminal colours and hidden characters."""
-    if text.isascii() and not text.encode().translate(None, _PLAIN):
-        return text
     return strip_hidden(_COLOUR.sub("", text))
 
 

@@ -10,6 +10,7 @@ Every regular expression here is bounded or possessive, so that the time it take
 from __future__ import annotations
 
 import dataclasses
+import functools
 import ipaddress
 import math
 import re
@@ -43,6 +44,7 @@ _HIDDEN = re.compile(
     "\U0001bca0-\U0001bca3\U0001d173-\U0001d17a\U000e0001\U000e0020-\U000e007f]"
 )
 
+_PLAIN = b"\t\n\r" + bytes(range(32, 127))
 _LINE_END = re.compile("[\x0b\x0c\x85\u2028\u2029]")
 
 
@@ -52,6 +54,8 @@ def strip_hidden(text: str) -> str:
     This runs before all other rules, because such a character inside a secret would hide the secret from them. Unusual
     line ends become usual ones, so that the words around them stay apart.
     """
+    if text.isascii() and not text.encode().translate(None, _PLAIN):
+        return text
     return _HIDDEN.sub("", _LINE_END.sub("\n", text))
 
 
@@ -218,6 +222,8 @@ _NAMES_MAX = 16
 
 
 def _drop_homes(text: str) -> str:
+    if not ("home" in text or "Users" in text or "/root" in text or "~" in text):
+        return text
     names = {found["name"] for found in _HOME.finditer(text)}
     text = _HOME.sub(lambda found: f"{found['before']}/{found['root']}/<user>" if found["before"] else "~", text)
     if names:
@@ -232,7 +238,8 @@ _IPV6 = re.compile(r"(?<![\w:.])(?:[0-9A-Fa-f]{0,4}:){2,7}[0-9A-Fa-f]{0,4}(?![\w
 
 
 def _drop_addresses(text: str) -> str:
-    return _IPV6.sub(_replace_address, _IPV4.sub(_replace_address, text))
+    text = _IPV4.sub(_replace_address, text) if text.count(".") >= 3 else text
+    return _IPV6.sub(_replace_address, text) if text.count(":") >= 2 else text
 
 
 def _replace_address(found: re.Match[str]) -> str:
@@ -265,6 +272,10 @@ def redact(text: str) -> str:
     """
     if len(text) > TEXT_CHARS_MAX:
         return "<too-long>"
+    return _apply_to_short(text) if len(text) <= 128 else _apply_rules(text)
+
+
+def _apply_rules(text: str) -> str:
     for _ in range(ROUNDS_MAX):
         before = text
         for rule in _SECRETS + _TRACES:
@@ -272,6 +283,9 @@ def redact(text: str) -> str:
         if text == before:
             return text
     return "<redacted>"
+
+
+_apply_to_short = functools.lru_cache(512)(_apply_rules)  # Names and commands repeat.
 
 
 def contains_secret(text: str) -> bool:
