@@ -27,6 +27,7 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
         laptop, tower = network.node("laptop"), network.node("tower")
         with open_agents(tower) as agents:
             tower.environ |= {name: agents.environ[name] for name in ("ANTHROPIC_BASE_URL", "ANTHROPIC_API_KEY")}
+            tower.environ |= {"OPENAI_BASE_URL": f"http://{agents.models.address}/v1", "OPENAI_API_KEY": "key-of-the-test"}
             network.pair(tower.up("--runs", "mine"), laptop.up())
             tower.run("init", "--yes")
             agents.trust_hooks()
@@ -166,6 +167,15 @@ def test_security_next_23_o_h3_canaries_of_real_sessions_reach_no_store_and_no_p
     assert LOGGED in last
     stored = stored_bytes(laptop, tower) + stored_bytes(tower, laptop) + "".join([*prompts, last]).encode()
     assert [secret for secret in SECRETS if secret.encode() in stored] == []
+
+
+def test_terminals_d5_a_delegated_codex_gets_the_lessons_for_its_files(machines: Machines) -> None:
+    laptop, tower, agents = machines
+    for text, path in (("Pelicans are counted in cents.", "prices.py"), ("Walruses need a review.", "cart.py")):
+        tower.run("hive", "learn", text, "--project", "shop", "--files", path)
+    laptop.run("delegate", "tower", "--agent", "codex", "SAY prices.py", cwd=repository(laptop))
+    prompt = requests(agents, "SAY prices.py")[0]
+    assert [prompt.count(text) for text in (OPENING, "Pelicans", "Walruses")] == [1, 1, 0]
 
 
 def test_terminals_d_check_10_no_lesson_crosses_to_another_person_unshared(machines: Machines) -> None:
