@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import json
 import os
+import pwd
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -24,7 +25,7 @@ from typing import NamedTuple
 
 from mesh.base.errors import OurFault, Refused
 from node.home.lock import make_home, write_note
-from node.home.paths import Home, read_note
+from node.home.paths import Home, find_home, read_note
 
 PRIVILEGED = frozenset(
     {
@@ -393,7 +394,20 @@ def read_makers(home: Home, proc: str = "/proc") -> frozenset[ProcessKey]:
         makers = frozenset(ProcessKey(int(pid), int(start_ticks)) for pid, start_ticks in keys)
     except (ValueError, TypeError):
         return frozenset()
-    return makers if boot == _boot(proc) else frozenset()
+    return makers if boot == _boot(proc) and not _borrows_settings(home) else frozenset()
+
+
+def _borrows_settings(home: Home) -> bool:
+    """Check whether a home has its own data but the settings file of the user's usual home, as with another ``XDG_DATA_HOME``."""
+    environs = [{}, {**os.environ, "HIVEMESH_HOME": ""}, {"XDG_CONFIG_HOME": os.environ.get("XDG_CONFIG_HOME", "")}]
+    with suppress(KeyError):
+        environs.append({"HOME": pwd.getpwuid(os.getuid()).pw_dir})
+    real, usual = os.path.realpath, (find_home(None, environ) for environ in environs)
+    return any(real(one.config_file) == real(home.config_file) and real(one.data_dir) != real(home.data_dir) and _is_made(one) for one in usual)
+
+
+def _is_made(home: Home) -> bool:
+    return home.identity_dir.exists() or os.path.lexists(_makers_file(home))
 
 
 def _boot(proc: str) -> str:
@@ -412,7 +426,7 @@ def refuse_agents_here(verb: str, home: Home, proc: str = "/proc", *, creates: b
     Raises:
         Refused: An agent or task started this process.
     """
-    if home.identity_dir.exists() or os.path.lexists(_makers_file(home)):
+    if _is_made(home) or _borrows_settings(home):
         judge(verb, read_chain(os.getpid(), proc), (), read_makers(home, proc), readable=_readable(proc))
     elif creates:
         make_home(home)

@@ -19,6 +19,7 @@ from node.cli.console import Console
 from node.config.file import Value
 from node.config.settings import Settings, load_settings, set_setting
 from node.control.caller import CallerGuard, ProcessKey, agents_behind_me, open_guard, refuse_agents_here
+from node.gate.compiled import read_compiled
 from node.home.lock import lock_holder, lock_home, make_home
 from node.home.log import open_log
 from node.home.paths import Home
@@ -115,6 +116,10 @@ def check_overrides(console: Console, overrides: Mapping[str, Value]) -> None:
     load_settings(console.home, console.environ, overrides)
     if "runs" in overrides:
         refuse_agents_here("up --runs", console.home, creates=False)
+    home = console.home
+    last_used = set((read_compiled(home.gate_dir) or {}).get("protected", ()))
+    if os.path.realpath(home.data_dir) in last_used and not last_used.issuperset(map(os.path.realpath, (home.config_dir, home.log_dir))):
+        refuse_agents_here("up with other folders than at the last start", home, creates=False)
 
 
 def _read_report(console: Console, reading: int) -> dict[str, Any]:
