@@ -169,6 +169,8 @@ class Curator:
     async def run_curator(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Read, publish, erase and archive until cancelled; started once this machine's own lessons are in the view."""
         changes = self._records.changes({ACCEPTANCE_KIND, *WAKING_KINDS})
+        self.database.read(store.shrink_cache)
+        await self.database.write(store.shrink_cache)
         self._take_marks(self.database.read(mark_store.read))
         self._take_units(*self.database.read(partial(store.changed_units, after=0)))
         await self._reading.attempt()

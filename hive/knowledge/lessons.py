@@ -221,8 +221,9 @@ def fold(contributions: Iterable[Contribution], view: Viewpoint) -> Lesson | Non
     score, positive, negative, last_ms, own = 0.0, 0, 0, 0, None
     for vote in votes:
         score += vote.approve - vote.deny
-        if vote.owner == view.owner:
-            own = vote
+        own = vote if vote.owner == view.owner else own
+        if len(votes) > 1 and not any(vote.owner):
+            continue  # an imported unit is usually a copy of the others
         for part in vote.parts:
             positive += part.unit.positive
             negative += part.unit.negative

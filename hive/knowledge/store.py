@@ -12,7 +12,7 @@ import re
 import sys
 from collections.abc import Iterable
 from dataclasses import replace
-from functools import reduce
+from functools import cache, reduce
 from typing import Any
 
 from hive.knowledge import mark_store, trust_store
@@ -65,6 +65,10 @@ DENIAL_BONUS_MS = 30 * DAY_MS
 """Time by which a denial counts as newer when units compete for room; most approvals are of calls that never recur."""
 CLEAN_RUNS = 5
 """Clean runs in a row after which a failure is archived."""
+READ_DECISIONS_MAX = 5000
+"""Decisions of one project that are read at once; older ones are left out."""
+CACHE_KIB = 512
+"""Page cache of each connection; the units in use are in memory anyway."""
 EXAMPLES_MAX = 3
 """Examples shown for one lesson: its newest decisions."""
 
@@ -135,6 +139,11 @@ _IS_VALID = " AND ".join(
 _VALID_UNITS = f"(SELECT * FROM units WHERE {_IS_VALID})"
 """A damaged row counts as missing, so this machine's record or new evidence replaces it."""
 _HORIZONS = ("horizon_ms", "findings_horizon_ms")
+
+
+def shrink_cache(connection: Connection) -> None:
+    """Limit a connection's page cache."""
+    connection.execute(f"PRAGMA cache_size=-{CACHE_KIB}")
 
 
 def add_evidence(connection: Connection, evidence: Iterable[Evidence], now_ms: int) -> int:
@@ -351,10 +360,16 @@ def decisions(connection: Connection, project: str | None, key: bytes | None, si
     rows: Any = connection.execute(
         "SELECT source, scope, category, tool, pattern, subject, verdict, at_ms, agent, session, branch, cost_cents, errors, hour, correction,"
         f" outcome, folder FROM {_VALID_UNITS} JOIN observations ON unit=key"
-        f" WHERE category=:category AND at_ms>=:since AND subject!=''{filters} ORDER BY at_ms, source",
+        f" WHERE category=:category AND at_ms>=:since AND subject!=''{filters} ORDER BY at_ms DESC, source DESC"
+        f" LIMIT {-1 if project is None else READ_DECISIONS_MAX}",
         {"category": PERMISSION, "since": since_ms, "scope": scope_of(project or ""), "key": key},
     )
-    return [OwnDecision(r[0], Topic(*r[1:5]), r[5], _verdict(r[6]), r[7], r[8], r[9], Context(*r[10:14]), bool(r[14]), *r[15:]) for r in rows]
+    shared: Any = cache(lambda value: value)  # Most fields repeat, and the process keeps the memory that it once needed.
+    rows = (tuple(shared(value) if isinstance(value, str) else value for value in row) for row in rows)
+    return [
+        OwnDecision(r[0], shared(Topic(*r[1:5])), r[5], _verdict(r[6]), r[7], r[8], r[9], shared(Context(*r[10:14])), bool(r[14]), *r[15:])
+        for r in rows
+    ][::-1]
 
 
 def decided_projects(connection: Connection, after: int) -> tuple[list[str], int]:

@@ -158,6 +158,8 @@ def test_a_command_that_went_through_transcript_inbox_and_gate_is_in_no_file_onc
             node.end()
             node.up().ask("hive", "learn")
             assert is_erased(node)
+        assert laptop.fault("hive", "forget", "--reset", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+        assert laptop.ask("hive", "forget", "--reset") == {"reset": 1}
 
 
 def poison(author: Node, *victims: Node) -> None:
