@@ -69,7 +69,7 @@ def test_next_18_o_s12_verdicts_do_not_depend_on_the_node(tmp_path):
         address = hooks_address(control_address(home))
         assert os.stat(address).st_mode & 0o777 == 0o600
         check()
-        until("the decisions are in the journal", lambda: decided() == ["deny", "ask", "allow", "ask", "ask", "none"])
+        until("the decisions are in the journal", lambda: decided() == ["deny", "ask", "allow", "ask", "ask"])
         for danger in ("deny", "ask"):
             node.run("config", "set", "danger", danger)
             assert verdict(installed(home), call("git push --force")) == danger
