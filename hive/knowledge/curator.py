@@ -184,6 +184,8 @@ class Curator:
                 self.wake()
                 with trio.move_on_after(UPKEEP_PERIOD_S):
                     async for _ in changes:
+                        with trio.move_on_after(ROUND_PERIOD_S):  # Else all own records are read again after each that is written.
+                            await self._publishing.wait_idle()
                         self.wake()
 
     def wake(self) -> None:

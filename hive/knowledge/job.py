@@ -33,6 +33,11 @@ class Job:
         async with self._lock:
             await self._work()
 
+    async def wait_idle(self) -> None:
+        """Wait for the end of a run that is under way."""
+        async with self._lock:
+            return
+
     async def attempt(self) -> None:
         """Run the work now; an error requests another run."""
         try:
