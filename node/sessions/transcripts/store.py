@@ -374,8 +374,7 @@ def commit_readings(connection: Connection, readings: Sequence[FileReading], now
     losers: set[Key] = set()
     replies: list[_Reply] = []
     for reading in readings:
-        file_id, position = _put_file(connection, reading), reading.position
-        replies += [(message_key(position.agent, position.session, usage.message_id), file_id, position, usage) for usage in reading.usages]
+        replies += _put_file(connection, reading)
         for decision in reading.decisions:
             found += put_decision(connection, decision if reading.fresh else with_stored_cost(connection, decision))
     sightings.put_sightings(connection, [row for one in readings for row in one.seen], [fix for one in readings for fix in one.fixes])
@@ -386,11 +385,10 @@ def commit_readings(connection: Connection, readings: Sequence[FileReading], now
     return found, losers
 
 
-def _put_file(connection: Connection, reading: FileReading) -> int:
+def _put_file(connection: Connection, reading: FileReading) -> list[_Reply]:
+    """Store a file's position; returns its replies that are still to be counted."""
     position = reading.position
     old = connection.execute("SELECT id, agent, session, helper, bad, oversized FROM files WHERE path=?", (_stored(position.path),)).get
-    if old and reading.fresh:
-        _forget_usage(connection, old[0])
     if old:
         _count_session(connection, old[1], old[2], 0, -bool(old[3]), -(old[4] + old[5]))
     values = (
@@ -402,7 +400,18 @@ def _put_file(connection: Connection, reading: FileReading) -> int:
     file_id = old[0] if old else connection.last_insert_rowid()
     _count_session(connection, position.agent, position.session, position.last_ms, int(position.helper), position.bad + position.oversized)
     assert isinstance(file_id, int)
-    return file_id
+    replies = [(message_key(position.agent, position.session, usage.message_id), file_id, position, usage) for usage in reading.usages]
+    if old and reading.fresh:
+        if set(connection.execute("SELECT * FROM messages WHERE file=?", (file_id,))) == set(map(_message_row, replies)):
+            return []  # As for nearly all files that an upgrade reads again.
+        _forget_usage(connection, file_id)
+    return replies
+
+
+def _message_row(reply: _Reply) -> tuple[Any, ...]:
+    key, file_id, position, usage = reply
+    head = (key, file_id, position.agent, usage.session or position.session, usage.model)
+    return (*head, usage.input, usage.output, usage.cache_read, usage.write_5m, usage.write_1h)
 
 
 def _count_session(connection: Connection, agent: str, session: str, last_ms: int, helpers: int, bad: int) -> None:
@@ -415,15 +424,13 @@ def _count_session(connection: Connection, agent: str, session: str, last_ms: in
 
 def _put_new_usages(connection: Connection, replies: list[_Reply]) -> list[_Reply]:
     """Count the replies that no file has had before, by key, so that each page is written once; returns the others."""
-    new: dict[tuple[str, str, str], list[tuple[int, ...]]] = {}
+    new: dict[tuple[str, ...], list[tuple[int, ...]]] = {}
     known, cursor = [], connection.cursor()
     for reply in sorted(replies, key=itemgetter(0)):
-        key, file_id, position, usage = reply
-        total = (position.agent, usage.session or position.session, usage.model)
-        counts = (usage.input, usage.output, usage.cache_read, usage.write_5m, usage.write_1h)
-        cursor.execute("INSERT OR IGNORE INTO messages VALUES(?,?,?,?,?,?,?,?,?,?)", (key, file_id, *total, *counts))
+        row = _message_row(reply)
+        cursor.execute("INSERT OR IGNORE INTO messages VALUES(?,?,?,?,?,?,?,?,?,?)", row)
         if connection.changes():
-            new.setdefault(total, []).append(counts)
+            new.setdefault(row[2:5], []).append(row[5:])
         else:
             known.append(reply)
     for total, rows in new.items():

@@ -193,3 +193,14 @@ def test_keys_of_replies_and_ids_of_decisions():
 def test_totals_are_values(database):
     commit(database, FileReading(position(), True, (TokenUsage("m", "x", 1, 2, 3, 4, 5),), ()))
     assert store.totals_of(database.reader, "claude", "s") == (ModelTotal("x", 1, 2, 3, 4, 5),)
+
+
+def test_the_usage_of_a_file_that_is_read_again_is_written_only_if_it_differs(database):
+    usages = tuple(usage(f"m{number}") for number in range(20))
+    commit(database, FileReading(position(), True, usages, ()))
+    before = database.write_now(lambda connection: connection.total_changes())
+    commit(database, FileReading(position(), True, usages, ()))
+    assert database.write_now(lambda connection: connection.total_changes()) - before < len(usages)
+    assert totals(database) == {"x": (200, 100)}
+    commit(database, FileReading(position(), True, (usage("m0", 1), *usages[1:]), ()))
+    assert totals(database) == {"x": (200, 96)}
