@@ -22,6 +22,7 @@ from collections import Counter
 from contextlib import closing, suppress
 from pathlib import Path
 
+from hive.knowledge.curator import ROUND_PERIOD_S
 from node.home.paths import find_home
 from tests.bench.bench_fleet import asked, cpu_s, pid_of
 from tests.fakes.transcripts import Claude, claude_usage, compact, stamp, write
@@ -170,6 +171,11 @@ def compare_learning(network: Network, folder: Path, files: int, commit: str) ->
 
 
 def watch(node: Node, empty: Node, seconds: float) -> None:
+    """Measure the idle node, once it has stored and published what its scan taught."""
+    scanned_s = cpu_s(pid_of(node))
+    node.run("hive", "learn", timeout_s=600)
+    time.sleep(2 * ROUND_PERIOD_S)
+    print(f"  learning after the scan: {cpu_s(pid_of(node)) - scanned_s:.2f} s of CPU")
     before = [cpu_s(pid_of(one)) for one in (node, empty)]
     time.sleep(seconds)
     shares = [100 * (cpu_s(pid_of(one)) - start) / seconds for one, start in zip((node, empty), before, strict=True)]
