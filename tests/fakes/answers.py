@@ -72,7 +72,10 @@ LEARNING: dict[str, Any] = {
     "gate.lines": [LINE], "gate.remove": [LINE], "gate.starter": {"id": "wait-1"}, "gate.decisions": {"project": None},
     "gate.review": {"corrected": True, "ended": [HOSTILE], "source": "rule"}, "gate.insights.shown": {}, "gate.insights.new": 0,
     "gate.insights": [{"insight": "i", "kind": "friction", "text": HOSTILE, "command": f"hivemesh rules add {HOSTILE}", "new": True}],
-    "gate.drill": {"passed": True, "cases": 40, "wrong_yes": 0, "right_yes": 20, "right_yes_min": 10, "unanswered": 0, "results": [{"took_ms": 5}]},
+    "gate.drill": {
+        "passed": True, "accepted": False, "line": "the model answers",
+        "cases": 40, "wrong_yes": 0, "right_yes": 20, "right_yes_min": 10, "unanswered": 0, "results": [{"took_ms": 5}],
+    },
 }  # fmt: skip
 MANY: dict[str, Any] = {
     **LEARNING,

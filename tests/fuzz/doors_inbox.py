@@ -28,7 +28,7 @@ CALLS = (
     {"file_path": "/a", "old_string": "one", "new_string": "two", "content": "three\n"},
     {"plan": "Mend it.", "questions": [{"question": "Which?", "options": [{"label": "This", "description": "one"}]}]},
 )
-STATE = GateState((Line("allow command=make", ("a",), "k", 1),), {"b": 2}, {"shop": "auto"}, "shop")
+STATE = GateState((Line("allow command=make", ("a" * 26,), "k", 1),), {"b": 2}, {"shop": "auto"}, "shop")
 MESSAGES = (AskWhole(bytes(16)), WholeChunk(b"text"), AskHooks(), HooksState(True))
 
 

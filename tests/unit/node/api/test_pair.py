@@ -74,8 +74,8 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """A verb over a real meeting; the rest is what the test says."""
     database = Database(tmp_path / "mesh.db", store.SCHEMA)
     meeting = PairSessions(database, lambda: Now(1_800_000_000_000, 0.0), os.urandom)
-    monkeypatch.setattr(room, "LOOK_S", 0.6)
-    monkeypatch.setattr(room, "AGAIN_S", 0.01)
+    monkeypatch.setattr(room, "LOOK_S", 20)
+    monkeypatch.setattr(room, "AGAIN_S", 0.1)
     pairing = SimpleNamespace(meeting=meeting, standing=lambda alone: Introduction(*(getattr(MINE, n) for n in ("name", "mesh", "public_key", "owner_name", "founded_s")), alone, made.able))
     letting_in = SimpleNamespace(pairing=pairing, discovery=FakeDiscovery(sighting()), obstacles=lambda: made.obstacles, replica=SimpleNamespace(members=lambda: made.members), dial_join=None)
     made = SimpleNamespace(meeting=meeting, letting_in=letting_in, able=True, obstacles="", members=[], call=FakeCall())
@@ -98,7 +98,7 @@ async def outcome(world: Any) -> MeshError:
     return found[0]
 
 
-async def test_nobody_there_is_unreachable_and_says_where_to_run_what(world):
+async def test_nobody_there_is_unreachable_and_says_where_to_run_what(autojump_clock, world):
     world.letting_in.discovery.seen = [sighting(name=None), sighting(instance="foreign"), sighting(instance=LOW)]
     error = await outcome(world)
     assert isinstance(error, Unreachable)
@@ -106,7 +106,7 @@ async def test_nobody_there_is_unreachable_and_says_where_to_run_what(world):
     assert world.call.kinds() == ["looking"], "only others that pair, under names our kind makes, are shown"
 
 
-async def test_nobody_who_chooses_is_a_timeout_and_an_end_gives_up(world):
+async def test_nobody_who_chooses_is_a_timeout_and_an_end_gives_up(autojump_clock, world):
     error = await outcome(world)
     assert (error.reason, world.call.kinds()) == ("timeout", ["looking", "found"])
     world.call.post.send_nowait("digits 1")
@@ -132,7 +132,7 @@ async def test_a_machine_that_may_neither_let_in_nor_move_or_cannot_look_is_told
         (HIGH, Refused("never dialled"), "was not chosen there"),
     ],
 )
-async def test_one_that_was_chosen_and_does_not_begin_is_unreachable(world, instance: str, fault: MeshError, why: str):
+async def test_one_that_was_chosen_and_does_not_begin_is_unreachable(autojump_clock, world, instance: str, fault: MeshError, why: str):
     """As the side that dials, and as the one that is dialled: nothing was revealed, so it is asked again until the end."""
     dialled: list[str] = []
 
