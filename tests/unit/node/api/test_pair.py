@@ -153,8 +153,11 @@ async def test_one_that_was_chosen_and_does_not_begin_is_unreachable(autojump_cl
 
 
 @pytest.mark.parametrize("after", [1, 2])
-async def test_a_run_whose_key_is_out_is_never_begun_again_by_itself(world, after: int):
+async def test_a_run_whose_key_is_out_is_never_begun_again_by_itself(mock_clock, world, after: int):
     """A peer that hangs up once it has seen the key has had its guess."""
+    mock_clock.rate = 1
+    if after == 1:  # The other case waits for a thread, during which the clock must not jump.
+        mock_clock.autojump_threshold = 0
     begun: list[int] = []
 
     class Peer:
