@@ -5,10 +5,13 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.lan.lab import open_lab
 from tests.lan.machines import Machine, join, linked, pair, until
 
 
+@pytest.mark.soak
 def test_nothing_that_a_stolen_founder_signs_changes_the_fleet(tmp_path: Path) -> None:
     """The thief expels the others and invites a machine of his own; the root's words on paper overrule all of it."""
     with open_lab("mini", "laptop", "tower", "desk", "thief") as lab:

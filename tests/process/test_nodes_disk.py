@@ -56,6 +56,7 @@ def fill(node: Node) -> Path:
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a small disk")
+@pytest.mark.soak
 def test_a_full_disk_is_said_loses_nothing_and_is_over_when_there_is_room(network: Network) -> None:
     """O-B7's promise under another fault: what was acknowledged is there afterwards, also after a kill in between."""
     node, friend = network.node("small"), network.node("friend").up("--runs", "mine")

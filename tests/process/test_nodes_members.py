@@ -98,6 +98,7 @@ def test_a_machine_leaves_and_the_others_see_it_gone_at_once(network: Network) -
     assert "left this mesh" in host.fault("connect", "mover", "127.0.0.1:1", code=2)["message"]
 
 
+@pytest.mark.soak
 def test_forgotten_machines_leave_the_lists_of_all_own_machines(network: Network) -> None:
     """Also of one that was off; a restart does not bring them back, and a member cannot be forgotten."""
     desk, shelf, ghost, thief = network.mesh("desk", "shelf", "ghost", "thief")

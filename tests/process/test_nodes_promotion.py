@@ -29,6 +29,7 @@ def risks(node: Node) -> dict[str, tuple[str, str]]:
     return {one["check"]: (one["state"], one["mend"].partition(" mesh ")[2]) for one in node.ask("doctor") if one["check"] in ("admins", "root")}
 
 
+@pytest.mark.soak
 def test_the_fleet_outlives_its_founder(network: Network) -> None:
     """The founder is promoted away, loses the root's key to paper, and is then stolen on the first day."""
     boss, mini, third = network.mesh("boss", "mini", "third")

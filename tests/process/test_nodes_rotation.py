@@ -45,6 +45,7 @@ def killed(boss: Node, mini: Node, place: str, moment: str) -> str:
     return key(mini)
 
 
+@pytest.mark.soak
 def test_a_machine_killed_on_the_way_is_reached_with_one_of_its_two_keys(network: Network) -> None:
     """O-P11: killed before the write that decides and after it; the old key before, the new one behind."""
     boss, mini = network.mesh("boss", "mini")
