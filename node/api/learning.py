@@ -21,7 +21,7 @@ from node.api.hive.claude import ClaudeHandlers
 from node.api.hive.curriculum import show_curriculum
 from node.api.hive.files import LessonFileHandlers
 from node.api.hive.lessons import HiveHandlers
-from node.api.hive.sharing import LessonShareHandlers
+from node.api.hive.share import LessonShareHandlers
 from node.api.hive.view import ViewHandlers
 from node.api.inbox import InboxHandlers
 from node.api.share import ShareHandlers

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import argparse
 
-from node.cli.hive import claude, curriculum, export, lessons, sharing, view
+from node.cli.hive import claude, curriculum, export, lessons, share, view
 
-SUBCOMMANDS = (lessons, view, curriculum, sharing, export, claude)
+SUBCOMMANDS = (lessons, view, curriculum, share, export, claude)
 """Modules of the subcommands, in the order of the help."""
 
 

@@ -13,7 +13,7 @@ from mesh.base.errors import OurFault, Usage
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.hive import claude
-from node.cli.hive.sharing import REASONS
+from node.cli.hive.share import REASONS
 
 _REJECTED_SHOWN = 10
 
