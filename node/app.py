@@ -69,6 +69,7 @@ from node.api.say import open_say
 from node.api.sessions import SessionHandlers
 from node.api.share import ShareHandlers
 from node.api.tasks import TaskHandlers, busy
+from node.api.terminals.compose import open_terminals
 from node.config.addresses import Endpoint
 from node.config.file import Value
 from node.config.live import LiveSettings, machine_name
@@ -509,9 +510,9 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
         parts = NodeParts(base.home, base.live, replica, overlay, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers)
-        async with open_learning(curator, parts) as learning:
+        async with open_learning(curator, parts) as learning, open_terminals(parts, fleet) as terminals:
             warnings = _joined(rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings)
-            yield _Sessions(watcher, callers, {**verbs, **learning.verbs}, warnings)
+            yield _Sessions(watcher, callers, {**verbs, **learning.verbs, **terminals}, warnings)
         nursery.cancel_scope.cancel()
 
 

@@ -41,7 +41,7 @@ from node.tasks.api import Tasks
 
 @dataclass(frozen=True, slots=True)
 class NodeParts:
-    """The parts of the node that the hive is connected to; it is not passed beyond this module."""
+    """The parts of the node that the hive and terminals are connected to; only the modules that compose them get it."""
 
     home: Home
     live: LiveSettings

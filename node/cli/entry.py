@@ -83,7 +83,7 @@ SHORT = frozenset("vqdfh")
 """Letters of all short options, which can be combined, as in ``-vq``."""
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
 PAGES = (
-    "cli", "sessions", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "sharing",
+    "cli", "sessions", "terminals", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "sharing",
     "index", "search", "server", "access", "migrating", "limits", "threats", "glossary",
 )  # fmt: skip
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""

@@ -129,6 +129,15 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("brain.url", "url", "", "Address of an OpenAI-compatible API whose model advises at permission prompts; empty uses none."),
     Setting("brain.model", "line", "", "Name of the model at brain.url."),
     Setting("brain.key_file", "file", "", "File with the API key for brain.url, if it needs one."),
+    Setting(
+        "terminals.allow", "choice", "ask", "Terminals that your other machines open here: ask (each needs your approval), mine (at once) or off.",
+        choices=("ask", "mine", "off"), stops=True,
+    ),
+    Setting("terminals.agent", "choice", "shell", "Program of a new terminal without --agent.", choices=("claude", "codex", "shell")),
+    Setting("terminals.after_boot", "choice", "wait", "Terminals after a reboot: wait (for hivemesh restart) or resume.", choices=("wait", "resume")),
+    Setting("terminals.worktrees", "file", "", "Folder for the work trees of new --worktree; empty uses one in the data folder."),
+    Setting("terminals.prefix", "line", "", "Key that precedes the keys of attach and tui, such as C-a; empty uses C-b, and C-] inside tmux."),
+    Setting("terminals.scrollback", "number", 5000, "Lines that a new terminal keeps above its screen.", 0, 100_000),
     Setting("query.allowed_hosts", "places", [], "Further host names that requests to query serve may be for, such as that of a TLS proxy in front of it."),
     Setting("log.level", "choice", "info", "Lowest level of messages that are logged.", choices=("debug", "info", "warning", "error")),
     Setting("log.bytes_max", "number", 32 << 20, "Total size of all log files, in bytes.", 1 << 20, _GIB),
@@ -194,6 +203,12 @@ class Settings:
     brain_url: str
     brain_model: str
     brain_key_file: str
+    terminals_allow: str
+    terminals_agent: str
+    terminals_after_boot: str
+    terminals_worktrees: str
+    terminals_prefix: str
+    terminals_scrollback: int
     query_allowed_hosts: tuple[str, ...]
     log_level: str
     log_bytes_max: int

@@ -1,0 +1,1 @@
+"""The state of git checkouts, and work trees for terminals."""

@@ -1,0 +1,1 @@
+"""Moves a session with its conversation and tree to another machine."""

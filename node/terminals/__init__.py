@@ -1,0 +1,1 @@
+"""Terminals that outlive their viewers and the node, in a private tmux server."""
