@@ -19,7 +19,8 @@ from node.api.results import EditGate, apply_change, show_change
 from node.control.call import Call
 from node.daemon.machine_names import find_other, title
 from node.messages.agents import AgentSpec
-from node.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX
+from node.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX, TtySpec
+from node.messages.terminals import CELLS_MAX
 from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.workspace import read_place
 from node.tasks.api import Tasks
@@ -70,7 +71,7 @@ class TaskHandlers:
     def by_name(self) -> dict[str, Callable[[Call], Awaitable[object]]]:
         """Return the handlers by the name of their operation."""
         handlers = (self.run, self.run_with_input, self.input, self.delegate, self.say, self.tasks, self.task, self.logs, self.wait, self.cancel, self.retry)
-        return {one.__name__: one for one in (*handlers, self.diff, self.apply)}
+        return {one.__name__: one for one in (*handlers, self.run_with_tty, self.diff, self.apply)}
 
     async def run(self, call: Call) -> object:
         """Run a command on another machine; returns the finished task, or with ``detach`` the new one."""
@@ -79,6 +80,11 @@ class TaskHandlers:
     async def run_with_input(self, call: Call) -> object:
         """Run a command whose input the caller sends with ``input``; otherwise like ``run``. An older node does not know this operation."""
         return await self._begin(call, call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX), None, takes_input=True)
+
+    async def run_with_tty(self, call: Call) -> object:
+        """Run a command on a pseudo-terminal; otherwise like ``run_with_input``."""
+        argv = call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
+        return await self._begin(call, argv, None, takes_input=True, tty=tty_of(call))
 
     async def input(self, call: Call) -> object:
         """Send a command's input; returns false if the connection to its machine was lost, and the input must be sent again from the last event on."""
@@ -116,7 +122,9 @@ class TaskHandlers:
         await call.event({"kind": "task", "task": self.runs.json(task)})
         return self.runs.json(task) if call.flag("detach") else await self._follow(call, task.key, 0)
 
-    async def _begin(self, call: Call, argv: list[str], agent: AgentSpec | None, *, takes_input: bool = False) -> object:
+    async def _begin(
+        self, call: Call, argv: list[str], agent: AgentSpec | None, *, takes_input: bool = False, tty: TtySpec | None = None
+    ) -> object:
         timeout = call.optional_text("timeout", bytes_max=16)
         cwd = call.optional_text("cwd", bytes_max=8192)
         member = await self._machine(call, cwd if call.flag("tree") else None, timeout, agent, takes_input=takes_input)
@@ -139,6 +147,7 @@ class TaskHandlers:
             agent=agent,
             artifacts=tuple(call.texts("artifacts", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)),
             calling_agent=call.agent,
+            tty=tty,
         )
         begun = await self.runs.start(wanted)
         if begun.untracked:
@@ -371,6 +380,13 @@ class _Answers:
 def may_read_task(call: Call, runs: Tasks, task: Task) -> bool:
     """Return whether a caller may see a task: a person sees all, an agent those of its project and those that it submitted."""
     return call.agent is None or call.may_read(task.spec.project) or runs.submitted_by(task, call.agent)
+
+
+def tty_of(call: Call) -> TtySpec:
+    """Return size and type of the caller's terminal; 80 by 24 if it states none."""
+    cols, rows = (call.optional_integer(name, low=0, high=CELLS_MAX) for name in ("cols", "rows"))
+    term = call.optional_text("term", bytes_max=64) or ""
+    return TtySpec(cols or 80, rows or 24, term if term.isprintable() else "")
 
 
 def _lent(call: Call) -> dict[str, bytes]:

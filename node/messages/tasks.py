@@ -11,6 +11,7 @@ from typing import Annotated
 from mesh.base.codec import LATER, Count, Range, Registry, Size
 from node.messages.agents import AgentReport, AgentSpec
 from node.messages.inbox import ItemAdvice, SessionRequest
+from node.messages.terminals import Cells, TerminalSpec
 from node.messages.transfer import (
     PackChunk,
     PackEnd,
@@ -74,6 +75,11 @@ KIND_RUN = 1
 KIND_AGENT = 2
 KIND_INPUT = 3
 """Command whose standard input the requester sends while it runs. Versions that cannot do this refuse the kind."""
+KIND_TTY = 4
+"""Command that runs on a pseudo-terminal, whose keys the requester sends."""
+KIND_TERMINAL = 5
+"""Terminal: a shell or agent in a pane of the worker, outside the scheduling of runs."""
+INPUT_KINDS = (KIND_INPUT, KIND_TTY)
 
 STATES = (
     "queued",
@@ -104,11 +110,20 @@ FOLDER_BYTES_MAX = 1024
 
 
 @dataclass(frozen=True, slots=True)
+class TtySpec:
+    """Size and type of the terminal from which a task was started."""
+
+    cols: Cells
+    rows: Cells
+    term: Annotated[str, Size(0, 64)] = ""
+
+
+@dataclass(frozen=True, slots=True)
 class TaskSpec:
     """Complete description of a task; tasks with the same encoded description do the same thing.
 
     Attributes:
-        kind: 1 for a command, 2 for a coding agent, 3 for a command with input from the requester.
+        kind: 1 for a command, 2 for a coding agent, 3 for a command with input, 4 for one on a pseudo-terminal, 5 for a terminal.
         argv: The command and its arguments as bytes, without NUL; never passed to a shell. Empty for an agent.
         project: Name of the project at the requester; empty outside a repository.
         repository: 16 bytes, hash of the root commits; None outside a repository.
@@ -121,6 +136,8 @@ class TaskSpec:
         setup: Git's id of the repository's setup script, as bytes; empty if there is none.
         artifacts: Patterns of additional files to return, including ignored ones, in git's syntax relative to
             ``folder``.
+        tty: First size of the pseudo-terminal or terminal, or None.
+        terminal: The terminal to open, or None. ``argv`` then only names its program, and ``timeout_s`` does not apply.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -135,6 +152,8 @@ class TaskSpec:
     agent: AgentSpec | None = None
     artifacts: Patterns = ()
     setup: Annotated[bytes, Size(0, 32)] = b""
+    tty: TtySpec | None = field(default=None, metadata=LATER)
+    terminal: TerminalSpec | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -496,5 +515,5 @@ SETUP_PATH = ".hivemesh/setup"
 
 
 def has_result(spec: TaskSpec) -> bool:
-    """Return whether a task can have a result."""
-    return spec.tree is not None or bool(spec.artifacts)
+    """Return whether a task can have a result at its end; the changes of a terminal are collected on request."""
+    return spec.terminal is None and (spec.tree is not None or bool(spec.artifacts))

@@ -103,6 +103,16 @@ class Tasks:
         self.results = Results(context)
         self._listed: dict[str, InboxItem] = {}
 
+    @property
+    def context(self) -> TaskContext:
+        """Shared dependencies of the task code, for terminals, which are tasks too."""
+        return self._context
+
+    @property
+    def queue(self) -> TaskQueue:
+        """Queue of the tasks that this machine runs."""
+        return self._queue
+
     async def pick(
         self, cwd: Path | None, timeout_s: int | None, where: Sequence[str], agent: str = "", *, takes_input: bool = False, by_agent: bool = False
     ) -> Choice:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from mesh.base.ports import Member
 from node.agents.catalog import KEEPS_BUDGET
-from node.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, TaskSpec
+from node.messages.tasks import INPUT_KINDS, KIND_AGENT, KIND_RUN, TaskSpec
 from node.tasks.policy.environment import denied_variable
 from node.tasks.policy.rules import NO_CAPS, TaskCaps, person_text, write_line
 from node.tasks.policy.settings import RunSettings
@@ -147,7 +147,7 @@ def _by_default(settings: RunSettings, me: Member, requester: Member, *, agent: 
 def _check_task(settings: RunSettings, me: Member, spec: TaskSpec, caps: TaskCaps, sandbox: bool) -> Deny | None:
     if (settings.sandbox == "require" or caps.sandbox) and not sandbox:
         return Deny("sandbox", f"{me.name} runs this task only in a sandbox and has none; there: hivemesh doctor")
-    if spec.kind not in (KIND_RUN, KIND_AGENT, KIND_INPUT):
+    if spec.kind not in (KIND_RUN, KIND_AGENT, *INPUT_KINDS):
         return Deny("kind", f"{me.name} does not know this kind of task; update hivemesh there")
     if spec.agent is not None and sandbox and caps.network_of(settings.network) == "off":
         hint = "to change that, set tasks.network there, or network=on in the policy line for the task"

@@ -12,7 +12,7 @@ import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
 from node.control.caller import CallingAgent
-from node.messages.tasks import ATTEMPT_MAX, KIND_INPUT, STATES, Hop, TaskSpec
+from node.messages.tasks import ATTEMPT_MAX, INPUT_KINDS, STATES, Hop, TaskSpec
 from node.system.open_at import inode_of
 from node.system.remove import remove_folder
 from node.tasks.requester.agent_limits import limited_task
@@ -108,7 +108,7 @@ def _check(context: TaskContext, tracker: TaskTracker, task: Task, env: Mapping[
             reason="not_over",
             hint=f"hivemesh cancel {task.text_id} first, or retry once its machine has been unreachable for {lease_s} s",
         )
-    if task.spec.kind == KIND_INPUT:
+    if task.spec.kind in INPUT_KINDS:
         raise Refused("the task had input, which is not stored", reason="no_input", hint="run the command again, with the input: hivemesh run -i")
     check_variables_given(env, task.spec)
 

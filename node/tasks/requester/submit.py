@@ -14,7 +14,17 @@ from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
 from node.control.caller import CallingAgent
 from node.messages.agents import AgentSpec
-from node.messages.tasks import FOLDER_BYTES_MAX, KIND_AGENT, KIND_INPUT, KIND_RUN, STATES, Hop, TaskSpec
+from node.messages.tasks import (
+    FOLDER_BYTES_MAX,
+    KIND_AGENT,
+    KIND_INPUT,
+    KIND_RUN,
+    KIND_TTY,
+    STATES,
+    Hop,
+    TaskSpec,
+    TtySpec,
+)
 from node.system.free_space import DISK_FREE_BYTES_MIN
 from node.system.open_at import inode_of
 from node.system.remove import remove_folder
@@ -56,6 +66,7 @@ class RunRequest:
         agent: Specification of an agent task, which runs instead of a command.
         artifacts: Patterns of further files to return, ignored ones included, relative to ``cwd``.
         calling_agent: Agent that makes the request, whose limits apply; None for a user.
+        tty: Gives a command that takes input a pseudo-terminal.
     """
 
     node: NodeId
@@ -73,6 +84,7 @@ class RunRequest:
     agent: AgentSpec | None = None
     artifacts: tuple[str, ...] = ()
     calling_agent: CallingAgent | None = None
+    tty: TtySpec | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +148,7 @@ class TaskSubmitter:
                 await copy_all_objects(context.isolated_git, folder / "sent", snapshot.commit)
             spec = dataclasses.replace(self._spec(run_request, command, snapshot, timeout_s), artifacts=artifacts)
             if run_request.takes_input:
-                spec = dataclasses.replace(spec, kind=KIND_INPUT)
+                spec = dataclasses.replace(spec, kind=KIND_TTY if run_request.tty else KIND_INPUT, tty=run_request.tty)
             new_task = self._new_task(key, run_request, _for_agent(spec, run_request.agent), snapshot)
             async with limited_task(context, new_task, run_request.calling_agent) as limited:
                 task = self._offered_at_once(limited)

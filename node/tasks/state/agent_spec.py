@@ -12,7 +12,7 @@ from mesh.base.errors import Usage
 from node.agents.catalog import AGENTS, CLAUDE, KEEPS_BUDGET
 from node.control.protocol import PROMPT_BYTES_MAX
 from node.messages.agents import BUDGET_CENTS_MAX, RULES_MAX, AgentSpec
-from node.messages.tasks import KIND_AGENT, TaskSpec
+from node.messages.tasks import KIND_AGENT, KIND_TTY, TaskSpec
 from node.tasks.policy.rules import TaskCaps
 
 RULES_BYTES_MAX = 4 * 1024
@@ -115,6 +115,8 @@ def _cents(text: str) -> int:
 def is_valid_spec(spec: TaskSpec) -> bool:
     """Return whether a received specification is either a command or an agent task, with valid values."""
     agent = spec.agent
+    if spec.terminal is None and (spec.kind == KIND_TTY) != (spec.tty is not None):
+        return False
     if agent is None:
         return spec.kind != KIND_AGENT and bool(spec.argv) and bool(spec.argv[0]) and not any(b"\0" in argument for argument in spec.argv)
     words = (not agent.model or _MODEL.fullmatch(agent.model), not agent.effort or _EFFORT.fullmatch(agent.effort))

@@ -18,7 +18,7 @@ from node.messages.agents import AgentReport
 from node.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskSpec
 from node.tasks.policy.rules import NO_CAPS, TaskCaps
 from node.tasks.state.result import TaskResult
-from node.tasks.state.task import WORKED, Key, Task, spec_digest
+from node.tasks.state.task import WORKED, Key, Task, TerminalState, spec_digest
 
 SCHEMA = (
     """
@@ -61,6 +61,10 @@ SCHEMA = (
     CREATE INDEX task_agent_caller ON task (agent_caller) WHERE agent_caller <> x'';
     """,
     "ALTER TABLE task ADD COLUMN answers BLOB NOT NULL DEFAULT x'';",
+    """
+    ALTER TABLE task ADD COLUMN terminal BLOB NOT NULL DEFAULT x'';
+    CREATE INDEX task_terminal ON task (side, created_ms) WHERE terminal <> x'';
+    """,
 )
 SPEC_BYTES_MAX = 60 * 1024
 """Upper bound for a stored task specification; a longer one cannot be read back."""
@@ -72,6 +76,8 @@ RESULT_BYTES_MAX = 1_024
 """Upper bound for the stored summary of a result; a longer one cannot be read back."""
 ANSWERS_BYTES_MAX = 16 * 1024
 """Upper bound for the stored answers to requests of a task; longer ones cannot be read back."""
+TERMINAL_BYTES_MAX = 9 * 1024
+"""Upper bound for the stored facts of a terminal; longer ones cannot be read back."""
 LISTED_MAX = 1_000
 """Number of tasks that one query returns."""
 
@@ -90,7 +96,7 @@ class _Answers:
 _COLUMNS = (
     "side, requester, task, attempt, worker, spec, state, created_ms, cancel_asked, exit_code, reason, detail,"
     " started_ms, ended_ms, output_bytes, until_ms, offer, request, inode, caps, agent,"
-    " result_bytes, fetched_ms, result, origin, agent_depth, agent_caller, answers"
+    " result_bytes, fetched_ms, result, origin, agent_depth, agent_caller, answers, terminal"
 )
 _TASK_COLUMNS = ", ".join(f"task.{column.strip()}" for column in _COLUMNS.split(","))
 
@@ -99,14 +105,15 @@ def put_task(connection: Connection, task: Task) -> list[str]:
     """Write a task and its transitions; returns the states that it has entered since it was last written."""
     key = task.key
     connection.execute(
-        f"INSERT INTO task ({_COLUMNS}, text_id, spec_digest, final) VALUES ({', '.join('?' * 31)})"
+        f"INSERT INTO task ({_COLUMNS}, text_id, spec_digest, final) VALUES ({', '.join('?' * 32)})"
         " ON CONFLICT DO UPDATE SET state = excluded.state, final = excluded.final, cancel_asked = excluded.cancel_asked,"
         " exit_code = excluded.exit_code, reason = excluded.reason, detail = excluded.detail,"
         " started_ms = excluded.started_ms, ended_ms = excluded.ended_ms, output_bytes = excluded.output_bytes,"
         " until_ms = excluded.until_ms, offer = excluded.offer, request = excluded.request,"
         " inode = excluded.inode, caps = excluded.caps, agent = excluded.agent,"
         " result_bytes = excluded.result_bytes,"
-        " fetched_ms = excluded.fetched_ms, result = excluded.result, origin = excluded.origin, answers = excluded.answers",
+        " fetched_ms = excluded.fetched_ms, result = excluded.result, origin = excluded.origin, answers = excluded.answers,"
+        " terminal = excluded.terminal",
         (
             *(key.side, key.requester, key.task, key.attempt, task.worker, encode(task.spec), task.state),
             *(task.created_ms, int(task.cancel_asked), task.exit_code, task.reason, task.detail, task.started_ms),
@@ -115,9 +122,16 @@ def put_task(connection: Connection, task: Task) -> list[str]:
             b"" if task.agent is None else encode(task.agent),
             *(task.result_bytes, task.fetched_ms, b"" if task.result is None else encode(task.result), task.origin, task.agent_depth, task.agent_caller),
             encode(_Answers(task.answers)) if task.answers else b"",
+            b"" if task.terminal is None else encode(task.terminal),
             *(task.text_id, spec_digest(task.spec), int(task.final)),
         ),
     )
+    if task.terminal is not None:
+        # A restart begins the transitions anew.
+        connection.execute(
+            "DELETE FROM hop WHERE side = ? AND requester = ? AND task = ? AND attempt = ? AND place >= ?",
+            (key.side, key.requester, key.task, key.attempt, 0 if task.state == "starting" else len(task.hops)),
+        )
     added = connection.executemany(
         "INSERT INTO hop (side, requester, task, attempt, state, at_ms, place) VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING RETURNING state",
         [
@@ -185,14 +199,14 @@ def task_by_request(connection: Connection, request: bytes) -> Task | None:
 
 
 def live_tasks(connection: Connection, side: str) -> list[Task]:
-    """Read the unfinished tasks of one side, oldest first.
+    """Read the unfinished tasks of one side, oldest first, without open terminals.
 
     The queue reads them at every change, so a single query also returns all their transitions.
     """
     rows = connection.execute(
         f"SELECT {_TASK_COLUMNS}, hop.state, hop.at_ms"
         " FROM task LEFT JOIN hop USING (side, requester, task, attempt)"
-        " WHERE side = ? AND final = 0 ORDER BY created_ms, task.task, attempt, place",
+        " WHERE side = ? AND final = 0 AND terminal = x'' ORDER BY created_ms, task.task, attempt, place",
         (side,),
     )
     tasks: list[Task] = []
@@ -201,6 +215,14 @@ def live_tasks(connection: Connection, side: str) -> list[Task]:
         hops = tuple(Hop(STATES.index(state), at_ms) for *_, state, at_ms in lines if state is not None)
         tasks.append(_task(connection, lines[0][:-2], hops))
     return tasks
+
+
+def terminal_tasks(connection: Connection, side: str) -> list[Task]:
+    """Read the terminals of one side that were opened and not removed, oldest first."""
+    rows = connection.execute(
+        f"SELECT {_COLUMNS} FROM task INDEXED BY task_terminal WHERE side = ? AND terminal <> x'' ORDER BY created_ms, attempt", (side,)
+    )
+    return [_task(connection, row) for row in rows]
 
 
 def recent_tasks(connection: Connection, since_ms: int) -> list[Task]:
@@ -227,7 +249,7 @@ def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int) -> 
         unfetched_ms: Tasks with an unfetched result must have ended before this time.
     """
     rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task WHERE final = 1 AND ended_ms < ?1"
+        f"SELECT {_COLUMNS} FROM task WHERE final = 1 AND terminal = x'' AND ended_ms < ?1"
         " AND (side = 'requested' OR result_bytes = 0 OR (fetched_ms > 0 AND fetched_ms < ?1) OR ended_ms < ?2)"
         " ORDER BY created_ms LIMIT ?3",
         (before_ms, unfetched_ms, LISTED_MAX),
@@ -273,7 +295,7 @@ def put_early_cancel(connection: Connection, task: Task, *, before_ms: int, coun
 def count_unfinished(connection: Connection, requester: NodeId) -> tuple[int, int]:
     """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""
     row = connection.execute(
-        "SELECT count(*), coalesce(sum(state = 'asking'), 0) FROM task WHERE side = ? AND final = 0 AND requester = ?",
+        "SELECT count(*), coalesce(sum(state = 'asking'), 0) FROM task WHERE side = ? AND final = 0 AND terminal = x'' AND requester = ?",
         (WORKED, requester),
     ).fetchone()
     assert row is not None
@@ -302,7 +324,7 @@ def _signed(inode: int) -> int:
 def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | None = None) -> Task:
     (side, requester, task, attempt, worker, spec, state, created_ms, cancel_asked, exit_code, *rest) = row
     reason, detail, started_ms, ended_ms, output_bytes, until_ms, offer, request, inode, caps, agent, *rest = rest
-    result_bytes, fetched_ms, result, origin, agent_depth, agent_caller, answers = rest
+    result_bytes, fetched_ms, result, origin, agent_depth, agent_caller, answers, terminal = rest
     key = Key(side, NodeId(requester), TaskId(task), attempt)
     return Task(
         key=key,
@@ -331,6 +353,7 @@ def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | 
         agent_depth=agent_depth,
         agent_caller=agent_caller,
         answers=decode_untrusted(_Answers, answers, bytes_max=ANSWERS_BYTES_MAX).records if answers else (),
+        terminal=decode_untrusted(TerminalState, terminal, bytes_max=TERMINAL_BYTES_MAX) if terminal else None,
     )
 
 
@@ -347,12 +370,16 @@ class TaskStore:
 
     Args:
         database: ``tasks.db``, opened with :data:`SCHEMA` and durable writes.
-        entered: Called once for each state that a task has entered, after it is on disk.
+        entered: Called once for each state that a task other than a terminal has entered, after it is on disk.
+
+    Attributes:
+        on_terminal: Called with each open terminal that was written.
     """
 
     def __init__(self, database: Database, entered: Callable[[Task, str], None] = lambda task, state: None) -> None:
         self._entered = entered
         self._database = database
+        self.on_terminal: Callable[[Task], None] = lambda task: None
 
     async def put(self, *tasks: Task) -> None:
         """Write tasks in one transaction; returns once they are on disk.
@@ -361,7 +388,11 @@ class TaskStore:
             StorageFull, OurFault: Nothing was written.
         """
         for task, state in await self._database.write(lambda connection: put_tasks(connection, tasks)):
-            self._entered(task, state)
+            if task.spec.terminal is None:
+                self._entered(task, state)
+        for task in tasks:
+            if task.terminal is not None:
+                self.on_terminal(task)
 
     async def put_early_cancel(self, task: Task, *, before_ms: int, count_max: int) -> bool:
         """Record a task that was cancelled before its offer arrived; returns whether there was room for the record."""
@@ -399,8 +430,12 @@ class TaskStore:
         return task_by_request(self._database.reader, request)
 
     def live(self, side: str) -> list[Task]:
-        """Read the unfinished tasks of one side, oldest first."""
+        """Read the unfinished tasks of one side, oldest first, without open terminals."""
         return live_tasks(self._database.reader, side)
+
+    def terminals(self, side: str) -> list[Task]:
+        """Read the terminals of one side that were opened and not removed, oldest first."""
+        return terminal_tasks(self._database.reader, side)
 
     def recent(self, since_ms: int) -> list[Task]:
         """Read the newest tasks of both sides."""

@@ -9,14 +9,16 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Annotated
 
 from mesh.base.clock import rfc3339
-from mesh.base.codec import encode
+from mesh.base.codec import Range, encode
 from mesh.base.crypto import digest
 from mesh.base.errors import EXIT_OF_RUN_FAULT, MeshError, OurFault, Refused, Unreachable
 from mesh.base.names import NodeId, TaskId, base32
 from node.messages.agents import AgentReport
 from node.messages.tasks import STATES, AnswerRecord, Hop, TaskReport, TaskSpec
+from node.messages.terminals import CommitId, Name, PathBytes, SessionId
 from node.tasks.policy.rules import NO_CAPS, TaskCaps
 from node.tasks.state.result import TaskResult, result_json
 
@@ -48,6 +50,29 @@ class Key:
 
 
 @dataclass(frozen=True, slots=True)
+class TerminalState:
+    """Stored facts of a terminal that outlive a restart of its program.
+
+    Attributes:
+        attempt: 1, and one more after each restart; key and directory stay the same.
+        session: Id of the last agent session in it, or empty.
+        cwd: Folder in which its program starts.
+        worktree: Path of the work tree that was made for it, or empty.
+        sandboxed: It began in a sandbox, and so never runs without one.
+        fetched: Hash of the last changes of its own tree that the requester has stored, or empty.
+    """
+
+    name: Name = ""
+    attempt: Annotated[int, Range(1, 1 << 32)] = 1
+    session: SessionId = ""
+    project: Name = ""
+    cwd: PathBytes = b""
+    worktree: PathBytes = b""
+    sandboxed: bool = False
+    fetched: CommitId = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Task:
     """One attempt at a task, as stored on this machine.
 
@@ -74,6 +99,7 @@ class Task:
         agent_depth: Number of agents that started one another until the last one submitted this task; 0 if a user did.
         agent_caller: Requester: 16 bytes that identify the agent that submitted the task; else empty.
         answers: The latest answers to requests of the task, oldest first.
+        terminal: Set from the opening of a terminal until its removal. For that time the task is neither scheduled nor deleted.
     """
 
     key: Key
@@ -102,6 +128,7 @@ class Task:
     agent_depth: int = 0
     agent_caller: bytes = b""
     answers: tuple[AnswerRecord, ...] = ()
+    terminal: TerminalState | None = None
 
     @property
     def final(self) -> bool:
@@ -202,7 +229,7 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
     """
     tree, agent_request, report = task.spec.tree, task.spec.agent, task.agent
     cost_micro = report.cost_micro if report else None
-    return {
+    shown: dict[str, object] = {
         "task": task.text_id,
         "attempt": task.key.attempt,
         "node": base32(task.worker),
@@ -240,6 +267,11 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         "requester": base32(task.key.requester),
         "requester_name": name_of(task.key.requester),
     }
+    if (terminal := task.spec.terminal) is not None:
+        state = task.terminal or TerminalState(terminal.name)
+        shown |= {"kind": "terminal", "agent": terminal.agent, "prompt": terminal.prompt or None, "timeout_s": None}
+        shown |= {"title": state.name or None, "attempt": state.attempt, "session": state.session or None}
+    return shown
 
 
 def exit_code_of(task: Task) -> int:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from mesh.base.errors import Refused
 from node.agents.catalog import GATE, KNOWN, QUESTIONS
-from node.messages.tasks import KIND_INPUT, has_result
+from node.messages.tasks import INPUT_KINDS, has_result
 from node.system.files import inner_place, opened_folder
 from node.tasks.agent.setup import prepare_agent
 from node.tasks.executor.job import EgressRoute, JobSpec, JobStep, SandboxLaunch
@@ -87,7 +87,7 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
         disk_bytes_max=settings.disk_bytes_max,
         masked=(*variables.values(), *agent_setup.secrets),
         stdin=agent_setup.stdin + (f"\n\n{lessons}".encode() if lessons else b""),
-        takes_input=task.spec.kind == KIND_INPUT,
+        takes_input=task.spec.kind in INPUT_KINDS,
         before=None if setup is None or setup.ready else build_setup_step(context, task, setup, env, egress),
         after=after,
         after_s=COLLECT_S_MAX,

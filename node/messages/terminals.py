@@ -1,0 +1,104 @@
+"""Messages between nodes about terminals: tags 160 to 169. A terminal is opened by the offer of a task."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from mesh.base.codec import Range, Registry, Size
+from node.control.protocol import PROMPT_BYTES_MAX
+from node.messages.transfer import ResultChunk, ResultTaken
+
+PURPOSE_TERMINAL = 160
+TERMINALS_REVISION = 3
+"""Revision in the presence of machines that have terminals."""
+SHELL = "shell"
+NAME_BYTES_MAX = 64
+"""Bytes of a terminal's name; a longer one is a usage error."""
+PATH_BYTES_MAX = 4_096
+"""Bytes of the path of a terminal's folder; a longer one is a usage error."""
+CELLS_MAX = 10_000
+"""Columns, and rows, that a message can contain."""
+
+Name = Annotated[str, Size(0, NAME_BYTES_MAX)]
+SessionId = Annotated[str, Size(0, 64)]
+PathBytes = Annotated[bytes, Size(0, PATH_BYTES_MAX)]
+GitName = Annotated[str, Size(0, 256)]
+CommitId = Annotated[str, Size(0, 64)]
+Cells = Annotated[int, Range(1, CELLS_MAX)]
+Text = Annotated[str, Size(0, 1_024)]
+
+
+@dataclass(frozen=True, slots=True)
+class TerminalSpec:
+    """Description of a terminal to open.
+
+    Attributes:
+        agent: ``claude``, ``codex`` or ``shell``.
+        name: Its name; empty to have one chosen.
+        prompt: First message to the agent, or empty; a restart does not repeat it.
+        resume: Id of a session of that machine to continue, or empty.
+        fork: Continue that session under a new id.
+        own_tree: It works in the task's own tree, inside the sandbox where the machine has one.
+        path: Otherwise its folder, absolute or below ``~``; empty for the checkout of the task's repository, or the home folder.
+        worktree: Branch for a new work tree of that folder's repository, or empty.
+        start: Commit at which a new branch starts; empty for HEAD.
+    """
+
+    agent: Annotated[str, Size(1, 32)]
+    name: Name = ""
+    prompt: Annotated[str, Size(0, PROMPT_BYTES_MAX)] = ""
+    model: Annotated[str, Size(0, 100)] = ""
+    effort: Annotated[str, Size(0, 32)] = ""
+    resume: SessionId = ""
+    fork: bool = False
+    own_tree: bool = False
+    path: PathBytes = b""
+    worktree: GitName = ""
+    start: GitName = ""
+
+
+@dataclass(frozen=True, slots=True)
+class TerminalOrder:
+    """Request to act on a terminal.
+
+    Attributes:
+        act: ``rename``, ``restart``, ``kill``, ``rm``, or ``collect`` for the changes in its own tree.
+        name: The new name.
+        worktree: Remove its work tree too.
+        force: Remove it although it has work that is stored nowhere else.
+    """
+
+    terminal: Annotated[bytes, Size(16, 16)]
+    act: Annotated[str, Size(1, 16)]
+    name: Name = ""
+    worktree: bool = False
+    force: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class OrderDone:
+    """Reply that an order was carried out.
+
+    Attributes:
+        kept: Ref with the uncommitted work of a removed work tree, or empty.
+    """
+
+    kept: Text = ""
+
+
+@dataclass(frozen=True, slots=True)
+class OrderFailed:
+    """Reply that an order was not carried out.
+
+    Attributes:
+        reason: Code of a refusal; ``usage`` for a mistake in the order; empty for a failure.
+    """
+
+    reason: Annotated[str, Size(0, 32)]
+    message: Text
+    hint: Text = ""
+
+
+TERMINAL_TAGS: dict[int, type] = {160: TerminalOrder, 161: OrderDone, 162: OrderFailed, 163: ResultChunk, 164: ResultTaken}
+TERMINAL_MESSAGES = Registry(TERMINAL_TAGS)
