@@ -22,8 +22,8 @@ from mesh.base.crypto import digest
 from mesh.base.names import NodeId
 from mesh.records.record import Record
 
-REVISION = 2
-"""Revision of the record formats that this version reads. 1 adds encrypted names in grants, 2 adds pages of lessons."""
+REVISION = 3
+"""Revision of the record formats that this version reads. 1 adds encrypted names in grants, 2 adds pages of lessons, 3 terminals."""
 PERIOD_S_MIN = 30.0
 """The shortest interval between two regular presence records of a machine; larger meshes use a longer one."""
 LIVE_PERIODS = 2.5

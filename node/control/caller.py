@@ -78,13 +78,14 @@ PRIVILEGED = frozenset(
         "rules.import",
         "notify.test",
         "down",
+        *("terminal.restart", "terminal.rename"),
     }
 )
 """Operations of the control socket that grant access, remove caution, change what the hive believes, or speak for the user."""
 
 _SUBMITTING = {"allow": "--allow", "env": "--env", "yes": "--yes", "may_send": "--yes", "may_set_up": "--yes"}
 USER_OPTIONS: Mapping[str, Mapping[str, str]] = {
-    **dict.fromkeys(("run", "run_with_input", "delegate", "say", "retry"), _SUBMITTING),
+    **dict.fromkeys(("run", "run_with_input", "run_with_tty", "terminal.new", "delegate", "say", "retry"), _SUBMITTING),
     "apply": {"yes_executes": "--yes-executes"},
 }
 """Arguments that only a user may pass, with their options, by the operation; agents may call it without them."""
@@ -93,6 +94,8 @@ UNCHECKED = frozenset({"status", "peers"})
 """Operations that scripts poll and that answer all callers alike, so that the caller's parents are not read."""
 
 TYPED = {
+    "terminal.restart": "restart",
+    "terminal.rename": "rename",
     "gate.mode": "a change of the gate's mode",
     "invite.answer": "invite --approve",
     "join.open": "join",

@@ -21,6 +21,7 @@ EVENTS = (
     *("lessons.given", "lessons.credited"),
     *("say.queued", "say.handed", "say.delivered", "say.dropped"),
     *("share.added", "share.removed", "share.asked"),
+    *("terminal.opened", "terminal.restarted", "terminal.renamed", "terminal.ended", "terminal.removed"),
     *(f"task.{state}" for state in _TASK_STATES),
 )
 TEXT_BYTES_MAX = 1_024

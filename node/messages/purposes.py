@@ -41,6 +41,7 @@ PURPOSES = {
     110: Purpose("session message", role="member"),
     122: Purpose("shared project", own_only=False),
     140: Purpose("offer of files", role="member"),
+    160: Purpose("terminal order", role="member"),
 }
 
 

@@ -9,6 +9,7 @@ import trio
 
 from node.api.fleet import FleetHandlers
 from node.api.learning import NodeParts
+from node.api.terminals.directory import open_directory
 from node.control.server import VerbHandler
 
 
@@ -16,6 +17,7 @@ from node.control.server import VerbHandler
 async def open_terminals(node: NodeParts, fleet: FleetHandlers) -> AsyncIterator[dict[str, VerbHandler]]:
     """Serve this machine's terminals during the block, and yield the handlers of their operations."""
     verbs: dict[str, VerbHandler] = {}
+    terminals = open_directory(node)
     async with trio.open_nursery() as nursery:
         yield verbs
         nursery.cancel_scope.cancel()
