@@ -68,17 +68,18 @@ class Git:
         own: The node's environment; only PATH is used, and HOME and XDG_CONFIG_HOME for the user's own repositories.
         time_limit_s: Time limit of one command.
         trusted_home: True if the user's global configuration applies.
+        user_files: True if it writes files of the user although their configuration does not apply.
 
     Attributes:
         roots: Cache of ``repository``: for each folder, a commit and its root commits.
         measured: Cache of ``unpack``: the totals of valid trees, by their ids.
     """
 
-    def __init__(self, own: Mapping[str, str], *, time_limit_s: float, trusted_home: bool) -> None:
+    def __init__(self, own: Mapping[str, str], *, time_limit_s: float, trusted_home: bool, user_files: bool = False) -> None:
         self._time_limit_s = time_limit_s
         self._checked = False
         # Files in the user's repository get the usual permissions, although the daemon's own files are private.
-        self._umask = 0o022 if trusted_home else -1
+        self._umask = 0o022 if trusted_home or user_files else -1
         self.roots: dict[Path, tuple[str, bytes]] = {}
         self.measured: dict[bytes, TreeTotals] = {}
         self._own = own
