@@ -161,9 +161,9 @@ class Tasks:
         return self._counted(max(found, key=lambda task: task.key.attempt))
 
     def tasks(self, *, all_: bool = False) -> list[Task]:
-        """List the tasks of both sides, newest first, at most 1000: unfinished ones and those of the last day, or all."""
+        """List the runs of both sides, newest first, at most 1000: unfinished ones and those of the last day, or all."""
         since_ms = self._context.now_ms() - (ALL_MS if all_ else LISTED_MS)
-        return [self._counted(task) for task in self._context.store.recent(since_ms)]
+        return [self._counted(task) for task in self._context.store.recent(since_ms) if task.spec.terminal is None]
 
     def _counted(self, task: Task) -> Task:
         if task.final:

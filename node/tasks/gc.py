@@ -100,6 +100,7 @@ async def remove_orphans(context: TaskContext) -> None:
     Call this before channels are served: a task that is just being received has a directory but no record yet.
     """
     live = {folder_name(task.key) for side in (REQUESTED, WORKED) for task in context.store.live(side)}
+    live |= {folder_name(task.key) for task in context.store.terminals(WORKED)}
     for name in _folder_names(context.folder):
         folder = context.folder / name
         if name in live or has_executor(folder):

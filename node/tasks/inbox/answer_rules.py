@@ -56,6 +56,11 @@ class AnswerRejected:
 def command_line(spec: TaskSpec) -> str:
     """Format a task as one line for people: a command quoted for the shell, or an agent with its options and prompt."""
     agent_request = spec.agent
+    if (terminal := spec.terminal) is not None:
+        options = [("--model", terminal.model), ("--effort", terminal.effort), ("--fork" if terminal.fork else "--resume", terminal.resume)]
+        options += [("--dir", os.fsdecode(terminal.path)), ("--worktree", terminal.worktree), ("--from", terminal.start)]
+        options.append(("--prompt", terminal.prompt))
+        return escaped_exactly(shlex.join([terminal.agent, *(word for pair in options if pair[1] for word in pair)]))
     if agent_request is None:
         return escaped_exactly(shlex.join(argument.decode("utf-8", "surrogateescape") for argument in spec.argv))
     budget = f"{agent_request.budget_cents / 100:.2f}" if agent_request.budget_cents else ""
@@ -96,6 +101,8 @@ def waiting_body(task: Task, digest_shown: bytes, *, requester: Member | None, w
     """
     command = command_line(task.spec)
     work = f"{task.spec.agent.agent} to work" if task.spec.agent else "to run a command"
+    if task.spec.terminal is not None:
+        work = "a terminal"
     who = f"an agent on {_who(requester)}" if task.agent_depth else _who(requester)
     what = escaped_exactly(f"{who} wants {work} on {worker} {_where(task)}{_env_names(task)}{_limits(task, sandbox)}")
     clipped = (what, command) if full else (truncate(what, WHAT_BYTES_MAX), truncate(command, SHOWN_BYTES_MAX))
@@ -121,6 +128,8 @@ def _who(requester: Member | None) -> str:
 
 def _where(task: Task) -> str:
     spec = task.spec
+    if spec.terminal is not None and not spec.tree:
+        return f"in its own checkout of {spec.project}" if spec.repository and not spec.terminal.path else "in a folder of its own"
     if not spec.tree:
         return "in an empty directory"
     folder = f" in {os.fsdecode(spec.folder)}" if spec.folder else ""
@@ -134,6 +143,8 @@ def _env_names(task: Task) -> str:
 
 def _limits(task: Task, sandbox: str) -> str:
     sandbox_text = "WITHOUT A SANDBOX" if sandbox == "none" else f"in a sandbox ({sandbox})"
+    if task.spec.terminal is not None:
+        return f", with no time limit, {sandbox_text}"
     return f", for up to {duration_text(task.caps.limit_s(task.spec.timeout_s))}, {sandbox_text}"
 
 

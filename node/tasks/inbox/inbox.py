@@ -218,7 +218,7 @@ class Inbox:
 
     def _waiting(self, task: Task, *, full: bool = False) -> WaitingBody:
         context = self._context
-        sandbox = context.sandbox_of(task.caps)
+        sandbox = "none" if task.spec.terminal and not task.caps.sandbox else context.sandbox_of(task.caps)
         digest = ask_digest(task, sandbox=sandbox, output_bytes_max=context.settings.output_bytes_max)
         requester = context.directory.member(task.key.requester)
         return waiting_body(task, digest, requester=requester, worker=context.directory.me.name, sandbox=sandbox, since_ms=task.hops[-1].at_ms, full=full)
@@ -335,6 +335,9 @@ class Inbox:
             rejected = may_answer(context.directory.me, answerer, task.key.requester, context.settings.answer_from)
         if rejected is None and body.always and not answerer.mine:
             rejected = AnswerRejected("other_person", "only the worker's own owner can change its policy; answer without --always")
+        if rejected is None and body.always and task is not None and task.spec.terminal is not None:
+            command = f"hivemesh config set terminals.allow {'mine' if body.decision == ALLOW else 'off'}"
+            rejected = AnswerRejected("always", f"--always does not apply to a terminal; on {context.directory.me.name}, type: {command}")
         if rejected is not None:
             return (answerer.mine and self._answered_before(body.request)) or rejected
         assert task is not None, "check_answer rejects unknown requests"

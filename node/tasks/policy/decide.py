@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from mesh.base.ports import Member
 from node.agents.catalog import KEEPS_BUDGET
 from node.messages.tasks import INPUT_KINDS, KIND_AGENT, KIND_RUN, TaskSpec
+from node.messages.terminals import SHELL, TerminalSpec
 from node.tasks.policy.environment import denied_variable
 from node.tasks.policy.rules import NO_CAPS, TaskCaps, person_text, write_line
 from node.tasks.policy.settings import RunSettings
@@ -76,6 +77,30 @@ def decide(settings: RunSettings, me: Member, requester: Member | None, spec: Ta
     if denied is not None:
         return denied
     assert requester is not None, "a machine that is not a member is denied"
+    if spec.terminal is not None:
+        return _decide_terminal(settings, me, requester, spec.terminal, sandbox=sandbox, by_agent=by_agent)
+    return _decide_run(settings, me, requester, spec, sandbox=sandbox, by_agent=by_agent)
+
+
+def _decide_terminal(settings: RunSettings, me: Member, requester: Member, spec: TerminalSpec, *, sandbox: bool, by_agent: bool) -> Verdict:
+    """Decide on a terminal. It can be the whole user, so neither ``runs`` nor a line of the policy allows one."""
+    if not requester.mine:
+        return Deny("other_person", f"{me.name} opens terminals only for the machines of its owner")
+    if settings.terminals not in ("ask", "mine"):
+        remedy = "to change that, there: hivemesh config set terminals.allow ask"
+        return Deny("policy", f"{me.name} opens no terminals for other machines; {remedy}")
+    sandboxed = sandbox and spec.own_tree
+    if by_agent and not sandboxed:
+        return Deny("agent_caller", f"an agent can open only a terminal in a sandbox, and this one on {me.name} would have none")
+    if spec.own_tree and not sandbox and settings.sandbox == "require":
+        return Deny("sandbox", f"{me.name} works on the trees of other machines only in a sandbox and has none; there: hivemesh doctor")
+    if sandboxed and spec.agent != SHELL and settings.network == "off":
+        return Deny("network", f"the sandbox of {me.name} has no network, which {spec.agent} needs; to change that, set tasks.network there")
+    caps = TaskCaps(sandbox=sandboxed)
+    return Allow(caps) if settings.terminals == "mine" else Ask(caps)
+
+
+def _decide_run(settings: RunSettings, me: Member, requester: Member, spec: TaskSpec, *, sandbox: bool, by_agent: bool) -> Verdict:
     line = next((line for line in settings.policy if line.matches(requester, spec)), None)
     if line is None:
         verdict = _by_default(settings, me, requester, agent=spec.agent is not None)

@@ -40,6 +40,7 @@ class RunSettings:
         env: Variables that a requester may send with its task.
         rules: Lines of the gate, which also stands before delegated agents.
         danger: ``ask`` or ``deny``: verdict for the calls of the danger table.
+        terminals: ``ask``, ``mine`` or ``off``: handling of terminals that the owner's other machines open.
     """
 
     runs: str = "ask"
@@ -69,3 +70,4 @@ class RunSettings:
     env: tuple[str, ...] = ()
     rules: tuple[str, ...] = ()
     danger: str = "ask"
+    terminals: str = "ask"

@@ -58,7 +58,7 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
         depth = parent.agent_depth + 1 if parent else 1
         if depth > DEPTH_MAX:
             raise _refusal(f"an agent started this task for another agent, and such a chain ends after {DEPTH_MAX} tasks")
-        if sum(not one.final for one in context.store.submitted_by(caller)) >= OPEN_MAX:
+        if sum(not one.final or (one.terminal is not None and one.key.attempt == 1) for one in context.store.submitted_by(caller)) >= OPEN_MAX:
             raise Refused(f"{OPEN_MAX} tasks that this agent started have not ended, which is the limit", reason="agent_limit", hint="wait for one, or cancel one: hivemesh tasks")
         timeout_s = min(task.spec.timeout_s, TIMEOUT_S, _time_left_s(context, parent) if parent else TIMEOUT_S)
         spec = dataclasses.replace(task.spec, timeout_s=timeout_s)
@@ -74,7 +74,8 @@ def caller_id(context: TaskContext, agent: CallingAgent) -> TaskId:
 
 
 def _own_task(context: TaskContext, agent: CallingAgent) -> Task | None:
-    return next((one for one in context.store.live(WORKED) if one.text_id == agent.task), None)
+    running = (one for one in context.store.find(agent.task) if one.key.side == WORKED and not one.final)
+    return next((one for one in running if one.text_id == agent.task), None)
 
 
 def limits_note(task: Task) -> str:
@@ -89,6 +90,8 @@ def _refusal(message: str) -> Refused:
 
 def _time_left_s(context: TaskContext, parent: Task) -> int:
     """Return the running time that an agent's own task has left; at least a second."""
+    if parent.spec.terminal is not None:
+        return TIMEOUT_S
     limit_s = parent.caps.limit_s(parent.spec.timeout_s, context.settings.timeout_s)
     return max(1, limit_s - (context.now_ms() - (parent.started_ms or context.now_ms())) // 1000)
 

@@ -96,6 +96,8 @@ def _check(context: TaskContext, tracker: TaskTracker, task: Task, env: Mapping[
         Refused: The message gives the reason.
     """
     attempt = task.key.attempt
+    if task.spec.terminal is not None:
+        raise Refused("that is a terminal, not a run", reason="terminal", hint=f"hivemesh restart {task.text_id}")
     if context.store.get(dataclasses.replace(task.key, attempt=attempt + 1)) is not None:
         raise Refused(f"that task was retried already: attempt {attempt + 1} exists", reason="not_over", hint=f"hivemesh task {task.text_id}")
     if attempt >= ATTEMPT_MAX:

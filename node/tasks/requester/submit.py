@@ -25,6 +25,7 @@ from node.messages.tasks import (
     TaskSpec,
     TtySpec,
 )
+from node.messages.terminals import TerminalSpec
 from node.system.free_space import DISK_FREE_BYTES_MIN
 from node.system.open_at import inode_of
 from node.system.remove import remove_folder
@@ -67,6 +68,7 @@ class RunRequest:
         artifacts: Patterns of further files to return, ignored ones included, relative to ``cwd``.
         calling_agent: Agent that makes the request, whose limits apply; None for a user.
         tty: Gives a command that takes input a pseudo-terminal.
+        terminal: Terminal to open; without ``tree``, the repository of ``cwd`` is only named.
     """
 
     node: NodeId
@@ -85,6 +87,7 @@ class RunRequest:
     artifacts: tuple[str, ...] = ()
     calling_agent: CallingAgent | None = None
     tty: TtySpec | None = None
+    terminal: TerminalSpec | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,6 +152,8 @@ class TaskSubmitter:
             spec = dataclasses.replace(self._spec(run_request, command, snapshot, timeout_s), artifacts=artifacts)
             if run_request.takes_input:
                 spec = dataclasses.replace(spec, kind=KIND_TTY if run_request.tty else KIND_INPUT, tty=run_request.tty)
+            if run_request.terminal is not None:
+                spec = await self._for_terminal(spec, run_request)
             new_task = self._new_task(key, run_request, _for_agent(spec, run_request.agent), snapshot)
             async with limited_task(context, new_task, run_request.calling_agent) as limited:
                 task = self._offered_at_once(limited)
@@ -162,7 +167,7 @@ class TaskSubmitter:
         notes = snapshot.notes if snapshot else ()
         if run_request.agent is not None and not snapshot and not artifacts:
             notes = ("no files are sent to the agent, and files that it writes do not come back",)
-        if task.agent_depth:
+        if task.agent_depth and run_request.terminal is None:
             notes = (*notes, limits_note(task))
         return SubmittedTask(task, snapshot.untracked if snapshot else (), notes)
 
@@ -183,6 +188,12 @@ class TaskSubmitter:
             raise Refused(f"this machine already has {REQUESTED_MAX} unfinished tasks, which is the limit", reason="limit", hint="wait for one or cancel one: hivemesh tasks")
         if context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN:
             raise Refused(f"less than {DISK_FREE_BYTES_MIN // 1_000_000} MB of disk space are free on this machine", reason="disk_full", hint="free some disk space")
+
+    async def _for_terminal(self, spec: TaskSpec, run_request: RunRequest) -> TaskSpec:
+        if spec.tree is None and run_request.cwd and (repository := await find_repository(self._context.own_git, run_request.cwd)):
+            folder = _folder_in(repository.top, run_request.cwd)
+            spec = dataclasses.replace(spec, project=repository.project, repository=repository.repository_id, folder=folder)
+        return dataclasses.replace(spec, kind=KIND_TERMINAL, partition_s=0, tty=run_request.tty, terminal=run_request.terminal)
 
     async def _check_setup(self, setup: bytes, run_request: RunRequest) -> None:
         """Require the user's consent once per content of a setup script: it runs unasked, and the repository may be a fresh clone."""

@@ -214,7 +214,8 @@ class TaskTracker:
                         await self._wake_events[key].wait()
                     pause_s = min(2 * pause_s, context.times.retry_s)
         if task is not None:
-            self._ended(task)
+            if task.spec.terminal is None:
+                self._ended(task)
             await self._pack_sender.reattach_tree(task)
 
     async def _open_log(self, key: Key, folder: Path, inode: int) -> ExitStack:

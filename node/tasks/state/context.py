@@ -168,9 +168,9 @@ class TaskContext:
         return None if requester is None or task.spec.tree is None else self.mirrors.mirror(requester.owner, task.spec)
 
     def trees_in_use(self) -> dict[Path, set[str]]:
-        """Return the commits that unfinished tasks need, by directory of their mirror."""
+        """Return the commits that unfinished tasks and terminals need, by directory of their mirror."""
         used: dict[Path, set[str]] = {}
-        for task in self.store.live(WORKED):
+        for task in (*self.store.live(WORKED), *self.store.terminals(WORKED)):
             if (mirror := self.mirror_of(task)) is not None and task.spec.tree is not None:
                 used.setdefault(mirror.folder, set()).add(task.spec.tree)
         return used

@@ -43,7 +43,7 @@ from node.tasks.state.events import (
     WorkerReported,
 )
 from node.tasks.state.result import ImportedResult
-from node.tasks.state.task import DETAIL_BYTES_MAX, Task, state_rank, truncate, with_end, with_state
+from node.tasks.state.task import DETAIL_BYTES_MAX, Task, TerminalState, state_rank, truncate, with_end, with_state
 
 CANCELLED_CODE = 130
 TIMED_OUT_CODE = 124
@@ -128,6 +128,10 @@ def _apply_report(task: Task, event: WorkerReported) -> Transition:
         result=imported.result,
         answers=report.answers,
     )
+    if task.spec.terminal is not None and report.started_ms is not None and not task.cancel_asked:
+        # The request is fulfilled. A terminal lives on its own machine, so no channel or lease is kept for it.
+        opened = updated if final else with_end(updated, "done", report.started_ms, reason="opened")
+        return Transition(dataclasses.replace(opened, terminal=TerminalState(task.spec.terminal.name)), (Action.SETTLE,))
     if final:
         return Transition(updated, (Action.SETTLE,))
     return Transition(updated, (Action.SEND_CANCEL, Action.WATCH) if task.cancel_asked else (Action.WATCH,))

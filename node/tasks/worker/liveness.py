@@ -23,7 +23,8 @@ async def end_expelled(context: TaskContext, queue: TaskQueue) -> None:
     changes = context.records.changes(MEMBERSHIP_KINDS)
     async with trio.open_nursery() as nursery:
         while True:
-            for task in context.store.live(WORKED):
+            terminals = [task for task in context.store.terminals(WORKED) if not task.final and task.key.requester != task.worker]
+            for task in (*context.store.live(WORKED), *terminals):
                 if not task.cancel_asked and context.is_expelled(task.key.requester):
                     nursery.start_soon(queue.advance, task.key, CancelAsked())
             await changes.receive()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import closing
 
 import trio
@@ -30,12 +30,18 @@ class TaskQueue:
     Args:
         context: Shared dependencies of the task code.
         inbox: Asks people for approval.
+
+    Attributes:
+        check_terminal: Returns reason and text of the refusal for a terminal that cannot open here, else None; set by their host.
+        terminal_accepted: Set when a terminal was accepted. It takes no slot; their host starts it and replaces the event.
     """
 
     def __init__(self, context: TaskContext, inbox: Inbox) -> None:
         self._context = context
         self._inbox = inbox
         self.runner = TaskRunner(context, inbox, self.advance)
+        self.check_terminal: Callable[[Task], Awaitable[tuple[str, str] | None]] = _no_terminals
+        self.terminal_accepted = trio.Event()
         self._slots = trio.Lock()
         self._ahead: dict[Key, int] = {}
         self._turns: dict[NodeId, int] = {}
@@ -87,7 +93,7 @@ class TaskQueue:
         async with self._slots:
             step = apply_worker_event(task, judged, self._context.now_ms())
             live = self._context.store.live(WORKED)
-            if Action.QUEUE in step.actions and self._has_slot(task, live) and not has_older(task.key, live):
+            if Action.QUEUE in step.actions and not task.spec.terminal and self._has_slot(task, live) and not has_older(task.key, live):
                 step = apply_worker_event(step.task, SlotFree(), self._context.now_ms())
                 self._record_turn(task, live)
             with trio.CancelScope(shield=True):
@@ -148,6 +154,8 @@ class TaskQueue:
     async def _do(self, action: Action, task: Task) -> None:
         if action is Action.LAUNCH:
             await self._launch_send.send(task.key)
+        elif action is Action.QUEUE and task.spec.terminal is not None:
+            self.terminal_accepted.set()
         elif action is Action.ASK_PERSON:
             await self._inbox.ask(task)
         elif action is Action.WITHDRAW_REQUEST:
@@ -179,6 +187,11 @@ class TaskQueue:
         await self.runner.discard(key)
 
 
+async def _no_terminals(task: Task) -> tuple[str, str]:
+    await trio.lowlevel.checkpoint()
+    return "kind", "that machine has no terminals"
+
+
 def waiting_order(live: Sequence[Task], served: Mapping[NodeId, int]) -> list[Task]:
     """Sort the tasks that wait for a slot into the order in which they get one.
 
@@ -195,7 +208,7 @@ def waiting_order(live: Sequence[Task], served: Mapping[NodeId, int]) -> list[Ta
     taken: Counter[NodeId] = Counter(task.key.requester for task in live if task.state in ("starting", "running"))
     lines: dict[NodeId, list[Task]] = {}
     for task in live:
-        if task.state == "accepted" and not has_older(task.key, live):
+        if task.state == "accepted" and not task.spec.terminal and not has_older(task.key, live):
             lines.setdefault(task.key.requester, []).append(task)
     order: list[Task] = []
     turns = dict(served)

@@ -53,6 +53,7 @@ from node.tasks.state.output_reader import Frame, Gap, LogReader, Piece
 from node.tasks.state.state_machine import apply_worker_event
 from node.tasks.state.store import EARLY_CANCEL_SPEC
 from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of, spec_digest, truncate, with_end
+from node.tasks.state.terminal_spec import is_valid_terminal
 from node.tasks.worker.carry_out_answer import carry_out
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.receive_pack import receive_tree
@@ -105,7 +106,7 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
         raise PeerFault("the offer names a requester other than its sender")
     if body.worker != me:
         raise PeerFault("the offer is for another machine")
-    if not is_valid_spec(body.spec):
+    if not is_valid_spec(body.spec) or not is_valid_terminal(body.spec) or (body.spec.terminal and body.attempt > 1):
         raise Malformed("the offer contains no valid command")
     if sum(map(len, body.spec.argv)) > ARGV_BYTES_MAX:
         raise Malformed("the offer's command is too long")
@@ -114,7 +115,7 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
     if body.spec.tree is not None and not is_commit_id(body.spec.tree):
         raise Malformed("the offer's tree is not a commit id")
     folder = body.spec.folder
-    if folder and (body.spec.tree is None or b"\0" in folder or not {b"", b".", b".."}.isdisjoint(folder.split(b"/"))):
+    if folder and (not (body.spec.tree or body.spec.terminal) or b"\0" in folder or not {b"", b".", b".."}.isdisjoint(folder.split(b"/"))):
         raise Malformed("the offer's folder is not a path within its tree")
     return body
 
@@ -198,6 +199,8 @@ class TaskServer:
         if stale is not None:
             return _refusal(fresh, context.now_ms(), *stale)
         refused = self._apply_policy(fresh)[1] or await check_agent(context, fresh)
+        if refused is None and body.spec.terminal is not None:
+            refused = await self._queue.check_terminal(fresh)
         if refused is None and context.env_values.get(key, body.spec.env) is None:
             refused = ENV_LOST, ENV_LOST_THERE
         if refused is not None:
@@ -269,7 +272,12 @@ class TaskServer:
         """Cancel a task permanently; if its offer has not arrived yet, it is refused when it does."""
         context = self._context
         key = Key(WORKED, channel.peer, TaskId(cancel.task), cancel.attempt)
-        if context.store.get(key) is None:
+        known = context.store.get(key)
+        if known is not None and known.terminal is not None and context.settings.terminals == "off":
+            closed = _refusal(_cancelled_early(key, context.me, 0), context.now_ms(), "refused", "policy", "terminals.allow is off there")
+            await channel.send(TASK_MESSAGES.encode(closed))
+            return
+        if known is None:
             never = _cancelled_early(key, context.me, context.now_ms())
             denied = check_requester(context.settings, context.directory.me, context.directory.member(key.requester))
             if denied is not None:
@@ -324,6 +332,8 @@ class TaskServer:
                 if report != last_report and not task.final:
                     await channel.send(TASK_MESSAGES.encode(report))
                     last_report = report
+                if task.terminal is not None and task.state == "running":
+                    return
                 if not pieces:
                     await changed.wait()
         finally:
