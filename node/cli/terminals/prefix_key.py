@@ -1,0 +1,106 @@
+"""The prefix key, and a reader that separates it from the keys for the program."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from mesh.base.errors import Usage
+
+PASTE_START, PASTE_END = b"\x1b[200~", b"\x1b[201~"
+_SETTING = re.compile(r"(?:\^|(?:c|ctrl|control)[-+])([a-z\\\]^_@]|space)")
+_KEY = re.compile(rb"\x1b\[M...|\x1b\[[0-?]{0,32}[@-~]|\x1bO[@-~]|[\xc0-\xff][\x80-\xbf]{0,3}|.", re.DOTALL)
+_INCOMPLETE = re.compile(rb"\x1b(?:\[M.{0,2}|\[[0-?]{0,32}|O)?\Z", re.DOTALL)
+_KITTY = re.compile(rb"\x1b\[(?P<code>\d+)[:\d]*(?:;(?P<modifiers>\d*)(?::(?P<event>\d))?[;:\d]*)?u")
+_XTERM = re.compile(rb"\x1b\[27;(?P<modifiers>\d+);(?P<code>\d+)(?P<event>)~")
+_REPORTS = re.compile(rb"(?:\x1b\[(?:[IO]|<35;\d+;\d+[Mm]|MC..))+", re.DOTALL)
+_CONTROL, _LOCKS = 4, 64 | 128
+_MODIFIER_KEYS = range(57441, 57455)
+
+
+class Prefix(NamedTuple):
+    """A prefix key: its control character, and its name for people."""
+
+    code: int
+    name: str
+
+
+def parse_prefix(setting: str, environ: Mapping[str, str]) -> Prefix:
+    """Parse ``terminals.prefix``; empty is Ctrl-b, and Ctrl-] inside tmux or one of our terminals, which take Ctrl-b themselves.
+
+    Raises:
+        Usage: It is no control key, or the same as Tab, Enter or Backspace.
+    """
+    nested = environ.get("TMUX") or environ.get("HIVEMESH_TERMINAL")
+    found = _SETTING.fullmatch(setting.strip().lower() or ("^]" if nested else "^b"))
+    if found is None or found[1] in ("h", "i", "j", "m"):
+        raise Usage(f"terminals.prefix is {setting[:40]!r}, which is no usable control key", hint="hivemesh config set terminals.prefix C-a")
+    return Prefix(0 if found[1] == "space" else ord(found[1]) & 0x1F, f"Ctrl-{found[1]}")
+
+
+def is_report(data: bytes) -> bool:
+    """Return True for input that only reports the focus, or movement of the mouse."""
+    return _REPORTS.fullmatch(data) is not None
+
+
+def without_paste_markers(text: bytes) -> bytes:
+    """Remove the markers of a bracketed paste, also those that the removal of others would form."""
+    kept = bytearray()
+    for part in re.split(rb"(?<=~)", text):
+        kept += part
+        for marker in (PASTE_START, PASTE_END, b"\xc2\x9b200~", b"\xc2\x9b201~"):
+            if kept.endswith(marker):
+                del kept[-len(marker) :]
+    return bytes(kept)
+
+
+def plain_key(key: bytes) -> bytes:
+    """Convert a key in kitty's or xterm's extended encoding to its ASCII character; empty for a release or a modifier key."""
+    found = (_KITTY.fullmatch(key) or _XTERM.fullmatch(key)) if len(key) < 40 else None
+    if found is None:
+        return key
+    code, modifiers = int(found["code"]), (int(found["modifiers"] or 1) - 1) & ~_LOCKS
+    if found["event"] == b"3" or code in _MODIFIER_KEYS:
+        return b""
+    if modifiers == _CONTROL and (code == 32 or 64 <= code < 127):
+        return bytes([code & 0x1F])
+    return bytes([code]) if modifiers == 0 and code < 128 else key
+
+
+class KeyReader:
+    """Splits input into keys for the program and commands.
+
+    Attributes:
+        held: Start of an escape sequence whose rest may follow.
+        pasting: The input is inside a bracketed paste, where the prefix has no meaning.
+    """
+
+    def __init__(self, prefix: Prefix) -> None:
+        self.held = b""
+        self.pasting = False
+        self._prefix = bytes([prefix.code])
+        self._after_prefix = False
+
+    def read(self, data: bytes) -> list[bytes | str]:
+        """Return keys as bytes, and each key that followed the prefix as text; empty ``data`` releases what is held."""
+        whole = self.held + data
+        begun = _INCOMPLETE.search(whole) if data else None
+        whole, self.held = (whole[: begun.start()], begun[0]) if begun else (whole, b"")
+        found: list[bytes | str] = []
+        keys = bytearray()
+        for key in _KEY.findall(whole):
+            if key in (PASTE_START, PASTE_END):
+                keys += key if self.pasting != (key == PASTE_START) else b""
+                self.pasting, self._after_prefix = key == PASTE_START, False
+            elif self.pasting or is_report(key):
+                keys += key
+            elif (plain := plain_key(key)) == self._prefix:
+                keys += key if self._after_prefix else b""
+                self._after_prefix = not self._after_prefix
+            elif not self._after_prefix:
+                keys += key
+            elif plain:
+                found += [bytes(keys), plain.decode(errors="replace")]
+                keys, self._after_prefix = bytearray(), False
+        return [one for one in (*found, bytes(keys)) if one]

@@ -1,0 +1,1 @@
+"""Serves ``attach`` and ``type`` on the machine of a terminal."""
