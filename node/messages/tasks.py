@@ -137,7 +137,7 @@ class TaskSpec:
         artifacts: Patterns of additional files to return, including ignored ones, in git's syntax relative to
             ``folder``.
         tty: First size of the pseudo-terminal or terminal, or None.
-        terminal: The terminal to open, or None. ``argv`` then only names its program, and ``timeout_s`` does not apply.
+        terminal: The terminal to open, or None. ``argv`` then only names its program, and ``timeout_s`` applies only if an agent asks.
     """
 
     kind: Annotated[int, Range(1, 255)]

@@ -143,7 +143,7 @@ def _env_names(task: Task) -> str:
 
 def _limits(task: Task, sandbox: str) -> str:
     sandbox_text = "WITHOUT A SANDBOX" if sandbox == "none" else f"in a sandbox ({sandbox})"
-    if task.spec.terminal is not None:
+    if task.spec.terminal is not None and not task.agent_depth:
         return f", with no time limit, {sandbox_text}"
     return f", for up to {duration_text(task.caps.limit_s(task.spec.timeout_s))}, {sandbox_text}"
 

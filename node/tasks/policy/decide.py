@@ -97,7 +97,8 @@ def _decide_terminal(settings: RunSettings, me: Member, requester: Member, spec:
     if sandboxed and spec.agent != SHELL and settings.network == "off":
         return Deny("network", f"the sandbox of {me.name} has no network, which {spec.agent} needs; to change that, set tasks.network there")
     caps = TaskCaps(sandbox=sandboxed)
-    return Allow(caps) if settings.terminals == "mine" else Ask(caps)
+    # An agent in a terminal has no budget, so another agent cannot start one unasked.
+    return Allow(caps) if settings.terminals == "mine" and (spec.agent == SHELL or not by_agent) else Ask(caps)
 
 
 def _decide_run(settings: RunSettings, me: Member, requester: Member, spec: TaskSpec, *, sandbox: bool, by_agent: bool) -> Verdict:

@@ -19,6 +19,7 @@ from node.messages.tasks import (
     KIND_AGENT,
     KIND_INPUT,
     KIND_RUN,
+    KIND_TERMINAL,
     KIND_TTY,
     STATES,
     Hop,
@@ -167,7 +168,7 @@ class TaskSubmitter:
         notes = snapshot.notes if snapshot else ()
         if run_request.agent is not None and not snapshot and not artifacts:
             notes = ("no files are sent to the agent, and files that it writes do not come back",)
-        if task.agent_depth and run_request.terminal is None:
+        if task.agent_depth:
             notes = (*notes, limits_note(task))
         return SubmittedTask(task, snapshot.untracked if snapshot else (), notes)
 

@@ -269,7 +269,8 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
     }
     if (terminal := task.spec.terminal) is not None:
         state = task.terminal or TerminalState(terminal.name)
-        shown |= {"kind": "terminal", "agent": terminal.agent, "prompt": terminal.prompt or None, "timeout_s": None}
+        shown |= {"kind": "terminal", "agent": terminal.agent, "prompt": terminal.prompt or None}
+        shown["timeout_s"] = task.spec.timeout_s if task.agent_depth else None
         shown |= {"title": state.name or None, "attempt": state.attempt, "session": state.session or None}
     return shown
 

@@ -30,6 +30,7 @@ from node.system.open_at import open_file, open_folder, open_inner
 from node.system.processes import LINUX
 from node.system.remove import remove_parts
 from node.tasks.git.tree_check import is_git_name
+from node.tasks.policy.settings import RunSettings
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.worker.setup_script import SETUP_BYTES_MAX, blob_id, lock_files, programs_in
@@ -98,22 +99,25 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
         stack.callback(os.close, home)
         kept = open_inner(at, "kept")
         stack.callback(os.close, kept)
-        if await trio.to_thread.run_sync(_relocate, entry, kept, os.fsencode(folder)) and _move_into_place(kept, tree, home, context.settings.keep):
+        if await trio.to_thread.run_sync(restore_copy, entry, kept, folder, tree, home, context.settings.keep):
             return SetupState(entry, True)
         context.mirrors.drop(entry, {})
         return SetupState(entry, False)
 
 
 def _cache_key(context: TaskContext, task: Task, tree: int) -> str:
-    """Hash everything that decides what a setup script makes."""
     content = _read(tree, SETUP_PATH.encode(), SETUP_BYTES_MAX)
     if content is None or blob_id(content, sha256=len(task.spec.setup) == 32) != task.spec.setup:
-        raise Refused(f"{SETUP_PATH} in the task's tree differs from the one in its offer"
-, reason="setup")
+        raise Refused(f"{SETUP_PATH} in the task's tree differs from the one in its offer", reason="setup")
+    return setup_key(tree, content, project_folder(task).encode(), context.settings.keep, sandboxed=context.sandbox != "none")
+
+
+def setup_key(tree: int, content: bytes, project: bytes, keep: Iterable[str], *, sandboxed: bool) -> str:
+    """Hash everything that decides what a setup script makes in an open tree."""
     whole = hashlib.blake2b(digest_size=16, person=b"hivemesh-setup")
     # Read one after the other, because together they may exceed this machine's memory.
     locks = (part for name in lock_files(content) for part in (name, _read(tree, name, LOCK_BYTES_MAX) or b""))
-    rest = [project_folder(task).encode(), *(name.encode() for name in context.settings.keep), _system(), b"bare" if context.sandbox == "none" else b"walled"]
+    rest = [project, *(name.encode() for name in keep), _system(), b"walled" if sandboxed else b"bare"]
     for part in chain([content], locks, rest):
         whole.update(b"%d:" % len(part) + part)
     return base32(whole.digest())
@@ -156,18 +160,25 @@ def _copy_carried_files(context: TaskContext, task: Task, tree: int) -> None:
     settings, requester = context.settings, context.directory.member(task.key.requester)
     ignored = [f"/{name}" if "/" in name else name for name in settings.keep if task.spec.setup and not name.startswith("~/")]
     if settings.carry and requester is not None and requester.mine:
-        for name in settings.carry:
-            with suppress(OSError):
-                content = Path(settings.carry_folder, project_folder(task), name).read_bytes()
-                with inner_place(tree, name.encode(), make=True) as (at, last):
-                    fd = os.open(last, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=at)
-                with os.fdopen(fd, "wb") as file:
-                    file.write(content[:CARRIED_BYTES_MAX])
-                ignored.append(f"/{name}")
+        ignored += [f"/{name}" for name in carry_files(settings, project_folder(task), tree)]
     if ignored:
         info = context.folder_of(task.key) / "repo" / "info"
         info.mkdir(exist_ok=True)
         (info / "exclude").write_text("".join(f"{line}\n" for line in ignored))
+
+
+def carry_files(settings: RunSettings, project: str, tree: int) -> list[str]:
+    """Copy a project's ``tasks.carry`` files that an open tree lacks into it, and return their names."""
+    copied = []
+    for name in settings.carry:
+        with suppress(OSError):
+            content = Path(settings.carry_folder, project, name).read_bytes()
+            with inner_place(tree, name.encode(), make=True) as (at, last):
+                fd = os.open(last, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=at)
+            with os.fdopen(fd, "wb") as file:
+                file.write(content[:CARRIED_BYTES_MAX])
+            copied.append(name)
+    return copied
 
 
 async def _copy_from_cache(context: TaskContext, entry: Path, kept: Path) -> bool:
@@ -179,15 +190,20 @@ async def _copy_from_cache(context: TaskContext, entry: Path, kept: Path) -> boo
         (entry / "spare").rename(kept / "files")
     except OSError:
         with context.mirrors.keeping(entry):
-            return await _copy(entry / "files", kept / "files")
+            return await copy_folder(entry / "files", kept / "files")
     return True
 
 
-async def _copy(source: Path, target: Path, *, patiently: bool = False) -> bool:
+async def copy_folder(source: Path, target: Path, *, patiently: bool = False) -> bool:
     """Copy a folder unchanged, as copy-on-write where the file system can, and return True if all of it was copied."""
     words = ["cp", *(["-a", "--reflink=auto"] if LINUX else ["-ac"]), str(source), str(target)]
     done = await trio.run_process(["nice", *words] if patiently else words, check=False, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     return done.returncode == 0
+
+
+def restore_copy(entry: Path, kept: int, folder: Path, tree: int, home: int, keep: Collection[str]) -> bool:
+    """Adapt the copy of a cache entry in ``kept`` to its new folder and move it into a tree and a home; returns True on success."""
+    return _relocate(entry, kept, os.fsencode(folder)) and _move_into_place(kept, tree, home, keep)
 
 
 def _relocate(entry: Path, kept: int, folder: bytes) -> bool:
@@ -285,7 +301,7 @@ async def prepare_spare(context: TaskContext, setup: SetupState) -> None:
     fresh = f"{HALF}{context.entropy(8).hex()}"
     with context.mirrors.keeping(entry):
         try:
-            if await _copy(entry / "files", entry / fresh, patiently=True):
+            if await copy_folder(entry / "files", entry / fresh, patiently=True):
                 await trio.to_thread.run_sync(_list_mentions, entry)
                 (entry / fresh).rename(entry / "spare")
         except OSError:
