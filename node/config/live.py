@@ -104,6 +104,7 @@ class LiveSettings:
             env=now.tasks_env,
             rules=now.rules,
             danger=now.danger,
+            terminals=now.terminals_allow,
         )
 
     def _hidden_folders(self) -> tuple[str, ...]:
