@@ -114,6 +114,9 @@ LESSON = 48
 ACCEPTANCE = 49
 FORGOTTEN = 50
 LAST_LOOK = 51
+TERMINAL = 52
+CHECKOUT = 53
+TERMINAL_ACCESS = 54
 AUDIT_HEAD = 56
 
 _TABLE = (
@@ -147,6 +150,9 @@ _TABLE = (
     # The rules of an unknown kind: versions without this kind must compute the same category and lifetime.
     KindRule(FORGOTTEN, "forgotten", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
     KindRule(LAST_LOOK, "last look", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
+    KindRule(TERMINAL, "terminal", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
+    KindRule(CHECKOUT, "checkout", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
+    KindRule(TERMINAL_ACCESS, "terminal access", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
     KindRule(AUDIT_HEAD, "audit head", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
 )
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass, field
 from itertools import chain
 
 import trio
@@ -12,7 +12,7 @@ from mesh.base.clock import Now
 from mesh.base.errors import Usage
 from mesh.base.names import base32
 from mesh.base.ports import Member
-from mesh.records.kinds import PRESENCE, SESSION
+from mesh.records.kinds import CHECKOUT, PRESENCE, SESSION, TERMINAL, TERMINAL_ACCESS
 from mesh.records.sealing import FleetSealer
 from mesh.replica.replica import Replica
 from node.api.fleet_filter import FOCUSES, FleetFilter, FleetRow, names_and_status
@@ -44,6 +44,8 @@ class FleetHandlers:
         shared: Fetches the sessions that other people share.
         at_work: Lists the agents that run tasks here.
         rules: Returns the lines of the setting ``rules``.
+        extensions: Add the rows of terminals, and further fields, to the rows that ``fleet`` returns; applied in order.
+        on_look: Called before a list is returned, and with True before each list of a watch.
     """
 
     replica: Replica
@@ -54,6 +56,8 @@ class FleetHandlers:
     shared: ShareClient
     at_work: Callable[[], list[SessionState]] = list
     rules: Callable[[], Iterable[str]] = tuple
+    extensions: list[Callable[[list[FleetRow]], list[FleetRow]]] = field(default_factory=list)
+    on_look: Callable[[bool], Awaitable[None]] | None = None
 
     def rows(self) -> list[FleetRow]:
         """Return the sessions of all machines of the owner."""
@@ -73,6 +77,8 @@ class FleetHandlers:
 
         if call.flag("watch"):
             await self._watch(call, wanted, is_asked)
+        if self.on_look is not None:
+            await self.on_look(False)
         shared, silent = await self.shared.sessions(is_asked)
         if silent:
             names = ", ".join(machine.name for machine in silent)
@@ -83,9 +89,11 @@ class FleetHandlers:
         lists: dict[str, list[FleetRow]] = {}
         for row in (await self.shared.sessions(is_asked))[0]:
             lists.setdefault(row["node"], []).append(row)
-        async with trio.open_nursery() as nursery, self.replica.changes({SESSION, PRESENCE}) as changes:
+        async with trio.open_nursery() as nursery, self.replica.changes({SESSION, PRESENCE, TERMINAL, TERMINAL_ACCESS, CHECKOUT}) as changes:
             nursery.start_soon(self.shared.run_watch, lists, is_asked, lambda: self.replica.wake({SESSION}))
             while True:
+                if self.on_look is not None:
+                    await self.on_look(True)
                 await call.event({"kind": "fleet", "fleet": self._select(call, wanted, chain(*lists.values()))})
                 await trio.sleep(WATCH_S_MIN)
                 with trio.move_on_after(WATCH_S_MAX):
@@ -99,7 +107,10 @@ class FleetHandlers:
     def _select(self, call: Call, wanted: FleetFilter, shared: Iterable[FleetRow]) -> list[FleetRow]:
         """Filter only what the caller may read, so that a filter reveals nothing else."""
         now_ms = self.read_clock().wall_ms
-        readable = (row_for(call, row) for row in (*self.rows(), *shared))
+        rows = [*self.rows(), *shared]
+        for extend in self.extensions:
+            rows = extend(rows)
+        readable = (row_for(call, row) for row in rows)
         return [row for row in readable if wanted.selects(row, now_ms)]
 
     def _filter(self, call: Call) -> FleetFilter:

@@ -43,6 +43,19 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "expel": ("machines.members", "remove a machine from the mesh for good"),
     "mesh": ("machines.machines", "show and manage the members of the mesh and their keys"),
     "session": ("sessions.session", "show one agent session"),
+    "tui": ("tui.command", "show the whole fleet on one screen, and work in its sessions"),
+    "new": ("terminals.new", "open a terminal with a shell or an agent, here or on another machine"),
+    "attach": ("terminals.attach", "enter a terminal; without one, the full-screen view"),
+    "open": ("terminals.open_session", "go to a session, wherever it runs, or bring one of its ports here"),
+    "type": ("terminals.type_text", "type a text into a terminal"),
+    "screen": ("terminals.screen", "print what a terminal shows"),
+    "put": ("terminals.put", "copy a file to a session's machine, and print its path there"),
+    "rename": ("terminals.orders", "give a terminal another name"),
+    "restart": ("terminals.orders", "start a terminal's program again; an agent resumes its session"),
+    "kill": ("terminals.orders", "end a terminal or task and all its processes"),
+    "rm": ("terminals.orders", "remove terminals, and on request their work trees"),
+    "worktrees": ("terminals.worktrees", "list the work trees that were made for terminals"),
+    "move": ("terminals.move", "move a session and its work tree to another machine"),
     "events": ("agents.events", "print what happened on this machine, one event a line"),
     "tasks": ("tasks.tasks", "list tasks, newest first"),
     "task": ("tasks.tasks", "show one task"),
@@ -83,7 +96,7 @@ SHORT = frozenset("vqdfh")
 """Letters of all short options, which can be combined, as in ``-vq``."""
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
 PAGES = (
-    "cli", "sessions", "terminals", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "sharing",
+    "cli", "sessions", "terminals", "tui", "move", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "sharing",
     "index", "search", "server", "access", "migrating", "limits", "threats", "glossary",
 )  # fmt: skip
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""
@@ -368,7 +381,7 @@ def _without_command(given: GlobalOptions, console: Console) -> int:
 
 
 _MEANT = {
-    "version": "--version", "start": "up", "stop": "down", "restart": "down", "ls": "fleet", "list": "fleet", "sessions": "fleet", "ps": "tasks",
+    "version": "--version", "start": "up", "stop": "down", "ls": "fleet", "list": "fleet", "sessions": "fleet", "ps": "tasks",
     "nodes": "peers", "machines": "peers", "exec": "run", "ssh": "run", "settings": "config",
     "review": "gate review", "decisions": "gate decisions", "insights": "gate insights", "brain": "gate", "policy": "rules",
 }  # fmt: skip

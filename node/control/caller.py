@@ -78,7 +78,8 @@ PRIVILEGED = frozenset(
         "rules.import",
         "notify.test",
         "down",
-        *("terminal.restart", "terminal.rename"),
+        *("terminal.restart", "terminal.rename", "terminal.attach", "terminal.type", "terminal.view", "terminal.close_all"),
+        *("open", "open.port", "put", "move", "move.fork"),
     }
 )
 """Operations of the control socket that grant access, remove caution, change what the hive believes, or speak for the user."""
@@ -96,6 +97,12 @@ UNCHECKED = frozenset({"status", "peers"})
 TYPED = {
     "terminal.restart": "restart",
     "terminal.rename": "rename",
+    "terminal.attach": "attach",
+    "terminal.type": "type",
+    "terminal.view": "a live view of a terminal",
+    "terminal.close_all": "down --terminals",
+    "open.port": "open --port",
+    "move.fork": "new --fork",
     "gate.mode": "a change of the gate's mode",
     "invite.answer": "invite --approve",
     "join.open": "join",

@@ -22,6 +22,7 @@ EVENTS = (
     *("say.queued", "say.handed", "say.delivered", "say.dropped"),
     *("share.added", "share.removed", "share.asked"),
     *("terminal.opened", "terminal.restarted", "terminal.renamed", "terminal.ended", "terminal.removed"),
+    *("session.moved", "session.arrived"),
     *(f"task.{state}" for state in _TASK_STATES),
 )
 TEXT_BYTES_MAX = 1_024

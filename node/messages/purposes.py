@@ -42,6 +42,11 @@ PURPOSES = {
     122: Purpose("shared project", own_only=False),
     140: Purpose("offer of files", role="member"),
     160: Purpose("terminal order", role="member"),
+    170: Purpose("terminal keys", role="member"),
+    180: Purpose("terminal screen", role="member"),
+    190: Purpose("way to a session", role="member"),
+    200: Purpose("session move", role="member"),
+    215: Purpose("look at the fleet"),
 }
 
 

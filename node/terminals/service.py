@@ -139,6 +139,11 @@ class Terminals:
         """Check the right of a machine on a terminal of this one; see :func:`node.terminals.rights.refusal`."""
         return refusal(act, terminal, self.context.directory.me, self._member(peer), self.access())
 
+    def check_machine(self, peer: NodeId) -> None:
+        """Refuse a machine that may do nothing with the terminals here."""
+        if refused := machine_refusal(self.context.directory.me, self._member(peer), self.access()):
+            raise refused
+
     def check(self, act: str, id_: str, peer: NodeId) -> Terminal:
         """Return a terminal of this machine if a machine has a right on it.
 
@@ -146,8 +151,7 @@ class Terminals:
             Refused: It lacks the right.
             NoSuchTerminal: There is none.
         """
-        if refused := machine_refusal(self.context.directory.me, self._member(peer), self.access()):
-            raise refused
+        self.check_machine(peer)
         terminal = self._terminal(self.task(id_))
         if refused := self.refusal(act, terminal, peer):
             raise refused

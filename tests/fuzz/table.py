@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from tests.fuzz.doors import EVERYBODY, Door, corpus_of
 from tests.fuzz.doors_access import ACCESS
+from tests.fuzz.doors_attach import ATTACH
+from tests.fuzz.doors_checkouts import CHECKOUTS
 from tests.fuzz.doors_code import CODE
 from tests.fuzz.doors_documents import DOCUMENT_DOORS
 from tests.fuzz.doors_gate import GATE
@@ -19,12 +21,15 @@ from tests.fuzz.doors_join import JOIN
 from tests.fuzz.doors_links import LINKS
 from tests.fuzz.doors_mesh import MESH_DOORS
 from tests.fuzz.doors_model import MODEL
+from tests.fuzz.doors_move import MOVE
 from tests.fuzz.doors_notices import NOTICES
 from tests.fuzz.doors_observation import OBSERVATION
 from tests.fuzz.doors_pair import PAIR
 from tests.fuzz.doors_plugins import PLUGINS
 from tests.fuzz.doors_query import QUERY
+from tests.fuzz.doors_reach import REACH
 from tests.fuzz.doors_rotation import ROTATION
+from tests.fuzz.doors_screen import SCREEN
 from tests.fuzz.doors_search import SEARCH
 from tests.fuzz.doors_server import SERVER
 from tests.fuzz.doors_sessions import SESSIONS
@@ -32,8 +37,10 @@ from tests.fuzz.doors_share import SHARE
 from tests.fuzz.doors_sharing import SHARING
 from tests.fuzz.doors_sync import SYNC
 from tests.fuzz.doors_tasks import TASKS
+from tests.fuzz.doors_terminals import TERMINALS
 
 DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **MODEL, **NOTICES, **OBSERVATION, **QUERY, **SEARCH, **SERVER, **SESSIONS, **SHARE, **SHARING, **SYNC, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS, **INDEX}
+DOORS |= {**ATTACH, **CHECKOUTS, **MOVE, **REACH, **SCREEN, **TERMINALS}
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])

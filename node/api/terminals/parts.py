@@ -1,0 +1,24 @@
+"""The parts from which the operations on terminals are composed."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from node.api.fleet import FleetHandlers
+from node.api.learning import NodeParts
+from node.checkouts.worktrees import Worktrees
+from node.terminals.key_guard import KeyGuard
+from node.terminals.panes import Panes
+from node.terminals.service import Terminals
+
+
+@dataclass(frozen=True, slots=True)
+class TerminalParts:
+    """Only the modules of this package get it; they hand on the few parts that each service uses."""
+
+    node: NodeParts
+    fleet: FleetHandlers
+    terminals: Terminals
+    panes: Panes
+    guard: KeyGuard
+    worktrees: Worktrees

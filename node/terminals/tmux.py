@@ -1,0 +1,76 @@
+"""Client of a tmux server: this home's own, or one of the user's."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+import trio
+
+from mesh.base.errors import OurFault
+
+COMMAND_S = 20.0
+"""Longest wait for a tmux command; then it fails."""
+INSTALL_HINT = "install tmux 3.2 or newer: apt install tmux, dnf install tmux or brew install tmux"
+CLIENT_ENVIRON = {"LC_ALL": "C.UTF-8", "PATH": "/usr/bin:/bin"}
+"""Whole environment of a tmux client, so that none of the node's variables reaches a server."""
+
+
+class TmuxFailed(OurFault):
+    """A tmux command failed, as when its server or pane has ended."""
+
+
+def find_tmux(environ: Mapping[str, str]) -> str | None:
+    """Find the program; a node that a service starts may lack the folders of package managers on its PATH."""
+    return shutil.which("tmux", path=f"{environ.get('PATH', os.defpath)}:/usr/local/bin:/opt/homebrew/bin")
+
+
+@dataclass(frozen=True, slots=True)
+class Tmux:
+    """A tmux server, and the program that talks to it."""
+
+    program: str
+    socket: str
+
+    def words(self, *arguments: str) -> list[str]:
+        """Return the command line of a client. An argument that ends in ``;`` separates commands, so pass no foreign text."""
+        return [self.program, "-u", "-N", "-S", self.socket, *arguments]
+
+    async def run(self, *arguments: str, stdin: bytes = b"") -> bytes:
+        """Run a command and return its output.
+
+        Raises:
+            TmuxFailed: It failed or took more than COMMAND_S.
+        """
+        with trio.move_on_after(COMMAND_S):
+            try:
+                done = await trio.run_process(
+                    self.words(*arguments), stdin=stdin or subprocess.DEVNULL, capture_stdout=True, capture_stderr=True, check=False, env=CLIENT_ENVIRON, cwd="/"
+                )
+            except OSError as error:
+                raise TmuxFailed(f"tmux cannot be started: {error.strerror}", hint=INSTALL_HINT) from None
+            if done.returncode:
+                raise TmuxFailed(f"tmux failed: {' '.join(done.stderr.decode(errors='replace').split())[:200]}")
+            return done.stdout
+        raise TmuxFailed("tmux does not answer")
+
+
+@dataclass(frozen=True, slots=True)
+class Pane:
+    """A pane of a tmux server on this machine.
+
+    Attributes:
+        session: Id of its tmux session, such as ``$3``.
+        id: Id of the pane, such as ``%5``.
+        tty: Path of its terminal device.
+        own: It is a terminal of this node, alone in its session; else it is in the user's own tmux.
+    """
+
+    tmux: Tmux
+    session: str
+    id: str
+    tty: str
+    own: bool

@@ -1,0 +1,7 @@
+"""The doors of attach."""
+
+from __future__ import annotations
+
+from tests.fuzz.doors import Door
+
+ATTACH: dict[str, Door] = {}

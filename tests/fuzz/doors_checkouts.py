@@ -1,0 +1,7 @@
+"""The doors of checkouts."""
+
+from __future__ import annotations
+
+from tests.fuzz.doors import Door
+
+CHECKOUTS: dict[str, Door] = {}

@@ -1,0 +1,7 @@
+"""The doors of move."""
+
+from __future__ import annotations
+
+from tests.fuzz.doors import Door
+
+MOVE: dict[str, Door] = {}
