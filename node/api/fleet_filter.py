@@ -15,8 +15,10 @@ ENDED_MS_MIN = 12 * 3_600_000
 HIGH_CONTEXT_PCT = 80
 FOCUSES = ("attention", "over-budget", "high-context", "unknown", "conflict")
 
-_PUBLIC = frozenset({"node", "name", "session", "agent", "project", "status", "since", "age_s", "stale", "overdue", "shared_by", "see"})
-_SEARCHED = ("name", "session", "agent", "project", "title", "cwd", "branch", "model", "waiting_for", "doing", "last_words")
+_PUBLIC = frozenset(
+    {"node", "name", "session", "agent", "project", "status", "since", "age_s", "stale", "overdue", "shared_by", "see", "terminal", "terminal_name"}
+)
+_SEARCHED = ("name", "session", "agent", "project", "title", "cwd", "branch", "model", "waiting_for", "doing", "last_words", "terminal_name")
 _ALARMING = frozenset({"needs_you", "stuck", "limited", "died", "retrying", "api_error", "unguarded"})
 """Words of status and health that ask for attention."""
 
@@ -74,7 +76,7 @@ class FleetFilter:
         found = {
             "over-budget": any(_exceeds(row, pairs) for pairs in self.budgets),
             "high-context": (row["context_pct"] or 0) >= HIGH_CONTEXT_PCT,
-            "unknown": row["status"] == "unknown",
+            "unknown": row["status"] == "unknown" and row["session"] is not None,
             "conflict": "conflict" in row["health"],
         }
         if focus != "attention":
@@ -88,7 +90,7 @@ def _exceeds(row: FleetRow, pairs: Mapping[str, str]) -> bool:
 
 
 def _contains(row: FleetRow, words: str) -> bool:
-    text = _folded(" ".join(row[key] or "" for key in _SEARCHED))
+    text = _folded(" ".join(row.get(key) or "" for key in _SEARCHED))
     return all(word in text for word in _folded(words).split())
 
 

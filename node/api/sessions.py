@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import reduce
 from typing import TypeVar
 
 import trio
@@ -20,6 +21,7 @@ from node.api.fleet import WATCH_S_MAX, WATCH_S_MIN, FleetHandlers, row_for
 from node.api.fleet_filter import FleetRow
 from node.control.call import Call
 from node.control.server import VerbHandler
+from node.control.terminal_names import terminal_row
 from node.daemon.session_requests import ask_machine, run_answers
 from node.messages.sessions import (
     NAME_BYTES_MAX,
@@ -89,6 +91,11 @@ class SessionHandlers:
 
     async def show(self, call: Call) -> object:
         """Describe a session: this machine's in full, another machine's as it was published, another person's as it is shared."""
+        if self.fleet.on_look is not None:
+            await self.fleet.on_look(False)
+        if (row := terminal_row(self._rows(), call.text("session", bytes_max=256))) and row["session"] is None:
+            call.check_read(row["project"], "this terminal")
+            return {"session": None, "agent": row["agent"], "state": row, "recent": None}
         try:
             target = self._readable(call)
         except NoSuchSession:
@@ -177,15 +184,23 @@ class SessionHandlers:
             raise Usage(f"several shared sessions have an id that starts with {prefix[:40]!r}", hint="give more characters of the id")
         return min(rows, key=lambda row: row["status"] == "ended", default=None)
 
+    def _rows(self) -> list[FleetRow]:
+        """Return the sessions and terminals of the owner's machines, with all fields of ``fleet``."""
+        return reduce(lambda rows, extend: extend(rows), self.fleet.extensions, self.fleet.rows())
+
     def _readable(self, call: Call) -> _Target:
         target = self._find(call)
         call.check_read(target.project, "this session")
         return target
 
     def _find(self, call: Call) -> _Target:
-        """Find a session by the start of its id. Of several machines that have it, the one where it runs is taken, else this one."""
-        me, rows = self.fleet.replica.me, self.fleet.rows()
-        session, stored = self.conversations.find(encodable(call.text("session", bytes_max=128)), (row["session"] for row in rows))
+        """Find a session by its terminal or the start of its id. Of several machines that have it, the one where it runs is taken, else this one."""
+        me, rows, text = self.fleet.replica.me, self._rows(), encodable(call.text("session", bytes_max=128))
+        if named := terminal_row(rows, text):
+            if named["session"] is None:
+                raise Usage(f"no agent runs in the terminal {named['terminal_name']}", hint=f"to see it: hivemesh screen {named['terminal'][:8]}")
+            text = named["session"]
+        session, stored = self.conversations.find(text, (row["session"] for row in rows if row["session"]))
         same = (row for row in rows if row["session"] == session)
         row = min(same, key=lambda row: (row["stale"], row["status"] == "ended", row["node"] != base32(me.node)), default=None)
         if row is None:

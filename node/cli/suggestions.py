@@ -107,8 +107,8 @@ def _values(command: str, action: argparse.Action, rest: Sequence[str], home: Ho
         return [*_from_node(home, "peers", lambda row: (row["name"], row["state"])), *anywhere]
     if "|" in str(action.metavar):
         return [(word, "") for word in str(action.metavar).split("|") if not word.isupper()]
-    if command == "wait" and action.metavar == "ID":
-        return [*_from_node(home, *_TASKS), *_from_node(home, *_SOURCES["session"])]
+    if command in ("wait", "kill") and action.metavar == "ID":
+        return [*_from_node(home, *_TASKS), *_from_node(home, *(_TERMINALS if command == "kill" else _SOURCES["session"]))]
     source = _SOURCES.get(str(action.metavar) if action.metavar != "ID" else command, _TASKS if action.metavar == "ID" else None)
     return _from_node(home, *source) if source else []
 
@@ -124,12 +124,16 @@ def _from_node(home: Home, operation: str, read: Callable[[Any], Suggestion], ar
 
 _OWN = {"all": True, "own": True}
 _TASKS = ("tasks", lambda row: (row["task"][:12], f"{row['state']}: {' '.join(row['argv']) or row['prompt']}"))
+_TERMINALS = ("fleet", lambda row: (row["terminal_name"] or "", f"{row['agent']} on {row['name']}"), _OWN)
+_PLACES = ("fleet", lambda row: (row["terminal_name"] or row["session"] or "", f"{row['agent']} on {row['name']}: {row['title'] or row['status']}"), _OWN)
 _INBOX = ("inbox", lambda row: (row["id"][:12], f"{row['what']}"))
 _SOURCES: dict[str, tuple[str, Callable[[Any], Suggestion]] | tuple[str, Callable[[Any], Suggestion], Mapping[str, object]]] = {
     "answer": _INBOX,
     "allow": _INBOX,
     "deny": _INBOX,
-    "session": ("fleet", lambda row: (row["session"], f"{row['project']}: {row['title'] or row['status']}"), _OWN),
+    "session": ("fleet", lambda row: (row["session"] or "", f"{row['project']}: {row['title'] or row['status']}"), _OWN),
+    **dict.fromkeys(("type", "screen", "rename", "restart", "rm"), _TERMINALS),
+    **dict.fromkeys(("attach", "open", "put", "move", "SESSION"), _PLACES),
     "invite": ("invite.list", lambda row: (row["id"][:12], row["owner"])),
     "PERSON": ("peers", lambda row: ("" if row["mine"] else row["owner"], "")),
     "LESSON": ("hive.lessons", lambda row: (row["lesson"][:12], f"{row['tool']}({row['pattern']})")),

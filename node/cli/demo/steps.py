@@ -213,7 +213,7 @@ class Demo:
             self._say(cut(f"        {row['status']:<9} {row['name']:<7} {row['agent']:<7} {row['project'] or '-':<11} {text}", 80))
 
     def _rows_of(self, name: str) -> list[dict[str, Any]]:
-        return [row for row in self._env.call(BUILDER, "fleet", "--all") if row["name"] == name]
+        return [row for row in self._env.call(BUILDER, "fleet", "--all") if row["name"] == name and row["session"]]
 
     # 4 ---------------------------------------------------------------------------------------------------------
 

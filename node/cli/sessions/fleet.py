@@ -1,4 +1,4 @@
-"""``fleet``: lists the agent sessions on the user's machines, and those that other people share."""
+"""``fleet``: lists the agent sessions and terminals on the user's machines, and those that other people share."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.sessions.fleet_format import formatted
 from node.cli.sessions.fleet_table import STATUSES, FleetRow, in_order, pipe_lines, screen_lines, totals_line
+from node.cli.sessions.fleet_tree import tree_lines
 from node.cli.table import machine
 from node.cli.watch import HEAD_LINES, updates, watch
 
@@ -34,6 +35,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--project", metavar="P", help="only sessions of this project")
     parser.add_argument("--search", metavar="TEXT", help="only sessions whose names, title or last words contain these words")
     parser.add_argument("--focus", metavar="F", choices=FOCUSES, help=f"only sessions that stand out: {', '.join(FOCUSES)}")
+    parser.add_argument("--tree", action="store_true", help="group by project and machine, with all sub-agents")
     parser.add_argument("--format", metavar="TEMPLATE", help='print one line for each session, such as "{project}: {status}"')
     parser.set_defaults(act=_fleet)
 
@@ -42,23 +44,25 @@ def _fleet(arguments: argparse.Namespace, console: Console) -> int:
     args: dict[str, object] = {"all": arguments.all}
     args |= {key: value for key in FILTERS if (value := getattr(arguments, key)) is not None}
     if arguments.format is not None:
-        if console.as_json:
-            raise Usage("--format does not go with --json", hint="leave out one of them")
+        if console.as_json or arguments.tree:
+            raise Usage(f"--format does not go with {'--tree' if arguments.tree else '--json'}", hint="leave out one of them")
         formatted(arguments.format, {})
         (_watch_formatted if arguments.watch else _print_formatted)(console, args, arguments.format)
         return 0
     if not arguments.watch:
-        return show_fleet(console, args)
+        return show_fleet(console, args, tree=arguments.tree)
     # Only its start counts as a look, because a screen that stays on over a weekend is not watched.
-    return watch(console, "fleet", args | {"table": console.on_terminal}, partial(_draw, args), partial(_record_look, console, args))
+    draw = partial(_draw, args, tree=arguments.tree)
+    return watch(console, "fleet", args | {"table": console.on_terminal}, draw, partial(_record_look, console, args))
 
 
-def show_fleet(console: Console, args: Mapping[str, object]) -> int:
+def show_fleet(console: Console, args: Mapping[str, object], *, tree: bool = False) -> int:
     """Print the fleet.
 
     Args:
         console: The console.
         args: Filters, as the operation ``fleet`` takes them.
+        tree: Draw a tree instead of the table.
 
     Returns:
         The exit code.
@@ -73,9 +77,9 @@ def show_fleet(console: Console, args: Mapping[str, object]) -> int:
     if not found:
         console.note(_no_sessions(args))
     elif console.on_terminal:
-        console.line("\n".join([*_screen(console, found), "", totals_line(found)]))
+        console.line("\n".join([*_screen(console, found, tree=tree), "", totals_line(found)]))
     else:
-        console.line("\n".join(pipe_lines(found, time.time())))
+        console.line("\n".join(tree_lines(found, columns=None, colour=False) if tree else pipe_lines(found, time.time())))
     for name in _cut(found):
         console.note(f"{shown(name)} may have more ended sessions; they are listed there: hivemesh fleet --all")
     _record_look(console, args)
@@ -98,16 +102,18 @@ def _record_look(console: Console, args: Mapping[str, object]) -> None:
             call(console.home, "fleet.looked")
 
 
-def _screen(console: Console, found: list[FleetRow]) -> list[str]:
+def _screen(console: Console, found: list[FleetRow], *, tree: bool) -> list[str]:
+    if tree:
+        return tree_lines(found, columns=console.columns or 80, colour=console.coloured)
     return screen_lines(found, answer_hints(console, found), time.time(), columns=console.columns or 80, colour=console.coloured)
 
 
-def _draw(args: Mapping[str, object], console: Console, found: list[FleetRow]) -> None:
+def _draw(args: Mapping[str, object], console: Console, found: list[FleetRow], *, tree: bool) -> None:
     """Print as much of the table as fits on the screen, so that its top, with the sessions that need the user, stays."""
     if not found:
         console.note(_no_sessions(args))
         return
-    lines = _screen(console, found)
+    lines = _screen(console, found, tree=tree)
     room = max(3, (os.get_terminal_size(sys.stdout.fileno()).lines or 24) - HEAD_LINES - 3)
     more = f"… {counted(len(lines) - room, 'more line')}" if len(lines) > room else ""
     console.line("\n".join([*lines[:room], more, totals_line(found)]))
@@ -115,7 +121,7 @@ def _draw(args: Mapping[str, object], console: Console, found: list[FleetRow]) -
 
 def answer_hints(console: Console, found: list[FleetRow]) -> dict[str, str]:
     """Return the way to answer each session that needs the user, by its id."""
-    waiting = [row for row in found if row["status"] == "needs_you" and not row["stale"] and "shared_by" not in row]
+    waiting = [row for row in found if row["status"] == "needs_you" and row["session"] and not row["stale"] and "shared_by" not in row]
     inbox: Any = call(console.home, "inbox") if waiting else []
     return {row["session"]: console.advice(shown(_answer_hint(row, inbox))) for row in waiting}
 
@@ -125,7 +131,7 @@ def _answer_hint(row: FleetRow, inbox: list[dict[str, Any]]) -> str:
     items = [item for item in inbox if item["node"] == row["node"] and row["session"] in (item["session"], item["task"])]
     items = [item for item in items if item["kind"] in ("permission", "question")]
     if not items:
-        return f"answer it in its terminal on {row['name']}"
+        return f"to answer it: hivemesh attach {row['terminal'][:8]}" if row.get("terminal") else f"answer it in its terminal on {row['name']}"
     item = items[0]
     if len(items) > 1 or not item.get("how"):
         return "to read and answer it: hivemesh inbox"
@@ -147,7 +153,7 @@ def _watch_formatted(console: Console, args: Mapping[str, object], template: str
     for found in updates(console, "fleet", {**args, "all": True}):
         lines = {}
         for row in in_order(found):
-            key = row["node"], row["session"]
+            key = row["node"], row["session"] or row["terminal"]
             lines[key] = formatted(template, row)
             old_end = printed is None and row["status"] == "ended" and not args["all"] and "status" not in args
             if lines[key] != (printed or {}).get(key) and not old_end:
@@ -158,7 +164,7 @@ def _watch_formatted(console: Console, args: Mapping[str, object], template: str
 
 def _cut(found: list[FleetRow]) -> list[str]:
     """Return the machines of which only the newest ended sessions are known here."""
-    ended = [machine(row) for row in found if row["status"] == "ended" and "shared_by" not in row]
+    ended = [machine(row) for row in found if row["status"] == "ended" and "shared_by" not in row and row.get("session", "") is not None]
     return sorted({name for name in ended if ended.count(name) == ENDED_PUBLISHED_MAX})
 
 

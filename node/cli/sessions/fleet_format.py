@@ -8,11 +8,13 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from node.cli.console import shown
+from node.cli.sessions.git_text import git_marks
 
-NUMBERS = ("tokens", "cost_usd", "context_pct", "errors", "subagents", "age_s")
+NUMBERS = ("tokens", "cost_usd", "context_pct", "errors", "subagents", "age_s", "attached")
 FIELDS = (
     "node", "name", "session", "agent", "project", "title", "cwd", "branch", "model", "status", "status_source", "since",
-    "waiting_for", "doing", "last_words", "last_active", "health", "task", "stale", "shared_by", *NUMBERS,
+    "waiting_for", "doing", "last_words", "last_active", "health", "task", "stale", "shared_by", "terminal", "terminal_name", "parent", "git",
+    *NUMBERS,
 )  # fmt: skip
 
 _LITERALS = {"{{": "{", "}}": "}", "\\t": "\t", "\\n": "\n", "\\\\": "\\"}
@@ -48,7 +50,7 @@ def _field(name: str | None, spec: str, row: Mapping[str, Any]) -> str:
 
 def _plain(name: str, value: Any) -> Any:
     if isinstance(value, dict):
-        return sum(count or 0 for count in value.values()) or None
+        return git_marks(value) if name == "git" else sum(count or 0 for count in value.values()) or None
     if isinstance(value, list):
         return len(value) if name in NUMBERS else ",".join(value)
     return str(value).lower() if isinstance(value, bool) else value

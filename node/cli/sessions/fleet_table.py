@@ -1,6 +1,6 @@
-"""The table of ``fleet``: on a terminal a row for each session with details below it, in a pipe one line for each.
+"""The table of ``fleet``: on a terminal a row for each session or terminal with details below it, in a pipe one line for each.
 
-Fields that an older node does not send are read with ``get``.
+Fields that an older node does not send are read with ``get``. A terminal in which no agent runs has no ``session``.
 """
 
 from __future__ import annotations
@@ -11,17 +11,24 @@ from datetime import datetime
 from typing import Any
 
 from node.cli.console import age, counted, shown, size
+from node.cli.sessions.git_text import git_branch, git_marks, git_words
 from node.cli.table import Column, cut, machine, painted, table_lines
-from node.cli.text_width import wrapped
+from node.cli.text_width import width_of, wrapped
 
 STATUSES = ("needs_you", "stuck", "limited", "your_turn", "working", "unknown", "ended")
 """Every status of a session, in the order of the table: first those that wait for the user."""
 SUBAGENTS_MAX = 6
 """Running sub-agents that are shown below a session; further ones are counted."""
+NAME_COLUMNS_MAX = 20
+"""Width of a terminal's name in the place of an id; a longer one stands before the title."""
+BRANCH_COLUMNS_MAX = 24
+"""Width of a branch beside other texts; a longer one is cut."""
+OPEN = "open"
+"""Shown for the status ``unknown`` of a terminal in which no agent runs."""
 
 _SCREEN = (
     Column("STATUS"), Column("ACTIVE", 1), Column("MACHINE", 0, 14), Column("PROJECT", 0, 10), Column("SESSION"), Column("TITLE", 2, 16),
-    Column("AGENT", 3), Column("BRANCH", 6, 16), Column("MODEL", 8), Column("CONTEXT", 5), Column("TOKENS", 7), Column("COST", 4),
+    Column("AGENT", 3), Column("BRANCH", 6, 16), Column("GIT", 7), Column("MODEL", 9), Column("CONTEXT", 5), Column("TOKENS", 8), Column("COST", 4),
 )  # fmt: skip
 _PIPE = ("STATUS", "MACHINE", "PROJECT", "AGENT", "SESSION", "BRANCH", "MODEL", "TOKENS", "COST", "SEEN", "ACTIVE", "TITLE", "")
 _INDENT = "    "
@@ -32,8 +39,8 @@ FleetRow = Mapping[str, Any]
 
 def pipe_lines(rows: Sequence[FleetRow], now_s: float) -> list[str]:
     """Format the sessions with one uncut line for each."""
-    ids = {row["session"] for row in rows}
-    cells = (_cells(row, ids, now_s) | {"": (_origin(row) + _flags(row) + _news(row, now_s)).strip()} for row in in_order(rows))
+    ids = _ids(rows)
+    cells = (_cells(row, _short(row, ids), now_s) | {"": (_notes(row) + _flags(row) + _news(row, now_s)).strip()} for row in in_order(rows))
     return table_lines(_PIPE, [[found[head] for head in _PIPE] for found in cells])
 
 
@@ -47,19 +54,22 @@ def screen_lines(rows: Sequence[FleetRow], hints: Mapping[str, str], now_s: floa
         columns: Width of the terminal.
         colour: Use colours.
     """
-    rows, ids = in_order(rows), {row["session"] for row in rows}
+    rows = in_order(rows)
     # Titles get their room before the less important columns do.
     heads = [head._replace(least=max(head.least, columns - 110, min(36, columns - 62))) if head.head == "TITLE" else head for head in _SCREEN]
-    cells = [_cells(row, ids, now_s) for row in rows]
+    cells = [
+        _cells(row, address, now_s) | {"STATUS": status_of(row), "TITLE": title_of(row, address)}
+        for row, address in zip(rows, addresses(rows), strict=True)
+    ]
     head, *table = table_lines(heads, [[found[one.head] for one in heads] for found in cells], columns=columns, colour=colour)
-    lines = [painted(head, _DIM, colour)]
+    lines, has_git = [painted(head, _DIM, colour)], {"BRANCH", "GIT"} <= set(head.split())
     for at, (row, line) in enumerate(zip(rows, table, strict=True)):
         if "shared_by" in row:
             if not at or row["shared_by"] != rows[at - 1].get("shared_by"):
                 lines += ["", painted(cut(shown(f"shared by {row['shared_by']}:"), columns), _DIM, colour)]
         elif at and row["status"] != rows[at - 1]["status"]:
             lines.append("")
-        lines += [line, *_details(row, now_s, columns, colour)]
+        lines += [line, *_details(row, "" if has_git else git_note(row), now_s, columns, colour)]
         if row["session"] in hints and "shared_by" not in row:
             lines += [painted(part, _BOLD, colour) for part in wrapped(_INDENT + hints[row["session"]], columns)]
         lines += [painted(cut(_INDENT + part, columns), _DIM, colour) for part in _running_subagents(row)]
@@ -68,8 +78,8 @@ def screen_lines(rows: Sequence[FleetRow], hints: Mapping[str, str], now_s: floa
 
 def totals_line(rows: Sequence[FleetRow]) -> str:
     """Count the user's sessions by status, and those of other people together."""
-    counts = Counter("shared" if "shared_by" in row else row["status"] for row in rows)
-    return ", ".join(f"{counts[status]} {status}" for status in (*STATUSES, "shared") if counts[status])
+    counts = Counter("shared" if "shared_by" in row else status_of(row) for row in rows)
+    return ", ".join(f"{counts[status]} {status}" for status in (*STATUSES[:-1], OPEN, STATUSES[-1], "shared") if counts[status])
 
 
 def in_order(rows: Sequence[FleetRow]) -> list[FleetRow]:
@@ -90,6 +100,46 @@ def short_id(session: str, ids: set[str]) -> str:
     return next((start for start in starts if not any(other.startswith(start) for other in alike)), session)
 
 
+def addresses(rows: Sequence[FleetRow]) -> list[str]:
+    """Return for each row the ID that commands take: its terminal's name, with the machine if several have it, or a short id."""
+    ids = _ids(rows)
+    holders = {(row["terminal"], row["terminal_name"].casefold()) for row in rows if row.get("terminal_name")}
+    counts = Counter(name for _, name in holders)
+
+    def address(row: FleetRow) -> str:
+        name = str(row.get("terminal_name") or "")
+        name = f"{row['name']}:{name}" if counts[name.casefold()] > 1 else name
+        return name if 0 < width_of(name) <= NAME_COLUMNS_MAX else _short(row, ids)
+
+    return [address(row) for row in rows]
+
+
+def status_of(row: FleetRow) -> str:
+    """Return the status that people are shown."""
+    return OPEN if row["session"] is None and (row["agent"], row["status"]) == ("shell", "unknown") else str(row["status"])
+
+
+def title_of(row: FleetRow, address: str) -> str:
+    """Return a session's title, or the folder of a terminal without one, after the terminal's name unless the address has that."""
+    name = row.get("terminal_name")
+    title = row.get("title") or (row.get("cwd") if row["session"] is None else None)
+    return ": ".join(part for part in (name if name != address.rpartition(":")[2] else None, title) if part)
+
+
+def git_note(row: FleetRow) -> str:
+    """Format the git state for a line of text, such as ``[main ↑2 ~3]``; empty if there is none."""
+    git = row.get("git")
+    return f"[{cut(shown(git_branch(git)), BRANCH_COLUMNS_MAX)} {git_marks(git)}]" if git else ""
+
+
+def _ids(rows: Sequence[FleetRow]) -> set[str]:
+    return {row[key] for row in rows for key in ("session", "terminal") if row.get(key)}
+
+
+def _short(row: FleetRow, ids: set[str]) -> str:
+    return short_id(row["session"] or row.get("terminal") or "", ids)
+
+
 def tokens_used(tokens: Mapping[str, int | None]) -> str:
     """Format the number of all tokens of a session; unknown is a dash."""
     known = [count for count in tokens.values() if count is not None]
@@ -103,11 +153,13 @@ def subagent_line(subagent: Mapping[str, Any]) -> str:
     return shown(f"{'  ' * (subagent['depth'] - 1)}└ {subagent['status']}  {name}{doing}")
 
 
-def _cells(row: FleetRow, ids: set[str], now_s: float) -> dict[str, object]:
-    active_s = _seconds(row.get("last_active") or row.get("since"))
-    return {key.upper(): row.get(key) for key in ("status", "project", "title", "agent", "branch", "model")} | {
+def _cells(row: FleetRow, address: str, now_s: float) -> dict[str, object]:
+    active_s, git = _seconds(row.get("last_active") or row.get("since")), row.get("git")
+    return {key.upper(): row.get(key) for key in ("status", "project", "title", "agent", "model")} | {
         "MACHINE": machine(row),
-        "SESSION": short_id(row["session"], ids),
+        "SESSION": address,
+        "BRANCH": git["branch"] if git else row.get("branch"),
+        "GIT": git and git_marks(git),
         "ACTIVE": age(now_s - active_s) if active_s else None,
         "CONTEXT": None if row["context_pct"] is None else f"{row['context_pct']}%",
         "TOKENS": tokens_used(row["tokens"]),
@@ -116,19 +168,27 @@ def _cells(row: FleetRow, ids: set[str], now_s: float) -> dict[str, object]:
     }
 
 
-def _details(row: FleetRow, now_s: float, columns: int, colour: bool) -> Iterator[str]:
+def _details(row: FleetRow, git: str, now_s: float, columns: int, colour: bool) -> Iterator[str]:
     """Yield the lines below a session; a request to the user is wrapped, other texts are cut."""
     flags = shown((f"[stale: not heard for {age(row['age_s'])}] " if row["stale"] else "") + _flags(row))
-    text = (_INDENT + flags + shown(_news(row, now_s))).rstrip()
-    if text and row["status"] == "needs_you":
-        yield from wrapped(text, columns)
-    elif text:
+    news = shown(_news(row, now_s))
+    if row["status"] == "needs_you":
+        if flags or news:
+            yield from wrapped((_INDENT + flags + news).rstrip(), columns)
+        if git:
+            yield painted(cut(_INDENT + git, columns), _DIM, colour)
+    elif text := (_INDENT + flags + f"{git} {news}".strip()).rstrip():
         text, end = cut(text, columns), len(_INDENT + flags)
         yield painted(text[:end], _RED, colour) + painted(text[end:], _DIM, colour)
 
 
-def _origin(row: FleetRow) -> str:
-    return f"[shared by {row['shared_by']}] " if "shared_by" in row else ""
+def _notes(row: FleetRow) -> str:
+    notes = (
+        "shared_by" in row and f"shared by {row['shared_by']}",
+        row.get("terminal_name") and f"terminal {row['terminal_name']}",
+        row.get("git") and f"git: {git_words(row['git'])}",
+    )
+    return "".join(f"[{note}] " for note in notes if note)
 
 
 def _flags(row: FleetRow) -> str:

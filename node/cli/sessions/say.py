@@ -10,6 +10,7 @@ from mesh.base.errors import Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, age, shown
 from node.cli.table import Column, print_table
+from node.control.terminal_names import terminal_row
 
 WAIT_S = 60.0
 """Seconds that the node has to reply; it may have to ask other machines twice."""
@@ -17,14 +18,14 @@ HEADS = (Column("ID"), Column("MACHINE"), Column("SESSION"), Column("PROJECT", 1
 
 
 def find_session(console: Console, prefix: str) -> dict[str, Any] | None:
-    """Find a session's row of ``fleet`` by the start of its id; one that runs goes before a copy that has ended.
+    """Find a session's row of ``fleet`` by its terminal's name or the start of its id; one that runs goes before a copy that has ended.
 
     Raises:
         Usage: Several sessions match, or the session is that of a task.
         Refused: The session is another person's.
     """
     fleet: Any = call(console.home, "fleet", {"all": True})
-    rows = [row for row in fleet if prefix and row["session"].startswith(prefix)]
+    rows = _in_terminal(fleet, prefix) or [row for row in fleet if prefix and (row["session"] or "").startswith(prefix)]
     if rows and all("shared_by" in row for row in rows):
         raise Refused(f"this session is {rows[0]['shared_by']}'s, and a share gives no right to send it messages", reason="shared")
     rows = [row for row in rows if "shared_by" not in row]
@@ -36,6 +37,14 @@ def find_session(console: Console, prefix: str) -> dict[str, Any] | None:
     if found and found.get("task"):
         raise Usage("this session belongs to a delegated task", hint=f'when it has ended: hivemesh say {found["task"][:12]} "TEXT"')
     return found
+
+
+def _in_terminal(fleet: list[dict[str, Any]], text: str) -> list[dict[str, Any]]:
+    """Return the row of the session in the terminal that a text names, if it names one."""
+    row = terminal_row(fleet, text)
+    if row and row["session"] is None:
+        raise Usage(f"no agent runs in the terminal {row['terminal_name']}", hint=f"to type into it: hivemesh type {row['terminal'][:8]} TEXT")
+    return [row] if row else []
 
 
 def say_to_session(console: Console, session: dict[str, Any], text: str) -> int:

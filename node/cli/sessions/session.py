@@ -11,7 +11,8 @@ from mesh.base.errors import MeshError
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
 from node.cli.sessions.fleet import answer_hints
-from node.cli.sessions.fleet_table import subagent_line, tokens_used
+from node.cli.sessions.fleet_table import status_of, subagent_line, tokens_used
+from node.cli.sessions.git_text import git_branch, git_words
 from node.cli.sessions.turns import turn_lines
 from node.cli.table import local_time, machine
 
@@ -23,7 +24,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``session``."""
     inner = parser.add_subparsers(metavar="show", required=True)
     show = inner.add_parser("show", help="show one session with its latest prompts and replies")
-    show.add_argument("id", metavar="ID", help="id of the session, or the start of the id")
+    show.add_argument("id", metavar="ID", help="id of the session, the start of the id, or the name of its terminal")
     show.add_argument("--turns", action="store_true", help="show the conversation, with diffs and results of tool calls; -v unfolds them")
     show.add_argument("--subagent", metavar="ID", help="show the conversation of this sub-agent of the session")
     show.set_defaults(act=_show)
@@ -45,7 +46,7 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
     for head, text in [*_fields(found), ("to do", answer_hints(console, [state] if state else []).get(found["session"]))]:
         if text:
             console.text(f"{head:<9}  {shown(text)}", indent=11)
-    if "shared_by" in state:
+    if "shared_by" in state or found["session"] is None:
         return 0
     console.line()
     console.flush()
@@ -74,23 +75,28 @@ def _print_turns(console: Console, args: Mapping[str, object]) -> None:
 def _fields(found: Mapping[str, Any]) -> Iterator[tuple[str, str | None]]:
     """Yield the heading and the text of each line; lines without a text are left out."""
     state = found["state"] or {}
-    yield "session", str(found["session"])
+    git = state.get("git")
+    yield "session", found["session"]
+    if state.get("terminal"):
+        yield "terminal", f"{state['terminal_name']} [{state['terminal']}]" + (f", {state['attached']} attached" if state.get("attached") else "")
     yield "title", state.get("title")
     if state.get("node"):
         yield "machine", machine(state)
     if "shared_by" in state:
         yield "shared by", f"{state['shared_by']}, at the level {state['see']}; the conversation is never shared"
     yield "agent", ", ".join(str(part) for part in (found["agent"], state.get("model")) if part)
-    yield "project", ", branch ".join(str(part) for part in (state.get("project"), state.get("branch")) if part)
+    yield "project", ", branch ".join(str(part) for part in (state.get("project"), None if git else state.get("branch")) if part)
     yield "directory", state.get("cwd")
+    yield "git", f"{git_branch(git)}: {git_words(git)}" if git else None
     if state:
-        yield "status", f"{state['status']} since {local_time(state['since'])}" + (f": {state['waiting_for']}" if state["waiting_for"] else "")
+        yield "status", f"{status_of(state)} since {local_time(state['since'])}" + (f": {state['waiting_for']}" if state["waiting_for"] else "")
         yield "doing", state.get("doing")
         for at, subagent in enumerate(state.get("subagents") or ()):
             yield "" if at else "subagents", f"{subagent_line(subagent)} [{subagent['id']}]"
         yield "health", ", ".join(state["health"])
         used = "" if state["context_pct"] is None else f", {state['context_pct']}% of the context"
-        yield "tokens", f"{tokens_used(state['tokens'])}{used}" + ("" if state["cost_usd"] is None else f", ${state['cost_usd']:.2f}")
+        cost = "" if state["cost_usd"] is None else f", ${state['cost_usd']:.2f}"
+        yield "tokens", found["session"] and f"{tokens_used(state['tokens'])}{used}{cost}"
     else:
         yield "active", local_time(found.get("last_active"))
     if found.get("files"):

@@ -1,0 +1,27 @@
+"""The field ``git`` of a row of ``fleet`` as text, the same in tables and on the full screen."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+COUNTS = (
+    ("ahead", "↑", "ahead"), ("behind", "↓", "behind"), ("changed", "~", "changed"), ("untracked", "?", "untracked"),
+    ("conflicts", "!", "in conflict"),
+)  # fmt: skip
+"""Field, mark and words of each number."""
+
+
+def git_branch(git: Mapping[str, Any]) -> str:
+    """Return the branch, or a text that no branch can be named."""
+    return str(git["branch"] or "(detached HEAD)")
+
+
+def git_marks(git: Mapping[str, Any]) -> str:
+    """Format the numbers briefly, such as ``↑2 ~3 ?1``."""
+    return " ".join(f"{mark}{git[field]}" for field, mark, _ in COUNTS if git[field]) or "clean"
+
+
+def git_words(git: Mapping[str, Any]) -> str:
+    """Format the numbers in words, such as ``2 ahead, 3 changed``."""
+    return ", ".join(f"{git[field]} {words}" for field, _, words in COUNTS if git[field]) or "clean"
