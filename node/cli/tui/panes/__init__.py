@@ -1,0 +1,1 @@
+"""Widgets for the main pane of the full-screen view."""

@@ -1,0 +1,124 @@
+"""Asks for the picture of a terminal on the viewer's machine, and checks all that comes back."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+
+import trio
+
+from mesh.base.codec import Struct
+from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable
+from mesh.base.ports import NOT_SERVED, Channel, Channels, Member
+from node.messages.screen import (
+    CELLS_MAX,
+    HISTORY_MAX,
+    PICTURE_BYTES_MAX,
+    PURPOSE_SCREEN,
+    SCREEN_MESSAGES,
+    AskPicture,
+    AskView,
+    Frame,
+    Lines,
+    NoPicture,
+)
+from node.terminals.picture.server import ChannelPort, PictureServer
+from node.terminals.picture.styles import harmless_untrusted
+from node.terminals.picture.view import Port
+from node.terminals.terminal import NoSuchTerminal
+
+LINK_S = 10.0
+"""Longest wait for a link to a machine that is live; then it counts as unreachable."""
+LINK_RETRY_S = 0.2
+ANSWER_S = 25.0
+"""Longest wait for the next message of a single picture."""
+
+
+@dataclass(frozen=True, slots=True)
+class _LocalPort:
+    outgoing: trio.MemorySendChannel[Struct | None]
+    incoming: trio.MemoryReceiveChannel[Struct | None]
+
+    async def send(self, message: Struct) -> None:
+        await self.outgoing.send(message)
+
+    async def receive(self) -> object:
+        return await self.incoming.receive()
+
+
+@asynccontextmanager
+async def open_local(server: PictureServer, me: Member, request: AskPicture | AskView) -> AsyncIterator[Port]:
+    """Send a request to this machine's own server, which answers as that of another would."""
+    (up, from_viewer), (down, from_server) = trio.open_memory_channel[Struct | None](1), trio.open_memory_channel[Struct | None](1)
+
+    async def serve() -> None:
+        await server.serve(request, me.node, _LocalPort(down, from_viewer))
+        await down.send(None)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(serve)
+        yield _LocalPort(up, from_server)
+        nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def open_remote(channels: Channels, member: Member, request: AskPicture | AskView) -> AsyncIterator[Port]:
+    """Send a request to another machine.
+
+    Raises:
+        Unreachable: There is no link to it.
+    """
+    channel = await _open_channel(channels, member, request)
+    try:
+        yield ChannelPort(channel)
+    finally:
+        channel.close_nowait("done")
+
+
+async def _open_channel(channels: Channels, member: Member, request: AskPicture | AskView) -> Channel:
+    with trio.move_on_after(LINK_S):
+        while member.state == "live" or member.linked:
+            try:
+                return await channels.open_channel(member.node, PURPOSE_SCREEN, SCREEN_MESSAGES.encode(request))
+            except Unreachable:
+                await trio.sleep(LINK_RETRY_S)
+    raise Unreachable(f"{member.name} cannot be reached", hint="see hivemesh peers")
+
+
+async def receive_picture(port: Port, machine: str, *, timeout_s: float = math.inf) -> tuple[dict[int, str], Frame] | None:
+    """Receive the next frame with its lines by their number; None if the other end has closed before it.
+
+    Raises:
+        MeshError: The machine has refused or failed, is silent for ``timeout_s``, or breaks the protocol.
+    """
+    lines: dict[int, str] = {}
+    left_bytes = 2 * PICTURE_BYTES_MAX + HISTORY_MAX + CELLS_MAX  # Each line repeats the style that tmux carried on.
+    while isinstance(message := await _receive(port, machine, timeout_s), Lines):
+        left_bytes -= 1 + sum(len(line.text) + 1 for line in message.lines)
+        if left_bytes < 0:
+            raise PeerFault(f"{machine} sent a picture that is too large")
+        lines.update((line.y, harmless_untrusted(line.text)) for line in message.lines)
+    if isinstance(message, NoPicture):
+        raise _error_of(message)
+    if not isinstance(message, Frame | None):
+        raise PeerFault(f"{machine} sent an invalid picture")
+    return message and (lines, message)
+
+
+async def _receive(port: Port, machine: str, timeout_s: float) -> object:
+    with trio.move_on_after(timeout_s):
+        try:
+            return await port.receive()
+        except Unreachable as closed:
+            if NOT_SERVED in closed.message:
+                raise Refused(f"{machine} runs a version without terminals", reason="version", hint="update hivemesh there") from None
+            raise Unreachable(f"the link to {machine} is lost", hint="see hivemesh peers") from None
+    raise Unreachable(f"{machine} did not answer in time")
+
+
+def _error_of(failure: NoPicture) -> MeshError:
+    if failure.reason == NoSuchTerminal.kind:
+        return NoSuchTerminal(failure.message, hint=failure.hint)
+    return Refused(failure.message, reason=failure.reason, hint=failure.hint) if failure.reason else OurFault(failure.message, hint=failure.hint)

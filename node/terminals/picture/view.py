@@ -1,0 +1,210 @@
+"""Live view of one pane for one viewer: sends the lines that change, and writes the viewer's keys.
+
+A picture is read only when the viewer has room for it, so nothing piles up behind a slow one. Each view is a client of tmux
+of its own; the size that it gives a terminal lasts until another client types, or the view ends.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from typing import Protocol
+
+import trio
+
+from mesh.base.codec import Struct
+from mesh.base.errors import PeerFault, Unreachable
+from node.messages.screen import PASTE_BYTES_MAX, WORDS_CHARS_MAX, Frame, Taken, ViewKeys, ViewPaste, ViewSize
+from node.system.key_frames import BEAT_S, DRAW_MS, KEYS_BYTES_MAX, Stamp, steady_ms
+from node.terminals.key_guard import Keyboard
+from node.terminals.picture.capture import COLOURED_BYTES_MAX, Capture, LineConverter, in_messages
+from node.terminals.picture.control_mode import ControlConnection
+from node.terminals.tmux import TmuxFailed
+
+FRAME_S = 0.05
+"""Shortest time between two pictures."""
+REST_FACTOR = 4
+"""Multiple of the time for converting a picture that passes before the next one, so that a costly one cannot occupy the node."""
+UNTAKEN_MAX = 6
+"""Frames that a viewer has not confirmed; then none is read until it does."""
+UNTAKEN_BYTES_MAX = 32 * 1024
+"""Bytes of such frames, with the same effect."""
+TAKE_S = 30.0
+"""Longest wait for a confirmation; then the view ends, since nobody watches."""
+INPUTS_MAX = 256
+"""Messages of keys that wait for the guard; then the viewer has to wait."""
+_NOT_PASTED = re.compile(rb"(?:\x1b\[|\xc2\x9b)20[01]~|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]|\xc2[\x80-\x9f]")
+
+
+class Port(Protocol):
+    """One end of the exchange between a viewer and the machine of a terminal."""
+
+    async def send(self, message: Struct) -> None:
+        """Send a message; waits while the other end has no room."""
+        ...
+
+    async def receive(self) -> object:
+        """Wait for the next message; None at the end."""
+        ...
+
+
+def pasted_untrusted(data: bytes) -> bytes:
+    """Remove paste markers and control characters, by which a paste could end itself and go on as keys."""
+    return _NOT_PASTED.sub(b"", data.decode(errors="replace").encode()).replace(b"\r\n", b"\n")
+
+
+class View:
+    """Serves one viewer.
+
+    Args:
+        control: Connection to the pane's server.
+        port: Leads to the viewer.
+        keyboard: Its way through the guard; None if the program has ended.
+        size: Its columns and rows.
+        read_only: Returns the reason why it may not type at this moment, or an empty text.
+    """
+
+    def __init__(self, control: ControlConnection, port: Port, keyboard: Keyboard | None, size: tuple[int, int], read_only: Callable[[], str]) -> None:
+        self._control, self._port, self._keyboard, self._size, self._check = control, port, keyboard, size, read_only
+        self._read_only = read_only()
+        self._last: Capture | None = None
+        self._dropped = ""
+        self._beat_s = 0.0
+        self._prompt_s = 0.0
+        self._untaken: deque[int] = deque()
+        self._changed, self._taken = trio.Event(), trio.Event()
+        control.on_change = self._wake
+        if keyboard is not None:
+            keyboard.notify = self._notified
+
+    def check_rights(self) -> None:
+        """Find out again if the viewer may type, and tell it of a change."""
+        before, self._read_only = self._read_only, self._check()
+        if before != self._read_only:
+            self._wake()
+
+    async def run(self) -> None:
+        """Serve the viewer until it leaves.
+
+        Raises:
+            MeshError: The pane is gone, or the viewer broke the protocol or takes nothing; as part of an exception group.
+        """
+        post, inputs = trio.open_memory_channel[ViewKeys | ViewPaste | ViewSize](INPUTS_MAX)
+        async with trio.open_nursery() as nursery:
+            await self._take_size(typed=False)
+            nursery.start_soon(self._send_frames)
+            nursery.start_soon(self._write_inputs, inputs)
+            while (message := await self._port.receive()) is not None:
+                if isinstance(message, ViewKeys | ViewPaste | ViewSize):
+                    await post.send(message)
+                elif isinstance(message, Taken) and self._untaken:
+                    self._untaken.popleft()
+                    self._taken.set()
+                else:
+                    raise PeerFault("the viewer sent an unexpected message")
+            nursery.cancel_scope.cancel()
+
+    def _wake(self) -> None:
+        self._changed.set()
+
+    def _notified(self, reason: str) -> None:
+        """Report a loss of keys; after a prompt, prove to the viewer that its picture is new enough to answer it."""
+        if not reason:
+            self._prompt_s = trio.current_time() + DRAW_MS / 1000 + FRAME_S
+        elif reason != "behind":
+            self._dropped = reason
+        self._wake()
+
+    async def _send_frames(self) -> None:
+        converter, shown, last = LineConverter(), list[str](), None
+        while True:
+            await self._wait_for_room()
+            self._changed, started_s, drawn_ms = trio.Event(), trio.current_time(), steady_ms()
+            capture = self._last = await self._control.capture()
+            captured_s = trio.current_time()
+            lines = await converter.convert(capture.lines, coloured=sum(map(len, capture.lines)) <= COLOURED_BYTES_MAX)
+            rest_s = REST_FACTOR * (trio.current_time() - captured_s)
+            changed = [(y, line) for y, line in enumerate(lines) if line != (shown[y] if y < len(shown) else "")]
+            state = capture.state if self._keyboard else replace(capture.state, ended=True, cursor_visible=False)
+            frame = Frame(state, 0, 0, self._read_only[:WORDS_CHARS_MAX], self._keyboard.drops if self._keyboard else 0, self._dropped)
+            if changed or frame != last or started_s >= self._beat_s:
+                self._untaken.append(sum(len(line) for _, line in changed))
+                for message in in_messages(changed):
+                    await self._port.send(message)
+                await self._port.send(replace(frame, at_ms=steady_ms(), drawn_ms=drawn_ms))
+                shown, last, self._beat_s = lines, frame, started_s + BEAT_S
+            await trio.sleep_until(max(started_s + FRAME_S, captured_s + rest_s))
+            if self._prompt_s > started_s:
+                self._beat_s = min(self._beat_s, self._prompt_s)
+            with trio.move_on_at(self._beat_s):
+                await self._changed.wait()
+
+    async def _wait_for_room(self) -> None:
+        with trio.move_on_after(TAKE_S):
+            while len(self._untaken) >= UNTAKEN_MAX or sum(self._untaken) > UNTAKEN_BYTES_MAX:
+                self._taken = trio.Event()
+                await self._taken.wait()
+            return
+        raise Unreachable("the viewer takes no pictures")
+
+    async def _write_inputs(self, inputs: trio.MemoryReceiveChannel[ViewKeys | ViewPaste | ViewSize]) -> None:
+        paste = bytearray()
+        async for message in inputs:
+            if isinstance(message, ViewSize):
+                self._size = message.cols, message.rows
+                await self._take_size(typed=False)
+            elif isinstance(message, ViewKeys):
+                if await self._admit(message):
+                    await self._write(f"send-keys -t '{self._control.pane.id}' -H {message.data.hex(' ')}", typed=message.typed)
+            else:
+                paste += message.data
+                if len(paste) > PASTE_BYTES_MAX:
+                    raise PeerFault("the viewer sent a paste that is too long")
+                if message.last:
+                    await self._paste(message, pasted_untrusted(bytes(paste)))
+                    paste.clear()
+
+    async def _admit(self, message: ViewKeys | ViewPaste) -> bool:
+        self.check_rights()
+        if self._keyboard is None or self._read_only:
+            return False
+        stamp = Stamp(message.typed_ms, message.seen_ms, message.drops)
+        if reason := await self._keyboard.admit(stamp, message.data[:KEYS_BYTES_MAX], typed=isinstance(message, ViewPaste) or message.typed):
+            self._notified(reason)
+        return not reason
+
+    async def _write(self, command: str, *, typed: bool) -> None:
+        """Run a command that writes to the program. Copy mode, which a picture does not show, would take the keys instead."""
+        await self._control.run(f"copy-mode -q -t '{self._control.pane.id}'", command)
+        if typed:
+            await self._take_size(typed=True)
+
+    async def _paste(self, last: ViewPaste, text: bytes) -> None:
+        """Paste through a buffer of tmux, which alone knows if the program wants markers."""
+        if not text or self._read_only:
+            return
+        pane, buffer = self._control.pane, f"hivemesh-{secrets.token_hex(8)}"
+        written = False
+        try:
+            await pane.tmux.run("load-buffer", "-b", buffer, "-", stdin=text)
+            if await self._admit(last):
+                await self._write(f"paste-buffer -d -p -b {buffer} -t '{pane.id}'", typed=True)
+                written = True
+        finally:
+            if not written:
+                with trio.move_on_after(1, shield=True), suppress(TmuxFailed):
+                    await pane.tmux.run("delete-buffer", "-b", buffer)
+
+    async def _take_size(self, *, typed: bool) -> None:
+        """Give the terminal the viewer's size if it is its turn. A window of the user's own tmux changes only for typing, and never a split one."""
+        pane, last = self._control.pane, self._last
+        if self._keyboard is None or self._read_only or not (pane.own or (typed and last is not None and last.alone)):
+            return
+        taken_by_another = typed and last is not None and (last.state.cols, last.state.rows) != self._size
+        if self._keyboard.claim_size(self._size, typed=typed) or taken_by_another:
+            # Switching to its own session makes a client the latest, whose size counts.
+            await self._control.run("refresh-client -C {}x{}".format(*self._size), f"switch-client -E -t '{pane.session}'")
