@@ -1,4 +1,4 @@
-"""Opens a listening socket in a sandbox's network, for use by a process outside.
+"""Opens sockets in a sandbox's network, for use by a process outside.
 
 A forked child enters the network namespace, listens there and passes the socket back: a socket stays in the network in which it was made.
 So no process of ours runs inside, and no file inside leads out. Entering is possible because this user owns the sandbox's user
@@ -82,3 +82,19 @@ def _enter(owner: int, network: int) -> None:
     for fd, kind in ((owner, _CLONE_NEWUSER), (network, _CLONE_NEWNET)):
         if libc.setns(fd, kind) != 0:
             raise OSError(ctypes.get_errno(), "setns")
+
+
+def pass_sockets() -> None:
+    """Enter the network namespace on standard input, and send a TCP socket of each family through the socket on standard output."""
+    _enter(fcntl.ioctl(0, _NS_GET_USERNS), 0)
+    made = [_socket.socket(_socket.AF_INET, _socket.SOCK_STREAM)]
+    try:
+        made.append(_socket.socket(_socket.AF_INET6, _socket.SOCK_STREAM))
+    finally:  # A kernel may lack IPv6.
+        fds = b"".join(one.fileno().to_bytes(_INT_BYTES, sys.byteorder) for one in made)
+        _socket.socket(fileno=1).sendmsg([b"x"], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, fds)])
+        os._exit(0)
+
+
+if __name__ == "__main__":
+    pass_sockets()

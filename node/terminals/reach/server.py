@@ -1,0 +1,152 @@
+"""Answers the requests of ``open`` and ``put`` on the machine of a terminal or session."""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import MeshError, OurFault, PeerFault, Refused
+from mesh.base.names import NodeId
+from mesh.base.ports import Channel, Incoming
+from node.messages.reach import Accepted, Connect, FileStored, FindSession, Piece, PutFile, SessionPlace
+from node.system.open_at import open_inner
+from node.tasks.launcher.executor_handle import read_main_process
+from node.tasks.state.channels import serve_channels
+from node.terminals.panes import Panes
+from node.terminals.reach import loopback, uploads
+from node.terminals.reach.exchange import declined, open_plain_nursery, parse_untrusted, receive, send
+from node.terminals.reach.forward import reset_unless_spliced, splice
+from node.terminals.rights import TYPE
+from node.terminals.terminal import Terminal
+
+CHANNELS_MAX = 192
+"""Connections and files of all other machines at one time; a further channel is closed as busy."""
+SWEEP_S = 3600.0
+"""Interval at which old files are deleted."""
+RECHECK_S = 5.0
+"""Longest time between two checks of the right of an open connection; the end of a session or a role sets no event."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class ReachServer:
+    """Serves connections and files for the terminals and sessions of this machine.
+
+    Attributes:
+        data_dir: Folder that has the store of files for programs outside a sandbox.
+        place_of: Returns the place of a session of this machine, by agent and id.
+    """
+
+    panes: Panes
+    data_dir: Path
+    place_of: Callable[[str, str], Awaitable[SessionPlace]]
+    _reserving: trio.Lock = field(default_factory=trio.Lock)
+    _connecting: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(8))
+
+    async def run(self, incoming: AsyncIterable[Incoming]) -> None:
+        """Serve other machines and delete old files, until cancelled."""
+        directory = self.panes.terminals.context.directory
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(serve_channels, incoming, directory, lambda one: self.serve(one.channel, one.request), CHANNELS_MAX)
+            while True:
+                for terminal in (None, *(one for one in self.panes.terminals.local() if one.sandboxed)):
+                    with suppress(OSError, MeshError), self._open_parent(terminal) as (parent, _):
+                        await trio.to_thread.run_sync(uploads.sweep, parent, time.time())
+                await trio.sleep(SWEEP_S)
+
+    async def serve(self, channel: Channel, encoded: bytes) -> None:
+        """Answer one request; an error is sent as the reply."""
+        try:
+            try:
+                await self._answer(channel, parse_untrusted(encoded, object))
+            except OSError as error:
+                name = self.panes.terminals.context.directory.me.name
+                raise OurFault(f"that failed on {name}: {error.strerror}") from None
+        except MeshError as error:
+            _log.debug("a request for a session ended: %s", error.message)
+            with suppress(MeshError), trio.move_on_after(RECHECK_S):
+                await send(channel, declined(error))
+        finally:
+            channel.close_nowait("")
+
+    async def _answer(self, channel: Channel, request: object) -> None:
+        if isinstance(request, FindSession):
+            self.panes.terminals.check_machine(channel.peer)
+            await send(channel, await self.place_of(request.agent, request.session))
+        elif isinstance(request, Connect):
+            await self._connect(channel, request)
+        elif isinstance(request, PutFile):
+            await self._store(channel, request)
+        else:
+            raise Refused("that machine does not know this request", reason="version", hint="update hivemesh there")
+
+    def _check(self, id_: str, peer: NodeId) -> Terminal:
+        terminal = self.panes.check(TYPE, id_, peer)
+        if not terminal.alive:
+            raise Refused(f"the program in {terminal.name} has ended", reason="ended", hint=f"hivemesh restart {terminal.id[:12]}")
+        if terminal.state == "starting":
+            raise Refused(f"{terminal.name} is still starting", reason="starting", hint="try again in a moment")
+        return terminal
+
+    async def _connect(self, channel: Channel, request: Connect) -> None:
+        terminals, terminal = self.panes.terminals, self._check(request.terminal, channel.peer)
+        holder = read_main_process(terminals.folder(terminal.id), terminals.task(terminal.id).inode) if terminal.sandboxed else None
+        async with self._connecting:
+            with loopback.open_network(holder) as network:
+                loopback.check_port(request.port, network)
+                stream = None if request.check_only else await loopback.connect(request.port, network)
+        if stream is None:
+            await send(channel, Accepted())
+            return
+        async with reset_unless_spliced(stream), open_plain_nursery() as nursery:
+            nursery.start_soon(self._run_checks, request.terminal, channel.peer)
+            await send(channel, Accepted())
+            await splice(stream, channel)
+            nursery.cancel_scope.cancel()
+
+    async def _run_checks(self, id_: str, peer: NodeId) -> None:
+        """Raise when a machine has lost its right, or the terminal has ended."""
+        while True:
+            changed = self.panes.terminals.changed()
+            self._check(id_, peer)
+            with trio.move_on_after(RECHECK_S):
+                await changed.wait()
+
+    @contextmanager
+    def _open_parent(self, terminal: Terminal | None) -> Iterator[tuple[int, str]]:
+        """Yield the folder that has a terminal's store, and its path, which is the same inside a sandbox."""
+        terminals = self.panes.terminals
+        with ExitStack() as stack:
+            if terminal is not None and terminal.sandboxed:
+                path = terminals.folder(terminal.id) / "home"
+                fd = open_inner(stack.enter_context(terminals.context.opened(terminals.task(terminal.id))), "home")
+            else:
+                path = self.data_dir
+                fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+            stack.callback(os.close, fd)
+            yield fd, str(path)
+
+    async def _store(self, channel: Channel, request: PutFile) -> None:
+        with self._open_parent(self._check(request.terminal, channel.peer)) as (parent, path):
+            async with self._reserving:
+                upload = await trio.to_thread.run_sync(uploads.Upload, parent, path, request.size_bytes, time.time())
+            with closing(upload):
+                await send(channel, Accepted())
+                left_bytes = request.size_bytes
+                while data := (await receive(channel, Piece)).data:
+                    if (left_bytes := left_bytes - len(data)) < 0:
+                        break
+                    await trio.to_thread.run_sync(upload.write, data)
+                if left_bytes:
+                    raise PeerFault("the file has another size than was announced")
+                self._check(request.terminal, channel.peer)
+                stored = await trio.to_thread.run_sync(upload.commit, uploads.file_name_untrusted(request.name))
+        await send(channel, FileStored(os.fsencode(stored)))
