@@ -19,6 +19,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import OurFault, Refused
+from node.checkouts.task_tree import TaskTree
 from node.control.caller import TASK_MARK
 from node.gate.storage import read_start
 from node.gate.work_tree import WorkTree
@@ -47,6 +48,7 @@ class PrivateRepository:
 
     Attributes:
         head: Commit of HEAD; empty before the first commit.
+        env: Variables of every command.
         has_filters: The user's git would convert some files with a program, such as Git LFS.
         is_partial: The repository is a partial clone.
     """
@@ -56,12 +58,13 @@ class PrivateRepository:
     folder: Path
     config: Mapping[str, str]
     head: str
+    env: Mapping[str, str]
     has_filters: bool
     is_partial: bool
 
     async def run(self, *args: str, feed: bytes = b"", env: Mapping[str, str] | None = None) -> bytes:
         """Run a git command on the checkout's files. It must not look into submodules, whose own settings would apply."""
-        places = {"GIT_DIR": str(self.folder), "GIT_WORK_TREE": self.tree.top, **MARK, **(env or {})}
+        places = {"GIT_DIR": str(self.folder), "GIT_WORK_TREE": self.tree.top, **self.env, **(env or {})}
         return await self.git.run(list(args), cwd=Path(self.tree.top), env=places, config=self.config, feed=feed)
 
     async def paths(self, *args: str) -> list[bytes]:
@@ -76,9 +79,11 @@ class CheckoutGit:
         folder: Folder for the private repositories.
         environ: The node's environment.
         time_limit_s: Time limit of one command.
+        allocation_bytes_max: Largest piece of memory that a command may take; 0 for no limit.
     """
 
-    def __init__(self, folder: Path, environ: Mapping[str, str], time_limit_s: float) -> None:
+    def __init__(self, folder: Path, environ: Mapping[str, str], time_limit_s: float, *, allocation_bytes_max: int = 0) -> None:
+        self._env = {**MARK, "GIT_ALLOC_LIMIT": str(allocation_bytes_max)}
         self._folder = folder
         self._home = environ.get("HOME", "/nonexistent")
         self._user_files = os.path.join(environ.get("XDG_CONFIG_HOME") or f"{self._home}/.config", "git")
@@ -91,7 +96,7 @@ class CheckoutGit:
         Raises:
             GitFailed, Refused: As for :meth:`Git.run`.
         """
-        env = {"GIT_CEILING_DIRECTORIES": os.path.dirname(folder), **MARK}
+        env = {"GIT_CEILING_DIRECTORIES": os.path.dirname(folder), **self._env}
         output = await self._user.run(list(args), cwd=Path(folder), env=env, config={"safe.bareRepository": "all"})
         return os.fsdecode(output).removesuffix("\n")
 
@@ -102,9 +107,13 @@ class CheckoutGit:
         except GitFailed as failed:
             return os.fsdecode(failed.output)
 
+    async def _ask_about(self, tree: WorkTree, *args: str) -> str:
+        places = (f"--git-dir={tree.git_dir}", f"--work-tree={tree.top}") if isinstance(tree, TaskTree) else ()
+        return await self.ask(tree.top, *places, *args)
+
     async def branch(self, tree: WorkTree) -> str | None:
         """Return the branch that is checked out; None with a detached HEAD."""
-        return tree.branch() or (await self.ask(tree.top, "symbolic-ref", "-q", "HEAD")).removeprefix("refs/heads/") or None
+        return tree.branch() or (await self._ask_about(tree, "symbolic-ref", "-q", "HEAD")).removeprefix("refs/heads/") or None
 
     @asynccontextmanager
     async def open_private(self, tree: WorkTree) -> AsyncIterator[PrivateRepository]:
@@ -115,26 +124,27 @@ class CheckoutGit:
             OurFault: The disk failed.
         """
         await self._user.check_version()
-        kind, *lines = (await self.ask(tree.top, "rev-parse", "--show-object-format", "HEAD", "@{upstream}", "--")).split("\n")
+        kind, *lines = (await self._ask_about(tree, "rev-parse", "--show-object-format", "HEAD", "@{upstream}", "--")).split("\n")
         if kind not in ("sha1", "sha256"):
             raise Refused(f"git cannot read the repository of {tree.top}", reason="git", hint="see git status there")
         commits = [line for line in lines if _OBJECT_ID.fullmatch(line)]
-        listed = (await self.ask(tree.top, "config", "-z", "--includes", "--get-regexp", _READ)).split("\0")
+        # The settings of a sandbox's repository could name files outside it.
+        listed = [] if isinstance(tree, TaskTree) else (await self.ask(tree.top, "config", "-z", "--includes", "--get-regexp", _READ)).split("\0")
         stated = {name: value if has_value else "true" for name, has_value, value in (item.partition("\n") for item in listed)}
         has_filters, is_partial = (any(name.startswith(start) for name in stated) for start in ("filter.", "remote."))
-        config = self._config(stated) | ({"status.renames": "false"} if is_partial else {})
+        config = self._config(stated, is_users=not isinstance(tree, TaskTree)) | ({"status.renames": "false"} if is_partial else {})
         try:
             self._folder.mkdir(mode=0o700, exist_ok=True)
             with tempfile.TemporaryDirectory(prefix=TEMPORARY, dir=self._folder, ignore_cleanup_errors=True) as place:
                 folder = Path(place, "repository")
                 await trio.to_thread.run_sync(_fill, folder, tree, commits, kind == "sha256")
-                yield PrivateRepository(self._isolated, tree, folder, config, "".join(commits[:1]), has_filters, is_partial)
+                yield PrivateRepository(self._isolated, tree, folder, config, "".join(commits[:1]), self._env, has_filters, is_partial)
         except OSError as error:
             raise OurFault(f"the checkout {tree.top} cannot be read: {error.strerror}", hint="check the disk") from error
 
-    def _config(self, stated: Mapping[str, str]) -> dict[str, str]:
+    def _config(self, stated: Mapping[str, str], *, is_users: bool) -> dict[str, str]:
         copied = {name: value for name, value in stated.items() if re.fullmatch(_COPIED, name)}
-        for name, usual in (("core.excludesfile", "ignore"), ("core.attributesfile", "attributes")):
+        for name, usual in (("core.excludesfile", "ignore"), ("core.attributesfile", "attributes")) if is_users else ():
             path = copied.get(name, f"{self._user_files}/{usual}")
             copied[name] = self._home + path[1:] if path.startswith("~/") else path
         return {**copied, "core.bare": "false", "branch.main.remote": ".", "branch.main.merge": "refs/heads/upstream"}

@@ -16,6 +16,10 @@ from node.messages.git import BRANCH_BYTES_MAX, COUNT_MAX, GitState
 from node.system.files import open_plain
 from node.tasks.worker.setup_script import blob_id
 
+READ_S = 2.0
+"""Seconds for one git command of a reading for ``fleet``."""
+READ_BYTES_MAX = 512 << 20
+"""Largest piece of memory that such a command may take."""
 FILTERED_MAX = 2_000
 """Modified files of a checkout that are examined for differing only by a filter; further ones count as changed."""
 HASHED_BYTES_MAX = 64 << 20

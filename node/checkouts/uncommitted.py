@@ -36,7 +36,7 @@ async def find_uncommitted(private: PrivateRepository) -> Uncommitted:
         name = entry.partition(b"\t")[2]
         if entry[2:].startswith(_GITLINK):
             nested += [name] if _has_content(os.path.join(top, name)) else []
-        elif entry[:1] in b"Ssh" and os.path.lexists(os.path.join(top, name)):
+        elif entry[:1] in b"Ssh" and os.path.lexists(os.path.join(top, name)):  # noqa: ASYNC240
             hidden.append(name)
     for option in ("--no-assume-unchanged", "--no-skip-worktree") if hidden else ():
         await private.run("update-index", "-z", option, "--stdin", feed=_listed(hidden))

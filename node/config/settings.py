@@ -138,6 +138,11 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("terminals.worktrees", "file", "", "Folder for the work trees of new --worktree; empty uses one in the data folder."),
     Setting("terminals.prefix", "line", "", "Key that precedes the keys of attach and tui, such as C-a; empty uses C-b, and C-] inside tmux."),
     Setting("terminals.scrollback", "number", 5000, "Lines that a new terminal keeps above its screen.", 0, 100_000),
+    Setting("bell.attention", "switch", True, "Ring the bell of hivemesh tui when a session begins to need you."),
+    Setting("bell.done", "switch", False, "Ring the bell of hivemesh tui when a session's turn ends."),
+    Setting("tui.keep_finished_s", "number", 300, "Seconds for which hivemesh tui lists a finished sub-agent, session or task.", 0, 86_400),
+    Setting("git.enabled", "switch", True, "Read and show the branch and uncommitted work of the checkouts of sessions and terminals."),
+    Setting("git.poll_s", "number", 30, "Seconds between two readings of a checkout while somebody watches the fleet.", 1, 3_600),
     Setting("query.allowed_hosts", "places", [], "Further host names that requests to query serve may be for, such as that of a TLS proxy in front of it."),
     Setting("log.level", "choice", "info", "Lowest level of messages that are logged.", choices=("debug", "info", "warning", "error")),
     Setting("log.bytes_max", "number", 32 << 20, "Total size of all log files, in bytes.", 1 << 20, _GIB),
@@ -209,6 +214,11 @@ class Settings:
     terminals_worktrees: str
     terminals_prefix: str
     terminals_scrollback: int
+    bell_attention: bool
+    bell_done: bool
+    tui_keep_finished_s: int
+    git_enabled: bool
+    git_poll_s: int
     query_allowed_hosts: tuple[str, ...]
     log_level: str
     log_bytes_max: int

@@ -1,13 +1,189 @@
-"""Handlers of checkouts."""
+"""Connects the git state of checkouts to ``fleet``, hooks and the owner's other machines."""
 
 from __future__ import annotations
 
+import logging
+import os
+from functools import partial
+from pathlib import Path
+
 import trio
 
+from mesh.base.clock import read_clock
+from mesh.base.errors import MeshError
+from mesh.base.names import base32
+from mesh.records.kinds import CHECKOUT, Role
+from node.agents.calls import edited_paths
+from node.api.fleet_filter import FleetRow
+from node.api.learning import NodeParts
 from node.api.terminals.parts import TerminalParts
+from node.api.terminals.worktrees import checkouts_folder, list_worktrees
+from node.checkouts.exchange import WATCH_RENEW_S, GitRecords, RemoteLooks, run_look_answers
+from node.checkouts.monitor import GitMonitor
+from node.checkouts.private_repository import CheckoutGit
+from node.checkouts.records import pack, row_tag
+from node.checkouts.status import READ_BYTES_MAX, READ_S, read_state
+from node.checkouts.task_tree import find_checkout
 from node.control.server import VerbHandler
+from node.hooks.event import HookEvent
+from node.messages.git import PURPOSE_LOOK, git_json
+from node.messages.terminals import TERMINALS_REVISION
+from node.terminals.service import Terminals
+
+LOOK_S = 0.25
+"""Longest wait of ``fleet`` for new readings; after that it shows the last ones."""
+ANSWER_LOOK_S = 2.0
+"""Longest wait for new readings before another machine's look is answered."""
+WATCH_S = 1.5 * WATCH_RENEW_S
+"""Seconds for which checkouts are read at intervals after the last sign of a watch."""
+PUBLISH_GAP_S = 0.2
+"""Shortest pause between two rounds of publishing that no look asked for."""
+RETRY_S = 30.0
+"""Seconds until states that could not be published are published again."""
+_WRITING_EVENTS = frozenset({"PostToolUse", "PostToolUseFailure", "Stop", "Interrupt", "SessionEnd"})
+_READING_TOOLS = frozenset({"Read", "Grep", "Glob", "WebFetch", "WebSearch", "TodoWrite", "update_plan", "view_image"})
+
+_log = logging.getLogger(__name__)
+
+
+class FleetGit:
+    """The field ``git`` of the rows of ``fleet``."""
+
+    def __init__(self, node: NodeParts, terminals: Terminals, nursery: trio.Nursery) -> None:
+        self._node = node
+        self._terminals = terminals
+        git = CheckoutGit(checkouts_folder(node), os.environ, READ_S, allocation_bytes_max=READ_BYTES_MAX)
+        git.remove_leftovers()
+        self.monitor = GitMonitor(
+            partial(find_checkout, str(node.home.tasks_dir)), lambda tree: read_state(git, tree, read_clock().wall_ms),
+            lambda: node.live.current.git_poll_s, self._changed,
+        )  # fmt: skip
+        self._records = GitRecords(node.replica, node.sealer)
+        self._looks = RemoteLooks(node.channels, self._records, nursery)
+        self._folders: dict[str, str] = {}
+        self._listed_nodes: set[str] = set()
+        self._unpublished = trio.Event()
+        self._unpublished.set()
+
+    @property
+    def _is_on(self) -> bool:
+        return self._node.live.current.git_enabled and os.environ.get("HIVEMESH_GIT") != "off"
+
+    def _changed(self) -> None:
+        self._unpublished.set()
+        self._node.replica.wake({CHECKOUT})
+
+    def _follow(self) -> None:
+        """Give the monitor the folders of the sessions and terminals here, of those that run first."""
+        terminals = self._terminals.local()
+        confined = {one.session for one in terminals if one.sandboxed}
+        found = [(not one.alive, one.id, str(self._terminals.folder(one.id) / "tree") if one.sandboxed else one.cwd) for one in terminals]
+        found += [
+            (state.body.status == "ended", state.body.session, state.cwd)
+            for state in self._node.watcher.listed() if state.body.session not in confined
+        ]  # fmt: skip
+        folders = {row_id: folder for _, row_id, folder in sorted(found) if folder and self._is_on}
+        if folders != self._folders:
+            self._folders = folders
+            self.monitor.follow(folders.values())
+            self._changed()
+
+    def observe(self, event: HookEvent) -> None:
+        """Read a checkout after a tool that may have written in it, and at the end of a turn."""
+        if event.name in _WRITING_EVENTS and event.tool not in _READING_TOOLS:
+            edited = edited_paths(event.tool, dict(event.tool_input)) if event.tool else ()
+            for path in filter(None, (self._folders.get(event.session), event.cwd, *(str(Path(event.cwd, one)) for one in edited))):
+                self.monitor.written(path)
+
+    def extend(self, rows: list[FleetRow]) -> list[FleetRow]:
+        """Add the field to each row; that of another person's session is null."""
+        me = base32(self._node.replica.me.node)
+        self._listed_nodes = {row["node"] for row in rows if "shared_by" not in row}
+        remote = {base32(node): states for node, states in self._records.remote().items()} if self._is_on and self._listed_nodes - {me} else {}
+
+        def state_of(row: FleetRow) -> dict[str, object] | None:
+            ids = [] if "shared_by" in row else [row[key] for key in ("session", "terminal") if row.get(key)]
+            if row["node"] == me:
+                states = (self.monitor.state_of(self._folders.get(one, "")) for one in ids)
+            else:
+                states = (remote.get(row["node"], {}).get(row_tag(one)) for one in ids)
+            return git_json(next(filter(None, states), None))
+
+        return [row | {"git": state_of(row)} for row in rows]
+
+    async def look(self, watch: bool) -> None:
+        """Have all machines with rows read their checkouts; a single look waits a moment for those that are quick."""
+        if not self._is_on:
+            return
+        replica = self._node.replica
+        known = self._records.remote()
+        machines = [
+            one.node for one in replica.members()
+            if one.mine and one.linked and (one.node in known or base32(one.node) in self._listed_nodes)
+            and one.node in replica.heard and replica.heard[one.node].presence.revision >= TERMINALS_REVISION
+        ]  # fmt: skip
+        answers = self._looks.ask(machines, watch=watch)
+        with trio.move_on_after(LOOK_S):
+            await self._look_here(watch)
+            for answered in () if watch else answers:
+                await answered.wait()
+
+    async def _look_here(self, watch: bool) -> None:
+        self._follow()
+        if watch:
+            self.monitor.watch(WATCH_S)
+        elif self._folders:
+            await self.monitor.look()
+
+    async def answer(self, watch: bool) -> bytes:
+        """Act on the look of another machine, and return the id of the newest record here."""
+        with trio.move_on_after(ANSWER_LOOK_S):
+            await self._look_here(watch)
+        return await self._publish()
+
+    async def _publish(self) -> bytes:
+        def bodies() -> list[bytes]:
+            states = {row_id: self.monitor.state_of(folder) for row_id, folder in self._folders.items()}
+            # As with sessions, a viewer publishes nothing.
+            return pack({row_id: state for row_id, state in states.items() if state}) if self._node.replica.may(Role.MEMBER) else []
+
+        return await self._records.publish(bodies)
+
+    async def run_publisher(self) -> None:
+        """Publish after each change, until cancelled."""
+        while True:
+            await self._unpublished.wait()
+            self._unpublished = trio.Event()
+            try:
+                await self._publish()
+            except MeshError as fault:
+                _log.error("the state of checkouts was not published: %s", fault.message)
+                self._unpublished.set()
+                await trio.sleep(RETRY_S)
+            await trio.sleep(PUBLISH_GAP_S)
+
+    async def run_sessions(self) -> None:
+        """Follow the folders of sessions, until cancelled."""
+        with self._node.watcher.changes() as changes:
+            async for _ in changes:
+                self._follow()
+                await trio.sleep(PUBLISH_GAP_S)
+
+    async def run_terminals(self) -> None:
+        """Follow the folders of terminals, and the settings, until cancelled."""
+        while True:
+            changed = self._terminals.changed()
+            self._follow()
+            await changed.wait()
 
 
 def start_checkouts(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbHandler]:
     """Start the services, and return the handlers by the name of their operation."""
-    return {}
+    git = FleetGit(parts.node, parts.terminals, nursery)
+    parts.fleet.extensions.append(git.extend)
+    parts.fleet.on_look = git.look
+    parts.node.hooks.observe(git.observe)
+    for run in (git.monitor.run, git.run_publisher, git.run_sessions, git.run_terminals):
+        nursery.start_soon(run)
+    nursery.start_soon(run_look_answers, parts.node.channels.incoming(range(PURPOSE_LOOK, PURPOSE_LOOK + 1)), git.answer)
+    return {"worktrees": partial(list_worktrees, parts.worktrees, parts.terminals.local)}

@@ -146,6 +146,16 @@ def tokens_used(tokens: Mapping[str, int | None]) -> str:
     return size(sum(known)) if known else "-"
 
 
+def cost_text(usd: float | None) -> str:
+    """Format a cost; unknown is a dash."""
+    return "-" if usd is None else f"${usd:.2f}"
+
+
+def context_text(pct: int | None) -> str:
+    """Format the used part of a context; unknown is a dash."""
+    return "-" if pct is None else f"{pct}%"
+
+
 def subagent_line(subagent: Mapping[str, Any]) -> str:
     """Describe a sub-agent, indented by its depth."""
     name = ": ".join(part for part in (subagent["kind"], subagent["title"]) if part) or subagent["id"]
@@ -161,9 +171,9 @@ def _cells(row: FleetRow, address: str, now_s: float) -> dict[str, object]:
         "BRANCH": git["branch"] if git else row.get("branch"),
         "GIT": git and git_marks(git),
         "ACTIVE": age(now_s - active_s) if active_s else None,
-        "CONTEXT": None if row["context_pct"] is None else f"{row['context_pct']}%",
+        "CONTEXT": context_text(row["context_pct"]),
         "TOKENS": tokens_used(row["tokens"]),
-        "COST": None if row["cost_usd"] is None else f"${row['cost_usd']:.2f}",
+        "COST": cost_text(row["cost_usd"]),
         "SEEN": age(row["age_s"]) + (" stale" if row["stale"] else ""),
     }
 

@@ -125,6 +125,7 @@ class SessionState:
         started_ms: Time of its first line or event.
         pid: Its process, or the one that it last had.
         hooks_only: It was used, and no transcript shows that.
+        cwd: Its folder, neither redacted nor cut; empty if unknown.
     """
 
     body: SessionBody
@@ -137,6 +138,7 @@ class SessionState:
     pid: int | None = None
     hooks_only: bool = False
     recent_errors: int = 0
+    cwd: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,7 +215,7 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
     )
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
         body = _with_subagents(body, subagents, SUBAGENTS_MAX)
-    local = (facts.started_ms, facts.pid, facts.hooks_only, facts.seen.tracker.errors.bit_count())
+    local = (facts.started_ms, facts.pid, facts.hooks_only, facts.seen.tracker.errors.bit_count(), facts.seen.cwd or "")
     return SessionState(body, facts.alive, facts.status.source, facts.helpers, facts.bad_lines, cost.unpriced, *local)
 
 
