@@ -15,7 +15,15 @@ from node.api.terminals.parts import TerminalParts
 from node.control.call import Call
 from node.control.protocol import DATA_BYTES_MAX
 from node.control.server import VerbHandler
-from node.messages.screen import HISTORY_MAX, PURPOSE_SCREEN, SCREEN_MESSAGES, VIEWER_CELLS_MAX, AskPicture, AskView, ViewerMessage
+from node.messages.screen import (
+    HISTORY_MAX,
+    PURPOSE_SCREEN,
+    SCREEN_MESSAGES,
+    VIEWER_CELLS_MAX,
+    AskPicture,
+    AskView,
+    ViewerMessage,
+)
 from node.terminals.picture.client import ANSWER_S, open_local, open_remote, receive_picture
 from node.terminals.picture.server import PictureServer
 from node.terminals.picture.styles import RESET, plain

@@ -10,7 +10,16 @@ from typing import NamedTuple
 import trio
 
 from mesh.base.errors import Refused
-from node.messages.screen import CELLS_MAX, HISTORY_MAX, LINE_BYTES_MAX, LINES_MAX, PICTURE_BYTES_MAX, Line, Lines, ScreenState
+from node.messages.screen import (
+    CELLS_MAX,
+    HISTORY_MAX,
+    LINE_BYTES_MAX,
+    LINES_MAX,
+    PICTURE_BYTES_MAX,
+    Line,
+    Lines,
+    ScreenState,
+)
 from node.terminals.picture.styles import Pen, plain, standalone_untrusted
 from node.terminals.tmux import CLIENT_ENVIRON, COMMAND_S, INSTALL_HINT, Pane, Tmux, TmuxFailed
 

@@ -16,7 +16,14 @@ from dataclasses import dataclass, field
 import trio
 
 from node.messages.screen import PICTURE_BYTES_MAX
-from node.terminals.picture.capture import GONE, Capture, capture_commands, capture_untrusted, client_failure, open_client
+from node.terminals.picture.capture import (
+    GONE,
+    Capture,
+    capture_commands,
+    capture_untrusted,
+    client_failure,
+    open_client,
+)
 from node.terminals.tmux import COMMAND_S, Pane, TmuxFailed
 
 RECEIVE_BYTES = 64 * 1024
