@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import logging
 import os
@@ -227,10 +228,14 @@ def _with_warnings(facts: dict[str, object], warnings: list[str]) -> dict[str, o
 
 def _run_loop(home: Home, settings: Settings, overrides: Mapping[str, Value], guard: CallerGuard, on_ready: Ready) -> None:
     """Run the event loop; from a group of exceptions, the one with a message for the user is raised."""
+    # Modules stay as long as the process: searching them for garbage would only slow the start, the end and every full collection.
+    gc.disable()
     import trio
 
     from node.app import run_node
 
+    gc.freeze()
+    gc.enable()
     log = logging.getLogger(__name__)
     try:
         trio.run(partial(run_node, home, settings, overrides, guard=guard, on_ready=on_ready))
