@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import gc
 import os
+import random
 import signal
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,9 @@ AGENTS = {
     "newest": ("@anthropic-ai/claude-code@latest", "@openai/codex@latest"),
 }
 """Versions for ``--agents``; ``.ci/run`` installs those of a normal run."""
+
+ORDER = ("sim", "released", "lan", "process", "house", "fuzz", "unit/node", "unit/mesh", "unit/query", "unit/hive", "")
+"""Directories in the order in which workers take their files: long files first, so that no worker is left alone with one at the end."""
 
 # Hypothesis's own time limits fail correct tests on a busy machine.
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -59,13 +63,35 @@ def pytest_configure(config: pytest.Config) -> None:
         os.environ["HIVEMESH_AGENTS"] = str(folder)
 
 
+def pytest_collection() -> None:
+    """Search for no garbage while modules are loaded, which all stay."""
+    gc.disable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    """Let each worker load the files in another order: in a new checkout, one compiles a file and the others find its byte code."""
+    report = yield
+    if isinstance(collector, pytest.Directory) and hasattr(collector.config, "workerinput"):
+        random.Random(collector.config.workerinput["workerid"]).shuffle(report.result)
+    return report
+
+
 def pytest_collection_finish() -> None:
     """Keep the collected tests out of later garbage collections, each of which would stall a running test."""
     gc.collect()
     gc.freeze()
+    gc.enable()
+
+
+def _place(item: pytest.Item) -> tuple[int, str]:
+    file = item.nodeid.partition("::")[0]
+    return next(rank for rank, folder in enumerate(ORDER) if not folder or file.startswith(f"tests/{folder}/")), file
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if hasattr(config, "workerinput"):
+        items.sort(key=_place)
     if config.getoption("--soak"):
         return
     for item in items:

@@ -12,6 +12,8 @@ from typing import NamedTuple
 from node.cli.entry import main
 
 ROOT = Path(__file__).parents[2]
+PYTHONPATH = f"{ROOT}:{ROOT}/tests/startup"
+"""The checkout, and the cache that lets a node start faster."""
 PROGRAM = [sys.executable, "-c", "import sys; from node.cli.entry import main; sys.exit(main())"]
 
 
@@ -48,7 +50,7 @@ def call_here(home: str | os.PathLike[str], *words: str, stdin: str = "", enviro
 
 def environ_of(home: str | os.PathLike[str]) -> dict[str, str]:
     """The environment of a command as a process."""
-    return {**os.environ, "HIVEMESH_HOME": os.fspath(home), "PYTHONPATH": str(ROOT)}
+    return {**os.environ, "HIVEMESH_HOME": os.fspath(home), "PYTHONPATH": PYTHONPATH}
 
 
 def call_process(home: str | os.PathLike[str], *words: str, stdin: int | str = subprocess.DEVNULL, timeout_s: float = 10) -> Ran:

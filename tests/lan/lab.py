@@ -21,7 +21,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-REPOSITORY = Path(__file__).resolve().parents[2]
+from tests.fakes.commands import PYTHONPATH
+
 PREFIX = "hmlab"
 _serial = itertools.count(1)
 
@@ -208,7 +209,7 @@ class Lab:
 
     def environment(self) -> dict[str, str]:
         """The environment of commands: this one, with the repository importable."""
-        return {**os.environ, "PYTHONPATH": str(REPOSITORY)}
+        return {**os.environ, "PYTHONPATH": PYTHONPATH}
 
     def stop(self, process: subprocess.Popen[str], signal_number: int = signal.SIGTERM) -> None:
         """End a process started here, and wait for it."""

@@ -25,6 +25,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from node.cli.client import call
 from node.home.paths import find_home
+from tests.fakes.commands import PYTHONPATH
 from tests.fakes.files import at_rest
 
 ROOT = Path(__file__).parents[2]
@@ -77,7 +78,7 @@ class Node:
         self.environ = {key: value for key, value in os.environ.items() if not key.startswith(("HIVEMESH_", "GIT_", "XDG_"))}
         self.environ |= {
             "HOME": str(self.user),
-            "PYTHONPATH": str(ROOT),
+            "PYTHONPATH": PYTHONPATH,
             "HIVEMESH_MODEL_PORTS": "",
             "GIT_AUTHOR_NAME": "Ana",
             "GIT_AUTHOR_EMAIL": "ana@example.invalid",

@@ -17,7 +17,7 @@ import pytest
 
 from node.home.lock import lock_holder
 from node.home.paths import Home, control_address, find_home
-from tests.fakes.commands import PROGRAM, ROOT, Ran
+from tests.fakes.commands import PROGRAM, PYTHONPATH, ROOT, Ran
 
 UP = ["up", "-d", "--listen", "127.0.0.1:0", "--no-discovery"]
 STATUS_KEYS = {"node", "mesh", "listen", "api", "discovery", "links", "runs", "sandbox", "warnings"}
@@ -31,7 +31,7 @@ class Machine:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.home: Home = find_home(str(folder), {})
-        self.environ = {**os.environ, "HOME": str(folder.parent / "user"), "HIVEMESH_HOME": str(folder), "PYTHONPATH": str(ROOT)}
+        self.environ = {**os.environ, "HOME": str(folder.parent / "user"), "HIVEMESH_HOME": str(folder), "PYTHONPATH": PYTHONPATH}
 
     def __call__(self, *words: str, stdin: str = "", code: int | None = 0) -> Ran:
         done = subprocess.run([*PROGRAM, *words], env=self.environ, input=stdin, capture_output=True, text=True, timeout=60, check=False)

@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.nodes import PROGRAM, ROOT, until
+from tests.fakes.commands import PYTHONPATH
+from tests.process.nodes import PROGRAM, until
 
 DEMO_S = 60
 ENVIRON = {key: value for key, value in os.environ.items() if not key.startswith(("HIVEMESH_", "GIT_", "XDG_"))}
@@ -22,7 +23,7 @@ def begin(folder: Path, *words: str, **environ: str) -> subprocess.Popen[str]:
     """Begin a demo whose temporary folder lies in ``folder``."""
     (folder / "tmp").mkdir()
     (folder / "user").mkdir()
-    surroundings = {**ENVIRON, "HOME": str(folder / "user"), "PYTHONPATH": str(ROOT), "TMPDIR": str(folder / "tmp"), **environ}
+    surroundings = {**ENVIRON, "HOME": str(folder / "user"), "PYTHONPATH": PYTHONPATH, "TMPDIR": str(folder / "tmp"), **environ}
     pipe = subprocess.PIPE
     return subprocess.Popen([*PROGRAM, *words, "demo"], env=surroundings, cwd=folder, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, text=True)
 

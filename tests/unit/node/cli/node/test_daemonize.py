@@ -15,13 +15,13 @@ import pytest
 from node.cli.client import call
 from node.home.lock import lock_holder
 from node.home.paths import find_home
-from tests.fakes.commands import ROOT, Ran
+from tests.fakes.commands import PYTHONPATH, ROOT, Ran
 
 SMALL = [sys.executable, "-m", "tests.fakes.smallnode"]
 
 
 def environ_of(home, **more: str) -> dict[str, str]:
-    return {**os.environ, "HIVEMESH_HOME": str(home), "PYTHONPATH": str(ROOT), **more}
+    return {**os.environ, "HIVEMESH_HOME": str(home), "PYTHONPATH": PYTHONPATH, **more}
 
 
 def small(home, *words: str, **more: str) -> Ran:

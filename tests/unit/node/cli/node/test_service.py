@@ -18,7 +18,7 @@ from node.home.lock import lock_holder
 from node.home.paths import find_home
 from node.system.launchd import LaunchdService
 from node.system.systemd import parse_unit
-from tests.fakes.commands import PROGRAM, ROOT, call_here
+from tests.fakes.commands import PROGRAM, PYTHONPATH, call_here
 from tests.fakes.daemon import FakeDaemon
 from tests.fakes.screens import Terminal
 from tests.fakes.service_managers import ServiceManagers
@@ -37,7 +37,7 @@ class Machine:
         self.user = folder / "user"
         (self.user / ".config/hivemesh").mkdir(parents=True)
         (self.user / ".config/hivemesh/config.toml").write_text('discovery = false\nlisten = "127.0.0.1:0"\n')
-        self.environ = {"HOME": str(self.user), "PATH": self.managers.path, "PYTHONPATH": str(ROOT), "LANG": "C.UTF-8"}
+        self.environ = {"HOME": str(self.user), "PATH": self.managers.path, "PYTHONPATH": PYTHONPATH, "LANG": "C.UTF-8"}
         self.home = find_home(None, self.environ)
 
     def ask(self, *words: str, code: int = 0) -> Any:
