@@ -1,0 +1,226 @@
+"""Carries out the actions of a row: asks what they need, and calls the operation that the command line calls."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any
+
+from mesh.base.errors import MeshError
+from node.cli.client import NodeError
+from node.cli.console import counted
+from node.cli.table import machine
+from node.cli.tui.dialogs import Confirmation, Field, Form, Menu, MenuItem
+from node.cli.tui.keys import first_key
+from node.cli.tui.state import Row
+from node.cli.tui.tree import Entry, actions_of
+
+if TYPE_CHECKING:
+    from node.cli.tui.app import FleetApp
+
+AGENTS = ("shell", "claude", "codex")
+_QUESTIONS = {"untracked": ("may_send", "Send it?"), "needs_yes": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
+"""By the reason of a refusal: the argument that confirms it, and the question to the user."""
+
+
+def _id(row: Mapping[str, Any]) -> str:
+    return str(row.get("terminal") or row["session"])
+
+
+class Actions:
+    """The actions. Each is bound to the row as it was when its key was pressed, whatever the list does meanwhile."""
+
+    def __init__(self, app: FleetApp) -> None:
+        self._app, self._state = app, app.state
+
+    async def menu(self, entry: Entry) -> None:
+        """Show the actions that the node lists for a row."""
+        known = (action for action in actions_of(entry, self._state) if hasattr(self, f"_do_{action['do']}"))
+        items = [MenuItem(one["do"], one["label"], first_key(f"do:{one['do']}"), one["refused"]) for one in known]
+        if items:
+            await self._app.ask(Menu(self._named(entry), items), lambda do: self.perform(do, entry))
+        else:
+            self._app.tell(f"nothing can be done with {entry.name} from here")
+
+    async def perform(self, do: str, entry: Entry) -> None:
+        """Begin an action, or say why the node refuses it."""
+        action = next((action for action in actions_of(entry, self._state) if action["do"] == do), None)
+        if action is None or action["refused"]:
+            self._app.tell(action["refused"] if action else f"{entry.name} has no action '{do}' now", error=True)
+        else:
+            await getattr(self, f"_do_{do}")(entry)
+
+    def _named(self, entry: Entry) -> str:
+        return f"{entry.name} on {self._state.machine_name(entry.row)}"
+
+    def _call(self, verb: str, args: Mapping[str, object], then: str | Callable[[Any], object], questions: Mapping[str, tuple[str, str]] = _QUESTIONS) -> None:
+        """Call an operation in the background; ``then`` is told at its end, or is called with its result."""
+        app, inputs = self._app, self._app.inputs
+
+        async def work() -> None:
+            try:
+                async with app.client.open(verb, args) as exchange:
+                    async for event, _ in exchange.events():
+                        if event.get("kind") in ("note", "warning"):
+                            app.tell(str(event.get("text")))
+            except (MeshError, OSError) as error:
+                question = questions.get(error.reason) if isinstance(error, NodeError) else None
+                # A question must not appear under the fingers of someone who has gone on typing.
+                if question and question[0] not in args and app.inputs == inputs:
+                    await app.ask(Confirmation("Confirm", f"{error} {question[1]}"), lambda _: self._call(verb, {**args, question[0]: True}, then, questions))
+                else:
+                    app.tell("; ".join(part for part in (str(error), getattr(error, "hint", "")) if part), error=True)
+                return
+            app.tell(then) if isinstance(then, str) else then(exchange.result)
+
+        app.run_worker(work())
+
+    async def _do_open(self, entry: Entry) -> None:
+        if entry.row.get("terminal"):
+            await self._app.open_pane("terminal", entry)
+            return
+        inputs = self._app.inputs
+        self._call("open", {"terminal": _id(entry.row)}, lambda way: self._app.run_worker(self._follow(way, entry, inputs)))
+
+    async def _follow(self, way: Row, entry: Entry, inputs: int) -> None:
+        """Go to a session outside our terminals as ``open`` does: by its window, by its pane of tmux, or by a command to type."""
+        import trio
+
+        from node.terminals.reach.commands import command_text
+        from node.terminals.reach.focus import focus
+
+        for pid in way["pids"]:
+            if window := await asyncio.to_thread(trio.run, focus, pid, os.environ):
+                self._app.tell(f"focused {entry.name} in {window}")
+                return
+        if not way["enter"]:
+            self._app.tell(": ".join(part for part in (way["why"], way["words"] and command_text(way["words"])) if part), error=not way["words"])
+        elif self._app.inputs == inputs:
+            self._app.call_later(self._app.open_pane, "terminal", entry)
+
+    async def _do_show(self, entry: Entry) -> None:
+        await self._app.open_pane("task" if entry.row.get("task") and not entry.row.get("terminal") else "conversation", entry)
+
+    async def _do_diff(self, entry: Entry) -> None:
+        await self._app.open_pane("diff", entry)
+
+    async def _do_say(self, entry: Entry) -> None:
+        def said(found: Row) -> None:
+            text = f"{found['state']}: your message to {self._named(entry)}" + (f": {found['reason']}" if found["reason"] else "")
+            self._app.tell(text, error=found["state"] == "dropped")
+
+        args = {key: entry.row[key] for key in ("node", "agent", "session")}
+        form = Form(f"Say to {self._named(entry)}", "send", [Field("text", "message", needed=True)])
+        await self._app.ask(form, lambda values: self._call("session.say", args | values, said))
+
+    async def _do_allow(self, entry: Entry) -> None:
+        item = self._app.shown_request(entry)
+        if item is None or item["kind"] == "question":
+            await self._app.open_pane("inbox", entry)
+        elif not self._app.has_been_read:
+            self._app.tell("this request has only just appeared: read it, then press y again")
+        else:
+            self._answer(item, {"answer": "allow"}, f"allowed on {item['name']}: {item['command'] or item['what']}")
+
+    async def _do_deny(self, entry: Entry) -> None:
+        items = self._state.items_of(entry.row)
+        if not items:
+            self._app.tell(f"no request of {entry.name} is in the inbox", error=True)
+            return
+        about = ": ".join(part for part in (items[0]["what"], " ".join(items[0]["command"][:400].split())) if part)
+        form = Form(f"Deny {self._named(entry)}", "deny", [Field("reason", "reason", placeholder="optional; the agent reads it")], about)
+        await self._app.ask(form, lambda values: self._answer(items[0], {"answer": "deny", "reason": values["reason"] or None}, f"denied: {about}"))
+
+    def _answer(self, item: Row, args: Mapping[str, object], done: str) -> None:
+        self._call("answer", {"id": item["id"], "digest": item["digest"], **args}, done, {"needs_yes": ("secret", "Send it?")})
+
+    async def _do_compact(self, entry: Entry) -> None:
+        args = {"terminal": _id(entry.row), "text": "/compact", "enter": True}
+        question = Confirmation("Compact", f"Type /compact into {self._named(entry)}? The agent replaces its context by a summary.", "c")
+        await self._app.ask(question, lambda _: self._call("terminal.type", args, f"typed /compact into {self._named(entry)}"))
+
+    async def _do_move(self, entry: Entry) -> None:
+        machines = {name: row for name, row in self._machines().items() if row["node"] != entry.row["node"]}
+        if not machines:
+            self._app.tell("no other machine of yours is live; add one: hivemesh invite", error=True)
+            return
+
+        def move(values: dict[str, str]) -> None:
+            self._app.tell(f"moving {entry.name} to {values['node']}")
+            self._call("move", {"session": entry.row["session"], "node": machine(machines[values["node"]])}, f"moved {entry.name} to {values['node']}")
+
+        about = "The agent ends here after its turn, and resumes there with its conversation and its work tree."
+        await self._app.ask(Form(f"Move {self._named(entry)}", "move", [Field("node", "to", choices=list(machines))], about), move)
+
+    async def _do_rename(self, entry: Entry) -> None:
+        form = Form(f"Rename {self._named(entry)}", "rename", [Field("name", "name", entry.row.get("terminal_name") or "", needed=True)])
+        await self._app.ask(form, lambda values: self._call("terminal.rename", {"terminal": _id(entry.row), **values}, f"renamed to {values['name']}"))
+
+    async def _do_restart(self, entry: Entry) -> None:
+        def restart(_: object) -> None:
+            self._call("terminal.restart", {"terminal": _id(entry.row)}, f"restarted {self._named(entry)}")
+
+        if entry.status == "ended":
+            restart(None)
+        else:
+            await self._app.ask(Confirmation("Restart", f"End {self._named(entry)} and start it again? An agent resumes its session.", "R"), restart)
+
+    async def _do_kill(self, entry: Entry) -> None:
+        row = entry.row
+        verb, args = ("cancel", {"task": row["task"]}) if row.get("task") and not row.get("terminal") else ("terminal.kill", {"terminal": _id(row)})
+        question = Confirmation("End", f"End {self._named(entry)} with all its processes?", "x")
+        await self._app.ask(question, lambda _: self._call(verb, args, f"ending {self._named(entry)}"))
+
+    async def _do_rm(self, entry: Entry) -> None:
+        def remove(values: dict[str, str]) -> None:
+            args = {"terminal": _id(entry.row), "worktree": values["tree"] != "keep", "force": values["tree"] == "force"}
+            self._call("terminal.rm", args, f"removed {self._named(entry)}")
+
+        about = "The terminal is ended and forgotten. A work tree that was made for it can go too, by force also with uncommitted work, which is kept under a ref. Its branch stays."
+        await self._app.ask(Form(f"Remove {self._named(entry)}", "remove", [Field("tree", "work tree", choices=("keep", "remove", "force"))], about), remove)
+
+    async def close_all(self) -> None:
+        """End all terminals of this machine."""
+        here = (row for row in self._state.rows if row["node"] == self._state.me["id"] and row["status"] != "ended")
+        names = sorted({row["terminal_name"] for row in here if row.get("terminal")})
+        if not names:
+            self._app.tell("no terminal runs on this machine")
+            return
+        question = Confirmation("End all", f"End {counted(len(names), 'terminal')} on {self._state.me['name']}: {', '.join(names)}?", "Q")
+        await self._app.ask(question, lambda _: self._call("terminal.close_all", {}, f"ended {counted(len(names), 'terminal')}"))
+
+    def _machines(self) -> dict[str, Row]:
+        """Return this machine and the user's live ones by their shown names."""
+        state = self._state
+        live = sorted((peer for peer in state.peers if peer["mine"] and peer["state"] == "live"), key=lambda peer: peer["name"])
+        return {state.machine_name(row): row for row in ({"node": state.me["id"], "name": state.me["name"]}, *live)}
+
+    async def new(self, entry: Entry | None) -> None:
+        """Ask for a new terminal; it starts in the folder of the chosen session if that is on this machine, else in the current one."""
+        machines, row = self._machines(), entry.row if entry else {}
+        folder = (row.get("node") == self._state.me["id"] and row.get("cwd")) or self._app.folder
+        here, *others = machines
+        agent = "agent", AGENTS[1:]
+        fields = [
+            Field("agent", "agent", self._app.options.agent, AGENTS),
+            Field("node", "machine", here, list(machines)),
+            Field("cwd", "folder", folder, needed=True),
+            Field("there", "checkout", choices=("take this tree along", "that machine's own"), shown_if=("node", others)),
+            Field("tree", "work tree", choices=("no", "yes")),
+            Field("worktree", "branch", placeholder="new or existing", needed=True, shown_if=("tree", ["yes"])),
+            Field("name", "name", placeholder="optional"),
+            Field("model", "model", placeholder="optional", shown_if=agent),
+            Field("prompt", "prompt", placeholder="optional", shown_if=agent),
+        ]
+
+        def create(values: dict[str, str]) -> None:
+            cols, rows = self._app.pane_size
+            args: dict[str, object] = {name: values[name] or None for name in ("agent", "name", "worktree", "model", "prompt")}
+            args |= {"node": None if values["node"] == here else machine(machines[values["node"]]), "there": values["there"].startswith("that")}
+            args |= {"cwd": os.path.normpath(os.path.join(self._app.folder, os.path.expanduser(values["cwd"]))), "cols": cols, "rows": rows}
+            self._app.tell(f"opening a terminal on {values['node']}")
+            inputs = self._app.inputs
+            self._call("terminal.new", args, lambda found: self._app.expect(found, inputs))
+
+        await self._app.ask(Form("New terminal", "open", fields), create)

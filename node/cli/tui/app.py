@@ -1,0 +1,474 @@
+"""The full screen: the list, one main pane and the bottom line, and the routing of keys between them."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+import inspect
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from textual import events
+from textual.app import App, ComposeResult
+from textual.containers import Container
+from textual.widget import Widget
+
+from mesh.base.errors import MeshError
+from node.cli.tui import keys
+from node.cli.tui.alerts import Alerts, window_title
+from node.cli.tui.bar import bar_line
+from node.cli.tui.client import NodeClient
+from node.cli.tui.inspector import fits, inspector_lines, overview_lines
+from node.cli.tui.lines import Line, LinesView, clipped, folded
+from node.cli.tui.messages import ClosePane, Notice
+from node.cli.tui.navigation import Navigation
+from node.cli.tui.options import Options
+from node.cli.tui.sidebar import WIDTH_MAX, WIDTH_MIN, Sidebar
+from node.cli.tui.state import INBOX_ARGS, FleetState, Row, run_poll, run_watch
+from node.cli.tui.tree import Entry, View, actions_of, entries, find_entry, key_of
+
+if TYPE_CHECKING:
+    from node.cli.tui.actions import Actions
+    from node.cli.tui.dialogs import Dialog
+    from node.cli.tui.panes.pane import Act
+
+T = TypeVar("T")
+DRAW_S = 1.0
+"""Shortest time between two drawings of the list that no key has caused."""
+READ_S = 0.5
+"""Time for which a request must have been on the screen before a key allows it, so that it is the one that was read."""
+RECENT_WAIT_S = 0.15
+"""Time for which the cursor rests on a session before its last events are fetched."""
+NOTICE_LINES_MAX = 4
+_CONTROL_NAMES = {"]": "right_square_bracket", "\\": "backslash", "^": "circumflex_accent", "_": "underscore", "space": "@"}
+_PREFIX_HINTS = (("tree", "list"), ("next", "next"), ("waiting", "who waits"), ("new", "new"), ("page:inbox", "inbox"), ("quit", "leave"), ("menu", "actions"), ("help", "help"))
+_ROW_HINTS = {"allow": "allow", "deny": "deny", "say": "say"}
+
+
+class FleetApp(App[None], inherit_bindings=False):
+    """The screen. Either the list has the keys and the main pane shows the inspector, or a pane has them.
+
+    Args:
+        client: Client of the node.
+        state: The fleet for the first picture.
+        read_options: Reads the settings; called again now and then, so that changes apply.
+        folder: Current folder of the user.
+        now: The clock, in seconds since 1970.
+
+    Attributes:
+        inputs: Number of keys, pastes and clicks so far; an unchanged one shows that the user waits for a result.
+        pane: The widget that has the keys, or None.
+    """
+
+    TITLE = "hivemesh"
+    ENABLE_COMMAND_PALETTE = False
+    AUTO_FOCUS = None
+    CSS = """
+    Screen#_default { layout: horizontal; layers: base above; overflow: hidden; }
+    #list { border-right: solid ansi_bright_black; height: 100%; }
+    #main { width: 1fr; height: 100%; }
+    #main > * { width: 100%; height: 100%; }
+    #inspector { padding: 0 1 1 1; }
+    #bar { dock: bottom; height: 1; }
+    #notice { layer: above; dock: bottom; height: 1; margin-bottom: 1; background: $background; }
+    """
+
+    def __init__(self, client: NodeClient, state: FleetState, read_options: Callable[[], Options], folder: str, now: Callable[[], float] = time.time) -> None:
+        super().__init__()
+        self.theme, self.animation_level = "ansi-dark", "none"
+        self.client, self.state, self.folder, self.options, self.view = client, state, folder, read_options(), View()
+        self.sidebar, self.inspector = Sidebar(), LinesView(id="inspector")
+        self.pane: Widget | None = None
+        self.inputs = 0
+        self._read_options, self._now, self._alerts = read_options, now, Alerts(state)
+        self._main, self._bar, self._notice_view = Container(self.inspector, id="main"), LinesView(id="bar"), LinesView(id="notice")
+        self._navigation = Navigation(self.sidebar, self.view)
+        self._opened: tuple[str, Entry | None] | None = None
+        self._notice: Notice | None = None
+        self._changed = asyncio.Event()
+        self._after_prefix = self._list_hidden = False
+        self._list_width: int | None = None
+        self._title = ""
+        self._expected: tuple[str, int] | None = None
+        self._request: tuple[Row, float] | None = None
+        self._recent: tuple[str | None, object, list[Row]] = None, None, []
+
+    def compose(self) -> ComposeResult:
+        """Lay out the three places."""
+        yield from (self.sidebar, self._main, self._bar, self._notice_view)
+
+    def on_mount(self) -> None:
+        """Draw the first picture, and keep it current."""
+        self.draw()
+        self._connect()
+        self.run_worker(self._run_drawing())
+
+    def on_resize(self) -> None:
+        """Fit the lines to the new size."""
+        self.call_later(self.draw)
+
+    # The node
+
+    def _connect(self) -> None:
+        self.workers.cancel_group(self, "node")
+        self.run_worker(run_watch(self.client, "fleet", {"all": True}, self._take_rows), group="node")
+        self.run_worker(run_watch(self.client, "inbox", INBOX_ARGS, self._take_inbox), group="node")
+        self.run_worker(run_poll(self.client, self.state, self._polled), group="node")
+
+    def _take_rows(self, rows: list[Row] | None) -> None:
+        if rows is None:
+            self.state.gone_s = self.state.gone_s or self._now()
+        else:
+            self.state.rows, self.state.gone_s = rows, None
+            self._alerts.see_rows(rows)
+        self._changed.set()
+
+    def _take_inbox(self, items: list[Row] | None) -> None:
+        if items is not None:
+            self.state.inbox = items
+            self._alerts.see_inbox(items)
+            self._changed.set()
+
+    def _take_focused(self, rows: list[Row] | None) -> None:
+        if rows is not None:
+            self.view.focused = frozenset(map(key_of, rows))
+            self._changed.set()
+
+    def _polled(self) -> None:
+        with suppress(MeshError):
+            self.options = self._read_options()
+
+    async def _fetch_recent(self, key: str, mark: object, session: str) -> None:
+        await asyncio.sleep(RECENT_WAIT_S)
+        with suppress(MeshError, OSError):
+            self._recent = key, mark, await self.client.call("session.recent", {"session": session})
+            self._draw_inspector()
+
+    # Drawing
+
+    async def _run_drawing(self) -> None:
+        """Gather changes and draw them; without any, the times are drawn."""
+        while True:
+            await asyncio.sleep(DRAW_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(DRAW_S):
+                    await self._changed.wait()
+            self._changed.clear()
+            self.draw()
+            if self._alerts.rings(self.options):
+                self.bell()
+            if self._expected:
+                self.call_later(self._enter_expected)
+
+    @property
+    def _columns(self) -> int:
+        """Width of the list with its border; 0 while it is hidden, which it is only behind a pane."""
+        wanted = self._list_width or max(32, min(52, self.size.width // 4))
+        return 0 if self.pane and self._list_hidden else min(wanted, max(WIDTH_MIN, self.size.width - WIDTH_MIN))
+
+    @property
+    def pane_size(self) -> tuple[int, int]:
+        """Columns and rows of the main pane."""
+        return max(1, self.size.width - self._columns), max(1, self.size.height - 1)
+
+    def draw(self) -> None:
+        """Draw everything but the pane; only lines that have changed reach the terminal."""
+        now_s, columns = self._now(), self._columns
+        self.sidebar.take(entries(self.state, self.view, now_s, self.options.keep_finished_s), active=self.pane is None)
+        self.sidebar.display, self.sidebar.styles.width = bool(columns), columns
+        self.sidebar.draw(self.view, max(8, columns - 1), now_s)
+        self._draw_inspector()
+        self._draw_bottom()
+        if (title := window_title(self.state.waiting())) != self._title:
+            self._title = title
+            self.write_title(title)
+
+    def write_title(self, title: str) -> None:
+        """Set the title of the terminal's window."""
+        if self._driver is not None:
+            self._driver.write(f"\x1b]2;{title}\x1b\\")
+
+    def _draw_inspector(self) -> None:
+        entry, size = self.sidebar.chosen, (self.pane_size[0] - 2, self.pane_size[1] - 1)
+        items = self.state.items_of(entry.row) if entry and entry.kind in ("session", "task") and self.pane is None else []
+        if not items or not fits(items[0], *size):
+            self._request = None
+        elif self._request is None or any(self._request[0][name] != items[0][name] for name in ("id", "digest")):
+            self._request = items[0], time.monotonic()
+            self.inspector.scroll_to(y=0, animate=False, immediate=True)
+        if self.pane is not None:
+            return
+        if entry is None or entry.kind == "group":
+            self.inspector.show(overview_lines(entry, self.sidebar.entries, self.view, size[0]))
+            return
+        row, (key, mark, recent) = entry.row, self._recent
+        if entry.kind == "session" and row["session"] and (key, mark) != (entry.key, mark := (row.get("last_active"), row["status"], row["stale"])):
+            self._recent = key, mark, recent = entry.key, mark, recent if key == entry.key else []
+            self.run_worker(self._fetch_recent(key, mark, row["session"]), group="recent", exclusive=True)
+        self.inspector.show(inspector_lines(entry, self.state, recent if key == entry.key else [], size, self._now()))
+
+    def _draw_bottom(self) -> None:
+        entry, columns = self.sidebar.chosen, self.size.width
+        title = "fleet"
+        if self.pane is not None and self._opened is not None:
+            kind, opened = self._opened
+            entry = None if opened is None else entry or opened
+            title = entry.name if entry and kind != "inbox" else kind
+        self._bar.show([bar_line(self.state, title, entry.row if entry else {}, self.options.prefix.name, columns, self._now())])
+        lines = self._notice_lines(entry, columns)
+        self._notice_view.display, self._notice_view.styles.height = bool(lines), len(lines)
+        self._notice_view.show(lines)
+
+    def _notice_lines(self, entry: Entry | None, columns: int) -> list[Line]:
+        if self._after_prefix:
+            return [keys.hint_line(_PREFIX_HINTS, columns, prefixed=True)]
+        if self._notice is not None:
+            parts = folded(self._notice.text.replace("\n", " ")[: NOTICE_LINES_MAX * columns], columns - 2)[:NOTICE_LINES_MAX]
+            return [((f" {part}", "bold red" if self._notice.error else "yellow"),) for part in parts]
+        if self.pane is not None:
+            return []
+        if self._navigation.searching:
+            return [clipped([(" /", "bold"), (self.view.search, ""), (" ", "reverse"), ("  Enter keeps it, Esc clears it", "dim")], columns)]
+        allowed = [one["do"] for one in actions_of(entry, self.state) if not one["refused"]] if entry else []
+        of_row = [("enter", "go there"), *((f"do:{do}", word) for do, word in _ROW_HINTS.items() if do in allowed), ("menu", "actions")]
+        return [keys.hint_line([*of_row * bool(allowed), ("new", "new"), ("page:inbox", "inbox"), ("search", "search"), ("quit", "leave")], columns)]
+
+    def tell(self, text: str, *, error: bool = False) -> None:
+        """Show a notice until the next key."""
+        self._notice = Notice(text, error)
+        self._draw_bottom()
+
+    def on_notice(self, notice: Notice) -> None:
+        """Show the notice of a pane."""
+        self.tell(notice.text, error=notice.error)
+
+    # The main pane
+
+    async def open_pane(self, kind: str, entry: Entry | None = None) -> None:
+        """Fill the main pane with the widget of a module of ``panes``, and give it the keys."""
+        create = getattr(importlib.import_module(f"node.cli.tui.panes.{kind}"), f"{kind.capitalize()}Pane")
+        subject: Mapping[str, Any] | None = entry and {**entry.row, **({"subagent": entry.subagent["id"]} if entry.subagent else {})}
+        if entry and kind == "inbox":
+            subject = next(iter(self.state.items_of(entry.row)), None)
+        await self._remove_pane()
+        pane = self.pane = create(self.client, *([subject] if subject else []))
+        self._opened, self.inspector.display = (kind, entry), False
+        self.sidebar.cursor = entry.key if entry else self.sidebar.cursor
+        self.draw()
+        await self._main.mount(pane)
+        self._main.screen.set_focus(next((one for one in pane.walk_children(Widget, with_self=True) if one.focusable), None))
+
+    async def _remove_pane(self) -> None:
+        pane, self.pane = self.pane, None
+        if pane is not None:
+            await pane.remove()
+
+    async def on_close_pane(self, _: ClosePane | None = None) -> None:
+        """Give the keys to the list. The pane is removed, so that nothing is sent for a picture that nobody sees."""
+        await self._remove_pane()
+        self.inspector.display = True
+        self.draw()
+
+    async def on_act(self, act: Act) -> None:
+        """Do what a pane asks for with a session or task, whether the list shows it or not."""
+        entry = find_entry(self.state, act.subject)
+        if entry is None:
+            self.tell("no session or task in the fleet belongs to this", error=True)
+        elif act.do == "actions":
+            await self.actions.menu(entry)
+        else:
+            await self.actions.perform("show" if act.do == "open" and entry.kind == "task" else act.do, entry)
+
+    async def enter(self, entry: Entry | None) -> None:
+        """Go to the terminal of an entry, or else to the best view of it."""
+        if entry is None:
+            return
+        allowed = {one["do"] for one in actions_of(entry, self.state) if not one["refused"]}
+        if "open" in allowed and entry.row.get("terminal"):
+            await self.open_pane("terminal", entry)
+        elif entry.status == "needs_you" and entry.kind != "subagent" and self.state.items_of(entry.row):
+            await self.open_pane("inbox", entry)
+        elif "show" in allowed:
+            await self.actions.perform("show", entry)
+        else:
+            self.sidebar.cursor = entry.key
+            await self.on_close_pane()
+
+    def expect(self, created: Row, inputs: int) -> None:
+        """Enter a new terminal as soon as it is listed, unless the user has gone on to something else since ``inputs``."""
+        self.tell(f"opened {created['title']} on {created['name']}")
+        self._expected = created["terminal"], inputs
+        self.call_later(self._enter_expected)
+
+    async def _enter_expected(self) -> None:
+        if self._expected is None or self._expected[1] != self.inputs:
+            self._expected = None
+        elif any(row.get("terminal") == self._expected[0] for row in self.state.rows):
+            self.sidebar.cursor, self._expected, self._notice = self._expected[0], None, None
+            self._navigation.show_all()
+            self.draw()
+            await self.enter(self.sidebar.chosen)
+
+    def shown_request(self, entry: Entry) -> Row | None:
+        """Return the inbox item of an entry if the inspector shows all of it now."""
+        visible = self._request and entry.key == self.sidebar.cursor and not self.inspector.scroll_offset.y
+        return self._request[0] if self._request and visible else None
+
+    @property
+    def has_been_read(self) -> bool:
+        """True if the request in the inspector has been there for READ_S."""
+        return self._request is not None and time.monotonic() - self._request[1] >= READ_S
+
+    # Keys and mouse
+
+    @cached_property
+    def actions(self) -> Actions:
+        """The actions; their dialogs are loaded after the first picture."""
+        from node.cli.tui.actions import Actions
+
+        return Actions(self)
+
+    async def ask(self, dialog: Dialog[T], then: Callable[[T], object] | None = None) -> None:
+        """Show a dialog; unless it is cancelled, ``then`` is called with its result, and awaited if need be."""
+
+        async def closed(result: T | None) -> None:
+            if result is not None and then is not None and inspect.isawaitable(outcome := then(result)):
+                await outcome
+
+        await self.push_screen(dialog, lambda result: self.call_later(closed, result))
+
+    async def on_event(self, event: events.Event) -> None:
+        """Take the prefix, the key after it and the keys of the list here, in order, so that each later key goes where they lead."""
+        if isinstance(event, (events.Key, events.MouseDown, events.Paste)) and not getattr(event, "is_forwarded", False):
+            self.inputs += 1
+            if self._notice is not None:
+                self._notice = None
+                self._draw_bottom()
+            if isinstance(event, events.Key) and len(self.screen_stack) == 1 and await self._take_key(event):
+                self.draw()
+                return
+        await super().on_event(event)
+
+    async def _take_key(self, event: events.Key) -> bool:
+        prefix, name = self.options.prefix, (event.is_printable and event.key != "space" and event.character) or event.key
+        letter = prefix.name.partition("-")[2]
+        is_prefix = event.character == chr(prefix.code) or event.key in (f"ctrl+{letter}", f"ctrl+{_CONTROL_NAMES.get(letter)}")
+        after_prefix, self._after_prefix = self._after_prefix, is_prefix and not self._after_prefix
+        if self._after_prefix:
+            self._navigation.searching = False
+        elif after_prefix and not is_prefix:
+            await self._run(keys.PREFIXED.get(name), name)
+        elif self.pane is not None:
+            if is_prefix and (send := getattr(self.pane, "send", None)):
+                send(bytes([prefix.code]))
+            return is_prefix
+        elif self._navigation.searching:
+            self._navigation.edit_search(name)
+        else:
+            await self._run(keys.IN_LIST.get(name), name)
+        return True
+
+    async def _run(self, command: str | None, key: str) -> None:
+        """Carry out a command of the key table."""
+        kind, _, word = (command or "").partition(":")
+        entry = self.sidebar.chosen
+        if kind == "page":
+            await self.open_pane(word)
+        elif kind in ("do", "menu") and (entry is None or entry.kind == "group"):
+            self.tell("choose a session first")
+        elif kind == "do" and entry is not None:
+            await self.actions.perform(word, entry)
+        elif kind in self._navigation.TARGETS:
+            await self._go(self._navigation.target(kind, key), kind)
+        elif hasattr(self._navigation, kind):
+            getattr(self._navigation, kind)(key)
+            self._follow_focus(kind)
+        elif kind:
+            await getattr(self, f"_press_{kind}")(key)
+
+    async def _go(self, target: Entry | None, kind: str) -> None:
+        if target is None and kind == "waiting" and self.state.inbox:
+            await self.open_pane("inbox")
+        elif target is None:
+            self.tell({"waiting": "nobody in the list needs you", "number": "no session in the list has that number"}.get(kind, "no session is listed"))
+        else:
+            await self.enter(target)
+
+    def _follow_focus(self, kind: str) -> None:
+        """Let the node select the rows of ``--focus``, since it has the budgets."""
+        if kind in ("focus", "clear"):
+            self.workers.cancel_group(self, "focus")
+            self.view.focused = frozenset()
+        if kind == "focus" and self.view.focus:
+            self.run_worker(run_watch(self.client, "fleet", {"all": True, "focus": self.view.focus}, self._take_focused), group="focus")
+
+    async def _press_enter(self, key: str) -> None:
+        entry = self.sidebar.chosen
+        if entry is not None and entry.kind == "group":
+            self._navigation.fold(key)
+        else:
+            await self.enter(entry)
+
+    async def _press_back(self, key: str) -> None:
+        if self.view.filtered:
+            await self._run("clear", key)
+        elif self._opened is not None:
+            kind, entry = self._opened
+            listed = entry and next((one for one in self.sidebar.entries if one.key == entry.key), None)
+            if listed or entry is None:
+                await self.open_pane(kind, listed)
+
+    async def _press_tree(self, _: str) -> None:
+        await self.on_close_pane()
+
+    async def _press_menu(self, _: str) -> None:
+        assert self.sidebar.chosen is not None
+        await self.actions.menu(self.sidebar.chosen)
+
+    async def _press_new(self, _: str) -> None:
+        await self.actions.new(self.sidebar.chosen)
+
+    async def _press_close_all(self, _: str) -> None:
+        await self.actions.close_all()
+
+    async def _press_sidebar(self, _: str) -> None:
+        self._list_hidden = not self._list_hidden
+        if self.pane is None:
+            self.tell(f"the list {'is hidden' if self._list_hidden else 'stays'} beside a pane")
+
+    async def _press_width(self, key: str) -> None:
+        self._list_hidden = False
+        self._list_width = max(WIDTH_MIN, min(WIDTH_MAX, self._columns + (4 if key == ">" else -4)))
+
+    async def _press_reconnect(self, _: str) -> None:
+        self._connect()
+        self._recent = None, None, []
+        if self.pane is not None and self._opened is not None:
+            await self.open_pane(self._opened[0], self._opened[1] and (self.sidebar.chosen or self._opened[1]))
+
+    async def _press_help(self, _: str) -> None:
+        from node.cli.tui.dialogs import Help
+
+        pane = (f"In the {self._opened[0]} pane", getattr(self.pane, "HELP", ())) if self.pane and self._opened else None
+        await self.ask(Help(lambda columns: keys.help_lines(self.options.prefix.name, pane, columns)))
+
+    async def _press_quit(self, _: str) -> None:
+        self.exit()
+
+    async def on_sidebar_clicked(self, click: Sidebar.Clicked) -> None:
+        """Enter what was clicked, or show its actions."""
+        entry = next((entry for entry in self.sidebar.entries if entry.key == click.key), None)
+        self._navigation.searching = False
+        if entry is None:
+            return
+        if entry.kind == "group":
+            self.view.folded ^= {entry.key}
+        elif click.menu:
+            self.sidebar.cursor = self.sidebar.cursor if self.pane else entry.key
+            await self.actions.menu(entry)
+        else:
+            await self.enter(entry)
+        self.draw()

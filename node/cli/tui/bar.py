@@ -1,0 +1,54 @@
+"""The bottom line: checkout, machine and round trip of the chosen entry, how many wait, and the prefix key."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from node.cli.console import age
+from node.cli.sessions.git_text import git_branch, git_marks
+from node.cli.tui.lines import Line, Span, clipped, spread, width_of_line
+from node.cli.tui.state import FleetState
+
+_GAP: Span = ("  ", "")
+
+
+def bar_line(state: FleetState, title: str, row: Mapping[str, Any], prefix: str, columns: int, now_s: float) -> Line:
+    """Format the line; where it is too short, the title is cut first, then the branch.
+
+    Args:
+        state: The fleet.
+        title: Name of what has the keys.
+        row: The chosen session or task; empty for none.
+        prefix: Name of the prefix key.
+        columns: Width of the screen.
+        now_s: This machine's clock.
+    """
+    count = state.waiting()
+    waits: Span = (f" {count} wait{'s' * (count == 1)} ", "bold red reverse") if count else ("none waits", "dim")
+    right = [waits, _GAP, (prefix, "bold"), (" ? help ", "dim")]
+    if state.gone_s is not None:
+        return spread([(f" no node for {age(now_s - state.gone_s)}; reconnecting ", "bold red reverse")], right[2:], columns)
+    place = [_GAP, *_machine(state, row)]
+    room = columns - width_of_line([*place, *right]) - 1
+    branch = git_branch(row["git"]) if row.get("git") else row.get("branch")
+    marks = [(f" {git_marks(row['git'])}", "yellow")] if row.get("git") else []
+    git = [_GAP, (branch, "magenta")] if branch else []
+    room -= width_of_line(marks)
+    name = (*clipped([(f" {title}", "bold reverse")], max(10, min(32, room - width_of_line(git) - 1))), (" ", "reverse"))
+    return spread([*name, *clipped(git, room - width_of_line(name)), *marks, *place], right, columns)
+
+
+def _machine(state: FleetState, row: Mapping[str, Any]) -> Line:
+    if not row or row["node"] == state.me["id"]:
+        return (*clipped([(state.me["name"], "cyan")], 16), (" here", "dim"))
+    name = clipped([(state.machine_name(row), "cyan")], 16)
+    peer = next((one for one in state.peers if one["node"] == row["node"]), {})
+    if row.get("stale"):
+        return (*name, (f" unreachable {age(row['age_s'])}", "red"))
+    return (*name, (" " + round_trip(peer.get("rtt_ms")), "dim"))
+
+
+def round_trip(rtt_ms: float | None) -> str:
+    """Format a round trip; unknown is a dash."""
+    return "- ms" if rtt_ms is None else "<1 ms" if rtt_ms < 1 else f"{rtt_ms:.0f} ms"

@@ -1,0 +1,129 @@
+"""The table of all keys. The app dispatches by it, and help, hints and the menu of actions are made from it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from node.cli.tui.lines import Line, folded
+from node.cli.tui.sidebar import GLYPHS
+
+
+class Key(NamedTuple):
+    """A command with its keys, separated by spaces: in the list, and after the prefix from anywhere.
+
+    A command that starts with ``do:`` is an action of the chosen row, one with ``page:`` a page of the main pane.
+    """
+
+    command: str
+    in_list: str
+    prefixed: str
+    meaning: str
+
+
+DIGITS = "1 2 3 4 5 6 7 8 9"
+KEYS = (
+    Key("down", "j down", "", "move down"),
+    Key("up", "k up", "", "move up"),
+    Key("jump", "pageup pagedown home end", "", "move by a page, or to an end"),
+    Key("parent", "h left", "", "go to the parent"),
+    Key("child", "l right", "", "go to the first child"),
+    Key("fold", "space", "", "fold or unfold"),
+    Key("enter", "enter", "", "enter the terminal, else the conversation or task"),
+    Key("do:open", "tab", "", "open the session, also outside HiveMesh's terminals"),
+    Key("back", "escape", "", "clear the filters, else go back to the main pane"),
+    Key("tree", "", "t T", "give the keys to the list, with the inspector"),
+    Key("next", "", "j n", "enter the next session"),
+    Key("previous", "", "k p", "enter the previous session"),
+    Key("number", DIGITS, DIGITS, "enter the session of that number"),
+    Key("waiting", "w", "w", "go to who has needed you longest, then the next"),
+    Key("menu", ".", ".", "all actions of the row"),
+    Key("do:allow", "y", "", "allow the request that is shown"),
+    Key("do:deny", "N", "", "deny it, with a reason"),
+    Key("do:say", "i", "i", "say something to the agent"),
+    Key("do:compact", "c", "", "compact the conversation"),
+    Key("do:show", "m", "m", "read the conversation"),
+    Key("do:diff", "d", "D", "read the diff"),
+    Key("new", "n", "c", "new terminal"),
+    Key("do:rename", ",", ",", "rename the terminal"),
+    Key("do:restart", "", "R", "restart it; an agent resumes"),
+    Key("do:kill", "x", "x", "end it; x again confirms"),
+    Key("do:rm", "X", "X", "remove it"),
+    Key("close_all", "", "Q", "end all terminals of this machine"),
+    Key("search", "/", "", "search"),
+    Key("group", "g", "", "group by project, machine or status"),
+    Key("sort", "s", "", "sort by name, status, activity, cost or context"),
+    Key("status", "f", "", "only one status"),
+    Key("focus", "v", "", "only sessions that stand out"),
+    Key("clear", "z", "", "clear the filters"),
+    Key("page:inbox", "a", "a", "inbox"),
+    Key("page:gate", "M ctrl+b", "M", "gate: decisions, review, insights"),
+    Key("page:machines", "p", "", "machines"),
+    Key("page:settings", "S", "S", "settings"),
+    Key("sidebar", "", "s", "hide or show the list"),
+    Key("width", "< >", "< >", "make the list narrower or wider"),
+    Key("reconnect", "r", "r", "reconnect now"),
+    Key("help", "?", "?", "this help"),
+    Key("quit", "q ctrl+c", "d", "leave; everything keeps running"),
+)
+IN_LIST = {name: key.command for key in KEYS for name in key.in_list.split()}
+PREFIXED = {name: key.command for key in KEYS for name in key.prefixed.split()}
+
+MEANINGS = (
+    ("1-9", "a session keeps its number while it is listed"),
+    ("5m", "time in this status"),
+    ("[main]", "branch"),
+    ("+3", "entries that are folded away"),
+    ("-", "unknown, which is never shown as 0"),
+    ("tokens", "input, output and cache together"),
+    ("context", "share of the model's window that is used"),
+    ("cost", "estimate from list prices, in US dollars"),
+    ("12 ms", "round trip to the session's machine"),
+    ("2 wait", "inbox items, and sessions that need you without one"),
+)
+STATUS_MEANINGS = {
+    "needs_you": "a permission or a question waits", "stuck": "busy by its own word, but nothing happens", "limited": "its quota is used up",
+    "your_turn": "its turn has ended", "working": "in the middle of a turn", "unknown": "no agent tells, as in a shell", "ended": "its process is gone",
+}  # fmt: skip
+MOUSE = (("click", "enter a session, or fold a group"), ("right click", "actions of the row"), ("wheel", "scroll"), ("Shift-drag", "select text"))
+_NAMES = {"down": "↓", "up": "↑", "left": "←", "right": "→", "escape": "Esc", "pageup": "PgUp", "pagedown": "PgDn"}
+_KEY_COLUMNS = 14
+
+
+def spelled(keys: str) -> str:
+    """Return keys of the table as people write them."""
+    return "1-9" if keys == DIGITS else " ".join(_NAMES.get(key) or (key.capitalize().replace("+", "-") if len(key) > 1 else key) for key in keys.split())
+
+
+def first_key(command: str, *, prefixed: bool = False) -> str:
+    """Return the first key of a command; empty if it has none."""
+    keys = next((key.prefixed if prefixed else key.in_list for key in KEYS if key.command == command), "")
+    return spelled(keys if keys == DIGITS else keys.partition(" ")[0])
+
+
+def hint_line(hints: Sequence[tuple[str, str]], columns: int, *, prefixed: bool = False) -> Line:
+    """Format commands with a word for each; those before the last one are left out where they do not fit."""
+    parts = [(first_key(command, prefixed=prefixed), word) for command, word in hints]
+    while len(parts) > 1 and sum(len(key) + len(word) + 3 for key, word in parts) > columns:
+        del parts[-2]
+    return tuple(span for key, word in parts for span in ((f" {key}", "bold"), (f" {word} ", "dim")))
+
+
+def help_lines(prefix: str, pane: tuple[str, Sequence[tuple[str, str]]] | None, columns: int) -> list[Line]:
+    """Format the help, first the keys of what has the focus: a pane, given by its title and keys, or the list."""
+    in_list = ("In the list", [(spelled(key.in_list), key.meaning) for key in KEYS if key.in_list])
+    prefixed = [(spelled(key.prefixed), key.meaning) for key in KEYS if key.prefixed]
+    anywhere = (f"Anywhere, after {prefix}", [*prefixed, (prefix, f"send {prefix} itself")])
+    statuses = [(f"{GLYPHS[status][0]} {status}", meaning) for status, meaning in STATUS_MEANINGS.items()]
+    sections = [*([pane, anywhere, in_list] if pane else [in_list, anywhere]), ("Mouse", MOUSE), ("Glyphs", statuses), ("Numbers", MEANINGS)]
+    return [line for title, rows in sections for line in _section(title, rows, columns)][:-1]
+
+
+def _section(title: str, rows: Sequence[tuple[str, str]], columns: int) -> Iterator[Line]:
+    yield ((title, "bold"),)
+    for keys, meaning in rows:
+        if len(keys) >= _KEY_COLUMNS:
+            yield ((f" {keys}", "cyan"),)
+        for at, part in enumerate(folded(meaning, columns - _KEY_COLUMNS - 1)):
+            yield (f" {'' if at or len(keys) >= _KEY_COLUMNS else keys:<{_KEY_COLUMNS}}", "cyan"), (part, "")
+    yield ()

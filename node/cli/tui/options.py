@@ -1,0 +1,37 @@
+"""Settings of the full-screen view, read without the node's table of settings, whose import would delay the first picture."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from node.cli.terminals.prefix_key import Prefix, parse_prefix
+from node.config.file import read_keys
+
+DEFAULTS: Mapping[str, Any] = {"terminals.prefix": "", "terminals.agent": "shell", "bell.attention": True, "bell.done": False, "tui.keep_finished_s": 300}
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """Values of the settings in DEFAULTS, in their order."""
+
+    prefix: Prefix
+    agent: str
+    bell_attention: bool
+    bell_done: bool
+    keep_finished_s: int
+
+
+def read_options(path: Path, environ: Mapping[str, str]) -> Options:
+    """Read the settings; a value of the wrong type keeps its default.
+
+    Raises:
+        Usage: The file is no valid TOML, or the prefix is no usable key.
+        Damaged: The file cannot be read.
+    """
+    stated = read_keys(path)
+    prefix, *others = (stated[key] if type(stated.get(key)) is type(default) else default for key, default in DEFAULTS.items())
+    values: list[Any] = [parse_prefix(str(prefix), environ), *others]
+    return Options(*values)

@@ -1,0 +1,125 @@
+"""The list at the left side: its lines, its cursor and its mouse."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from textual import events
+from textual.geometry import Region
+from textual.message import Message
+
+from node.cli.console import age
+from node.cli.tui.lines import Line, LinesView, Span, clipped, folded, spread, width_of_line
+from node.cli.tui.tree import NEEDS_YOU, Entry, View, seconds
+
+WIDTH_MIN, WIDTH_MAX = 24, 60
+GLYPHS: dict[str, Span] = {
+    "needs_you": ("◆", "bold red"), "stuck": ("!", "red"), "limited": ("◔", "magenta"), "your_turn": ("◇", "yellow"),
+    "working": ("●", "green"), "unknown": ("○", "dim"), "ended": ("·", "dim"),
+}  # fmt: skip
+"""Glyph of each status; they differ without colour too."""
+_TASK_ENDS: dict[str, Span] = {"done": ("✓", "green"), "cancelled": GLYPHS["ended"]}
+
+
+def glyph_of(entry: Entry) -> Span:
+    """Return the glyph of a session, sub-agent or task."""
+    if entry.kind == "task" and entry.status == "ended":
+        return _TASK_ENDS.get(entry.row["state"], ("✗", "red"))
+    return GLYPHS.get(entry.status, GLYPHS["unknown"])
+
+
+def entry_lines(entry: Entry, columns: int, now_s: float) -> list[Line]:
+    """Format an entry: one line, and a second one for a session whose group does not say where it is."""
+    fold: Span = (f" +{entry.hidden}" if entry.hidden else "", "cyan")
+    if entry.kind == "group":
+        title = (entry.name, "bold red" if entry.name == NEEDS_YOU and not entry.aside else "bold")
+        return [spread([("▸ " if entry.hidden else "", ""), title, fold], clipped([(entry.aside, "cyan")], columns // 2), columns)]
+    row = entry.row
+    since_s = seconds((entry.subagent or row).get("since") or row.get("ended_at") or row.get("started_at") or row.get("created_at"))
+    time: Span = (f"{age(None if since_s is None else now_s - since_s):>4}", "dim")
+    quiet = "dim" if entry.status == "ended" or row.get("stale") else ""
+    glyph = (glyph_of(entry)[0], "dim") if row.get("stale") else glyph_of(entry)
+    if entry.kind == "subagent":
+        return [spread([("  " + entry.branches[-(columns // 2) :], "dim"), glyph, (" " + entry.name, quiet)], [fold, time], columns)]
+    left = [(f"{entry.number or ' '} ", "dim"), glyph, (" " + entry.name, quiet)]
+    if entry.kind == "task":
+        return [spread(left, [*clipped([(entry.aside, "cyan")], columns // 4), time], columns)]
+    right = [fold, (" " * bool(entry.hidden) + ("stale" if row["stale"] else row["agent"][:6]), "dim"), time]
+    branch = (row.get("git") or {}).get("branch") or row["branch"]
+    room = columns - width_of_line([*left, *right]) - 4
+    if branch and room >= min(len(branch), 6):
+        left += [(" [", "dim"), *clipped([(branch, "dim")], room), ("]", "dim")]
+    return [spread(left, right, columns), *([spread([("    " + entry.aside, "cyan")], [], columns)] if entry.aside else [])]
+
+
+class Sidebar(LinesView):
+    """The list. It takes no keys itself; the app moves its cursor.
+
+    Attributes:
+        cursor: Key of the chosen entry.
+        active: The list has the keys.
+    """
+
+    @dataclass
+    class Clicked(Message):
+        """A click on an entry; ``menu`` for the right button."""
+
+        key: str
+        menu: bool
+
+    def __init__(self) -> None:
+        super().__init__(id="list")
+        self.entries: Sequence[Entry] = ()
+        self.cursor: str | None = None
+        self.active = True
+        self._keys: list[str | None] = []
+        self._cursor_line: int | None = None
+
+    @property
+    def chosen(self) -> Entry | None:
+        """The entry under the cursor."""
+        return next((entry for entry in self.entries if entry.key == self.cursor), None)
+
+    def take(self, entries: Sequence[Entry], *, active: bool) -> None:
+        """Replace the entries. If the chosen one is gone and the list has the keys, the cursor goes to the nearest that stays."""
+        old, self.entries, self.active = [entry.key for entry in self.entries], entries, active
+        if active and self.chosen is None:
+            at = old.index(self.cursor) if self.cursor in old else 0
+            rows = [entry.key for entry in entries if entry.kind != "group"] or [entry.key for entry in entries]
+            stays = set(rows)
+            self.cursor = next((key for key in (*old[at:], *reversed(old[:at]), *rows) if key in stays), None)
+
+    def move(self, by: int) -> None:
+        """Move the cursor, up to the ends of the list."""
+        keys = [entry.key for entry in self.entries]
+        if keys:
+            self.cursor = keys[max(0, min(len(keys) - 1, (keys.index(self.cursor) if self.cursor in keys else 0) + by))]
+
+    def draw(self, view: View, columns: int, now_s: float) -> None:
+        """Draw the entries below the choices of the view, and scroll to the cursor if it has moved."""
+        lines: list[Line] = [((f" {part}", "yellow"),) for part in folded(view.described(), columns - 2) if part]
+        self._keys = [None] * len(lines)
+        for entry in self.entries:
+            if entry.kind == "group" and lines:
+                lines.append(())
+                self._keys.append(None)
+            for line in entry_lines(entry, columns - 2, now_s):
+                if entry.key != self.cursor:
+                    lines.append(((" ", ""), *line))
+                elif self.active:
+                    lines.append(tuple((text, "reverse") for text, _ in ((" ", ""), *line, (" ", ""))))
+                else:
+                    lines.append((("▌", "blue"), *((text, style or "bold") for text, style in line)))
+                self._keys.append(entry.key)
+        self.show([*lines, ()])  # The line of hints covers the last one.
+        at = self._keys.index(self.cursor) if self.cursor and self.cursor in self._keys else None
+        if at is not None and at != self._cursor_line:
+            self.call_after_refresh(self.scroll_to_region, Region(0, max(0, at - 3), 1, 7), animate=False, immediate=True)
+        self._cursor_line = at
+
+    def on_click(self, event: events.Click) -> None:
+        """Report the entry that was clicked."""
+        at = event.y + self.scroll_offset.y
+        if at < len(self._keys) and (key := self._keys[at]):
+            self.post_message(self.Clicked(key, menu=event.button == 3))

@@ -1,0 +1,90 @@
+"""The fleet as the node last told it, and the tasks that keep it current across restarts of the node."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from mesh.base.errors import MeshError
+from node.cli.client import call
+from node.cli.table import machine
+from node.cli.tui.client import RETRY_S, NodeClient
+from node.home.paths import Home
+
+POLL_S = 3.0
+"""Time between two questions for tasks and round trips, which have no stream."""
+INBOX_ARGS = {"whole_bytes": 0}
+"""Long items stay cut, so that only the inbox pane, which shows them in full, can allow them."""
+
+Row = dict[str, Any]
+
+
+@dataclass(slots=True)
+class FleetState:
+    """Results of ``fleet --all``, ``inbox``, ``tasks``, ``peers`` and ``status``.
+
+    Attributes:
+        me: The field ``node`` of ``status``.
+        gone_s: Time at which the node was lost; None while it answers.
+    """
+
+    me: Row
+    rows: list[Row] = field(default_factory=list)
+    inbox: list[Row] = field(default_factory=list)
+    tasks: list[Row] = field(default_factory=list)
+    peers: list[Row] = field(default_factory=list)
+    gone_s: float | None = None
+
+    def items_of(self, row: Mapping[str, Any]) -> list[Row]:
+        """List the inbox items for which a session or task waits, the oldest first."""
+        ids = {row.get("session"), row.get("task"), row.get("terminal")} - {None}
+        own = (item for item in self.inbox if item["node"] == row["node"] and not ids.isdisjoint((item["session"], item["task"])))
+        return [item for item in own if item["kind"] in ("permission", "question", "task")]
+
+    def waiting(self) -> int:
+        """Count the inbox items, and the user's sessions that wait without one."""
+        rows = (row for row in self.rows if row["status"] == "needs_you" and "shared_by" not in row and not row["stale"])
+        return len(self.inbox) + sum(not self.items_of(row) for row in rows)
+
+    def machine_name(self, row: Mapping[str, Any]) -> str:
+        """Return the name of a row's machine, with its suffix only if another machine has the same name."""
+        namesakes = sum(one["name"] == row["name"] for one in (self.me, *self.peers))
+        return machine(row) if namesakes > 1 else str(row["name"])
+
+
+def read_state(home: Home) -> FleetState:
+    """Ask the node for the first picture, without waiting for any other machine.
+
+    Raises:
+        NotRunning: No node runs on this home.
+    """
+    status: Any = call(home, "status")
+    found: list[Any] = [call(home, "fleet", {"all": True, "own": True}), call(home, "inbox", INBOX_ARGS), call(home, "tasks"), call(home, "peers")]
+    return FleetState(status["node"], *found)
+
+
+async def run_watch(client: NodeClient, verb: str, args: Mapping[str, object], take: Callable[[list[Row] | None], None]) -> None:
+    """Pass on each list of a stream, and None whenever the stream has failed; it is opened again for ever."""
+    while True:
+        try:
+            async with client.open(verb, {**args, "watch": True}) as exchange:
+                async for event, _ in exchange.events():
+                    if event.get("kind") == verb:
+                        take(event[verb])
+        except (MeshError, OSError):
+            pass
+        take(None)
+        await asyncio.sleep(RETRY_S)
+
+
+async def run_poll(client: NodeClient, state: FleetState, polled: Callable[[], None]) -> None:
+    """Keep tasks and machines current; while the node is away, the last answers stay."""
+    while True:
+        await asyncio.sleep(POLL_S)
+        try:
+            state.tasks, state.peers = await client.call("tasks"), await client.call("peers")
+        except (MeshError, OSError):
+            continue
+        polled()

@@ -1,0 +1,238 @@
+"""Entries of the list: groups, sessions, sub-agents and tasks, filtered, ordered and numbered."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, Literal
+
+from node.cli.sessions.fleet_table import STATUSES, in_order
+from node.cli.tasks.task_report import first_line, what
+from node.cli.tui.state import FleetState, Row
+
+GROUPS = ("project", "machine", "status")
+SORTS = ("name", "status", "activity", "cost", "context")
+NUMBERS = range(1, 10)
+NEEDS_YOU, TASKS = "Needs you", "Tasks"
+_TASK_STATUS = {"asking": "needs_you", "starting": "working", "running": "working", "queued": "unknown", "offered": "unknown", "accepted": "unknown"}
+_SEARCHED = ("terminal_name", "title", "project", "name", "agent", "branch", "model", "session", "cwd", "waiting_for", "doing", "last_words", "prompt")
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """One place of the cursor.
+
+    Attributes:
+        key: Stays the same while the thing is listed.
+        row: The row of ``fleet`` or ``tasks``; for a sub-agent that of its session; empty for a group.
+        aside: Machine of a group; project or machine of a session whose group does not name it.
+        branches: Connectors before a sub-agent.
+        hidden: Number of entries that are folded away below this one.
+    """
+
+    key: str
+    kind: Literal["group", "session", "subagent", "task"]
+    name: str
+    status: str = ""
+    row: Mapping[str, Any] = field(default_factory=dict)
+    parent: str | None = None
+    subagent: Mapping[str, Any] | None = None
+    aside: str = ""
+    branches: str = ""
+    number: int | None = None
+    hidden: int = 0
+
+
+@dataclass(slots=True)
+class View:
+    """The user's choice of what the list shows.
+
+    Attributes:
+        focus: A word of ``fleet --focus``; ``focused`` has the keys of the rows that the node selects for it.
+        numbers: Numbers by key. A session keeps its number while it is listed, wherever it moves.
+    """
+
+    group: str = GROUPS[0]
+    sort: str = SORTS[0]
+    status: str | None = None
+    focus: str | None = None
+    focused: frozenset[str] = frozenset()
+    search: str = ""
+    folded: set[str] = field(default_factory=set)
+    numbers: dict[str, int] = field(default_factory=dict)
+
+    @property
+    def filtered(self) -> bool:
+        """True if a filter hides rows."""
+        return bool(self.status or self.focus or self.search)
+
+    def described(self) -> str:
+        """Name the choices that differ from the defaults."""
+        named = {"by": self.group != GROUPS[0] and self.group, "sort": self.sort != SORTS[0] and self.sort, "only": self.status, "focus": self.focus, "search": self.search}
+        return ", ".join(f"{word} {value}" for word, value in named.items() if value)
+
+    def clear(self) -> None:
+        """Remove all filters."""
+        self.status, self.focus, self.search = None, None, ""
+
+
+def seconds(text: str | None) -> float | None:
+    """Convert a time from JSON to seconds since 1970."""
+    try:
+        return datetime.fromisoformat(text or "").timestamp()
+    except ValueError:
+        return None
+
+
+def key_of(row: Mapping[str, Any]) -> str:
+    """Return the key of a row of ``fleet``; that of a terminal outlasts the sessions in it."""
+    return str(row.get("terminal") or f"{row['node']}/{row['session']}")
+
+
+def name_of(row: Mapping[str, Any]) -> str:
+    """Return the name by which people know a session."""
+    return str(row.get("terminal_name") or row.get("title") or (row["session"] or "")[:8] or row["agent"])
+
+
+def keyed(rows: Sequence[Row]) -> dict[str, Row]:
+    """Return the rows by key; of several sessions of one terminal, one that lives gets the terminal's."""
+    found: dict[str, Row] = {}
+    for row in sorted(rows, key=lambda row: row["status"] == "ended"):
+        found[key if (key := key_of(row)) not in found else f"{key}/{row['session']}"] = row
+    return found
+
+
+def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[Entry]:
+    """Build the list, and give free numbers to sessions that have none.
+
+    Args:
+        state: The fleet.
+        view: The user's choice.
+        now_s: This machine's clock.
+        keep_s: Time for which finished things stay; a terminal stays until it is removed.
+    """
+
+    def is_recent(*times: str | None) -> bool:
+        return any(now_s - (seconds(one) or 0) < keep_s for one in times)
+
+    rows = keyed(state.rows)
+    current = {key for key, row in rows.items() if row["status"] != "ended" or key == row.get("terminal") or is_recent(row["since"])}
+    listed = [(key, row) for key, row in rows.items() if (key in current or view.filtered) and _selects(view, key, row, row["status"])]
+    groups = _grouped(state, view, listed)
+    _number(view.numbers, current, [key for members in groups.values() for key, row in members if key in current and "shared_by" not in row])
+    found: list[Entry] = []
+    for (_, title, aside), members in groups.items():
+        group, below = f"group/{title}/{aside}", []
+        for key, row in members:
+            subagents = list(_subagents(key, row, view.folded, is_recent))
+            hidden = len(subagents) * (key in view.folded)
+            place = _place(state, view, row, everywhere=title == NEEDS_YOU)
+            below.append(Entry(key, "session", name_of(row), row["status"], row, group, aside=place, number=view.numbers.get(key), hidden=hidden))
+            below += [] if hidden else subagents
+        found += _group(view, group, title, aside, below)
+    of_sessions = {row["task"] for _, row in listed}
+    tasks = (task for task in state.tasks if task["task"] not in of_sessions and (not task["ended_at"] or view.filtered or is_recent(task["ended_at"])))
+    below = [entry for task in tasks if _selects(view, (entry := _task(state, task)).key, task, entry.status)]
+    return found + _group(view, "group/tasks", TASKS, "", below)
+
+
+def _group(view: View, key: str, title: str, aside: str, below: list[Entry]) -> list[Entry]:
+    hidden = sum(entry.parent == key for entry in below) * (key in view.folded)
+    return [Entry(key, "group", title, aside=aside, hidden=hidden), *([] if hidden else below)] if below else []
+
+
+def _selects(view: View, key: str, row: Mapping[str, Any], status: str) -> bool:
+    if view.status not in (None, status) or (view.focus and key not in view.focused):
+        return False
+    text = " ".join([*(str(row.get(name) or "") for name in _SEARCHED), *row.get("argv", ())]).casefold() if view.search else ""
+    return all(word in text for word in view.search.casefold().split())
+
+
+def _grouped(state: FleetState, view: View, listed: list[tuple[str, Row]]) -> dict[tuple[int, str, str], list[tuple[str, Row]]]:
+    groups: dict[tuple[int, str, str], list[tuple[str, Row]]] = {}
+    for key, row in listed:
+        if "shared_by" in row:
+            group = 20, f"shared by {row['shared_by']}", ""
+        elif row["status"] == "needs_you" and not row["stale"]:
+            group = 0, NEEDS_YOU, ""
+        elif view.group == "status":
+            group = 1 + STATUSES.index(row["status"]), row["status"], ""
+        elif view.group == "machine":
+            group = 1 + (row["node"] != state.me["id"]), state.machine_name(row), ""
+        else:
+            group = 1 + (not row["project"]), row["project"] or "no project", state.machine_name(row)
+        groups.setdefault(group, []).append((key, row))
+    return {group: _sorted(members, view.sort if group[0] else "status") for group, members in sorted(groups.items())}
+
+
+def _sorted(members: list[tuple[str, Row]], sort: str) -> list[tuple[str, Row]]:
+    members = sorted(members, key=lambda one: (one[1]["status"] == "ended", name_of(one[1]).casefold(), one[0]))
+    if sort == "status":
+        keys = {id(row): key for key, row in members}
+        return [(keys[id(row)], dict(row)) for row in in_order([row for _, row in members])]
+    if sort == "activity":
+        return sorted(members, key=lambda one: -(seconds(one[1].get("last_active") or one[1]["since"]) or 0))
+    amount = {"cost": "cost_usd", "context": "context_pct"}.get(sort)
+    return sorted(members, key=lambda one: -(one[1][amount] or 0)) if amount else members
+
+
+def _place(state: FleetState, view: View, row: Row, *, everywhere: bool) -> str:
+    if everywhere or view.group == "status" or "shared_by" in row:
+        return " · ".join(part for part in (row["project"], state.machine_name(row)) if part)
+    return (row["project"] or "") if view.group == "machine" else ""
+
+
+def _number(numbers: dict[str, int], current: set[str], wanting: list[str]) -> None:
+    for key in numbers.keys() - current:
+        del numbers[key]
+    free = [number for number in NUMBERS if number not in numbers.values()]
+    numbers.update(zip([key for key in wanting if key not in numbers], free, strict=False))
+
+
+def _subagents(session: str, row: Row, folded: set[str], is_recent: Callable[[str | None], bool]) -> Iterator[Entry]:
+    """Yield the sub-agents depth first. One that has finished leaves after a while, unless one below it stays."""
+    children: dict[str | None, list[Row]] = {}
+    for one in reversed(row.get("subagents") or ()):
+        if one["status"] != "ended" or is_recent(one["since"]) or one["id"] in children:
+            children.setdefault(one["parent"], []).insert(0, one)
+
+    def walk(parent: str | None, above: str, stem: str) -> Iterator[Entry]:
+        siblings = children.pop(parent, [])
+        for one in siblings:
+            key, last = f"{session}/{one['id']}", one is siblings[-1]
+            below = list(walk(one["id"], key, stem + ("  " if last else "│ ")))
+            name, hidden = one["title"] or one["kind"] or one["id"], len(below) * (key in folded)
+            yield Entry(key, "subagent", name, one["status"], row, above, one, branches=stem + ("└ " if last else "├ "), hidden=hidden)
+            yield from () if hidden else below
+
+    return walk(None, session, "")
+
+
+def _task(state: FleetState, task: Row) -> Entry:
+    status = "needs_you" if task.get("asks") else _TASK_STATUS.get(task["state"], "ended")
+    return Entry(f"task/{task['task']}", "task", first_line(what(task)), status, task, "group/tasks", aside=state.machine_name(task))
+
+
+def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
+    """Return the actions of an entry. Those of a session come from the node; a sub-agent can only be read."""
+    listed = entry.row.get("actions")
+    if entry.kind == "session" and listed is not None:
+        return list(listed)
+    labels = {"show": "read it"} if entry.kind != "group" else {}
+    if entry.kind == "task":
+        labels |= {"allow": "allow", "deny": "deny"} if state.items_of(entry.row) else {}
+        labels |= {"diff": "read the diff"} if entry.row["result"] else {}
+        labels |= {} if entry.row["ended_at"] else {"kill": "cancel"}
+    return [{"do": do, "label": label, "refused": None} for do, label in labels.items()]
+
+
+def find_entry(state: FleetState, subject: Mapping[str, Any]) -> Entry | None:
+    """Return the entry of the task or session that an inbox item or the like names."""
+    for task in state.tasks:
+        if task["task"] == subject.get("task"):
+            return _task(state, dict(subject) if "state" in subject else task)
+    for key, row in keyed(state.rows).items():
+        if row["node"] == subject["node"] and any(row.get(name) and row[name] == subject.get(name) for name in ("terminal", "session", "task")):
+            return Entry(key, "session", name_of(row), row["status"], row)
+    return None
