@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from mesh.base.errors import Usage
 from node.api.machines import MachineHandlers
 from node.api.people import machines_with_ids, with_ids
+from node.config.form import save_form
+from node.config.setting import Setting
 from node.config.settings import CHANGES, setting_of
 from node.control.call import AfterReply, Call
 from node.home.paths import Home
@@ -42,16 +44,27 @@ class NodeHandlers:
     end: Callable[[], None]
 
     async def config_set(self, call: Call) -> object:
-        """Change a setting, or one value of a list, in the file, and apply it if it needs no restart."""
+        """Change a setting, one value of a list, or with ``changes`` several settings, and apply what needs no restart."""
+        if "changes" in call.args:
+            return self._save(call)
         key, how = call.text("key", bytes_max=64), call.optional_text("how", bytes_max=8) or "set"
         text = call.text("value", bytes_max=VALUE_BYTES_MAX)
-        replica, name_ids = self.machines.replica, _NAMED.get(setting_of(key).kind)
-        if name_ids is not None:
-            text = name_ids(text, [replica.me, *replica.members()])
+        text = self._with_ids(setting_of(key), text)
         value = CHANGES[how](self.home, key, text) if how in CHANGES else None
         if value is None:
             raise Usage(f"how a setting changes must be one of {', '.join(CHANGES)}")
         return {"key": key, "value": value, "applied": key in self.reload()}
+
+    def _save(self, call: Call) -> object:
+        if not isinstance(changes := call.args["changes"], dict) or not changes:
+            raise Usage("changes must be an object with the new values by their keys")
+        values = save_form(self.home, changes, call.text("file_hash", bytes_max=64), self._with_ids)
+        applied = self.reload()
+        return [{"key": key, "value": value, "applied": key in applied} for key, value in values.items()]
+
+    def _with_ids(self, setting: Setting, text: str) -> str:
+        replica, name_ids = self.machines.replica, _NAMED.get(setting.kind)
+        return text if name_ids is None else name_ids(text, [replica.me, *replica.members()])
 
     async def config_reload(self, call: Call) -> object:
         """Read the settings file again, after the user has edited it."""

@@ -7,18 +7,26 @@ import os
 import re
 import tomllib
 import unicodedata
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from mesh.base.errors import Damaged, OurFault, Usage
+from mesh.base.errors import Damaged, OurFault, Refused, Usage
 
 FILE_BYTES_MAX = 256 * 1024
 """Bytes of the settings file; a larger one is refused."""
 
 Value = str | bool | int | list[str]
 """Type of a setting's value, in the file and in JSON."""
+
+
+class FileChanged(Refused):
+    """The file is no longer the one on which a change was based."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(f"nothing was saved, because {path} has changed meanwhile", reason="changed", hint="look at it again: hivemesh config show")
 
 
 def write_key(path: Path, key: str, value: Value) -> None:
@@ -37,7 +45,33 @@ def write_key(path: Path, key: str, value: Value) -> None:
     def change(table: dict[str, Any], last: str) -> None:
         table[last] = value
 
-    _edit(path, key, change)
+    _edit(path, {key: change})
+
+
+def write_keys(path: Path, values: Mapping[str, Value], file_hash: str) -> None:
+    """Set several keys at once if the file still has a hash. Items that stay in a list keep their comments.
+
+    Raises:
+        FileChanged: The file has another hash.
+        Usage, OurFault: As for :func:`write_key`.
+    """
+    from difflib import SequenceMatcher
+
+    def change(value: Value, table: dict[str, Any], last: str) -> None:
+        if not isinstance(value, list) or not isinstance(old := table.get(last), list):
+            table[last] = _lines(value) if isinstance(value, list) else value
+            return
+        for step, start, end, new_start, new_end in reversed(SequenceMatcher(None, [*map(str, old)], value, autojunk=False).get_opcodes()):
+            new = [] if step == "equal" else value[new_start:new_end]
+            replaced = min(len(new), end - start)
+            for at in range(replaced):
+                old[start + at] = new[at]
+            for at in range(replaced, len(new)):
+                old.insert(start + at, new[at])
+            for _ in range(0 if step == "equal" else end - start - replaced):
+                del old[start + replaced]
+
+    _edit(path, {key: partial(change, value) for key, value in values.items()}, file_hash)
 
 
 def insert_item(path: Path, key: str, place: int, whole: list[str]) -> None:
@@ -59,7 +93,7 @@ def insert_item(path: Path, key: str, place: int, whole: list[str]) -> None:
         else:
             table[last] = _lines(whole)
 
-    _edit(path, key, change)
+    _edit(path, {key: change})
 
 
 def remove_item(path: Path, key: str, place: int, whole: list[str]) -> None:
@@ -81,7 +115,7 @@ def remove_item(path: Path, key: str, place: int, whole: list[str]) -> None:
         else:
             table[last] = _lines(whole)
 
-    _edit(path, key, change)
+    _edit(path, {key: change})
 
 
 def _lines(items: list[str]) -> object:
@@ -93,33 +127,39 @@ def _lines(items: list[str]) -> object:
     return array.multiline(len(items) > 0)
 
 
-def _edit(path: Path, key: str, change: Callable[[dict[str, Any], str], None]) -> None:
-    """Change the table that contains a key, and write the file."""
+def _edit(path: Path, changes: Mapping[str, Callable[[dict[str, Any], str], None]], expected_hash: str | None = None) -> None:
+    """Change the table that contains each key, and write the file."""
     import tomlkit
     import tomlkit.exceptions
 
-    read_keys(path)
-    where: object = None
+    data, keys = _read_bytes(path), ", ".join(changes)
+    if expected_hash not in (None, _hash(data)):
+        raise FileChanged(path)
+    _flat(path, text := _decoded(path, data))
     try:
-        document = tomlkit.parse(_read_text(path) or "")
-        where = document
-        *tables, last = key.split(".")
-        for table in tables:
-            assert isinstance(where, dict)
-            where = where.setdefault(table, tomlkit.table())
-        if not isinstance(where, dict):
-            raise Usage(f"{path}: {tables[-1]} is not a table", hint=f"remove that line from the file, then set {key} again")
-        change(where, last)
+        document = tomlkit.parse(text)
+        for key, change in changes.items():
+            where: object = document
+            *tables, last = key.split(".")
+            for table in tables:
+                assert isinstance(where, dict)
+                where = where.setdefault(table, tomlkit.table())
+            if not isinstance(where, dict):
+                raise Usage(f"{path}: {tables[-1]} is not a table", hint=f"remove that line from the file, then set {key} again")
+            change(where, last)
         written = tomlkit.dumps(document)
     except tomlkit.exceptions.TOMLKitError:
-        raise Usage(f"{path} cannot be edited automatically", hint=f"change {key} in the file with an editor") from None
+        raise Usage(f"{path} cannot be edited automatically", hint=f"change {keys} in the file with an editor") from None
     if len(written.encode(errors="replace")) > FILE_BYTES_MAX:
-        raise Usage(f"{path} would be larger than {FILE_BYTES_MAX} bytes", hint=f"remove values of {key} first")
-    _replace_file(path, written)
+        raise Usage(f"{path} would be larger than {FILE_BYTES_MAX} bytes", hint=f"remove values of {keys} first")
+    _replace_file(path, written, None if expected_hash is None else data)
 
 
-def _replace_file(path: Path, text: str) -> None:
-    """Atomically replace the file, with mode 0600; it is on disk when this returns."""
+def _replace_file(path: Path, text: str, expected: bytes | None) -> None:
+    """Atomically replace the file, with mode 0600; it is on disk when this returns.
+
+    An editor takes no lock, so an expected content is compared once more after the slow part, right before the rename.
+    """
     part = path.with_name(f"{path.name}.{os.getpid()}.part")
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -128,6 +168,9 @@ def _replace_file(path: Path, text: str) -> None:
             file.write(text)
             file.flush()
             os.fsync(file.fileno())
+        if expected is not None and _read_bytes(path) != expected:
+            part.unlink()
+            raise FileChanged(path)
         os.replace(part, path)
         folder = os.open(path.parent, os.O_RDONLY)
         try:
@@ -141,16 +184,26 @@ def _replace_file(path: Path, text: str) -> None:
         raise OurFault(f"{path} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk") from None
 
 
-def _read_text(path: Path) -> str | None:
+def _hash(data: bytes) -> str:
+    import hashlib
+
+    return hashlib.sha256(data).hexdigest()
+
+
+def _read_bytes(path: Path) -> bytes:
     try:
         with path.open("rb") as file:
             data = file.read(FILE_BYTES_MAX + 1)
     except (FileNotFoundError, NotADirectoryError):
-        return None
+        return b""
     except OSError as error:
         raise Damaged(f"{path} cannot be read: {error.strerror}", path=str(path), hint="check the file's permissions") from None
     if len(data) > FILE_BYTES_MAX:
         raise Usage(f"{path} is larger than {FILE_BYTES_MAX} bytes", hint="it is not a settings file; move it away")
+    return data
+
+
+def _decoded(path: Path, data: bytes) -> str:
     try:
         text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
     except UnicodeDecodeError:
@@ -181,7 +234,16 @@ def read_keys(path: Path) -> dict[str, object]:
         Usage: The file is too large, not UTF-8, or not valid TOML.
         Damaged: The file cannot be read.
     """
-    text = _read_text(path) or ""
+    return _flat(path, _decoded(path, _read_bytes(path)))
+
+
+def read_version(path: Path) -> tuple[dict[str, object], str]:
+    """Read the file as :func:`read_keys` does, and give the SHA-256 of the same bytes too."""
+    data = _read_bytes(path)
+    return _flat(path, _decoded(path, data)), _hash(data)
+
+
+def _flat(path: Path, text: str) -> dict[str, object]:
     try:
         tree = tomllib.loads(text)
     except (tomllib.TOMLDecodeError, RecursionError) as error:

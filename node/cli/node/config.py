@@ -3,29 +3,17 @@
 from __future__ import annotations
 
 import argparse
-import os
 from typing import Any
 
-from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.node.offline_change import open_change
 from node.cli.table import Column, print_table
-from node.config.file import Value, read_keys
-from node.config.setting import check_value
-from node.config.settings import (
-    CHANGES,
-    SETTINGS,
-    how_to_fix,
-    load_settings,
-    parse_setting,
-    setting_of,
-    value_of,
-)
+from node.config.form import read_form, save_form, without_secrets
+from node.config.setting import check_value, read_typed
+from node.config.settings import CHANGES, load_settings, parse_setting, setting_of, value_of
 from node.control.caller import refuse_agents_here
-from node.gate.rules.grammar import masked
 from node.home.lock import lock_holder
-from node.home.paths import Home
 
 HEADS = (Column("KEY"), Column("VALUE", 0, 12), Column("FROM", 2), Column("ABOUT", 1, 20))
 _OF_THE_HOOK = ("rules", "danger")
@@ -43,7 +31,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         change = inner.add_parser(how, help=about)
         change.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
         change.add_argument("value", metavar="VALUE", help="the new value; lists with commas, switches as on or off" if how == "set" else "one value")
-        change.set_defaults(act=_change, how=how)
+        if how == "set":
+            change.add_argument("--if-hash", metavar="HASH", help="only if the file is unchanged since `config show --json` gave this file_hash")
+        change.set_defaults(act=_change, how=how, if_hash=None)
     inner.add_parser("reload", help="make the node read config.toml again").set_defaults(act=_reload)
 
 
@@ -55,21 +45,8 @@ _CHANGES = {
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
-    good, bad, warnings = _read_each(console)
-    # No settings file can be read below /dev/null; the values of the real one are passed as overrides.
-    unwritten = Home(os.devnull, console.home.data_dir, console.home.log_dir, one_folder=console.home.one_folder)
-    settings = load_settings(unwritten, console.environ, good)
-    rows = [
-        {
-            "key": one.key,
-            "value": None if one.key in bad and one.stops else _masked(one.key, value_of(settings, one.key)),
-            "default": one.default,
-            "set": one.key in good or one.key in bad,
-            "bad": bad.get(one.key),
-            "about": one.about,
-        }
-        for one in SETTINGS
-    ]
+    found, warnings, _ = read_form(console.home, console.environ)
+    rows: list[dict[str, Any]] = [row | {"value": without_secrets(row["key"], row["value"])} for row in found]
     for warning in warnings:
         console.warn(f"warning: {shown(warning)}")
     if console.as_json:
@@ -84,32 +61,9 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-def _read_each(console: Console) -> tuple[dict[str, Value], dict[str, str], list[str]]:
-    """Read and check each setting of the file separately, so that an invalid one does not hide the others.
-
-    Returns:
-        The valid values, the error of each invalid value, and all warnings.
-    """
-    good: dict[str, Value] = {}
-    bad: dict[str, str] = {}
-    warnings: list[str] = []
-    for key, raw in read_keys(console.home.config_file).items():
-        try:
-            one = setting_of(key)
-        except Usage as error:
-            warnings.append(f"{error.message}; {error.hint}")
-            continue
-        try:
-            good[key] = check_value(one, raw)
-        except Usage as error:
-            bad[key] = error.message
-            warnings.append(f"{error.message}; " + (f"the node cannot start until you fix it: {how_to_fix(key)}" if one.stops else "the default is used"))
-    return good, bad, warnings
-
-
 def _get(arguments: argparse.Namespace, console: Console) -> int:
     setting_of(arguments.key)
-    value = _masked(arguments.key, value_of(load_settings(console.home, console.environ), arguments.key))
+    value = without_secrets(arguments.key, value_of(load_settings(console.home, console.environ), arguments.key))
     if console.as_json:
         console.json({"key": arguments.key, "value": value})
     else:
@@ -119,9 +73,11 @@ def _get(arguments: argparse.Namespace, console: Console) -> int:
 
 def _change(arguments: argparse.Namespace, console: Console) -> int:
     key, value, how = arguments.key, arguments.value, arguments.how
-    setting_of(key)
+    changes, file_hash = {key: read_typed(setting_of(key), value)}, arguments.if_hash
     if lock_holder(console.home) is not None:
-        found = call(console.home, "config.set", dict(key=key, value=value, how=how))
+        args = dict(key=key, value=value, how=how) if file_hash is None else dict(changes=changes, file_hash=file_hash)
+        found = call(console.home, "config.set", args)
+        found = found[0] if isinstance(found, list) else found
     else:
         # Before a home is created: an invalid value must leave nothing behind. A rule may hold commas, and be removed when invalid.
         if key != "rules" or how == "set":
@@ -130,10 +86,10 @@ def _change(arguments: argparse.Namespace, console: Console) -> int:
             check_value(setting_of(key), [value])
         refuse_agents_here("config set", console.home)
         with open_change(console) as outcome:
-            changed = CHANGES[how](console.home, key, value)
+            changed = CHANGES[how](console.home, key, value) if file_hash is None else save_form(console.home, changes, file_hash)[key]
         found = {"key": key, "value": changed, "applied": key in _OF_THE_HOOK and outcome["applied"]}
     assert isinstance(found, dict)
-    found["value"] = _masked(key, found["value"])
+    found["value"] = without_secrets(key, found["value"])
     if console.as_json:
         console.json(found)
         return 0
@@ -151,10 +107,6 @@ def _reload(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.note("applied; `listen`, `advertise`, `discovery`, `api.listen`, `sessions.*_dir`, `sessions.listed_h` and `log.*` apply at the next start")
     return 0
-
-
-def _masked(key: str, value: Value | None) -> Value | None:
-    return [masked(line) for line in value] if key == "rules" and isinstance(value, list) else value
 
 
 def _text(value: object) -> str:
