@@ -90,11 +90,15 @@ def print_decisions(console: Console, decisions: Iterator[dict[str, Any]], empty
 
 
 def _line(one: dict[str, Any]) -> str:
+    return _ROW.format(*(shown(cell or "-") for cell in decision_cells(one)))
+
+
+def decision_cells(one: dict[str, Any]) -> tuple[str | None, ...]:
+    """Return a decision's id, time, project, verdict, source, the user's answer and the call, not escaped."""
     at = f"{datetime.fromisoformat(one['at']).astimezone():%b %d %H:%M}"
     what = subject_of(one) if one["tool"] == "Bash" else f"{one['tool']} {subject_of(one)}"
     source = "repo" if one["source"] == "repository" else one["source"]
-    cells = (one["decision"], at, cut(shown(one["project"] or ""), 10), _gate(one), source, one["person"], what)
-    return _ROW.format(*(shown(cell or "-") for cell in cells))
+    return one["decision"], at, cut(shown(one["project"] or ""), 10), _gate(one), source, one["person"], what
 
 
 def subject_of(one: dict[str, Any]) -> str:

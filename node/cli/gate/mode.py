@@ -13,7 +13,7 @@ from node.config.settings import load_settings, set_setting
 from node.control.caller import agents_behind_me, read_makers, refuse_agents_here
 from node.home.lock import lock_holder
 
-_MODES = {
+MODES = {
     "off": "lessons are not used at prompts",
     "advise": "you see advice at prompts, and answer them yourself",
     "auto": "lines that you accepted here answer prompts",
@@ -22,10 +22,10 @@ _MODES = {
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the commands of the modes."""
-    for name, about in {"status": "show the mode", **_MODES, "reset": "let a project follow the machine's mode again"}.items():
+    for name, about in {"status": "show the mode", **MODES, "reset": "let a project follow the machine's mode again"}.items():
         parser = inner.add_parser(name, help=about)
         parser.add_argument("--project", metavar="P", required=name == "reset", help="only for this project")
-        parser.set_defaults(act=show_status if name == "status" else _set, mode=name if name in _MODES else None)
+        parser.set_defaults(act=show_status if name == "status" else _set, mode=name if name in MODES else None)
 
 
 def show_status(arguments: argparse.Namespace, console: Console) -> int:
@@ -61,7 +61,7 @@ def _print(console: Console, found: Any) -> int:
     if console.as_json:
         console.json(found)
         return 0
-    console.text(found["mode"] + f" in {found['project']}" * bool(found["project"]) + f": {_MODES[found['mode']]}")
+    console.text(found["mode"] + f" in {found['project']}" * bool(found["project"]) + f": {MODES[found['mode']]}")
     for name, mode in {} if found["project"] else found["projects"].items():
         console.text(f"{mode} in {shown(name)}")
     if found["lines"] is None:

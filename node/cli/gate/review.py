@@ -22,7 +22,7 @@ from node.cli.table import local_time
 
 _OPPOSITE = {"allow": "deny", "deny": "allow"}
 _SKIP, _QUIT = ("s", " "), ("q", "\x04")
-_STILL_HOLDS = {
+STILL_HOLDS = {
     "rule": "your rule still decides such calls; to find and remove it: hivemesh rules",
     "repository": "the repository's rule still decides such calls: hivemesh rules",
     "danger": "the danger table still decides such calls: hivemesh help rules",
@@ -73,8 +73,8 @@ def _judge(console: Console, decision: str, verdict: str) -> str:
     console.text(f"{word}: the right answer is {verdict}")
     for line in found["ended"]:
         console.text(f"  ended: {shown(line)}")
-    if found["corrected"] and found["source"] in _STILL_HOLDS:
-        console.text(console.advice(f"  {_STILL_HOLDS[found['source']]}"))
+    if found["corrected"] and found["source"] in STILL_HOLDS:
+        console.text(console.advice(f"  {STILL_HOLDS[found['source']]}"))
     return word
 
 
@@ -98,22 +98,37 @@ def _go_through(console: Console, decisions: Iterator[dict[str, Any]]) -> None:
 
 def _show(console: Console, one: dict[str, Any]) -> dict[str, str]:
     """Print a decision and its keys; returns the verdict of each key."""
-    from node.learning.review.decisions import gate_answer
-
-    console.text(shown(f"{one['decision'][:8]}  {local_time(one['at'])}  {one['project'] or 'no project'}  {one['tool']}"))
+    console.text(shown(decision_head(one)))
     for line in (one["subject"] or "").split("\n"):
         console.line(f"  > {escaped_exactly(line)}")
+    for name, value in decision_facts(one):
+        console.text(shown(f"  {name:<12}{value}"), indent=14)
+    choices, verdicts = verdict_keys(one)
+    console.text(f"{choices}  [s] skip  [q] quit")
+    console.flush()
+    return verdicts
+
+
+def decision_head(one: dict[str, Any]) -> str:
+    """Return the first line of a decision, not escaped."""
+    return f"{(one['decision'] or '')[:8]}  {local_time(one['at'])}  {one['project'] or 'no project'}  {one['tool']}"
+
+
+def decision_facts(one: dict[str, Any]) -> list[tuple[str, object]]:
+    """List the known facts of a decision with their headings, not escaped."""
     said = one["verdict"] if one["verdict"] != "none" else f"advised {one['advice']}" if one["source"] else "left it to you"
     by = f", by {one['source']}" if one["source"] else ""
     facts = [("gate", said + by), ("confidence", one["confidence"]), *(("why", cause["text"]) for cause in one["because"])]
-    for name, value in (*facts, ("you", one["person"]), ("outcome", one["outcome"])):
-        if value is not None:
-            console.text(shown(f"  {name:<12}{value}"), indent=14)
-    answer = one["person"] or gate_answer(one)
-    choices = f"[c] correct to {_OPPOSITE[answer]}  [y] {answer} was right" if answer else "[a] allow  [d] deny"
-    console.text(f"{choices}  [s] skip  [q] quit")
-    console.flush()
-    return {"c": _OPPOSITE[answer], "y": answer} if answer else {"a": "allow", "d": "deny"}
+    return [(name, value) for name, value in (*facts, ("you", one["person"]), ("outcome", one["outcome"])) if value is not None]
+
+
+def verdict_keys(one: dict[str, Any]) -> tuple[str, dict[str, str]]:
+    """Return the keys that review a decision: their description, and the verdict of each."""
+    from node.learning.review.decisions import gate_answer
+
+    if answer := one["person"] or gate_answer(one):
+        return f"[c] correct to {_OPPOSITE[answer]}  [y] {answer} was right", {"c": _OPPOSITE[answer], "y": answer}
+    return "[a] allow  [d] deny", {"a": "allow", "d": "deny"}
 
 
 @contextmanager

@@ -19,6 +19,7 @@ PEERS_HEADS = (
     Column("STATE"), Column("MACHINE"), Column("PERSON", 4), Column("ROLES", 6), Column("LINK", 1), Column("RTT", 5), Column("SEEN", 2), Column("VERSION", 7),
     Column("ADDRESSES", 3),
 )  # fmt: skip
+NO_PEERS = "no other machines yet; invite one: hivemesh invite"
 MEMBERS_HEADS = (Column("STATE"), Column("MACHINE"), Column("PERSON", 1), Column("ROLES", 3), Column("CERTIFICATE UNTIL", 2))
 DISCOVER_HEADS = (Column("MACHINE"), Column("NETWORK ID", 2), Column("ADDRESSES"), Column("PORT", 1))
 
@@ -61,22 +62,23 @@ def _peers(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json:
         console.json(found)
         return 0
-    rows = [
-        (
-            row["state"],
-            machine(row),
-            _person(row),
-            row["roles"],
-            "relayed" if row["link"] == "circuit" else row["link"],
-            None if row["rtt_ms"] is None else f"{row['rtt_ms']:.0f} ms",
-            age(row["last_seen_s"]),
-            str(row["version"] or "").removeprefix("hivemesh "),
-            row["addresses"],
-        )
-        for row in found
-    ]
-    print_table(console, PEERS_HEADS, rows, empty="no other machines yet; invite one: hivemesh invite")
+    print_table(console, PEERS_HEADS, [peer_cells(row) for row in found], empty=NO_PEERS)
     return 0
+
+
+def peer_cells(row: dict[str, Any]) -> tuple[object, ...]:
+    """Format a machine as a row below PEERS_HEADS."""
+    return (
+        row["state"],
+        machine(row),
+        _person(row),
+        row["roles"],
+        "relayed" if row["link"] == "circuit" else row["link"],
+        None if row["rtt_ms"] is None else f"{row['rtt_ms']:.0f} ms",
+        age(row["last_seen_s"]),
+        str(row["version"] or "").removeprefix("hivemesh "),
+        row["addresses"],
+    )
 
 
 def _forget(arguments: argparse.Namespace, console: Console) -> int:

@@ -86,7 +86,20 @@ def _print_hooks(console: Console) -> None:
 
 def _asked(console: Console, row: Mapping[str, Any], now: datetime) -> list[str]:
     """Return the lines below an inbox item: its description, the command or question, and how to answer."""
-    lines = [str(row["what"]), *_quoted(row, console.columns)]
+    lines = [str(row["what"]), *_quoted(row, console.columns), *item_notes(row, now)]
+    if row.get("can_answer") is False and not row.get("how"):
+        return [*lines, answer_elsewhere(row)]
+    return [*lines, console.advice(row.get("how") or answer_command(row))]
+
+
+def answer_elsewhere(row: Mapping[str, Any]) -> str:
+    """Return the advice for an item that cannot be allowed on this machine."""
+    return str(row.get("how") or f"answer on {row['name']} or on another machine; this one requested the task")
+
+
+def item_notes(row: Mapping[str, Any], now: datetime) -> list[str]:
+    """Return the gate's reason, the hive's advice and the deadline of an item, not escaped."""
+    lines = []
     if row.get("why"):
         lines.append(f"gate: {row['why']}")
     if advice := row.get("advice"):
@@ -96,9 +109,7 @@ def _asked(console: Console, row: Mapping[str, Any], now: datetime) -> list[str]
     if row.get("until") and row["mode"] != "there":
         left = age((datetime.fromisoformat(row["until"]) - now).total_seconds())
         lines.append("denied for now; a yes lets it pass once; " * (row["mode"] == "pass") + f"{left} left to answer")
-    if row.get("can_answer") is False and not row.get("how"):
-        return [*lines, f"answer on {row['name']} or on another machine; this one requested the task"]
-    return [*lines, console.advice(row.get("how") or answer_command(row))]
+    return lines
 
 
 def _quoted(row: Mapping[str, Any], columns: int | None) -> list[str]:

@@ -1,0 +1,115 @@
+"""Main pane with the changes of a task, or of a terminal that has a tree of its own."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Any, ClassVar
+
+from textual import events
+
+from mesh.base.errors import MeshError, OurFault
+from node.cli.client import NodeError
+from node.cli.console import counted
+from node.cli.tasks.results import DIFF_S
+from node.cli.tui.client import NodeClient
+from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView, diff_style
+from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Pane, explained
+
+DIFF_BYTES_MAX = 1 << 20
+DIFF_LINES_MAX = 20_000
+"""Bytes and lines of a diff that are shown; of a longer one, the start and the command that prints all."""
+_FILE = "diff --git "
+
+
+async def read_diff(found: Mapping[str, Any]) -> bytes:
+    """Return the start of the diff that the operation ``diff`` has described, one byte more than is shown.
+
+    Raises:
+        OurFault: Git failed.
+    """
+    words = [f"--git-dir={found['repository']}", "-c", "core.quotePath=false", "diff", "--no-color", "--no-ext-diff", "--no-textconv"]
+    environ = {"PATH": os.environ.get("PATH", os.defpath), "GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_NOSYSTEM": "1"}
+    null = asyncio.subprocess.DEVNULL
+    try:
+        git = await asyncio.create_subprocess_exec("git", *words, found["from"], found["to"], env=environ, stdin=null, stdout=asyncio.subprocess.PIPE, stderr=null)
+    except OSError as error:
+        raise OurFault(f"git cannot be started: {error.strerror}", hint="install git") from None
+    assert git.stdout is not None
+    try:
+        return await git.stdout.readexactly(DIFF_BYTES_MAX + 1)
+    except asyncio.IncompleteReadError as short:
+        if await git.wait():
+            raise OurFault("git cannot show the changes", hint=f"for its message: hivemesh diff {found['task'][:12]}") from None
+        return short.partial
+    finally:
+        with suppress(ProcessLookupError):
+            git.kill()
+        await git.communicate()
+
+
+def diff_lines(data: bytes, task: str) -> Iterator[Line]:
+    """Format a diff; the item of a line is the number of its file."""
+    texts = data[:DIFF_BYTES_MAX].decode(errors="backslashreplace").removesuffix("\n").split("\n", DIFF_LINES_MAX) if data else []
+    file, in_head = 0, False
+    for text in texts[:DIFF_LINES_MAX]:
+        if text.startswith(_FILE):
+            yield from [Line(item=file)] * bool(file)
+            file, in_head, both = file + 1, True, text.removeprefix(_FILE)
+            name = both[2 : len(both) // 2]
+            yield Line(name if both == f"a/{name} b/{name}" else both, f"{BOLD} underline", item=file)
+        elif in_head and not text.startswith("@@"):
+            yield from [Line(text, DIM, item=file)] * (not text.startswith(("index ", "--- ", "+++ ")))
+        else:
+            in_head = False
+            yield Line(text, diff_style(text), hang="↪ ", item=file)
+    if len(texts) > DIFF_LINES_MAX or len(data) > DIFF_BYTES_MAX:
+        yield Line(f"the rest is not shown; for all of it: hivemesh diff {task[:12]}", YELLOW)
+
+
+class DiffPane(Pane):
+    """The changes of a task or of a row of ``fleet``, as they were when it was opened."""
+
+    HELP: ClassVar[Any] = (*MOVE_KEYS, ("] [", "next, previous file"), ("r", "read the changes again"), *SEARCH_KEYS, *CLOSE_KEYS)
+
+    def __init__(self, client: NodeClient, subject: dict[str, Any]) -> None:
+        self.view = LineView(classes="text")
+        super().__init__(client, self.view)
+        self.subject = subject
+        self._task_id: str = subject.get("task") or subject.get("terminal") or ""
+        self._lines = [Line("reading…", DIM)]
+        self._files: int | None = None
+
+    async def follow(self) -> None:
+        """Read the changes once; a refusal is not tried again."""
+        try:
+            if not self._task_id:
+                raise MeshError("only a task, or a terminal that got a tree from this machine, has changes to show")
+            found = await self.client.call("diff", {"task": self._task_id}, timeout_s=DIFF_S)
+        except MeshError as error:
+            if self._task_id and not isinstance(error, NodeError):
+                raise
+            self._lines, self._files = [Line(explained(error), YELLOW)], None
+        else:
+            self._lines, self._files = list(diff_lines(await read_diff(found), self._task_id)) or [Line("no changes", DIM)], len(found["files"])
+        self.set_trouble("")
+        self.draw()
+
+    def draw(self) -> None:
+        """Show the changes."""
+        name = self.subject.get("terminal_name") or self._task_id[:12]
+        self.set_title("Changes", f"{name} on {self.subject['name']}" + ("" if self._files is None else f", {counted(self._files, 'file')}"))
+        self.view.show(self._lines)
+        self.set_keys("] [ file  / search  r read again  q close")
+
+    def press(self, key: str, event: events.Key) -> bool:
+        """Go from file to file, or read again."""
+        if key == "r":
+            self.reload()
+        elif key in ("]", "[") and isinstance(file := self.view.item, int):
+            self.view.go_to(file + 1 if key == "]" else max(1, file - 1))
+        else:
+            return self.view.navigate({" ": "pagedown", "b": "pageup"}.get(key, ""))
+        return True

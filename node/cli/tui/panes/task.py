@@ -1,0 +1,158 @@
+"""Main pane with the state and the live output of a task."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any, ClassVar
+
+from rich.ansi import AnsiDecoder
+from textual import events
+
+from node.agents.event_stream import AgentFinished, AgentText, AgentWarning, EventParser, ToolUsed
+from node.cli.console import shown
+from node.cli.table import machine
+from node.cli.tasks.task_report import answer_text, details, first_line, result, state, what
+from node.cli.terminal_safe import TerminalFilter
+from node.cli.tui.client import NodeClient
+from node.cli.tui.panes.line_view import DIM, YELLOW, Line, LineView
+from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane, field_lines
+
+TAIL_BYTES = 512 << 10
+"""Bytes at the end of the output with which the pane begins."""
+LINES_MAX = 2_000
+LINE_CHARS_MAX = 2_000
+"""Lines that are kept, the newest ones, and characters of each; the rest is cut off."""
+DRAW_S = 0.2
+"""Shortest time between two drawings of the output."""
+
+
+class OutputTail:
+    """The last lines of a task's output: a command's with its colours, an agent's as its messages and calls."""
+
+    def __init__(self, agent: str | None) -> None:
+        self._events = EventParser(agent) if agent else None
+        self._filters = {"stdout": TerminalFilter(), "stderr": TerminalFilter()}
+        self._open = {"stdout": "", "stderr": ""}
+        self._done: deque[Line | str] = deque(maxlen=LINES_MAX)
+        """A text is a line of a command that has not been drawn yet; under a flood most never are."""
+        self._colours = AnsiDecoder()
+        self._count, self._said = 0, ""
+        self.cut = False
+
+    def take(self, stream: str, data: bytes) -> None:
+        """Add a piece of output."""
+        if self._events is not None and stream == "stdout":
+            for event in self._events.take_untrusted(data):
+                if isinstance(event, (ToolUsed, AgentWarning)):
+                    self.note(event.text, DIM, "▸ ")
+                elif isinstance(event, AgentText) or (isinstance(event, AgentFinished) and event.text != self._said):
+                    self._said = event.text
+                    self.note(event.text, "", "  ")
+            return
+        *ended, rest = (self._open[stream] + self._filters[stream].take(data)).split("\n")
+        self._open[stream] = _last_written(rest) + "\r" * rest.endswith("\r")
+        self._count += len(ended)
+        self._done.extend(map(_last_written, ended[-LINES_MAX:]))
+
+    def note(self, text: str, style: str = YELLOW, head: str = "! ") -> None:
+        """Add lines that are not a command's output."""
+        for line in text.splitlines()[-LINES_MAX:]:
+            self._count += 1
+            self._done.append(Line(line[:LINE_CHARS_MAX], style, head, item=self._count))
+
+    def lines(self) -> list[Line]:
+        """Return the lines; the item of each is its number."""
+        first = self._count - len(self._done) + 1
+        done = [self._coloured(one, at, self._colours) if isinstance(one, str) else one for at, one in enumerate(self._done, first)]
+        self._done = deque(done, LINES_MAX)
+        self.cut |= first > 1
+        return done + [self._coloured(text.rstrip("\r"), self._count + 1, AnsiDecoder()) for text in self._open.values() if text]
+
+    def _coloured(self, text: str, number: int, colours: AnsiDecoder) -> Line:
+        if "\x1b" not in text and not colours.style:
+            return Line(text, item=number)
+        decoded = colours.decode_line("\x1b".join(shown(part.expandtabs(4)) for part in text.split("\x1b")))
+        return Line(decoded.plain, item=number, spans=tuple(decoded.spans))
+
+
+def _last_written(line: str) -> str:
+    """Return the last state of a line that a progress bar has written again and again."""
+    return line.rstrip("\r").rpartition("\r")[2][:LINE_CHARS_MAX]
+
+
+class TaskPane(Pane):
+    """A task, named by the subject's ``task``."""
+
+    HELP: ClassVar[Any] = (*MOVE_KEYS, ("i", "details, or output again"), ("d", "its changes"), *SEARCH_KEYS, *CLOSE_KEYS)
+
+    def __init__(self, client: NodeClient, subject: dict[str, Any]) -> None:
+        self.view = LineView(tail=True, classes="text")
+        super().__init__(client, self.view)
+        self.subject = subject
+        self._known: dict[str, Any] | None = None
+        self._output = OutputTail(None)
+        self._offset = 0
+        self._details = self._due = False
+
+    async def follow(self) -> None:
+        """Follow the output to the task's end; after an error, from where it was."""
+        args = {"task": self.subject["task"]}
+        task = await self.client.call("task", args)
+        if self._known is None or self._known["attempt"] != task["attempt"]:
+            self._output, self._offset = OutputTail(task.get("agent")), max(0, (task["output_bytes"] or 0) - TAIL_BYTES)
+            self._output.cut = self._offset > 0
+        self._known = task
+        self.set_trouble("")
+        self.draw()
+        async with self.client.open("logs", args | {"since": self._offset, "follow": True}) as exchange:
+            async for event, data in exchange.events():
+                if event["kind"] == "output":
+                    self._offset = event["offset"] + len(data)
+                    self._output.take(event["stream"], data)
+                else:
+                    self._note(event)
+                    self._known = await self.client.call("task", args)
+                if not self._due:
+                    self._due = True
+                    self.set_timer(DRAW_S, self.draw)
+        self._known = exchange.result
+        self.draw()
+
+    def _note(self, event: Mapping[str, Any]) -> None:
+        if event["kind"] == "gap":
+            self._output.note(f"output from byte {event['from']} to {event['to']} was not stored")
+        elif event["kind"] == "question":
+            self._output.note(f"in the inbox: {event['what']}")
+        elif event["kind"] == "answered":
+            self._output.note(answer_text(event))
+
+    def draw(self) -> None:
+        """Show the output or the details."""
+        self._due, task = False, self._known
+        self.set_keys(f"i {'output' if self._details else 'details'}  d changes  / search  q close")
+        if task is None:
+            self.set_title("Task", self.subject["task"][:12])
+            return
+        end = [state(task), f"exit {task['exit_code']}" if task["exit_code"] else None, result(task.get("result"))]
+        self.set_title(f"{', '.join(filter(None, end))} on {task['name']}", first_line(what(task)))
+        if self._details:
+            self.view.show(field_lines(details(task, datetime.now(UTC), machine(task))))
+            return
+        lines = self._output.lines()
+        earlier = [Line(f"for the earlier output: hivemesh logs {task['task'][:12]}", YELLOW)] * self._output.cut
+        self.view.show(earlier + lines or [Line("no output", DIM)])
+
+    def press(self, key: str, event: events.Key) -> bool:
+        """Change between output and details, or ask for the changes."""
+        if key == "i":
+            self._details = not self._details
+            self.view.rewind()
+            self.draw()
+            self.view.navigate("g" if self._details else "G")
+        elif key == "d":
+            self.post_message(Act("diff", self._known or self.subject))
+        else:
+            return self.view.navigate({" ": "pagedown", "b": "pageup"}.get(key, ""))
+        return True

@@ -1,0 +1,89 @@
+"""A screen that holds one main pane, without a terminal."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import Any
+
+from textual import events
+from textual.app import App, ComposeResult
+
+from node.cli.tui.messages import ClosePane, Notice
+from node.cli.tui.panes.pane import Act, Pane
+
+NEAR_S = 15.0
+
+
+def in_asyncio(test: Callable[..., Any]) -> Callable[..., None]:
+    """Run a test on Textual's event loop."""
+
+    def run(*args: Any, **kwargs: Any) -> None:
+        asyncio.run(test(*args, **kwargs))
+
+    return functools.wraps(test)(run)
+
+
+class Host(App[None]):
+    """Keeps what the pane posts."""
+
+    def __init__(self, pane: Pane) -> None:
+        super().__init__()
+        self.theme = "ansi-dark"
+        self.pane, self.notices, self.acts, self.closed = pane, list[str](), list[Act](), False
+
+    def compose(self) -> ComposeResult:
+        yield self.pane
+
+    def on_notice(self, notice: Notice) -> None:
+        self.notices.append(notice.text)
+
+    def on_act(self, act: Act) -> None:
+        self.acts.append(act)
+
+    def on_close_pane(self, _: ClosePane) -> None:
+        self.closed = True
+
+    @property
+    def picture(self) -> str:
+        """The text on the screen."""
+        return "\n".join(strip.text.rstrip() for strip in self.screen._compositor.render_strips())
+
+    async def until(self, what: str, true: Callable[[], Any]) -> Any:
+        end_s = time.monotonic() + NEAR_S
+        while not (found := true()):
+            assert time.monotonic() < end_s, f"not within {NEAR_S:.0f} s: {what}\n{self.picture}\n{self.notices}"
+            await asyncio.sleep(0.02)
+        return found
+
+    async def sees(self, *texts: str) -> None:
+        await self.until(f"the screen has {texts}", lambda: all(text in self.picture for text in texts))
+
+    async def told(self, text: str) -> None:
+        await self.until(f"a notice has {text!r}", lambda: any(text in notice for notice in self.notices))
+        self.notices.clear()
+
+    async def press(self, *keys: str, late_s: float = 0.0) -> None:
+        """Press keys, each once the last has been handled; ``late_s`` dates them later, or earlier, than now."""
+        for key in keys:
+            event = events.Key("space" if key == " " else key, key if len(key) == 1 else None)
+            event.time += late_s
+            event.set_sender(self)
+            self.post_message(event)
+            for pump in (self, self.screen, self.focused, self.pane, self.pane):
+                handled = asyncio.Event()
+                assert pump is not None
+                pump.call_later(handled.set)
+                await handled.wait()
+
+
+@asynccontextmanager
+async def hosting(pane: Pane, size: tuple[int, int] = (49, 23)) -> AsyncIterator[Host]:
+    """Show a pane at the size that it has beside the list on 80x24."""
+    host = Host(pane)
+    async with host.run_test(size=size):
+        host.screen.set_focus(pane)
+        yield host
