@@ -16,9 +16,10 @@ CELLS_MAX = 1000
 """Columns or rows of a viewer; a larger window is used only in part."""
 PIECE_BYTES_MAX = 16 * 1024
 """Bytes of output or text in one message."""
-TEXT_BYTES_MAX = 1 << 20
-"""Bytes that one ``type`` sends; more are refused."""
-WINDOW_BYTES = 32 * 1024
+SCROLLBACK_BYTES_MAX = 2 << 20
+"""Bytes of scrollback that a viewer gets at one time; older lines are left out."""
+MESSAGE_BYTES_MAX = PIECE_BYTES_MAX + 256
+WINDOW_BYTES = 64 * 1024
 """Bytes of output that a viewer has not confirmed; then tmux skips output and redraws later."""
 WORDS_CHARS_MAX = 300
 """Characters of a title or explanation; the rest is cut off."""
@@ -31,13 +32,14 @@ _Words = Annotated[str, Size(0, 4 * WORDS_CHARS_MAX)]
 
 @dataclass(frozen=True, slots=True)
 class Enter:
-    """Request that opens the channel; ``mode`` is ``attach``, ``watch``, ``history`` or ``type``."""
+    """Request that opens the channel; ``mode`` is ``attach``, ``watch`` or ``type``, and ``mark`` that of the last ``Output``."""
 
     terminal: Annotated[str, Size(1, 128)]
     mode: Annotated[str, Size(1, 16)]
     cols: _Cells
     rows: _Cells
     truecolor: bool
+    mark: _Number = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,16 +52,25 @@ class Entered:
 
 @dataclass(frozen=True, slots=True)
 class Output:
-    """Bytes for the viewer's terminal, possibly none; with them it has all that was drawn until ``drawn_ms``."""
+    """Bytes for the viewer's terminal, possibly none; with them it has all that was drawn until ``drawn_ms``.
+
+    Attributes:
+        alternate: The program uses the alternate screen.
+        scrolled: The ``Text`` so far goes into the viewer's scrollback; the whole picture follows.
+        mark: Identifies the last lines of that scrollback, so that a new connection continues there.
+    """
 
     at_ms: _Time
     drawn_ms: _Time
     data: Annotated[bytes, Size(0, PIECE_BYTES_MAX)]
+    alternate: bool = False
+    scrolled: bool = False
+    mark: _Number = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Shown:
-    """Confirmation of the output up to an offset."""
+    """Confirmation of the bytes of ``Output`` and ``Text`` up to an offset."""
 
     offset: _Number
 
@@ -93,17 +104,18 @@ class Dropped:
 
 @dataclass(frozen=True, slots=True)
 class Text:
-    """A piece of the text of ``type``; nothing is typed before ``Submit``."""
+    """A piece of a text to type, which waits for ``Submit``; towards a viewer, a piece of scrollback."""
 
     data: Annotated[bytes, Size(1, PIECE_BYTES_MAX)]
 
 
 @dataclass(frozen=True, slots=True)
 class Submit:
-    """End of the text of ``type``, with the time at which the command started."""
+    """End of the text of ``type`` or of a paste, with its stamp; for ``type``, ``seen_ms`` is when the command started."""
 
     typed_ms: _Number
-    started_ms: _Number
+    seen_ms: _Number
+    drops: _Number
     enter: bool
 
 

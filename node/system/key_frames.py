@@ -6,11 +6,14 @@ and which output it had drawn. The clocks of two machines are never compared; on
 
 from __future__ import annotations
 
+import re
 import time
 from typing import NamedTuple
 
 KEYS_BYTES_MAX = 512
 """Bytes of one frame of keys, half of what a terminal holds on macOS; more are sent as several frames."""
+TEXT_BYTES_MAX = 1 << 20
+"""Bytes of one ``type`` or paste; more are refused."""
 LATE_MS = 2000
 """Age at which keys are dropped."""
 DRAW_MS = 300
@@ -22,20 +25,36 @@ BEAT_S = 1.0
 DRIFT = 0.001
 """Largest assumed difference between the rates of two clocks."""
 INTERRUPT = b"\x03"
+PASTE_START, PASTE_END = b"\x1b[200~", b"\x1b[201~"
 DROPS = {
     "late": "they took more than 2 s to arrive",
     "prompt": "a prompt has just appeared",
     "unread": "the program does not read its input",
     "ended": "the program has ended",
+    "long": "the program reads whole lines, and one is longer than a terminal holds",
+    "large": "the paste is larger than 1 MiB",
     "behind": "keys before them were lost",
 }
 """Explanations of dropped keys, by reason."""
+_MARKERS = (PASTE_START, PASTE_END, b"\xc2\x9b200~", b"\xc2\x9b201~")
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
 def steady_ms() -> int:
     """Read a clock that never jumps, and counts on while the machine sleeps."""
     return time.clock_gettime_ns(_CLOCK) // 1_000_000
+
+
+def without_paste_markers(text: bytes) -> bytes:
+    """Remove the markers of a bracketed paste, also those that the removal of others would form."""
+    if not any(marker in text for marker in _MARKERS):
+        return text
+    kept = bytearray()
+    for part in re.split(rb"(?<=~)", text):
+        kept += part
+        while kept.endswith(_MARKERS):
+            del kept[-len(PASTE_END) :]
+    return bytes(kept)
 
 
 class Stamp(NamedTuple):

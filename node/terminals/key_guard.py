@@ -66,6 +66,15 @@ class Keyboard:
         """Number of losses, which the viewer has to repeat in its frames."""
         return self._judge.drops
 
+    @property
+    def prompt_ms(self) -> int | None:
+        """Time at which the last prompt was announced."""
+        return self._state.prompt_ms
+
+    def refuse(self, reason: str) -> str:
+        """Count a loss that the caller has decided on, and return its reason."""
+        return self._judge.drop(reason)
+
     def unread(self) -> int | None:
         """Return the number of bytes that the program could read; None if it has ended."""
         return _unread(self._fd)

@@ -1,13 +1,101 @@
-"""Handlers of attach."""
+"""Handlers of ``attach`` and ``type``."""
 
 from __future__ import annotations
 
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
 import trio
 
+from mesh.base.errors import Refused, Unreachable
+from mesh.base.names import base32
 from node.api.terminals.parts import TerminalParts
+from node.control.call import Call
 from node.control.server import VerbHandler
+from node.hooks.event import HookEvent
+from node.messages.attach import ATTACH_MESSAGES, CELLS_MAX, MESSAGE_BYTES_MAX, PURPOSE_ATTACH, Enter
+from node.system.key_frames import TEXT_BYTES_MAX, steady_ms
+from node.terminals.attach.prompts import PromptWatch, terminal_device
+from node.terminals.attach.server import AttachServer
+from node.terminals.attach.text import send_text
+from node.terminals.attach.wire import Connector, Wire
+from node.terminals.terminal import Terminal
+
+
+@dataclass(frozen=True, slots=True)
+class _Handlers:
+    parts: TerminalParts
+    connector: Connector
+
+    def _describe(self, terminal: Terminal) -> dict[str, object]:
+        name = self.parts.terminals.machine_name(terminal.node)
+        return {"terminal": terminal.id, "node": base32(terminal.node), "name": name, "title": terminal.name}
+
+    async def type_text(self, call: Call) -> object:
+        """Type ``text``, or else the call's data; ``started_ms`` is when the command started, by the steady clock."""
+        now_ms = steady_ms()
+        started_ms = call.optional_integer("started_ms", low=0, high=now_ms) or now_ms
+        given = call.optional_text("text", bytes_max=TEXT_BYTES_MAX)
+        text = await _read_data(call) if given is None else given.encode(errors="replace")
+        terminal = self.parts.panes.locate(call.text("terminal"))
+        async with trio.open_nursery() as nursery:
+            if given is None:
+                nursery.start_soon(call.data)  # Raises when the command is interrupted.
+            async with self.connector.open_wire(terminal, Enter(terminal.id, "type", 1, 1, truecolor=False)) as (wire, _):
+                await send_text(wire, text, started_ms, enter=call.flag("enter"))
+            nursery.cancel_scope.cancel()
+        return {**self._describe(terminal), "bytes": len(text)}
+
+    async def attach(self, call: Call) -> object:
+        """Connect a viewer: each piece of its data is a message to the terminal's machine, and each output a message from there."""
+        terminal = self.parts.panes.locate(call.text("terminal"))
+        if terminal.id == call.optional_text("inside"):
+            raise Refused(f"this is the terminal {terminal.name} itself", reason="nested", hint="attach to it from another window")
+        cols, rows = (call.integer(name, low=1, high=CELLS_MAX) for name in ("cols", "rows"))
+        mark = call.optional_integer("mark", low=0, high=1 << 60) or 0
+        request = Enter(terminal.id, "watch" if call.flag("watch") else "attach", cols, rows, call.flag("truecolor"), mark)
+        async with self.connector.open_wire(terminal, request) as (wire, entered), trio.open_nursery() as nursery:
+            await call.event({"kind": "terminal", **self._describe(terminal), "prefix": self.parts.node.live.current.terminals_prefix})
+            nursery.start_soon(_pass_input, call, wire)
+            data: bytes | None = ATTACH_MESSAGES.encode(entered)
+            while data is not None:
+                await call.output("message", 0, data)
+                data = await wire.pipe.receive()
+            nursery.cancel_scope.cancel()
+        return {}
+
+
+async def _read_data(call: Call) -> bytes:
+    text = bytearray()
+    while piece := await call.data():
+        text += piece
+        if len(text) > TEXT_BYTES_MAX:
+            raise Refused("nothing was typed: the text is larger than 1 MiB", reason="limit", hint="send it as a file: hivemesh put ID FILE")
+    return bytes(text)
+
+
+async def _pass_input(call: Call, wire: Wire) -> None:
+    while 0 < len(data := await call.data()) <= MESSAGE_BYTES_MAX:
+        with suppress(Unreachable):  # The last messages from there explain why.
+            await wire.pipe.send(data)
+    raise Unreachable("the viewer has left")
+
+
+def _find_tty(parts: TerminalParts, event: HookEvent) -> tuple[str, bool] | None:
+    """Return the terminal device of an event's agent, and whether it is in a terminal of this node."""
+    running = parts.node.watcher.process_of(event.agent, event.session)
+    pids = (running and running.terminal_pid, event.process and event.process.pid)
+    tty = next(filter(None, map(terminal_device, filter(None, pids))), None)
+    return (tty, any(one.alive and one.session == event.session for one in parts.terminals.local())) if tty else None
 
 
 def start_attach(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbHandler]:
     """Start the services, and return the handlers by the name of their operation."""
-    return {}
+    node = parts.node
+    server = AttachServer(parts.panes, parts.guard, node.home.run_dir / "terminfo")
+    nursery.start_soon(server.run, node.channels.incoming(range(PURPOSE_ATTACH, PURPOSE_ATTACH + 1)))
+    prompts = PromptWatch(parts.guard, partial(_find_tty, parts))
+    node.hooks.observe(prompts.observe)
+    handlers = _Handlers(parts, Connector(parts.terminals, node.channels, server.serve))
+    return {"terminal.attach": handlers.attach, "terminal.type": handlers.type_text}

@@ -7,8 +7,10 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from mesh.base.errors import Usage
+from node.system.key_frames import PASTE_END as PASTE_END
+from node.system.key_frames import PASTE_START as PASTE_START
+from node.system.key_frames import without_paste_markers as without_paste_markers
 
-PASTE_START, PASTE_END = b"\x1b[200~", b"\x1b[201~"
 _SETTING = re.compile(r"(?:\^|(?:c|ctrl|control)[-+])([a-z\\\]^_@]|space)")
 _KEY = re.compile(rb"\x1b\[M...|\x1b\[[0-?]{0,32}[@-~]|\x1bO[@-~]|[\xc0-\xff][\x80-\xbf]{0,3}|.", re.DOTALL)
 _INCOMPLETE = re.compile(rb"\x1b(?:\[M.{0,2}|\[[0-?]{0,32}|O)?\Z", re.DOTALL)
@@ -42,17 +44,6 @@ def parse_prefix(setting: str, environ: Mapping[str, str]) -> Prefix:
 def is_report(data: bytes) -> bool:
     """Return True for input that only reports the focus, or movement of the mouse."""
     return _REPORTS.fullmatch(data) is not None
-
-
-def without_paste_markers(text: bytes) -> bytes:
-    """Remove the markers of a bracketed paste, also those that the removal of others would form."""
-    kept = bytearray()
-    for part in re.split(rb"(?<=~)", text):
-        kept += part
-        for marker in (PASTE_START, PASTE_END, b"\xc2\x9b200~", b"\xc2\x9b201~"):
-            if kept.endswith(marker):
-                del kept[-len(marker) :]
-    return bytes(kept)
 
 
 def plain_key(key: bytes) -> bytes:

@@ -1,0 +1,134 @@
+"""Serves the requests of ``attach`` and ``type`` for this machine's terminals, and checks their rights while they last."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, mesh_error_in
+from mesh.base.names import NodeId
+from mesh.base.ports import Incoming
+from node.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX, Closed, Enter, Entered
+from node.terminals.attach.text import serve_text
+from node.terminals.attach.tmux_client import open_tmux_client
+from node.terminals.attach.viewer import Viewer
+from node.terminals.attach.wire import Wire, closed_by, words
+from node.terminals.key_guard import KeyGuard
+from node.terminals.panes import Panes
+from node.terminals.rights import SEE, TYPE
+from node.terminals.terminal import Terminal
+from node.terminals.tmux import TmuxFailed
+
+SERVED_MAX = 128
+"""Requests of other machines that are served at one time; a further one is refused."""
+CHECK_S = 1.0
+"""Longest time between two checks of a viewer's rights; a change of the settings or of a terminal causes one at once."""
+LAST_WORDS_S = 0.2
+"""Time that a viewer stays after the program has ended, so that it gets the last output."""
+CLOSE_S = 10.0
+"""Longest wait to send the last message."""
+
+_log = logging.getLogger(__name__)
+
+
+class _Rights:
+    """The rights of one connection.
+
+    Attributes:
+        read_only: Explains why it may not type, or is empty.
+    """
+
+    def __init__(self, panes: Panes, request: Enter, peer: NodeId) -> None:
+        self._panes, self._request, self._peer = panes, request, peer
+        self.read_only = ""
+        self.terminal = self._check()
+
+    def _check(self) -> Terminal:
+        mode = self._request.mode
+        terminal = self._panes.check(TYPE if mode == "type" else SEE, self._request.terminal, self._peer)
+        refused = self._panes.terminals.refusal(TYPE, terminal, self._peer)
+        self.read_only = "" if mode == "type" else "you are watching" if mode != "attach" else words(refused.message) if refused else ""
+        return terminal
+
+    def entered(self) -> Entered:
+        """Return the message that states them."""
+        return Entered(words(self.terminal.name), self.read_only)
+
+    async def run(self, wire: Wire, told: Entered) -> None:
+        """Tell the viewer of changes; raises a MeshError when it has to leave."""
+        while True:
+            changed, attempt = self._panes.terminals.changed(), self.terminal.attempt
+            self.terminal = self._check()
+            if not self.terminal.alive or self.terminal.attempt != attempt:
+                await trio.sleep(LAST_WORDS_S)
+                code = "" if self.terminal.exit_code is None else f" with exit code {self.terminal.exit_code}"
+                raise Refused(f"the program in {self.terminal.name} has ended{code}", reason="ended")
+            if told != self.entered() and self._request.mode != "type":
+                await wire.send(told := self.entered())
+            with trio.move_on_after(CHECK_S):
+                await changed.wait()
+
+
+@dataclass(frozen=True, slots=True)
+class AttachServer:
+    """Serves ``attach`` and ``type``."""
+
+    panes: Panes
+    guard: KeyGuard
+    terminfo_dir: Path
+
+    async def run(self, incoming: AsyncIterable[Incoming]) -> None:
+        """Serve other machines until cancelled."""
+        async with trio.open_nursery() as nursery:
+            async for one in incoming:
+                if len(nursery.child_tasks) < SERVED_MAX:
+                    nursery.start_soon(self._serve_channel, one)
+                else:
+                    one.channel.close_nowait("too many viewers")
+
+    async def _serve_channel(self, one: Incoming) -> None:
+        try:
+            with suppress(MeshError):
+                request = ATTACH_MESSAGES.decode_untrusted(one.request, bytes_max=MESSAGE_BYTES_MAX)
+                if not isinstance(request, Enter):
+                    raise PeerFault("this is no request for a terminal")
+                await self.serve(Wire(one.channel), request, one.channel.peer)
+                with trio.move_on_after(CLOSE_S):
+                    await one.channel.aclose()
+        finally:
+            one.channel.close_nowait("refused")
+
+    async def serve(self, wire: Wire, request: Enter, peer: NodeId) -> None:
+        """Serve one request, and end it with ``Closed``; only a cancellation is passed on."""
+        last = Closed("done", "", "")
+        try:
+            await self._serve(wire, request, peer)
+        except* Exception as group:  # Neither a viewer nor tmux may stop the node.
+            if (known := mesh_error_in(group)) is None:
+                _log.exception("serving a terminal failed")
+            last = closed_by(known or OurFault("the terminal's node failed", hint="see its log"))
+        with trio.move_on_after(CLOSE_S), suppress(MeshError):
+            await wire.send(last)
+
+    async def _serve(self, wire: Wire, request: Enter, peer: NodeId) -> None:
+        rights = _Rights(self.panes, request, peer)
+        pane, told = await self.panes.pane(rights.terminal), rights.entered()
+        with self.guard.open_keyboard(pane.tty, viewer=request.mode != "type") as keyboard:
+            async with trio.open_nursery() as nursery:
+                if request.mode == "type":
+                    await wire.send(told)
+                    nursery.start_soon(rights.run, wire, told)
+                    await serve_text(wire, pane, keyboard)
+                    nursery.cancel_scope.cancel()
+                    return
+                async with open_tmux_client(pane, request, self.terminfo_dir, types=not rights.read_only) as client:
+                    await wire.send(told)
+                    nursery.start_soon(rights.run, wire, told)
+                    await Viewer(wire, request, pane, client, keyboard, lambda: not rights.read_only).run()
+                await trio.sleep(2 * CHECK_S)  # If the program has ended too, that is the better explanation.
+                raise TmuxFailed(f"tmux has ended the connection to {rights.terminal.name}")

@@ -1,0 +1,154 @@
+"""Types a text into a pane, for ``type`` and for pastes: in pieces that the program keeps up with, each through the guard."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Awaitable, Callable, Iterator
+
+import trio
+
+from mesh.base.errors import PeerFault, Refused, Unreachable
+from node.messages.attach import PIECE_BYTES_MAX, Closed, Output, Submit, Text
+from node.system.key_frames import (
+    DRAW_MS,
+    DROPS,
+    KEYS_BYTES_MAX,
+    TEXT_BYTES_MAX,
+    KeySender,
+    Stamp,
+    steady_ms,
+    without_paste_markers,
+)
+from node.terminals.attach.wire import ANSWER_S, Wire, error_of
+from node.terminals.key_guard import LINE_BYTES_MAX, LOOK_S, UNREAD_BYTES_MAX, Keyboard
+from node.terminals.tmux import Pane
+
+PASTE_PIECE_BYTES = UNREAD_BYTES_MAX * 2 // 3
+ENTER_PAUSE_S = 0.15
+"""Time between a text and its Enter; agents take an Enter that follows sooner for part of a paste."""
+READ_S = 1.0
+"""Longest wait for the program to read a text before its Enter is sent."""
+_CONTROL = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
+_LINE_END = re.compile(rb"\r\n?|\n")
+
+
+def pieces(text: bytes, bytes_max: int) -> Iterator[bytes]:
+    """Split a text between its characters."""
+    start = 0
+    while start < len(text):
+        end = min(start + bytes_max, len(text))
+        end = next((at for at in range(end, max(start, end - 4), -1) if at == len(text) or text[at] & 0xC0 != 0x80), end)
+        yield text[start:end]
+        start = end
+
+
+async def feed(keyboard: Keyboard, stamp: Stamp, text: bytes, write: Callable[[bytes], Awaitable[None]], piece_bytes: int) -> tuple[int, str]:
+    """Write a text. Its start must be in time; the rest follows for as long as the program reads and shows no prompt.
+
+    Returns:
+        The number of bytes written, and the reason why the rest was dropped or an empty text.
+    """
+    if keyboard.reads_lines() and max(map(len, _LINE_END.split(text))) > LINE_BYTES_MAX:
+        return 0, keyboard.refuse("long")
+    written = 0
+    for piece in pieces(text, piece_bytes):
+        if reason := await keyboard.admit(stamp, piece):
+            return written, reason
+        await write(piece)
+        written += len(piece)
+        stamp = stamp._replace(typed_ms=steady_ms())
+    return written, ""
+
+
+async def serve_text(wire: Wire, pane: Pane, keyboard: Keyboard) -> None:
+    """Receive the text of ``type`` and type it.
+
+    Raises:
+        MeshError: It was not typed, or only in part.
+    """
+    await wire.send(Output(steady_ms(), 0, b""))
+    text, submit = await _receive_text(wire)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(_wait_end, wire)
+        await _type(pane, keyboard, without_paste_markers(text), submit)
+        nursery.cancel_scope.cancel()
+
+
+async def _receive_text(wire: Wire) -> tuple[bytes, Submit]:
+    text = bytearray()
+    while True:
+        message = None
+        with trio.move_on_after(ANSWER_S):
+            message = await wire.receive()
+        if isinstance(message, Submit):
+            return bytes(text), message
+        if not isinstance(message, Text) or len(text) + len(message.data) > TEXT_BYTES_MAX:
+            raise PeerFault("the text to type is too long or incomplete")
+        text += message.data
+
+
+async def _wait_end(wire: Wire) -> None:
+    await wire.receive()
+    raise PeerFault("a message followed the text to type")
+
+
+async def _type(pane: Pane, keyboard: Keyboard, text: bytes, submit: Submit) -> None:
+    enter = submit.enter or text.endswith((b"\n", b"\r"))
+    text = _LINE_END.sub(b"\r", text).removesuffix(b"\r")
+    as_paste = not _CONTROL.search(text) and (b"\r" in text or len(text) > KEYS_BYTES_MAX)
+    if keyboard.prompt_ms is not None and keyboard.prompt_ms <= submit.seen_ms:
+        await trio.sleep(max(0, keyboard.prompt_ms + DRAW_MS + 1 - steady_ms()) / 1000)
+    stamp = Stamp(submit.typed_ms, submit.seen_ms + DRAW_MS, 0)  # The command may be the answer to a prompt that is older than it.
+    buffer = f"hivemesh-{os.urandom(8).hex()}"
+
+    async def paste(piece: bytes) -> None:
+        await pane.tmux.run("load-buffer", "-b", buffer, "-", ";", "paste-buffer", "-drp", "-b", buffer, "-t", pane.id, stdin=piece)
+
+    async def press(piece: bytes) -> None:
+        await pane.tmux.run("copy-mode", "-q", "-t", pane.id, ";", "send-keys", "-H", "-t", pane.id, *piece.hex(" ").split())
+
+    written, reason = await feed(keyboard, stamp, text, *((paste, PASTE_PIECE_BYTES) if as_paste else (press, KEYS_BYTES_MAX)))
+    if enter and not reason:
+        if text:
+            await _wait_read(keyboard)
+            stamp = stamp._replace(typed_ms=steady_ms())
+        reason = (await feed(keyboard, stamp, b"\r", press, 1))[1]
+    if reason:
+        what = "nothing was typed" if not written else "Enter was not typed" if written == len(text) else f"typing stopped after {written} of {len(text)} bytes"
+        reason = "prompt" if reason == "behind" and (keyboard.prompt_ms or 0) > submit.seen_ms else reason
+        raise Refused(f"{what}: {DROPS[reason].replace('they took', 'the keys took')}", reason=reason, hint="look at the terminal before you repeat it")
+
+
+async def _wait_read(keyboard: Keyboard) -> None:
+    if keyboard.reads_lines():
+        return
+    with trio.move_on_after(READ_S):
+        await trio.sleep(LOOK_S)
+        while keyboard.unread():  # noqa: ASYNC110 - the kernel has no event for it
+            await trio.sleep(LOOK_S)
+    await trio.sleep(ENTER_PAUSE_S)
+
+
+async def send_text(wire: Wire, text: bytes, started_ms: int, *, enter: bool) -> None:
+    """Have the terminal's machine type a text; ``started_ms`` is when the command started, by this machine's steady clock.
+
+    Raises:
+        MeshError: It was not typed, or only in part.
+    """
+    sender, reply = KeySender(), None
+    try:
+        with trio.move_on_after(ANSWER_S):
+            reply = await wire.receive()
+        if isinstance(reply, Output):
+            sender.heard(reply.at_ms, steady_ms())
+            for start in range(0, len(text), PIECE_BYTES_MAX):
+                await wire.send(Text(text[start : start + PIECE_BYTES_MAX]))
+            await wire.send(Submit(sender.remote_ms(steady_ms()), sender.remote_ms(started_ms), 0, enter))
+            reply = await wire.receive()
+    except Unreachable:
+        reply = None
+    if not isinstance(reply, Closed):
+        raise Unreachable("the link was lost, and the text may have been typed", hint="look at the terminal before you repeat it")
+    if reply.reason != "done":
+        raise error_of(reply)

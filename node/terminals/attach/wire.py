@@ -1,0 +1,167 @@
+"""The connection between a command's node and the machine of a terminal, which may be the same."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Protocol
+
+import trio
+
+from mesh.base.codec import Struct
+from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable
+from mesh.base.names import NodeId
+from mesh.base.ports import NOT_SERVED, Channels
+from node.agents.transcript import fit
+from node.messages.attach import (
+    ATTACH_MESSAGES,
+    MESSAGE_BYTES_MAX,
+    PURPOSE_ATTACH,
+    WORDS_CHARS_MAX,
+    Closed,
+    Enter,
+    Entered,
+)
+from node.terminals.service import Terminals
+from node.terminals.terminal import NoSuchTerminal, Terminal
+
+LINK_S = 3.0
+"""Longest wait for a link to the terminal's machine."""
+ANSWER_S = 30.0
+"""Longest wait for a reply of that machine; then it counts as unreachable."""
+
+
+class Pipe(Protocol):
+    """The part of a channel that carries messages."""
+
+    async def send(self, data: bytes) -> None:
+        """Send one message; raises Unreachable."""
+        ...
+
+    async def receive(self) -> bytes | None:
+        """Wait for the next message, or None at the end; raises Unreachable."""
+        ...
+
+
+class Wire:
+    """Sends and receives the messages of :mod:`node.messages.attach`; several tasks may send."""
+
+    def __init__(self, pipe: Pipe) -> None:
+        self.pipe = pipe
+        self._sending = trio.StrictFIFOLock()
+
+    async def send(self, message: Struct) -> None:
+        """Send a message."""
+        async with self._sending:
+            await self.pipe.send(ATTACH_MESSAGES.encode(message))
+
+    async def receive(self) -> object:
+        """Return the next message, or None for one of a newer version.
+
+        Raises:
+            Unreachable: The connection has ended.
+            Malformed: The message is invalid.
+        """
+        if (data := await self.pipe.receive()) is None:
+            raise Unreachable("the connection to the terminal has ended")
+        return ATTACH_MESSAGES.decode_untrusted(data, bytes_max=MESSAGE_BYTES_MAX)
+
+
+@dataclass(frozen=True, slots=True)
+class _MemoryPipe:
+    outgoing: trio.MemorySendChannel[bytes]
+    incoming: trio.MemoryReceiveChannel[bytes]
+
+    async def send(self, data: bytes) -> None:
+        await self.outgoing.send(data)
+
+    async def receive(self) -> bytes | None:
+        return await anext(self.incoming, None)
+
+
+def words(text: str) -> str:
+    """Cut a text to the size of a message's field."""
+    return fit(text, 4 * WORDS_CHARS_MAX)
+
+
+def closed_by(error: MeshError) -> Closed:
+    """Return the message that reports an error."""
+    return Closed(error.reason if isinstance(error, Refused) else error.kind, words(error.message), words(error.hint))
+
+
+def error_of(closed: Closed) -> MeshError:
+    """Return the error that a message reports."""
+    for kind in (NoSuchTerminal, OurFault, Unreachable):
+        if closed.reason == kind.kind:
+            return kind(closed.message, hint=closed.hint)
+    return Refused(closed.message, reason=closed.reason, hint=closed.hint)
+
+
+@dataclass(frozen=True, slots=True)
+class Connector:
+    """Connects to terminals.
+
+    Attributes:
+        serve_here: Serves a request for a terminal of this machine.
+    """
+
+    terminals: Terminals
+    channels: Channels
+    serve_here: Callable[[Wire, Enter, NodeId], Awaitable[None]]
+
+    @asynccontextmanager
+    async def open_wire(self, terminal: Terminal, request: Enter) -> AsyncIterator[tuple[Wire, Entered]]:
+        """Connect during the block, and yield the wire with the first reply.
+
+        Raises:
+            MeshError: The terminal's machine refuses, or cannot be reached.
+        """
+        name = self.terminals.machine_name(terminal.node)
+        async with self._open_here(terminal.node, request) if self.terminals.is_here(terminal) else self._open_there(terminal.node, request) as wire:
+            yield wire, await _first_reply(wire, name)
+
+    @asynccontextmanager
+    async def _open_here(self, me: NodeId, request: Enter) -> AsyncIterator[Wire]:
+        (to_server, at_server), (to_client, at_client) = trio.open_memory_channel[bytes](4), trio.open_memory_channel[bytes](4)
+
+        async def serve() -> None:
+            with to_client:
+                await self.serve_here(Wire(_MemoryPipe(to_client, at_server)), request, me)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(serve)
+            yield Wire(_MemoryPipe(to_server, at_client))
+            nursery.cancel_scope.cancel()
+
+    @asynccontextmanager
+    async def _open_there(self, node: NodeId, request: Enter) -> AsyncIterator[Wire]:
+        channel = None
+        with trio.move_on_after(LINK_S):
+            while channel is None:
+                try:
+                    channel = await self.channels.open_channel(node, PURPOSE_ATTACH, ATTACH_MESSAGES.encode(request))
+                except Unreachable:
+                    await trio.sleep(0.1)
+        if channel is None:
+            raise Unreachable(f"{self.terminals.machine_name(node)} cannot be reached", hint="see hivemesh peers")
+        try:
+            yield Wire(channel)
+        finally:
+            channel.close_nowait("done")
+
+
+async def _first_reply(wire: Wire, machine: str) -> Entered:
+    with trio.move_on_after(ANSWER_S):
+        try:
+            reply = await wire.receive()
+        except Unreachable as closed:
+            if NOT_SERVED in closed.message:
+                raise Refused(f"{machine} runs a version without terminals", reason="version", hint="update hivemesh there") from None
+            if "only for machines" in closed.message:
+                raise Refused(closed.message, reason="role") from None
+            raise Unreachable(f"the link to {machine} was lost", hint="see hivemesh peers") from None
+        if isinstance(reply, Entered):
+            return reply
+        raise error_of(reply) if isinstance(reply, Closed) else PeerFault(f"{machine} sent an invalid reply")
+    raise Unreachable(f"{machine} does not answer", hint="see hivemesh peers")
