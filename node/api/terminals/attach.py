@@ -8,7 +8,7 @@ from functools import partial
 
 import trio
 
-from mesh.base.errors import Refused, Unreachable
+from mesh.base.errors import Refused, Unreachable, Usage
 from mesh.base.names import base32
 from node.api.terminals.parts import TerminalParts
 from node.control.call import Call
@@ -16,7 +16,8 @@ from node.control.server import VerbHandler
 from node.hooks.event import HookEvent
 from node.messages.attach import ATTACH_MESSAGES, CELLS_MAX, MESSAGE_BYTES_MAX, PURPOSE_ATTACH, Enter
 from node.system.key_frames import TEXT_BYTES_MAX, steady_ms
-from node.terminals.attach.prompts import PromptWatch, terminal_device
+from node.system.process_terminal import tty_of
+from node.terminals.attach.prompts import PromptWatch
 from node.terminals.attach.server import AttachServer
 from node.terminals.attach.text import send_text
 from node.terminals.attach.wire import Connector, Wire
@@ -50,6 +51,8 @@ class _Handlers:
     async def attach(self, call: Call) -> object:
         """Connect a viewer: each piece of its data is a message to the terminal's machine, and each output a message from there."""
         terminal = self.parts.panes.locate(call.text("terminal"))
+        if call.flag("no_tty"):
+            raise Usage("attach needs a terminal on stdin and stdout", hint="in a script, use hivemesh screen and hivemesh type")
         if terminal.id == call.optional_text("inside"):
             raise Refused(f"this is the terminal {terminal.name} itself", reason="nested", hint="attach to it from another window")
         cols, rows = (call.integer(name, low=1, high=CELLS_MAX) for name in ("cols", "rows"))
@@ -85,8 +88,8 @@ async def _pass_input(call: Call, wire: Wire) -> None:
 def _find_tty(parts: TerminalParts, event: HookEvent) -> tuple[str, bool] | None:
     """Return the terminal device of an event's agent, and whether it is in a terminal of this node."""
     running = parts.node.watcher.process_of(event.agent, event.session)
-    pids = (running and running.terminal_pid, event.process and event.process.pid)
-    tty = next(filter(None, map(terminal_device, filter(None, pids))), None)
+    pids = (running.terminal_pid if running else None, event.process.pid if event.process else None)
+    tty = next(filter(None, (tty_of(pid) for pid in pids if pid)), None)
     return (tty, any(one.alive and one.session == event.session for one in parts.terminals.local())) if tty else None
 
 

@@ -34,8 +34,8 @@ class LocalTerminal:
         stale: The last ``wait`` discarded keys, because they may have waited for too long.
     """
 
-    def __init__(self, signals: int, *, alternate: bool) -> None:
-        self.filter = OutputFilter(switches_screens=not alternate)
+    def __init__(self, signals: int, *, alternate: bool, switches_screens: bool = True) -> None:
+        self.filter = OutputFilter(switches_screens=switches_screens and not alternate)
         self.typed_ms = self._looked_ms = steady_ms()
         self.stale = False
         self._signals = signals
@@ -74,9 +74,14 @@ class LocalTerminal:
 
     def use_screen(self, *, alternate: bool) -> None:
         """Reset all modes, and switch to the alternate or the main screen."""
-        switch = b"" if alternate == self._alternate else b"\x1b[?1049h" if alternate else b"\x1b[?1049l\x1b[m"
-        self._alternate = alternate
-        self.write(self.filter.reset() + switch)
+        self.write(self.filter.reset())
+        self.switch_screen(alternate=alternate)
+
+    def switch_screen(self, *, alternate: bool) -> None:
+        """Switch to the alternate or the main screen; the keyboard modes of the one that is left are reset."""
+        if alternate != self._alternate:
+            self._alternate = alternate
+            self.write(self.filter.pop_keyboard_modes() + (b"\x1b[?1049h" if alternate else b"\x1b[?1049l\x1b[m"))
 
     def write(self, data: bytes) -> None:
         """Write trusted bytes; ends the process if the terminal is gone."""
@@ -90,11 +95,12 @@ class LocalTerminal:
 
 
 @contextmanager
-def open_local_terminal(*, alternate: bool) -> Iterator[LocalTerminal]:
+def open_local_terminal(*, alternate: bool, switches_screens: bool = True) -> Iterator[LocalTerminal]:
     """Take over the terminal during the block; signals that end a process raise SystemExit in it.
 
     Args:
         alternate: Draw on the alternate screen, and stay there whatever the output asks for.
+        switches_screens: Without ``alternate``, the output may enter and leave that screen.
 
     Raises:
         Usage: stdin or stdout is no terminal.
@@ -109,7 +115,7 @@ def open_local_terminal(*, alternate: bool) -> Iterator[LocalTerminal]:
         stack.callback(signal.set_wakeup_fd, signal.set_wakeup_fd(wakeup, warn_on_full_buffer=False))
         for number in (*_ENDING, signal.SIGWINCH, signal.SIGCONT, signal.SIGTSTP):
             stack.callback(signal.signal, number, signal.signal(number, _end if number in _ENDING else lambda *_: None))
-        terminal = LocalTerminal(signals, alternate=alternate)
+        terminal = LocalTerminal(signals, alternate=alternate, switches_screens=switches_screens)
         stack.callback(_restore, terminal, termios.tcgetattr(0))
         tty.setraw(0)
         if alternate:

@@ -35,6 +35,7 @@ _TOKEN = re.compile(
     r"|\x1b[PX^_k][^\x18\x1a\x1b\x9c]*+|\x1b[ -/]*+[0-~]?|.",
     re.DOTALL,
 )
+_NOT_STYLE = re.compile(rb"\x1b(?!\[[0-9;:]*m)(?:\[[ -?]*[@-~]|\][^\x07]*\x07|[()].|.)|[\x07\x08\x0b-\x0f]")
 _SET_MODES = re.compile(r"\?([0-9;]{1,64})([hl])")
 _KEYBOARD_STACK = re.compile(r"([<>])([0-9]{0,2})u")
 _UNDONE = (
@@ -42,6 +43,12 @@ _UNDONE = (
     (re.compile(r">4(?:;[0-2]?)?m"), "\x1b[>4m"),
 )
 """Cursor shape and xterm's extended keys, with their resets. Not every terminal knows those, so they are sent only if needed."""
+
+
+def styled_text_untrusted(text: bytes) -> bytes:
+    """Return only the characters, line ends and colours of a text."""
+    passed = OutputFilter().take_untrusted(text)
+    return _NOT_STYLE.sub(b"", passed).replace(b"\n", b"\r\n")
 
 
 class OutputFilter:
@@ -91,6 +98,10 @@ class OutputFilter:
         self._decoder.reset()
         self._held, self._undo = "", set()
         return text.encode()
+
+    def pop_keyboard_modes(self) -> bytes:
+        """Return the sequence that removes the keyboard modes which the stream has pushed on the present screen."""
+        return self._pop(KEYBOARD_DEPTH_MAX).encode()
 
     def _control(self, body: str) -> str:
         if found := _SET_MODES.fullmatch(body):

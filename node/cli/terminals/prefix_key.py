@@ -9,6 +9,7 @@ from typing import NamedTuple
 from mesh.base.errors import Usage
 from node.system.key_frames import PASTE_END as PASTE_END
 from node.system.key_frames import PASTE_START as PASTE_START
+from node.system.key_frames import TEXT_BYTES_MAX
 from node.system.key_frames import without_paste_markers as without_paste_markers
 
 _SETTING = re.compile(r"(?:\^|(?:c|ctrl|control)[-+])([a-z\\\]^_@]|space)")
@@ -18,6 +19,10 @@ _KITTY = re.compile(rb"\x1b\[(?P<code>\d+)[:\d]*(?:;(?P<modifiers>\d*)(?::(?P<ev
 _XTERM = re.compile(rb"\x1b\[27;(?P<modifiers>\d+);(?P<code>\d+)(?P<event>)~")
 _REPORTS = re.compile(rb"(?:\x1b\[(?:[IO]|<35;\d+;\d+[Mm]|MC..))+", re.DOTALL)
 _CONTROL, _LOCKS = 4, 64 | 128
+QUIET_MS = 20
+"""Time without input that ends an escape sequence, or a paste with an end marker."""
+PASTE_QUIET_MS = 2000
+"""Time without input after which a paste without an end marker is dropped."""
 _MODIFIER_KEYS = range(57441, 57455)
 
 
@@ -95,3 +100,40 @@ class KeyReader:
                 found += [bytes(keys), plain.decode(errors="replace")]
                 keys, self._after_prefix = bytearray(), False
         return [one for one in (*found, bytes(keys)) if one]
+
+
+class PasteReader:
+    """Separates bracketed pastes from keys.
+
+    A paste ends at the last end marker before a pause, so that a marker inside the pasted text cannot turn the rest into keys.
+    """
+
+    def __init__(self) -> None:
+        self._held = bytearray()
+        self._last_ms = 0
+
+    @property
+    def is_waiting(self) -> bool:
+        """True while input is held back."""
+        return bool(self._held)
+
+    def read(self, data: bytes, now_ms: int) -> list[tuple[bytes, bool]]:
+        """Return whole keys and whole pastes, the latter with True and without markers; call it without data too."""
+        held, found = self._held, []
+        held += data
+        self._last_ms = now_ms if data else self._last_ms
+        quiet_ms = now_ms - self._last_ms
+        if not held.startswith(PASTE_START):
+            begun = _INCOMPLETE.search(held) if quiet_ms < QUIET_MS else None
+            end = held.index(PASTE_START) if PASTE_START in held else begun.start() if begun else len(held)
+            found.append((bytes(held[:end]), False))
+            del held[:end]
+        elif quiet_ms >= QUIET_MS and PASTE_END in held:
+            paste, _, keys = bytes(held).rpartition(PASTE_END)
+            found += [(paste if len(paste) > TEXT_BYTES_MAX + len(PASTE_START) else without_paste_markers(paste), True), (keys, False)]
+            held.clear()
+        elif quiet_ms >= PASTE_QUIET_MS:
+            held.clear()
+        else:
+            del held[TEXT_BYTES_MAX + 64 : -4096]  # Enough stays to show that it is too large, and where it ends.
+        return [part for part in found if part[0]]

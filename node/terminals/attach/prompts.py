@@ -2,42 +2,17 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 
 from node.agents.calls import tool_call
 from node.hooks.event import HookEvent
 from node.hooks.protocol import CODEX, PERMISSION_REQUEST, PRE_TOOL_USE
 from node.system.key_frames import steady_ms
-from node.system.processes import LINUX
 from node.terminals.key_guard import HOLD_MS, KeyGuard
 
 CALLS_MAX = 256
 """Tool calls that are remembered while they hold keys back; the oldest is forgotten, and its hold runs out."""
-_PTS_MAJOR = 136
 _ENDS = ("PostToolUse", "PostToolUseFailure")
-
-
-def terminal_device(pid: int) -> str | None:
-    """Return the path of a process's controlling pseudo-terminal; psutil knows only those that existed at its first call."""
-    try:
-        if not LINUX:
-            return _device_by_number(pid)
-        with open(f"/proc/{pid}/stat", "rb") as file:
-            number = int(file.read(4096).rpartition(b")")[2].split()[4])
-    except (OSError, IndexError, ValueError):
-        return None
-    return f"/dev/pts/{os.minor(number)}" if os.major(number) == _PTS_MAJOR else None
-
-
-def _device_by_number(pid: int) -> str | None:
-    import psutil
-
-    psutil._psposix.get_terminal_map.cache_clear()  # type: ignore[attr-defined]  # no public way to renew it
-    try:
-        return psutil.Process(pid).terminal()
-    except psutil.Error:
-        return None
 
 
 class PromptWatch:

@@ -1,0 +1,51 @@
+"""The picture of ``attach`` on the user's terminal: the program's output, the scrollback above it, and a notice over it."""
+
+from __future__ import annotations
+
+from node.cli.terminals.local_terminal import LocalTerminal
+from node.cli.terminals.output_filter import styled_text_untrusted
+from node.messages.attach import SCROLLBACK_BYTES_MAX, Output
+
+_CLEAR = b"\x1b[1;2H\x1b[J\x1b[H\x1b[K"
+_HOLD, _RELEASE = b"\x1b[?2026h", b"\x1b[?2026l"
+"""Synchronized output: the terminal shows the old picture until the new one is there."""
+
+
+class Picture:
+    """Draws on the main screen, and on the alternate one while the program does."""
+
+    def __init__(self, terminal: LocalTerminal) -> None:
+        self._terminal = terminal
+        self._scrollback = bytearray()
+        self._alternate = self._held = False
+        terminal.write(b"\r" + b"\n" * (terminal.size()[1] - 1))
+
+    def restart(self) -> None:
+        """Begin the stream of a new connection."""
+        self._scrollback.clear()
+        self._terminal.use_screen(alternate=self._alternate)
+
+    def add_scrollback(self, piece: bytes) -> None:
+        """Keep a piece of scrollback until its end arrives."""
+        self._scrollback += piece[: SCROLLBACK_BYTES_MAX - len(self._scrollback)]
+
+    def show(self, output: Output) -> None:
+        """Draw output."""
+        terminal = self._terminal
+        if output.scrolled and self._scrollback:
+            text = styled_text_untrusted(bytes(self._scrollback)).removesuffix(b"\r\n")
+            self._scrollback.clear()
+            self._held = True
+            terminal.write(_HOLD)
+            terminal.switch_screen(alternate=False)
+            terminal.write(b"\x1b7\x1b[m" + _CLEAR + text + b"\x1b[m\r" + b"\n" * terminal.size()[1] + b"\x1b8")
+        self._alternate = output.alternate
+        terminal.switch_screen(alternate=output.alternate)
+        if not output.scrolled:
+            terminal.write(terminal.filter.take_untrusted(output.data) + (_RELEASE if self._held else b""))
+            self._held = False
+
+    def finish(self) -> None:
+        """Put the cursor on a free line of the main screen."""
+        self._terminal.use_screen(alternate=False)
+        self._terminal.write(b"\r\n\x1b[J")
