@@ -144,5 +144,8 @@ BODIES: dict[int, BodyCheck] = {
     kinds.ACCEPTANCE: _sealed,
     kinds.FORGOTTEN: _forgotten,
     kinds.LAST_LOOK: _sealed,
+    kinds.TERMINAL: _sealed,
+    kinds.CHECKOUT: _sealed,
+    kinds.TERMINAL_ACCESS: _sealed,
     kinds.AUDIT_HEAD: _sealed,
 }
