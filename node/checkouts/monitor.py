@@ -192,11 +192,11 @@ class GitMonitor:
             return math.inf
         if now_s >= self._looked_s + self._poll_s():
             self._begin_look()
-        unwatched = [one for one in self._checkouts.values() if one.tree.git_dir not in watches.watched and not one.is_due]
+        unwatched = [one for one in self._checkouts.values() if one.tree.git_dir not in watches.watched]
         for checkout in unwatched:
-            checkout.is_due |= checkout.stamp != await trio.to_thread.run_sync(_stamp, checkout.tree, abandon_on_cancel=True)
-        is_blind = any(one.tree.git_dir not in watches.watched for one in self._checkouts.values())
-        return min(self._looked_s + self._poll_s(), now_s + STAMP_S if is_blind else math.inf)
+            if not checkout.is_busy and checkout.stamp != await trio.to_thread.run_sync(_stamp, checkout.tree, abandon_on_cancel=True):
+                checkout.is_due = True
+        return min(self._looked_s + self._poll_s(), now_s + STAMP_S if unwatched else math.inf)
 
     def _start_due(self, nursery: trio.Nursery, watches: FolderWatches) -> float:
         """Start the readings that are due and have rested, and return the time at which the next one has."""

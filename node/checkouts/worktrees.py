@@ -133,7 +133,7 @@ class Worktrees:
                 continue
             if place and place != source.common_dir:
                 hint = "open a terminal in that folder, or choose another branch"
-                hint = hint if os.path.isdir(place) else "that folder is gone; to release the branch: git worktree prune"
+                hint = hint if os.path.isdir(place) else "that folder is gone; to release the branch: git worktree prune"  # noqa: ASYNC240
                 raise Refused(f"the branch {branch} is checked out in {place}", reason="checked_out", hint=hint)
             if start:
                 raise Usage(f"the branch {branch} exists, so it cannot begin at --from", hint="leave out --from, or choose another name")
@@ -178,7 +178,7 @@ class Worktrees:
                 carried = carry_files(self._settings(), project, at)
             if carried:
                 exclude(tree, await private.paths("ls-files", "-o", "-z", "--exclude-standard", "--", *carried))
-        if steps or os.path.isfile(f"{tree.top}/{SETUP_PATH}"):
+        if steps or os.path.isfile(f"{tree.top}/{SETUP_PATH}"):  # noqa: ASYNC240
             with open(f"{tree.git_dir}/{PENDING}", "x") as file:  # noqa: ASYNC230
                 file.write(" ".join(steps))
 
@@ -226,7 +226,7 @@ class Worktrees:
 
     async def check_removal(self, path: Path, *, force: bool) -> None:
         """Raise what :meth:`remove` would refuse, without changing anything."""
-        if os.path.lexists(path):
+        if os.path.lexists(path):  # noqa: ASYNC240
             async with self._git.open_private(self._own(path)) as private:
                 await self._work_to_keep(private, force)
 
@@ -242,7 +242,7 @@ class Worktrees:
         """
         kept = None
         async with self._changing:
-            if os.path.lexists(path):
+            if os.path.lexists(path):  # noqa: ASYNC240
                 tree = self._own(path)
                 async with self._git.open_private(tree) as private:
                     if work := await self._work_to_keep(private, force):

@@ -2,6 +2,29 @@
 
 from __future__ import annotations
 
+import json
+
+from node.checkouts.records import pack, unpack_untrusted
+from node.checkouts.status import parse_status_untrusted
+from node.messages.git import LOOK_BYTES_MAX, LOOK_MESSAGES, GitState, Look, Looked, git_json
 from tests.fuzz.doors import Door
 
-CHECKOUTS: dict[str, Door] = {}
+_STATUS = b"# branch.ab +1 -2\0001 .M N... 100644 100644 100644 ab ab a b\0002 R. N... 1 1 1 a b R100 new\0old\0u UU x\0? y\0"
+
+
+def _record(data: bytes) -> None:
+    for _, state in unpack_untrusted(data):
+        shown = git_json(state)
+        assert shown is not None
+        assert str(shown["branch"]).isprintable()
+        json.dumps(shown, ensure_ascii=False).encode()
+
+
+CHECKOUTS: dict[str, Door] = {
+    "node.checkouts.status.parse_status_untrusted": Door(parse_status_untrusted, (_STATUS,)),
+    "node.checkouts.records.unpack_untrusted": Door(_record, tuple(pack({"a": GitState("main", 1, 0, 2, 3, 0, 1 << 40)}))),
+    "mesh.base.codec.Registry.decode_untrusted look": Door(
+        lambda data: LOOK_MESSAGES.decode_untrusted(data, bytes_max=LOOK_BYTES_MAX),
+        (LOOK_MESSAGES.encode(Look(watch=True)), LOOK_MESSAGES.encode(Looked(bytes(32)))),
+    ),
+}

@@ -59,6 +59,7 @@ def screen_lines(rows: Sequence[FleetRow], hints: Mapping[str, str], now_s: floa
     heads = [head._replace(least=max(head.least, columns - 110, min(36, columns - 62))) if head.head == "TITLE" else head for head in _SCREEN]
     cells = [
         _cells(row, address, now_s) | {"STATUS": status_of(row), "TITLE": title_of(row, address)}
+        | ({"BRANCH": git_branch(row["git"])} if row.get("git") else {})
         for row, address in zip(rows, addresses(rows), strict=True)
     ]
     head, *table = table_lines(heads, [[found[one.head] for one in heads] for found in cells], columns=columns, colour=colour)

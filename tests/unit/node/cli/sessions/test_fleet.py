@@ -11,8 +11,11 @@ from hypothesis import strategies as st
 from mesh.base.errors import Usage
 from node.cli.sessions.fleet import ENDED_PUBLISHED_MAX, _answer_hint, _cut
 from node.cli.sessions.fleet_format import FIELDS, formatted
-from node.cli.sessions.fleet_table import screen_lines, short_id
+from node.cli.sessions.fleet_table import addresses, pipe_lines, screen_lines, short_id, totals_line
+from node.cli.sessions.fleet_tree import tree_lines
+from node.cli.sessions.git_text import git_words
 from node.cli.text_width import width_of
+from node.control.terminal_names import terminal_row
 from node.sessions.status import summary
 from tests.unit.node.api.test_fleet_filter import NOW_MS, row
 
@@ -81,3 +84,60 @@ def test_format_fails_only_as_wrong_usage(name: str, spec: str) -> None:
     for one in MORNING:
         with suppress(Usage):
             assert len(formatted(f"{{{name}:{spec}}}", one)) < 1100
+
+
+GIT = {"branch": "fix/vat", "ahead": 2, "behind": 0, "changed": 3, "untracked": 1, "conflicts": 0, "at": None}
+
+
+def terminal(name: str, id_: str, /, **more: object) -> dict[str, object]:
+    empty = {"session": None, "agent": "shell", "model": None, "branch": None, "context_pct": None, "cwd": "/home/ana/shop", "tokens": {}}
+    return row("", "unknown") | empty | {"terminal": id_ * 26, "terminal_name": name} | more
+
+
+TERMINALS = [
+    MORNING[2] | {"terminal": "a" * 26, "terminal_name": "api", "git": GIT},
+    MORNING[1] | {"git": GIT | {"branch": None, "conflicts": 4}},
+    terminal("Shell", "b", git=GIT | {"branch": "long\x1b[2J" * 20, "ahead": None, "changed": 0, "untracked": 0}),
+    terminal("shell", "c", name="tower", node="t" * 26, parent="a" * 26),
+    terminal("a name that is too long for its column", "d", status="ended"),
+]
+
+
+@pytest.mark.parametrize("columns", [80, 200])
+def test_terminals_a4_the_table_shows_an_id_for_each_row_and_its_git_state(columns: int) -> None:
+    assert addresses(TERMINALS) == ["api", "77aa01bc", "mini:Shell", "tower:shell", "dddddddd"]
+    lines = screen_lines(TERMINALS, {}, NOW_MS / 1000, columns=columns, colour=False)
+    text = "\n".join(lines)
+    assert max(map(width_of, lines)) <= columns
+    for wanted in (*addresses(TERMINALS), "fix/vat", "↑2 ~3 ?1 !4", "clean", "/home/ana/shop", "a name that"):
+        assert wanted in text
+    assert ("\x1b" in text, "None" in text, "GIT" in lines[0]) == (False, False, columns == 200)
+    assert totals_line(TERMINALS) == "1 needs_you, 1 working, 2 open, 1 ended"
+
+
+def test_a_pipe_keeps_its_columns_for_terminals() -> None:
+    head, asking, _, shell, *_ = pipe_lines(TERMINALS, NOW_MS / 1000)
+    assert head.split() == pipe_lines(MORNING, 0)[0].split()
+    assert "[terminal api] [git: 2 ahead, 3 changed, 1 untracked] Bash: make release" in asking
+    assert (shell.split()[0], shell.split()[4]) == ("unknown", "bbbbbbbb")
+    assert formatted("{terminal_name} {session} {git}", TERMINALS[2]) == "Shell - clean"
+    assert git_words(TERMINALS[1]["git"]) == "2 ahead, 3 changed, 1 untracked, 4 in conflict"
+
+
+def test_terminals_a4_the_tree_nests_sub_agents_and_started_terminals() -> None:
+    lines = tree_lines(TERMINALS, columns=80, colour=False)
+    assert max(map(width_of, lines)) <= 80
+    assert [line[:24].rstrip() for line in lines[:4] + lines[-6:]] == [
+        "proj", "└ mac-mini~k7q2", "  ├ needs_you  api  clau", "  │ └ open       on towe",
+        "storefront", "└ mini~k7q2", "  └ working    77aa01bc", "    ├ ended      Explore", "    │ └ working    Explo",
+        "    └ ended      Explore",
+    ]  # fmt: skip
+    circle = [terminal("a", "a", parent="b" * 26), terminal("b", "b", parent="a" * 26), terminal("c", "c", parent="c" * 26)]
+    assert len(tree_lines(circle, columns=None, colour=True)) == 5
+
+
+def test_commands_for_sessions_take_the_name_of_a_terminal() -> None:
+    found = [terminal_row(TERMINALS, text) for text in ("API", "tower:shell", "d" * 8, "ddd", "")]
+    assert found == [TERMINALS[0], TERMINALS[3], TERMINALS[4], None, None]
+    with pytest.raises(Usage, match="several terminals"):
+        terminal_row(TERMINALS, "shell")
