@@ -79,9 +79,14 @@ class Worktrees:
         environ: The node's environment.
         root: Returns the folder for new work trees.
         settings: Returns the settings of tasks.
+        session_in: Returns the id of a session that runs in a folder but in none of the node's terminals, or None.
     """
 
-    def __init__(self, folder: Path, caches: Path, environ: Mapping[str, str], root: Callable[[], Path], settings: Callable[[], RunSettings]) -> None:
+    def __init__(
+        self, folder: Path, caches: Path, environ: Mapping[str, str], root: Callable[[], Path], settings: Callable[[], RunSettings],
+        session_in: Callable[[Path], str | None],
+    ) -> None:  # fmt: skip
+        self.session_in = session_in
         self._folder = folder
         self._caches = caches
         self._git = CheckoutGit(folder, environ, COMMAND_S)
@@ -237,7 +242,7 @@ class Worktrees:
             The ref under which its uncommitted work was stored first; None if it had none.
 
         Raises:
-            Refused: It has uncommitted work and ``force`` is not given, is locked, or holds another repository.
+            Refused: It has uncommitted work or a running session and ``force`` is not given, is locked, or holds another repository.
             OurFault: The work cannot be stored; the tree stays.
         """
         kept = None
@@ -270,6 +275,8 @@ class Worktrees:
 
     async def _work_to_keep(self, private: PrivateRepository, force: bool) -> Uncommitted | None:
         top, work = private.tree.top, await find_uncommitted(private)
+        if not force and (session := self.session_in(Path(top))):
+            raise Refused(f"the session {session[:8]} runs in {top}", reason="in_use", hint="end it first, or use --force")
         if work.nested:
             message = f"{top} holds another repository, whose work cannot be kept: {os.fsdecode(work.nested[0])!r}"
             raise Refused(message, reason="nested", hint="move it away; for submodules, push their commits and run: git submodule deinit --all")

@@ -11,7 +11,8 @@ from mesh.base.names import base32
 from node.api.learning import NodeParts
 from node.checkouts.worktrees import Worktrees
 from node.control.call import Call
-from node.gate.work_tree import WorkTree, is_within
+from node.gate.work_tree import WorkTree, is_within, resolved
+from node.tasks.state.task import WORKED
 from node.terminals.terminal import Terminal
 
 
@@ -27,7 +28,22 @@ def open_worktrees(node: NodeParts) -> Worktrees:
     def root() -> Path:
         return Path(live.current.terminals_worktrees or f"{home.data_dir}-worktrees").expanduser()
 
-    return Worktrees(checkouts_folder(node), home.repos_dir / base32(node.replica.me.owner), os.environ, root, live.run_settings)
+    def session_in(path: Path) -> str | None:
+        in_terminals = {task.terminal.session for task in node.runs.context.store.terminals(WORKED) if task.terminal}
+        running = (one for one in node.watcher.listed() if one.alive and one.pid and one.body.session not in in_terminals)
+        return next((one.body.session for one in running if is_within(resolved(one.cwd), str(path)) and _exists(one.pid or 0)), None)
+
+    caches = home.repos_dir / base32(node.replica.me.owner)
+    return Worktrees(checkouts_folder(node), caches, os.environ, root, live.run_settings, session_in)
+
+
+def _exists(pid: int) -> bool:
+    """Check for a process now, since the list of sessions lags by a moment."""
+    try:
+        os.kill(pid, 0)
+    except OSError:
+        return False
+    return True
 
 
 async def list_worktrees(trees: Worktrees, terminals: Callable[[], Iterable[Terminal]], call: Call) -> object:
@@ -42,6 +58,6 @@ async def list_worktrees(trees: Worktrees, terminals: Callable[[], Iterable[Term
         used_ms = max([found.used_ms or 0, *(one.since_ms for one in inside)])
         if found.merged or not only_merged:
             row = {"path": str(path), "branch": found.branch, "project": found.project, "terminal": terminal and terminal.id}
-            row |= {"terminal_name": terminal and terminal.name, "in_use": any(one.alive for one in inside)}
+            row |= {"terminal_name": terminal and terminal.name, "in_use": any(one.alive for one in inside) or bool(trees.session_in(path))}
             rows.append({**row, "changed": found.changed, "merged": found.merged, "last_used": rfc3339(used_ms or None)})
     return rows

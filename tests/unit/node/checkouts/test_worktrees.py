@@ -24,7 +24,7 @@ SETUP = "# hivemesh: lock deps.lock\necho ran >>$HOME/runs\n[ ! -e $HOME/fail ] 
 @pytest.fixture
 def trees(user: User) -> Worktrees:
     settings = replace(RunSettings(), keep=(".venv", "~/.cache"), carry=(".env",), carry_folder=str(user.home / "carry"))
-    return Worktrees(user.home / "checkouts", user.home / "repos/owner", user.environ, lambda: user.home / "trees", lambda: settings)
+    return Worktrees(user.home / "checkouts", user.home / "repos/owner", user.environ, lambda: user.home / "trees", lambda: settings, lambda _: None)
 
 
 def start(user: User, tree: Worktree) -> str:
