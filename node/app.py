@@ -510,7 +510,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
         parts = NodeParts(base.home, base.live, replica, overlay, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers)
-        async with open_learning(curator, parts) as learning, open_terminals(parts, fleet) as terminals:
+        async with open_learning(curator, parts) as learning, open_terminals(parts, fleet, verbs) as terminals:
             warnings = _joined(rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings)
             yield _Sessions(watcher, callers, {**verbs, **learning.verbs, **terminals}, warnings)
         nursery.cancel_scope.cancel()

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -168,20 +169,24 @@ def _codex(spec: AgentSpec, env: Mapping[str, str], cwd: str, gate: Mapping[str,
     # Without --cd a resumed conversation runs its commands in the directory of the earlier task, which is gone.
     words += ["--cd", cwd, "-c", 'approval_policy="never"']
     words += ["-c", "check_for_update_on_startup=false", "-c", "analytics.enabled=false"]
-    words += ["-c", "features.hooks=true", "-c", _codex_hook(gate)]
+    words += ["-c", "features.hooks=true", "-c", codex_hooks({"PreToolUse": gate})]
     words += ["-c", f"openai_base_url={json.dumps(env[KNOWN[CODEX].address])}"] if KNOWN[CODEX].address in env else []
     words += ["--model", spec.model] if spec.model else []
     words += ["-c", f"model_reasoning_effort={json.dumps(spec.effort)}"] if spec.effort else []
     return [*words, *(["resume", resume] if resume else []), "-"]
 
 
-def _codex_hook(gate: Mapping[str, str | int]) -> str:
-    """Write the setting that gives Codex a hook and trusts it by its hash; the option that trusts all hooks could also trust the tree's."""
-    identity = {"event_name": "pre_tool_use", "hooks": [{**gate, "async": False}]}
-    digest = hashlib.sha256(json.dumps(identity, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()).hexdigest()
-    handler = ",".join(f"{name}={json.dumps(value, ensure_ascii=False)}" for name, value in gate.items())
-    state = f'"/<session-flags>/config.toml:pre_tool_use:0:0"={{enabled=true,trusted_hash="sha256:{digest}"}}'
-    return f"hooks={{PreToolUse=[{{hooks=[{{{handler}}}]}}],state={{{state}}}}}"
+def codex_hooks(handlers: Mapping[str, Mapping[str, str | int]]) -> str:
+    """Write the setting that gives Codex one hook an event and trusts each by its hash; the option that trusts all hooks could also trust the tree's."""
+    hooks, states = [], []
+    for event, handler in handlers.items():
+        name = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", event).lower()
+        identity = {"event_name": name, "hooks": [{**handler, "async": False}]}
+        digest = hashlib.sha256(json.dumps(identity, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()).hexdigest()
+        fields = ",".join(f"{key}={json.dumps(value, ensure_ascii=False)}" for key, value in handler.items())
+        hooks.append(f"{event}=[{{hooks=[{{{fields}}}]}}]")
+        states.append(f'"/<session-flags>/config.toml:{name}:0:0"={{enabled=true,trusted_hash="sha256:{digest}"}}')
+    return f"hooks={{{','.join(hooks)},state={{{','.join(states)}}}}}"
 
 
 def environment_of(agent: str, temporary: str) -> dict[str, str]:

@@ -361,7 +361,11 @@ def _without_command(given: GlobalOptions, console: Console) -> int:
     from node.cli.sessions.fleet import show_fleet
 
     try:
-        return show_fleet(console, {})
+        code = show_fleet(console, {})
+        if console.on_terminal:
+            console.flush()
+            console.note("all of it live on one screen: hivemesh tui")
+        return code
     except NotRunning:
         pass
     start = {

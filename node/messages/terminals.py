@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Range, Registry, Size
+from mesh.base.codec import Count, Range, Registry, Size
 from node.control.protocol import PROMPT_BYTES_MAX
 from node.messages.transfer import ResultChunk, ResultTaken
 
@@ -19,6 +19,8 @@ PATH_BYTES_MAX = 4_096
 """Bytes of the path of a terminal's folder; a longer one is a usage error."""
 CELLS_MAX = 10_000
 """Columns, and rows, that a message can contain."""
+ANSWERERS_MAX = 20
+"""Machines of ``sessions.answer_from`` that are published; with more, every machine is offered the actions and may be refused."""
 
 Name = Annotated[str, Size(0, NAME_BYTES_MAX)]
 SessionId = Annotated[str, Size(0, 64)]
@@ -27,6 +29,8 @@ GitName = Annotated[str, Size(0, 256)]
 CommitId = Annotated[str, Size(0, 64)]
 Cells = Annotated[int, Range(1, CELLS_MAX)]
 Text = Annotated[str, Size(0, 1_024)]
+_Id = Annotated[bytes, Size(16, 16)]
+_Time = Annotated[int, Range(0, (1 << 47) - 1)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +67,7 @@ class TerminalOrder:
     """Request to act on a terminal.
 
     Attributes:
-        act: ``rename``, ``restart``, ``kill``, ``rm``, or ``collect`` for the changes in its own tree.
+        act: ``rename``, ``restart``, ``kill``, ``rm``, ``check`` that it exists, or ``collect`` for the changes in its own tree.
         name: The new name.
         worktree: Remove its work tree too.
         force: Remove it although it has work that is stored nowhere else.
@@ -98,6 +102,43 @@ class OrderFailed:
     reason: Annotated[str, Size(0, 32)]
     message: Text
     hint: Text = ""
+
+
+@dataclass(frozen=True, slots=True)
+class TerminalBody:
+    """Body of the record of a terminal; the fields are those of :class:`node.terminals.terminal.Terminal`."""
+
+    id: _Id
+    name: Name
+    agent: Annotated[str, Size(1, 32)]
+    state: Annotated[str, Size(1, 16)]
+    opener: _Id
+    project: Name
+    cwd: Annotated[str, Size(0, 256)]
+    branch: Annotated[str, Size(0, 128)]
+    session: SessionId
+    has_session: bool
+    own_tree: bool
+    sandboxed: bool
+    by_agent: bool
+    attempt: Annotated[int, Range(1, 1 << 32)]
+    attached: Annotated[int, Range(0, 1_000)]
+    exit_code: Annotated[int, Range(0, 255)] | None
+    created_ms: _Time
+    since_ms: _Time
+
+
+@dataclass(frozen=True, slots=True)
+class AccessBody:
+    """Body of the record with a machine's ``terminals.allow`` and ``sessions.answer_from``, from which others derive the actions that they offer.
+
+    Attributes:
+        more: Further machines are named.
+    """
+
+    allow: Annotated[str, Size(1, 16)]
+    answer_from: Annotated[tuple[_Id, ...], Count(ANSWERERS_MAX)]
+    more: bool
 
 
 TERMINAL_TAGS: dict[int, type] = {160: TerminalOrder, 161: OrderDone, 162: OrderFailed, 163: ResultChunk, 164: ResultTaken}

@@ -32,6 +32,7 @@ class Terminals:
 
     Attributes:
         remote: Lists the terminals of the owner's other machines; set by the part that receives them.
+        viewers: Counts the viewers of a terminal of this machine; set by the part that admits them.
     """
 
     def __init__(
@@ -43,6 +44,7 @@ class Terminals:
         self.find_machine = find_machine
         self.present_key = present_key
         self.remote: Callable[[], Sequence[Terminal]] = tuple
+        self.viewers: Callable[[str], int] = lambda id_: 0
         self._tasks = {task.text_id: task for task in context.store.terminals(WORKED)}
         self._with_session: set[str] = set()
         self._awake: dict[str, ExitStack] = {}
@@ -69,7 +71,7 @@ class Terminals:
     def _terminal(self, task: Task) -> Terminal:
         me = self.context.me
         opener = me if task.key.requester == task.worker else self.present_key(task.key.requester)
-        return terminal_of(task, me, opener, has_session=task.text_id in self._with_session)
+        return terminal_of(task, me, opener, has_session=task.text_id in self._with_session, attached=0 if task.final else self.viewers(task.text_id))
 
     def local(self) -> list[Terminal]:
         """List this machine's terminals, ended ones too, oldest first."""
@@ -104,10 +106,11 @@ class Terminals:
 
     def machine_name(self, node: NodeId) -> str:
         """Return the display name of a machine."""
-        member = self._member(node)
+        member = self.member(node)
         return member.name if member else base32(node)[:8]
 
-    def _member(self, node: NodeId) -> Member | None:
+    def member(self, node: NodeId) -> Member | None:
+        """Look up a machine, this one too."""
         return self.context.directory.me if node == self.context.me else self.context.directory.member(node)
 
     def find(self, text: str, agent: CallingAgent | None = None) -> Terminal:
@@ -137,11 +140,11 @@ class Terminals:
 
     def refusal(self, act: str, terminal: Terminal, peer: NodeId) -> Refused | None:
         """Check the right of a machine on a terminal of this one; see :func:`node.terminals.rights.refusal`."""
-        return refusal(act, terminal, self.context.directory.me, self._member(peer), self.access())
+        return refusal(act, terminal, self.context.directory.me, self.member(peer), self.access())
 
     def check_machine(self, peer: NodeId) -> None:
         """Refuse a machine that may do nothing with the terminals here."""
-        if refused := machine_refusal(self.context.directory.me, self._member(peer), self.access()):
+        if refused := machine_refusal(self.context.directory.me, self.member(peer), self.access()):
             raise refused
 
     def check(self, act: str, id_: str, peer: NodeId) -> Terminal:

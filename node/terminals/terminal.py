@@ -37,6 +37,8 @@ class Terminal:
         branch: Branch of that work tree.
         session: Id of the last agent session in it, or empty.
         has_session: An agent runs in it now, perhaps one that was started in its shell.
+        own_tree: It works in a tree that its opener sent.
+        attached: Number of its viewers.
         by_agent: An agent opened it.
         attempt: 1, and one more after each restart.
         since_ms: Time of the last change of its state.
@@ -54,6 +56,8 @@ class Terminal:
     branch: str = ""
     session: str = ""
     has_session: bool = False
+    own_tree: bool = False
+    attached: int = 0
     sandboxed: bool = False
     by_agent: bool = False
     attempt: int = 1
@@ -67,7 +71,7 @@ class Terminal:
         return self.state in ("starting", "running")
 
 
-def terminal_of(task: Task, node: NodeId, opener: NodeId, *, has_session: bool) -> Terminal:
+def terminal_of(task: Task, node: NodeId, opener: NodeId, *, has_session: bool, attached: int = 0) -> Terminal:
     """Return the terminal of a task that this machine has opened; the machines are given by their present keys."""
     spec, state = task.spec.terminal, task.terminal
     assert spec is not None
@@ -80,6 +84,8 @@ def terminal_of(task: Task, node: NodeId, opener: NodeId, *, has_session: bool) 
         branch=spec.worktree,
         session=state.session,
         has_session=not task.final and (has_session or spec.agent != SHELL),
+        own_tree=spec.own_tree,
+        attached=attached,
         sandboxed=state.sandboxed,
         by_agent=task.agent_depth > 0,
         attempt=state.attempt,

@@ -14,6 +14,7 @@ from mesh.base.errors import OurFault
 
 COMMAND_S = 20.0
 """Longest wait for a tmux command; then it fails."""
+VERSION_MIN = (3, 2)
 INSTALL_HINT = "install tmux 3.2 or newer: apt install tmux, dnf install tmux or brew install tmux"
 CLIENT_ENVIRON = {"LC_ALL": "C.UTF-8", "PATH": "/usr/bin:/bin"}
 """Whole environment of a tmux client, so that none of the node's variables reaches a server."""
@@ -30,14 +31,15 @@ def find_tmux(environ: Mapping[str, str]) -> str | None:
 
 @dataclass(frozen=True, slots=True)
 class Tmux:
-    """A tmux server, and the program that talks to it."""
+    """A tmux server, and the program that talks to it; only with ``may_start`` does a command start a server that is not running."""
 
     program: str
     socket: str
+    may_start: bool = False
 
     def words(self, *arguments: str) -> list[str]:
         """Return the command line of a client. An argument that ends in ``;`` separates commands, so pass no foreign text."""
-        return [self.program, "-u", "-N", "-S", self.socket, *arguments]
+        return [self.program, "-u", *(() if self.may_start else ("-N",)), "-S", self.socket, *arguments]
 
     async def run(self, *arguments: str, stdin: bytes = b"") -> bytes:
         """Run a command and return its output.

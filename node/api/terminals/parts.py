@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from node.api.fleet import FleetHandlers
 from node.api.learning import NodeParts
 from node.checkouts.worktrees import Worktrees
+from node.terminals.host.host import TerminalHost
 from node.terminals.key_guard import KeyGuard
 from node.terminals.panes import Panes
 from node.terminals.service import Terminals
@@ -22,3 +23,4 @@ class TerminalParts:
     panes: Panes
     guard: KeyGuard
     worktrees: Worktrees
+    host: TerminalHost

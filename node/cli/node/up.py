@@ -6,10 +6,12 @@ import argparse
 from functools import partial
 from typing import Any
 
-from mesh.base.errors import NotRunning
+from mesh.base.errors import NotRunning, Refused
+from node.cli.client import call
 from node.cli.console import Console, OutputLost, shown
 from node.cli.node.daemonize import check_overrides, run_in_foreground, stop_node
 from node.cli.node.service import find_service, offer_service, start_in_background
+from node.cli.terminals.orders import confirm_ending
 from node.config.file import Value
 from node.home.lock import lock_holder
 
@@ -17,6 +19,7 @@ from node.home.lock import lock_holder
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``up`` and ``down``."""
     if name == "down":
+        parser.add_argument("--terminals", action="store_true", help="end this machine's terminals too")
         parser.set_defaults(act=_down)
         return
     parser.add_argument("-d", "--detach", action="store_true", help="run in the background")
@@ -73,8 +76,16 @@ def show_ready(console: Console, facts: dict[str, Any]) -> None:
     console.flush()
 
 
+def _end_terminals(console: Console) -> None:
+    if not confirm_ending(console, "End them?"):
+        raise Refused("nothing was stopped, because terminals run here", reason="needs_yes", hint="to end them, answer y or add --yes")
+    call(console.home, "terminal.close_all")
+
+
 def _down(arguments: argparse.Namespace, console: Console) -> int:
     try:
+        if arguments.terminals:
+            _end_terminals(console)
         pid = stop_node(console.home)
     except NotRunning as error:
         raise NotRunning(f"nothing to stop: {error.message}") from None

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import shutil
 import socket
 import stat
 import subprocess
 import sys
 import time
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
@@ -23,6 +25,7 @@ from node.home.last_run import read_failure
 from node.home.lock import lock_holder
 from node.home.paths import Home
 from node.system.port_owner import port_holder
+from node.terminals.tmux import INSTALL_HINT, VERSION_MIN, find_tmux
 
 DISK_FAIL_BYTES = 100 << 20
 DISK_WARN_BYTES = 1 << 30
@@ -62,7 +65,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _doctor(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.accept_restore:
         return _accept(console)
-    checks = [check_python(), check_git(), check_home(console.home), check_disk(console.home), check_clock(console.home)]
+    checks = [check_python(), check_git(), check_tmux(console.environ), check_home(console.home), check_disk(console.home), check_clock(console.home)]
     checks += check_root(console.home)
     try:
         settings = load_settings(console.home, console.environ)
@@ -119,6 +122,21 @@ def check_python() -> Check:
     """Report the version of Python."""
     found = f"{sys.version_info[0]}.{sys.version_info[1]}.{sys.version_info[2]} at {sys.executable}"
     return Check("python", "ok", found)
+
+
+def check_tmux(environ: Mapping[str, str]) -> Check:
+    """Check tmux, in which terminals run."""
+    program = find_tmux(environ)
+    if program is None:
+        return Check("tmux", "warn", "not found, so this machine can have no terminals", INSTALL_HINT)
+    try:
+        version = subprocess.run([program, "-V"], capture_output=True, text=True, timeout=GIT_S, check=False).stdout.split()[1]
+    except (OSError, IndexError, ValueError, subprocess.TimeoutExpired):
+        return Check("tmux", "warn", f"{program} does not tell its version", INSTALL_HINT)
+    numbers = re.match(r"(\d+)\.(\d+)", version)
+    if numbers and (int(numbers[1]), int(numbers[2])) < VERSION_MIN:
+        return Check("tmux", "warn", f"{version} at {program} is too old for terminals", INSTALL_HINT)
+    return Check("tmux", "ok", f"{version} at {program}")
 
 
 def check_git() -> Check:

@@ -19,6 +19,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of these commands."""
     if name == "tasks":
         parser.add_argument("--all", action="store_true", help="include tasks that ended more than a day ago")
+        parser.add_argument("--terminals", action="store_true", help="include the terminals that this machine has or opened")
         parser.set_defaults(act=_tasks)
         return
     if name == "task":
@@ -29,7 +30,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _tasks(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "tasks", {"all": arguments.all})
+    found: Any = call(console.home, "tasks", {"all": arguments.all} | ({"terminals": True} if arguments.terminals else {}))
     if console.as_json:
         console.json(found)
         return 0

@@ -115,6 +115,11 @@ def find_program(name: str, own: Mapping[str, str]) -> AgentProgram | None:
     return next(filter(None, (_inspect_program(path, own) for path in _executables(name, _folders(own)))), None)
 
 
+def find_executable(name: str, own: Mapping[str, str]) -> str | None:
+    """Find a program as :func:`find_program` does, but as a shell would start it: links and shims stay as they are."""
+    return next(_executables(name, _folders(own)), None)
+
+
 def _executables(name: str, folders: Iterable[str]) -> Iterator[str]:
     paths = (os.path.join(folder, name) for folder in folders)
     return (path for path in paths if os.path.isfile(path) and os.access(path, os.X_OK))

@@ -87,6 +87,7 @@ class JobSpec:
         after: Step that runs when the command has ended or was ended; its standard output becomes the file ``result``.
         after_s: Time limit of the step ``after``.
         masked: Values to mask in the output.
+        in_pane: The executor's standard output is a terminal, which the command and ``before`` get in place of pipes.
     """
 
     argv: tuple[bytes, ...]
@@ -107,6 +108,7 @@ class JobSpec:
     after: JobStep | None = None
     after_s: float = 0.0
     masked: tuple[bytes, ...] = ()
+    in_pane: bool = False
 
 
 def packed(value: object) -> Any:

@@ -67,7 +67,7 @@ class ProcessLimits:
         Returns:
             ``memory``, ``processes`` or ``disk``, or an empty string.
         """
-        if LINUX and self._should_scan(now_s):
+        if LINUX and (self._memory_bytes_max or self._processes_max) and self._should_scan(now_s):
             over = self._scan(root)
             if over:
                 return over

@@ -39,13 +39,13 @@ MARK = "HIVEMESH_TASK"
 """Environment variable that marks all processes of a task, including its executor."""
 EXIT_BYTES = 4_096
 EXIT_TRIES = 600
-LOCK_FD, NEWS_FD, FOLDER_FD = 3, 4, 5
+PANE_FD, LOCK_FD, NEWS_FD, FOLDER_FD = 1, 3, 4, 5
 CLOSED_FDS_MAX = 1 << 16
 """Descriptors below this number are closed before a task starts, so that the task inherits no open file of the node."""
 CANCELLED_AFTER_S = 30.0
 """Longest time to collect the result of a cancelled task; after it the collection is stopped and there is no result."""
 
-_SIGKILL = 9
+_SIGHUP, _SIGKILL = 1, 9
 _PASSING = (errno.ENOSPC, errno.EDQUOT, errno.EIO)
 _PR_SET_CHILD_SUBREAPER = 36
 
@@ -56,6 +56,16 @@ def become_subreaper() -> None:
     import ctypes
 
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+
+
+def release_pane() -> None:
+    """Give up the pane as controlling terminal, so that the command can lead a session on it, as in any terminal window."""
+    import _signal  # type: ignore[import-not-found]
+    import fcntl
+    import termios
+
+    _signal.signal(_SIGHUP, _signal.SIG_IGN)
+    fcntl.ioctl(PANE_FD, termios.TIOCNOTTY)
 
 
 class Executor:
@@ -101,9 +111,10 @@ class Executor:
         """Run the task's commands, wait for their end, and record the outcome."""
         started_ms = time.time_ns() // 1_000_000
         due_s = now_s() + self._job.timeout_s
+        tty = PANE_FD if self._job.in_pane else -1
         if self._job.before is not None:
             tree = self._process_tree(self._job.before)
-            error = tree.start()
+            error = tree.start(tty=tty)
             if not error:
                 tree.wait(due_s)
             if error or tree.status != 0 or tree.outcome != "exited":
@@ -111,13 +122,15 @@ class Executor:
                 self._finish(started_ms, outcome, error, tree)
                 return
         tree = self._process_tree(self._job)
-        error = tree.start(given=self._input)
+        error = tree.start(given=self._input, tty=tty)
         if error:
             self._finish(started_ms, "unstarted", error, tree)
             return
-        self._notify(b"s")
         self._write_birth(tree.pid)
+        self._notify(b"s")
         tree.wait(due_s)
+        if self._job.in_pane and tree.outcome == "exited" and not os.isatty(PANE_FD):
+            tree.outcome = "hung_up"
         self._finish(started_ms, tree.outcome, 0, tree, self._collect(tree))
 
     def _process_tree(self, command: JobSpec | JobStep) -> ProcessTree:
@@ -233,7 +246,10 @@ def main(packed_job: list[dict[str, object]]) -> None:
     Descriptor 2 receives a traceback. Descriptor 3 is the locked file ``lock``, held until this process ends and never read. Descriptor 4 is
     the writing end of ``news``. Descriptor 5 is the task's folder, since its path may later lead elsewhere.
     """
-    if not LINUX:
+    job: JobSpec = Received(packed_job)  # type: ignore[assignment]
+    if job.in_pane:
+        release_pane()
+    elif not LINUX:
         os.setsid()
     # Close all files that the node or one of its libraries left inheritable, so that no task gets them.
     os.closerange(FOLDER_FD + 1, CLOSED_FDS_MAX)
@@ -242,5 +258,4 @@ def main(packed_job: list[dict[str, object]]) -> None:
     os.set_blocking(NEWS_FD, False)
     os.umask(0o022)
     become_subreaper()
-    job: JobSpec = Received(packed_job)  # type: ignore[assignment]
     Executor(FOLDER_FD, job, NEWS_FD).run()

@@ -30,12 +30,14 @@ LEFTOVER_TERM_S = 1.0
 """Processes that a command left running get SIGTERM, and are killed after this long."""
 UNKILLABLE_S = 30.0
 """Longest wait for killed processes to disappear; after it they are counted as unkillable and the task ends."""
+HANG_UP_S = 2.0
+"""Time between SIGHUP and SIGTERM for the processes on a terminal."""
 
-_SIGTERM, _SIGKILL, _SIGSTOP = 15, 9, 19 if LINUX else 17
+_SIGHUP, _SIGTERM, _SIGKILL, _SIGSTOP = 1, 15, 9, 19 if LINUX else 17
 _F_SETPIPE_SZ = 1031
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
-RUNNING, LINGERING, ENDING, KILLING = range(4)
+RUNNING, LINGERING, HANGING_UP, ENDING, KILLING = range(5)
 
 
 def now_s() -> float:
@@ -103,21 +105,26 @@ class ProcessTree:
         self._childless_s: float | None = None
         self._give_up_s = 0.0
         self._input: CommandInput | None = None
+        self._on_tty = False
 
-    def start(self, kept: int = -1, given: CommandInput | None = None) -> int:
+    def start(self, kept: int = -1, given: CommandInput | None = None, tty: int = -1) -> int:
         """Start the command.
 
         Args:
             kept: Descriptor of a file for its standard output, in place of ``on_output``; -1 for none.
             given: Its standard input; None for the one in the job, or none.
+            tty: Terminal that belongs to no session, for all three streams and as its controlling terminal; -1 for none.
 
         Returns:
             0, or the error number that explains why it did not start.
         """
-        out, err = self._pipe(1) if kept < 0 else os.dup(kept), self._pipe(2)
-        self._input = given
-        stdin = -1 if given is None else given.open(self._poll)
-        self.pid, self._proxy, error = spawn(self._command, self._limits, out, err, stdin)
+        self._input, self._on_tty = given, tty >= 0
+        if self._on_tty:
+            stdin, out, err = os.dup(tty), os.dup(tty), os.dup(tty)
+        else:
+            out, err = self._pipe(1) if kept < 0 else os.dup(kept), self._pipe(2)
+            stdin = -1 if given is None else given.open(self._poll)
+        self.pid, self._proxy, error = spawn(self._command, self._limits, out, err, stdin, on_tty=self._on_tty)
         for fd in (out, err, stdin):
             if fd >= 0:
                 os.close(fd)
@@ -250,8 +257,8 @@ class ProcessTree:
     def _end(self, outcome: str) -> None:
         """Start to end all processes."""
         self.outcome = outcome
-        self._stage, self._due = ENDING, now_s() + self._term_s
-        self._signal_all(_SIGTERM)
+        self._stage, self._due = (HANGING_UP, now_s() + HANG_UP_S) if self._on_tty else (ENDING, now_s() + self._term_s)
+        self._signal_all(_SIGHUP if self._on_tty else _SIGTERM)
 
     def _next_stage(self) -> None:
         """Move on to the next stage of ending the processes."""
@@ -260,6 +267,9 @@ class ProcessTree:
         elif self._stage == LINGERING:
             self.leftovers = self._signal_all(_SIGTERM)
             self._stage, self._due = ENDING, now_s() + min(LEFTOVER_TERM_S, self._term_s)
+        elif self._stage == HANGING_UP:
+            self._stage, self._due = ENDING, now_s() + self._term_s - HANG_UP_S
+            self._signal_all(_SIGTERM)
         elif self._stage == ENDING:
             self._stage, self._give_up_s = KILLING, now_s() + UNKILLABLE_S
         if self._stage == KILLING:
@@ -268,7 +278,7 @@ class ProcessTree:
     def _signal_all(self, number: int) -> int:
         """Send a signal to all descendants and the command's process group, and return the number of descendants."""
         found = descendants(os.getpid()) if LINUX else []
-        if self._command.sandbox is not None and number == _SIGTERM:
+        if self._command.sandbox is not None and number in (_SIGHUP, _SIGTERM):
             # Spare the two processes of bwrap, since their end kills the whole sandbox at once, and the egress proxy.
             holders = {self.pid, self._proxy, *(pid for pid, parent in parents().items() if parent == self.pid)}
             found = [pid for pid in found if pid not in holders]

@@ -21,6 +21,9 @@ if TYPE_CHECKING:
     from node.tasks.executor.job import EgressRoute, JobSpec, JobStep, SandboxLaunch
 
 _IGNORED_BY_PYTHON = (13, 25)
+_SIGHUP = 1
+_TAKE_TTY = (b"setsid", b"-c")
+"""Words before a command in a sandbox, where ``bwrap`` leads the session and takes no controlling terminal."""
 _ARGUMENTS_FD, _SECCOMP_FD, _INFO_FD, _BLOCK_FD = 3, 4, 5, 6
 _PR_SET_PDEATHSIG, _SIGKILL = 1, 9
 _CLOSED_FDS = 1 << 16
@@ -37,7 +40,7 @@ def search(command: bytes, path: bytes) -> list[bytes]:
     return [entry + b"/" + command for entry in path.split(b":") if entry.startswith(b"/")]
 
 
-def spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int = -1) -> tuple[int, int, int]:
+def spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int = -1, *, on_tty: bool = False) -> tuple[int, int, int]:
     """Start a command in a process group of its own.
 
     Args:
@@ -46,18 +49,19 @@ def spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: 
         out: Descriptor for its standard output.
         err: Descriptor for its standard error.
         stdin: Descriptor for its standard input; -1 for the input in the job, or none.
+        on_tty: All three are a terminal, on which it leads a session of its own.
 
     Returns:
         The pid of the command, the pid of its egress proxy or 0, and 0. If it did not start: 0, 0 and the error number.
     """
     try:
         os.chdir(command.cwd)
-        return _spawn(command, limits, out, err, stdin)
+        return _spawn(command, limits, out, err, stdin, on_tty)
     except OSError as error:
         return 0, 0, error.errno or 1
 
 
-def _spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int) -> tuple[int, int, int]:
+def _spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int, on_tty: bool) -> tuple[int, int, int]:
     files = search(command.argv[0], os.fsencode(command.env.get("PATH", "")))
     worst = _look_inside(command, command.sandbox, files) if command.sandbox else 0
     if worst:
@@ -66,8 +70,8 @@ def _spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err:
     streams = {0: stdin if filled < 0 else filled, 1: out, 2: err}
     try:
         if command.sandbox is not None:
-            return _spawn_sandboxed(command, command.sandbox, limits, streams)
-        pid, worst = _fork(limits, files, list(command.argv), command.env, streams)
+            return _spawn_sandboxed(command, command.sandbox, limits, streams, _TAKE_TTY if on_tty else ())
+        pid, worst = _fork(limits, files, list(command.argv), command.env, streams, on_tty)
         return pid, 0, worst
     finally:
         if filled >= 0:
@@ -93,7 +97,9 @@ def filled_pipe(content: bytes) -> int:
     return reading
 
 
-def _spawn_sandboxed(command: JobSpec | JobStep, sandbox: SandboxLaunch, limits: Mapping[str, int], fds: dict[int, int]) -> tuple[int, int, int]:
+def _spawn_sandboxed(
+    command: JobSpec | JobStep, sandbox: SandboxLaunch, limits: Mapping[str, int], fds: dict[int, int], first: Sequence[bytes]
+) -> tuple[int, int, int]:
     opened = [memory_file(b"".join(word + b"\0" for word in sandbox.arguments)), memory_file(sandbox.seccomp)]
     program = os.fsencode(sandbox.program)
     argv = [program, b"--args", b"%d" % _ARGUMENTS_FD, b"--seccomp", b"%d" % _SECCOMP_FD]
@@ -109,7 +115,7 @@ def _spawn_sandboxed(command: JobSpec | JobStep, sandbox: SandboxLaunch, limits:
         opened += [info_writing, block]
         fds |= {_INFO_FD: info_writing, _BLOCK_FD: block}
         argv += [b"--info-fd", b"%d" % _INFO_FD, b"--block-fd", b"%d" % _BLOCK_FD]
-    pid, worst = _fork(limits, [program], [*argv, b"--", *command.argv], {}, fds)
+    pid, worst = _fork(limits, [program], [*argv, b"--", *first, *command.argv], {}, fds)
     for fd in opened:
         os.close(fd)
     if worst and proxy:
@@ -210,12 +216,14 @@ def _fault_of(path: str, sandbox: SandboxLaunch) -> int:
     return 0
 
 
-def _fork(limits: Mapping[str, int], files: list[bytes], argv: list[bytes], env: Mapping[str, str], fds: dict[int, int]) -> tuple[int, int]:
+def _fork(
+    limits: Mapping[str, int], files: list[bytes], argv: list[bytes], env: Mapping[str, str], fds: dict[int, int], on_tty: bool = False
+) -> tuple[int, int]:
     """Fork and execute the first of the files that can be executed; descriptor -1 stands for empty input."""
     reading, writing = os.pipe()
     pid = os.fork()
     if pid == 0:
-        _exec_child(limits, files, argv, env, fds, writing)
+        _exec_child(limits, files, argv, env, fds, writing, on_tty)
     os.close(writing)
     error = os.read(reading, 16)
     os.close(reading)
@@ -225,16 +233,18 @@ def _fork(limits: Mapping[str, int], files: list[bytes], argv: list[bytes], env:
     return 0, int(error)
 
 
-def _exec_child(limits: Mapping[str, int], files: list[bytes], argv: list[bytes], env: Mapping[str, str], fds: dict[int, int], writing: int) -> None:
+def _exec_child(
+    limits: Mapping[str, int], files: list[bytes], argv: list[bytes], env: Mapping[str, str], fds: dict[int, int], writing: int, on_tty: bool
+) -> None:
     """Run in the forked child: replace it by the command, or report the error and exit."""
     import _signal  # type: ignore[import-not-found]
 
     worst = errno.ENOENT
     try:
-        os.setpgid(0, 0)
+        _lead_session(fds[0]) if on_tty else os.setpgid(0, 0)
         for place, fd in _apart(fds).items():
             os.dup2(fd, place)
-        for number in _IGNORED_BY_PYTHON:
+        for number in (_SIGHUP, *_IGNORED_BY_PYTHON):
             _signal.signal(number, _signal.SIG_DFL)
         _limit(limits)
         for file in files:
@@ -249,6 +259,15 @@ def _exec_child(limits: Mapping[str, int], files: list[bytes], argv: list[bytes]
     finally:
         os.write(writing, b"%d" % worst)
         os._exit(127)
+
+
+def _lead_session(tty: int) -> None:
+    """Begin a session with a controlling terminal."""
+    import fcntl
+    import termios
+
+    os.setsid()
+    fcntl.ioctl(tty, termios.TIOCSCTTY, 0)
 
 
 def _apart(fds: dict[int, int]) -> dict[int, int]:

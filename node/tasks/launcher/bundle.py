@@ -26,6 +26,12 @@ def _start_code(entry: str) -> str:
 
 CODE = _start_code(ENTRY)
 """First code that an executor's interpreter runs."""
+PANE_CODE = (
+    "import _socket, fcntl, os, sys; node = _socket.socket(_socket.AF_UNIX); node.connect(sys.argv[1]); "
+    "sent = memoryview(node.recvmsg(1, 256)[1][0][2]).cast('i'); node.close(); "
+    "[*map(os.dup2, [fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 16) for fd in sent], (0, 2, 3, 4, 5))]; "
+) + CODE
+"""First code of an executor that tmux starts: it fetches its descriptors from the socket that its argument names."""
 FORK_SERVER_CODE = _start_code(FORK_SERVER)
 """First code that the fork server's interpreter runs."""
 

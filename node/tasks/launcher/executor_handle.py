@@ -11,6 +11,7 @@ import fcntl
 import marshal
 import os
 import sys
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -44,8 +45,8 @@ class ExitStatus:
     """Outcome of a command, as recorded by its executor.
 
     Attributes:
-        outcome: ``exited``, ``timed_out``, ``cancelled``, ``unstarted``, ``unprepared`` (the step before the command failed), or
-            ``over_memory``, ``over_processes``, ``over_disk``.
+        outcome: ``exited``, ``timed_out``, ``cancelled``, ``unstarted``, ``unprepared`` (the step before the command failed),
+            ``hung_up`` (its pane was closed), or ``over_memory``, ``over_processes``, ``over_disk``.
         status: Exit code, or the negative number of a signal; None if the command never started or could not be killed.
         errno: Error number that explains why it could not start, or 0.
         lost_bytes: Output that was lost because the disk was full.
@@ -240,13 +241,40 @@ async def launch(folder: Path, job: JobSpec, inode: int = 0, fork_server: ForkSe
         for fd in opened:
             os.close(fd)
         raise OurFault(f"the process that runs the task could not be started: {error.strerror or error}") from error
+    await _send_job(writing, marshal.dumps(packed(job)) if forked else bundled(packed(job)))
+    return ExecutorHandle(at, news, pid)
+
+
+async def launch_in_pane(folder: Path, job: JobSpec, inode: int, hand_over: Callable[[Sequence[int]], Awaitable[None]]) -> ExecutorHandle:
+    """Start an executor whose process another program creates; otherwise like :func:`launch`.
+
+    Args:
+        folder: The task's folder.
+        job: The job to run.
+        inode: Inode of the folder.
+        hand_over: Has a process with :data:`node.tasks.launcher.bundle.PANE_CODE` started, and sends it the executor's descriptors.
+    """
+    opened: list[int] = []
+    try:
+        at, news, writing, files = _open_files(folder, inode, opened)
+        await hand_over(files)
+        opened = files[:-1]
+    except OSError as error:
+        raise OurFault(f"the process that runs the terminal could not be started: {error.strerror or error}") from error
+    finally:
+        for fd in opened:
+            os.close(fd)
+    await _send_job(writing, bundled(packed(job)))
+    return ExecutorHandle(at, news)
+
+
+async def _send_job(writing: int, data: bytes) -> None:
     # Send the whole job even if the node is stopping, because the start of the task is already recorded.
     with trio.move_on_after(START_S, shield=True):
         async with trio.lowlevel.FdStream(writing) as stream:
             # An executor that died at once is detected by the end of its notifications.
             with suppress(trio.BrokenResourceError):
-                await stream.send_all(marshal.dumps(packed(job)) if forked else bundled(packed(job)))
-    return ExecutorHandle(at, news, pid)
+                await stream.send_all(data)
 
 
 def _start(folder: Path, inode: int, job: JobSpec, opened: list[int], fork_server: ForkServer | None) -> tuple[int, int, int, int, bool]:
@@ -263,6 +291,20 @@ def _start(folder: Path, inode: int, job: JobSpec, opened: list[int], fork_serve
         Descriptors of the folder, of the reading end of the notifications and of the writing end for the job, the pid, and True if the
         executor was forked and so has all its modules.
     """
+    at, news, writing, files = _open_files(folder, inode, opened)
+    task = job.env.get(MARK, "")
+    forked = fork_server.fork(task, files) if fork_server else 0
+    pid = forked or _spawn(folder, task, files)
+    for fd in files[:-1]:
+        os.close(fd)
+    if fork_server:
+        with suppress(OSError):
+            fork_server.start()
+    return at, news, writing, pid, forked > 0
+
+
+def _open_files(folder: Path, inode: int, opened: list[int]) -> tuple[int, int, int, list[int]]:
+    """Return the node's descriptors as :func:`_start` does, and the executor's, of which the last is the folder's too."""
 
     def kept(fd: int) -> int:
         opened.append(fd)
@@ -278,15 +320,7 @@ def _start(folder: Path, inode: int, job: JobSpec, opened: list[int], fork_serve
     trouble = kept(open_file(at, "trouble", os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND))
     reading, writing = map(kept, os.pipe())
     widen(writing)
-    task, files = job.env.get(MARK, ""), [reading, trouble, lock, words, at]
-    forked = fork_server.fork(task, files) if fork_server else 0
-    pid = forked or _spawn(folder, task, files)
-    for fd in (reading, trouble, lock, words):
-        os.close(fd)
-    if fork_server:
-        with suppress(OSError):
-            fork_server.start()
-    return at, news, writing, pid, forked > 0
+    return at, news, writing, [reading, trouble, lock, words, at]
 
 
 def _spawn(folder: Path, task: str, fds: list[int]) -> int:
@@ -339,10 +373,19 @@ def read_exit(folder: Path, inode: int = 0) -> ExitStatus | None:
 _NUMBERS = ("errno", "started_ms", "ended_ms", "output_bytes", "lost_bytes", "cut_bytes", "leftovers", "unkillable", "collected")
 
 
+def read_executor_process(folder: Path, inode: int = 0) -> tuple[int, int]:
+    """Read the pid and start time of the executor, which it records with the command's; (0, 0) if they are missing."""
+    return _read_process(folder, inode, 0)
+
+
 def read_main_process(folder: Path, inode: int = 0) -> tuple[int, int]:
     """Read the pid and start time of the command, as recorded by its executor; (0, 0) if they are missing."""
+    return _read_process(folder, inode, 2)
+
+
+def _read_process(folder: Path, inode: int, at: int) -> tuple[int, int]:
     try:
-        pid, started = map(int, _read(folder, inode, "birth", EXIT_BYTES_MAX).split()[2:4])
+        pid, started = map(int, _read(folder, inode, "birth", EXIT_BYTES_MAX).split()[at : at + 2])
     except ValueError:
         return 0, 0
     return pid, started

@@ -15,6 +15,8 @@ from node.system.processes import descendants, send_signal, start_time
 from node.tasks.executor.main import MARK
 from node.tasks.launcher.executor_handle import has_started, read_exit, read_main_process
 
+TERMINAL_MARK = "HIVEMESH_TERMINAL"
+"""Environment variable with the id of a terminal. Unlike the mark of a task, it does not make a process an agent's."""
 RELEASED_EXECUTOR = b"node.tasks.supervisor"
 """Part of the command line of every executor of the first release: its module's name in that version."""
 ENVIRON_BYTES_MAX = 1 << 20
@@ -106,12 +108,12 @@ def _command_line(pid: int) -> list[bytes]:
 
 def _marked(task: str) -> set[int]:
     """Find the running processes whose environment contains a task's mark, except this one."""
-    marker = f"{MARK}={task}".encode()
+    markers = {f"{name}={task}".encode() for name in (MARK, TERMINAL_MARK)}
     found = set()
     for entry in Path("/proc").glob("[0-9]*/environ"):
         try:
             with entry.open("rb") as file:
-                if marker in file.read(ENVIRON_BYTES_MAX).split(b"\0"):
+                if not markers.isdisjoint(file.read(ENVIRON_BYTES_MAX).split(b"\0")):
                     found.add(int(entry.parent.name))
         except OSError:
             continue

@@ -43,7 +43,15 @@ from node.tasks.state.events import (
     WorkerReported,
 )
 from node.tasks.state.result import ImportedResult
-from node.tasks.state.task import DETAIL_BYTES_MAX, Task, TerminalState, state_rank, truncate, with_end, with_state
+from node.tasks.state.task import (
+    DETAIL_BYTES_MAX,
+    Task,
+    TerminalState,
+    state_rank,
+    truncate,
+    with_end,
+    with_state,
+)
 
 CANCELLED_CODE = 130
 TIMED_OUT_CODE = 124

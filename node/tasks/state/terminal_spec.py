@@ -18,6 +18,12 @@ def is_session_id(text: str) -> bool:
     return re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_-]{0,63}", text) is not None
 
 
+def agent_of(spec: TaskSpec) -> str:
+    """Return the agent that a task or terminal starts; empty for a command or a shell."""
+    named = spec.agent or spec.terminal
+    return "" if named is None or named.agent == SHELL else named.agent
+
+
 def check_name(name: str) -> None:
     """Check the name of a terminal.
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 import dataclasses
 import os
 import shutil
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from mesh.base.errors import Refused
 from node.agents.catalog import GATE, KNOWN, QUESTIONS
 from node.messages.tasks import INPUT_KINDS, has_result
 from node.system.files import inner_place, opened_folder
-from node.tasks.agent.setup import prepare_agent
+from node.tasks.agent.setup import AgentSetup, prepare_agent
 from node.tasks.executor.job import EgressRoute, JobSpec, JobStep, SandboxLaunch
 from node.tasks.executor.limits import count_threads
 from node.tasks.launcher.bwrap import (
@@ -33,12 +33,16 @@ from node.tasks.policy.settings import RunSettings
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
 from node.tasks.state.task import Task
+from node.tasks.state.terminal_spec import agent_of
 from node.tasks.worker.collect_script import AUTHOR, COLLECT_S_MAX, SETTINGS, collect_command
 from node.tasks.worker.setup_cache import SetupState, project_folder
 from node.tasks.worker.setup_script import INSIDE_HOME, INSIDE_TREE, setup_command
 
+Prepare = Callable[[TaskContext, Task, Mapping[str, str], Path, Path, str], AgentSetup]
+"""Returns a task's command, as :func:`prepare_agent` does."""
 
-def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = None, lessons: str = "") -> JobSpec:
+
+def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = None, lessons: str = "", prepare: Prepare = prepare_agent) -> JobSpec:
     """Build everything that a task's executor needs.
 
     Args:
@@ -46,6 +50,7 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
         task: A task whose folder exists and whose tree is checked out.
         setup: State of its setup script; None if it has none.
         lessons: Text that goes below an agent's prompt.
+        prepare: Provides the command.
 
     Returns:
         The job.
@@ -63,7 +68,7 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
     after = build_collect_step(context, task, env, str(cwd)) if has_result(task.spec) else None
     variables = take_sent_variables(context, task)
     tree, home = (folder / "tree", env["HOME"]) if context.sandbox == "none" else (Path(_stable_tree(task)), INSIDE_HOME)
-    agent_setup = prepare_agent(context, task, env, cwd, tree, home)
+    agent_setup = prepare(context, task, env, cwd, tree, home)
     # Sent variables and an agent's login are for the command alone, not for the setup script or the collect step.
     own = {**env, **{name: os.fsdecode(value) for name, value in variables.items()}, **agent_setup.env}
     binds, network = (*task_binds(str(folder)), *agent_setup.binds), task.caps.network_of(settings.network)
@@ -88,7 +93,7 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
         masked=(*variables.values(), *agent_setup.secrets),
         stdin=agent_setup.stdin + (f"\n\n{lessons}".encode() if lessons else b""),
         takes_input=task.spec.kind in INPUT_KINDS,
-        before=None if setup is None or setup.ready else build_setup_step(context, task, setup, env, egress),
+        before=None if setup is None or setup.ready else build_setup_step(context, task, setup, env),
         after=after,
         after_s=COLLECT_S_MAX,
     )
@@ -140,7 +145,7 @@ def _with_stable_paths(task: Task, folder: Path, sandbox_spec: SandboxSpec, home
         sandbox_spec: The sandbox to extend.
         home: Name of the home folder below the task's folder.
     """
-    if not task.spec.setup and task.spec.agent is None:
+    if not task.spec.setup and task.spec.agent is None and task.spec.terminal is None:
         return sandbox_spec
     tree, place = str(folder / "tree"), _stable_tree(task)
     binds = (*sandbox_spec.binds, Bind(tree, place, writable=True), Bind(str(folder / home), INSIDE_HOME, writable=True))
@@ -153,28 +158,28 @@ def _agent_setup_binds(folder: Path, task: Task, keep: Iterable[str]) -> Iterato
 
     The script gets its own copy of the repository. Agents run git unasked, and git runs programs that a repository's settings and hooks name.
     """
-    if task.spec.agent is None:
+    if not (agent := agent_of(task.spec)):
         return
     shutil.copytree(folder / "repo", folder / "double", dirs_exist_ok=True)
     yield Bind(f"{folder}/double", f"{folder}/repo", writable=True)
     for tree in (f"{folder}/tree", _stable_tree(task)):
         yield Bind(f"{folder}/tree/.git", f"{tree}/.git")
-    names = [name[2:] for name in keep if name.startswith("~/") and name[2:].split("/")[0] not in (KNOWN[task.spec.agent.agent].folder, GATE, QUESTIONS)]
+    names = [name[2:] for name in keep if name.startswith("~/") and name[2:].split("/")[0] not in (KNOWN[agent].folder, GATE, QUESTIONS)]
     with opened_folder(folder / "home") as at:
         for name in names:
             with inner_place(at, f"{name}/any".encode(), make=True):
                 yield Bind(f"{folder}/home/{name}", f"{INSIDE_HOME}/{name}", writable=True)
 
 
-def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: Mapping[str, str], egress: EgressRoute) -> JobStep:
+def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: Mapping[str, str]) -> JobStep:
     """Build the step that runs a tree's setup script, in the same sandbox and with the same network as the command.
 
     Raises:
         Refused: The task must run in a sandbox and this machine has none.
     """
     folder, settings = context.folder_of(task.key), context.settings
-    kept = str(folder / "kept")
-    home, *others = ("home", "repo") if task.spec.agent is None else ("guest",)
+    kept, egress = str(folder / "kept"), EgressRoute(settings.network_allow, settings.closed_ports)
+    home, *others = ("guest",) if agent_of(task.spec) else ("home", "repo")
     binds = (*task_binds(str(folder), names=("tree", "tmp", home, *others)), *_agent_setup_binds(folder, task, settings.keep), Bind(kept, writable=True))
     sandbox_spec = SandboxSpec(binds, env, str(folder / "tree"), task.caps.network_of(settings.network), egress)
     sandbox = build_sandbox_launch(context, task, _with_stable_paths(task, folder, sandbox_spec, home))

@@ -264,7 +264,7 @@ class TaskRunner:
             if exit_.outcome == "timed_out" and task.key in self._asking:
                 note = f"the agent was waiting for a person's answer. {note}"
             self._asking.discard(task.key)
-            exited = dataclasses.replace(_exited(exit_, note), result_bytes=collected_bytes)
+            exited = dataclasses.replace(exited_event(exit_, note), result_bytes=collected_bytes)
             await self._settle(task.key, await with_agent_report(self._context, task, exited))
             return
         killed = await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode, pid)
@@ -325,7 +325,8 @@ def _logged(key: Key) -> Iterator[None]:
         _log.warning("task %s: %s", base32(key.task), "; ".join(map(str, group.exceptions)))
 
 
-def _exited(exit_: ExitStatus, note: str = "") -> Exited:
+def exited_event(exit_: ExitStatus, note: str = "") -> Exited:
+    """Convert an executor's record of the end to the event."""
     notes = [note]
     if exit_.leftovers:
         notes.append(f"{exit_.leftovers} processes it left running were ended. ")

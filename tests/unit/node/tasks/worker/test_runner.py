@@ -19,7 +19,7 @@ from node.tasks.requester.submit import RunRequest
 from node.tasks.state.events import CancelAsked, PolicyDecided
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker import runner
-from node.tasks.worker.runner import _exited
+from node.tasks.worker.runner import exited_event
 from tests.fakes.machines import Fleet, Machine
 from tests.fakes.overlays import until
 
@@ -121,10 +121,10 @@ async def test_accepted_tasks_start_after_a_restart(tmp_path: Path):
 
 def test_further_events_are_added_to_the_detail():
     exit_ = ExitStatus("exited", 0, 0, 1, 2, 9, 3, 4, 5, 6)
-    note = _exited(exit_).note
+    note = exited_event(exit_).note
     assert [word in note for word in ("5 processes it left", "6 processes could not", "3 bytes of output were lost")] == [True] * 3
     assert "cut" not in note, "the requester may have all output that the worker no longer has"
-    assert _exited(ExitStatus("exited", 0, 0, 1, 2, 9, 0, 0, 0, 0)).note == ""
+    assert exited_event(ExitStatus("exited", 0, 0, 1, 2, 9, 0, 0, 0, 0)).note == ""
 
 
 async def test_a_waiting_requester_gets_its_position_and_every_change_of_it(tmp_path: Path):

@@ -1,0 +1,224 @@
+"""Handlers of ``rename``, ``restart``, ``kill``, ``rm`` and ``down --terminals``, and the commands of tasks for terminals."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any
+
+import trio
+
+from mesh.base.errors import MeshError, Refused, Unreachable, Usage
+from mesh.base.names import base32
+from mesh.base.ports import Records
+from mesh.records.kinds import TERMINAL
+from node.api.tasks import may_read_task
+from node.checkouts.worktrees import Worktrees
+from node.control.call import Call
+from node.control.caller import RUN_IT_YOURSELF
+from node.control.server import VerbHandler
+from node.tasks.api import Tasks
+from node.tasks.state.task import REQUESTED, WORKED, Task
+from node.tasks.state.terminal_spec import check_name
+from node.terminals.fetch_changes import fetch_changes
+from node.terminals.orders import Orders, order_for
+from node.terminals.service import Terminals
+from node.terminals.terminal import NoSuchTerminal, Terminal
+
+SETTLED_S = 3.0
+"""Longest wait until this machine lists what an order has changed on another, so that the next command sees it."""
+LOOK_S = 600.0
+"""Interval at which this machine asks about the terminals that it opened and that are no longer listed."""
+
+
+@dataclass(frozen=True, slots=True)
+class OrderHandlers:
+    """Handlers of the orders for terminals.
+
+    Attributes:
+        of_tasks: Handlers of the commands of tasks, which get what names no terminal.
+    """
+
+    terminals: Terminals
+    orders: Orders
+    runs: Tasks
+    worktrees: Worktrees
+    records: Records
+    of_tasks: Mapping[str, VerbHandler]
+
+    def by_name(self) -> dict[str, VerbHandler]:
+        """Return the handlers by the name of their operation."""
+        own = {"terminal.rename": self.rename, "terminal.restart": self.restart, "terminal.kill": self.kill, "terminal.rm": self.remove}
+        shared = {"cancel": self.cancel, "diff": self.with_changes, "apply": self.with_changes, "tasks": self.tasks, "task": self.task}
+        return {**own, "terminal.close_all": self.close_all, **shared}
+
+    def _find(self, call: Call) -> Terminal:
+        return self.terminals.find(call.text("terminal", bytes_max=4096), call.agent)
+
+    def _now(self, terminal: Terminal) -> Terminal | None:
+        return next((one for one in self.terminals.all() if (one.id, one.node) == (terminal.id, terminal.node)), None)
+
+    async def _settled(self, terminal: Terminal, is_settled: Callable[[Terminal | None], bool]) -> dict[str, object]:
+        """Wait until the list here shows what an order did, and return the terminal as JSON values."""
+        with trio.move_on_after(SETTLED_S), self.records.changes({TERMINAL}) as changes:
+            while not (self.terminals.is_here(terminal) or is_settled(self._now(terminal))):
+                await changes.receive()
+        return self._json(self._now(terminal) or terminal)
+
+    def _json(self, terminal: Terminal) -> dict[str, object]:
+        machine = {"node": base32(terminal.node), "name": self.terminals.machine_name(terminal.node)}
+        return {"terminal": terminal.id, **machine, "title": terminal.name, "state": terminal.state, "attempt": terminal.attempt, "session": terminal.session or None}
+
+    async def rename(self, call: Call) -> object:
+        """Rename a terminal."""
+        terminal, name = self._find(call), call.text("name")
+        check_name(name)
+        await self.orders.send(terminal.node, order_for(terminal.id, "rename", name))
+        return await self._settled(terminal, lambda now: now is not None and now.name == name)
+
+    async def restart(self, call: Call) -> object:
+        """Start a terminal's program again; with ``yes`` also an agent that still runs."""
+        terminal = self._find(call)
+        await self.orders.send(terminal.node, order_for(terminal.id, "restart", force=call.flag("yes")))
+        return await self._settled(terminal, lambda now: now is not None and now.attempt > terminal.attempt and now.state != "starting")
+
+    async def kill(self, call: Call) -> object:
+        """End a terminal, or else cancel a task."""
+        try:
+            terminal = self._find(call)
+        except NoSuchTerminal as unknown:
+            call.args = {"task": call.text("terminal", bytes_max=4096)}
+            if len(call.text("task", bytes_max=4096)) < 4 or not self.runs.context.store.find(call.text("task", bytes_max=4096)):
+                raise unknown from None
+            return await self.of_tasks["cancel"](call)
+        return await self._kill(terminal)
+
+    async def _kill(self, terminal: Terminal) -> dict[str, object]:
+        await self.orders.send(terminal.node, order_for(terminal.id, "kill"))
+        return await self._settled(terminal, lambda now: now is None or not now.alive)
+
+    async def remove(self, call: Call) -> object:
+        """Remove a terminal, or a work tree whose terminal is gone; changes in a tree that this machine sent are fetched first."""
+        worktree, force = call.flag("worktree"), call.flag("force")
+        try:
+            terminal = self._find(call)
+        except NoSuchTerminal:
+            if not worktree or (path := self.worktrees.find(call.text("terminal", bytes_max=4096))) is None:
+                raise
+            if call.agent is not None:
+                raise Refused("an agent cannot remove a work tree", reason="agent_caller", hint=RUN_IT_YOURSELF) from None
+            self.orders.host.check_unused(path)
+            return {"terminal": None, "title": str(path), "kept": await self.worktrees.remove(path, force=force)}
+        kept = await self._keep_changes(terminal, force=force)
+        done = await self.orders.send(terminal.node, order_for(terminal.id, "rm", worktree=worktree, force=force))
+        if (opened := self._opened(terminal.id)) is not None:
+            await self._release(opened)
+        return await self._settled(terminal, lambda now: now is None) | {"state": "removed", "kept": done.kept or kept}
+
+    async def _keep_changes(self, terminal: Terminal, *, force: bool) -> str | None:
+        task = self._opened(terminal.id)
+        if task is None or task.spec.tree is None:
+            return None
+        await self.orders.send(terminal.node, order_for(terminal.id, "kill"))
+        with suppress(*((MeshError,) if force else ())):
+            task = await fetch_changes(self.terminals, self.runs.results, task)
+        return task.result.ref or None if task.result and self.runs.results.applied_in(task) is None else None
+
+    def _opened(self, id_: str) -> Task | None:
+        """Return the task by which this machine opened a terminal on another one."""
+        return next((task for task in self.runs.context.store.terminals(REQUESTED) if task.text_id == id_), None)
+
+    async def _release(self, task: Task) -> None:
+        """Let the task of a removed terminal expire like that of a run that has just ended."""
+        async with self.runs.results.lock:
+            context = self.runs.context
+            await context.store.put(replace(context.store.get(task.key) or task, terminal=None, ended_ms=context.now_ms()))
+
+    async def run(self) -> None:
+        """Release the tasks of terminals that were removed from elsewhere, once their machine confirms it or has left; until cancelled."""
+        while True:
+            await trio.sleep(LOOK_S)
+            for task in self.runs.context.store.terminals(REQUESTED):
+                with suppress(MeshError):
+                    if await self._is_removed(task):
+                        await self._release(task)
+
+    async def _is_removed(self, task: Task) -> bool:
+        node = self.terminals.present_key(task.worker)
+        member = self.runs.context.directory.member(node)
+        if member is None or not member.is_in:
+            return True
+        try:
+            if all(one.id != task.text_id for one in self.terminals.remote()):
+                await self.orders.send(node, order_for(task.text_id, "check"))
+        except NoSuchTerminal:
+            return True
+        return False
+
+    async def close_all(self, call: Call) -> object:
+        """End all terminals of this machine, unless ``plan`` is given; returns those that ran."""
+        running = [one for one in self.terminals.local() if one.alive]
+        async with trio.open_nursery() as nursery:
+            for terminal in () if call.flag("plan") else running:
+                nursery.start_soon(self._end_quietly, terminal)
+        return [self._json(self._now(one) or one) for one in running]
+
+    async def _end_quietly(self, terminal: Terminal) -> None:
+        with suppress(NoSuchTerminal):
+            await self.orders.host.kill(terminal.id)
+
+    def _named(self, call: Call) -> Terminal | None:
+        """Return the terminal that the ID of a command for tasks names; a run's id goes first."""
+        text = call.text("task", bytes_max=128)
+        with suppress(Usage):
+            if self.runs.task(text).spec.terminal is None:
+                return None
+        with suppress(NoSuchTerminal):
+            terminal = self.terminals.find(text)
+            call.args = {**call.args, "task": terminal.id}
+            return terminal
+        return None
+
+    async def cancel(self, call: Call) -> object:
+        """Cancel a task, or end a terminal."""
+        if (terminal := self._named(call)) is None:
+            return await self.of_tasks["cancel"](call)
+        return {"task": terminal.id, "kind": "terminal", **await self._kill(self.terminals.find(terminal.id, call.agent))}
+
+    async def with_changes(self, call: Call) -> object:
+        """Handle ``diff`` or ``apply``; the present changes of a terminal are fetched first."""
+        terminal = self._named(call)
+        task = terminal and self._opened(terminal.id)
+        if terminal is not None and (task is None or task.spec.tree is None):
+            where = f"its tree came from {self.terminals.machine_name(terminal.opener)}" if terminal.own_tree else "it works in a checkout of its own machine"
+            raise Usage(f"this machine has no changes of that terminal: {where}", hint="use that machine, or git in the terminal")
+        if task is not None and not call.flag("undo") and may_read_task(call, self.runs, task):
+            try:
+                await fetch_changes(self.terminals, self.runs.results, task)
+            except Unreachable as away:
+                if task.result is None:
+                    raise
+                await call.event({"kind": "note", "text": f"{away.message}; these are the changes that were fetched last"})
+        return await self.of_tasks[call.verb](call)
+
+    def _task_json(self, task: Task) -> dict[str, Any]:
+        now = next((one for one in self.terminals.all() if one.id == task.text_id), None)
+        shown = self.runs.json(task)
+        if now is None or task.key.side == WORKED:
+            return shown
+        state = {"state": now.state, "exit_code": now.exit_code, "reason": None, "title": now.name, "attempt": now.attempt, "session": now.session or None}
+        return shown | state | ({"ended_at": None} if now.alive else {})
+
+    async def task(self, call: Call) -> object:
+        """Return one task; that of a terminal has the terminal's present state."""
+        terminal = self._named(call)
+        found = await self.of_tasks["task"](call)
+        return found if terminal is None else self._task_json(self.runs.task(terminal.id))
+
+    async def tasks(self, call: Call) -> object:
+        """List the tasks; with ``terminals`` also the terminals that this machine has or opened."""
+        found: Any = await self.of_tasks["tasks"](call)
+        store = self.runs.context.store
+        more = [task for side in (WORKED, REQUESTED) if call.flag("terminals") for task in store.terminals(side) if may_read_task(call, self.runs, task)]
+        return sorted([*found, *map(self._task_json, more)], key=lambda task: task["created_at"], reverse=True) if more else found

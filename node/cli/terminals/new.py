@@ -1,0 +1,101 @@
+"""``new``: opens a terminal with a shell or an agent."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from typing import Any
+
+from mesh.base.errors import Usage
+from node.cli.client import NodeError, call
+from node.cli.console import Console, shown
+from node.control.protocol import PROMPT_BYTES_MAX
+
+_QUESTIONS = {"untracked": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
+"""By the reason of a refusal: the argument that confirms it, and the question to the user."""
+_TEXTS = ("node", "agent", "name", "worktree", "start", "dir", "model", "effort", "resume")
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``new``."""
+    parser.add_argument("node", metavar="NODE", nargs="?", help="another machine; in a repository your work tree goes along")
+    parser.add_argument("--agent", "--runtime", choices=("claude", "codex", "shell"), help="program in the terminal; default: the setting terminals.agent")
+    parser.add_argument("--name", metavar="N", help="name of the terminal")
+    parser.add_argument("--dir", "--cwd", metavar="DIR", help="start in this folder of the terminal's machine")
+    parser.add_argument("--there", action="store_true", help="start in that machine's own checkout of this repository")
+    parser.add_argument("--worktree", metavar="BRANCH", help="start in a new work tree with this branch")
+    parser.add_argument("--from", metavar="REV", dest="start", help="commit at which that branch begins; default: HEAD")
+    parser.add_argument("--no-setup", action="store_true", help="do not run .hivemesh/setup in a tree that goes along")
+    parser.add_argument("--model", metavar="M", help="model of the agent")
+    parser.add_argument("--effort", metavar="E", help="reasoning effort of the agent")
+    parser.add_argument("--prompt", metavar="TEXT|-", help="first message to the agent; - reads it from standard input")
+    session = parser.add_mutually_exclusive_group()
+    session.add_argument("--resume", metavar="SESSION", help="continue a session that has ended")
+    session.add_argument("--fork", metavar="SESSION", help="continue a copy of a session, here or on NODE")
+    parser.add_argument("--attach", action="store_true", help="enter the terminal")
+    parser.set_defaults(act=_new)
+
+
+def _new(arguments: argparse.Namespace, console: Console) -> int:
+    if empty := next((name for name in (*_TEXTS, "fork", "prompt") if getattr(arguments, name) == ""), None):
+        raise Usage(f"new: {'NODE' if empty == 'node' else '--from' if empty == 'start' else '--' + empty} is empty", hint="hivemesh new --help")
+    if arguments.attach and (console.as_json or not (os.isatty(0) and os.isatty(1))):
+        raise Usage("--attach needs a terminal, and does not go with --json", hint="leave it out, and later: hivemesh attach ID")
+    found = _fork(arguments, console) if arguments.fork else _open(arguments, console)
+    if arguments.attach:
+        from node.cli.terminals.attach import attach
+
+        return attach(console, found["terminal"])
+    if console.as_json:
+        console.json(found)
+        return 0
+    console.line(shown(found["terminal"]))
+    console.flush()
+    console.note(f"{shown(found['title'])} runs on {shown(found['name'])}; to enter it: hivemesh attach {shown(found['terminal'][:8])}")
+    return 0
+
+
+def _fork(arguments: argparse.Namespace, console: Console) -> dict[str, Any]:
+    from node.cli.terminals.move import fork
+
+    if arguments.there or any(getattr(arguments, name) for name in (*_TEXTS[3:], "agent", "prompt")):
+        raise Usage("--fork takes agent and folder from the session, and goes only with NODE, --name and --attach")
+    return fork(console, arguments.fork, arguments.node, arguments.name or "")
+
+
+def _open(arguments: argparse.Namespace, console: Console) -> Any:
+    args: dict[str, object] = {name: value for name in _TEXTS if (value := getattr(arguments, name))}
+    if arguments.node and arguments.dir and f"{arguments.dir}/".startswith(f"{(home := os.path.expanduser('~'))}/"):
+        args["dir"] = "~" + arguments.dir.removeprefix(home)  # The user's shell has expanded a ~ that means the home there.
+    args |= {"cwd": _working_folder(), "there": arguments.there, "no_setup": arguments.no_setup, "yes": console.yes, "prompt": _prompt(arguments.prompt)}
+    if size := next((os.get_terminal_size(fd) for fd in (1, 2, 0) if os.isatty(fd)), None):
+        args |= {"cols": min(size.columns, 1000), "rows": min(size.lines, 1000)}
+    while True:
+        try:
+            return call(console.home, "terminal.new", args, timeout_s=None, on_event=console.show_event)
+        except NodeError as refusal:
+            agreed, question = _QUESTIONS.get(refusal.reason, ("", ""))
+            if not agreed or agreed in args or console.yes or not console.may_ask() or not console.ask(f"{shown(refusal.message).rstrip('.')}. {question}"):
+                raise
+            args[agreed] = True
+
+
+def _working_folder() -> str:
+    try:
+        return os.getcwd()
+    except FileNotFoundError:
+        raise Usage("the current directory no longer exists", hint="change to another directory") from None
+
+
+def _prompt(given: str | None) -> str | None:
+    data = sys.stdin.buffer.read(PROMPT_BYTES_MAX + 1) if given == "-" else os.fsencode(given or "")
+    if len(data) > PROMPT_BYTES_MAX:
+        raise Usage(f"the prompt is longer than {PROMPT_BYTES_MAX >> 10} KiB", hint="put the text into a file, and name that in the prompt")
+    try:
+        text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
+    except UnicodeDecodeError:
+        raise Usage("the prompt is not UTF-8 text") from None
+    if given is not None and not text.strip():
+        raise Usage("the prompt is empty")
+    return text.replace("\r\n", "\n").strip() or None

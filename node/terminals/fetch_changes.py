@@ -1,0 +1,91 @@
+"""Fetches the present changes of a terminal whose tree this machine sent, so that ``diff`` and ``apply`` work while it runs."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from mesh.base.errors import MeshError, OurFault, PeerFault, Refused
+from mesh.base.ports import Channel
+from node.messages.terminals import TERMINAL_MESSAGES, OrderDone
+from node.messages.transfer import RESULT_BYTES_MAX, ResultChunk, ResultTaken
+from node.system.free_space import DISK_FREE_BYTES_MIN
+from node.system.remove import remove_parts
+from node.tasks.apply.apply import NOTE, Results
+from node.tasks.apply.originals import FOLDER
+from node.tasks.requester.import_result import import_result
+from node.tasks.state.context import TaskContext
+from node.tasks.state.result import HEAD_BYTES_MAX, note_of, read_result_head_untrusted, ref_of
+from node.tasks.state.task import DETAIL_BYTES_MAX, Task, truncate
+from node.terminals.host.changes import version_of
+from node.terminals.orders import open_order, order_for, receive_reply
+from node.terminals.service import Terminals
+
+
+async def fetch_changes(terminals: Terminals, results: Results, task: Task) -> Task:
+    """Make a terminal's present changes the result of the task that opened it.
+
+    Changes that were applied become the base of the next ``apply``, and cannot be undone any more once newer ones are here.
+
+    Raises:
+        MeshError: They did not arrive, or cannot be stored; the earlier result may be gone, but the terminal still has them.
+    """
+    context = terminals.context
+    assert task.spec.tree is not None
+    async with results.lock, open_order(terminals, terminals.present_key(task.worker), order_for(task.text_id, "collect")) as channel:
+        task = context.store.get(task.key) or task
+        if task.terminal is None or (results.applied_in(task) is None and (context.folder_of(task.key) / NOTE).exists()):
+            return task  # An interrupted ``apply`` is finished first.
+        file = context.folder_of(task.key) / "result"
+        try:
+            head = read_result_head_untrusted(await _receive(context, channel, file), id_chars=len(task.spec.tree or ""))
+        except OSError as error:
+            raise OurFault(f"the terminal's changes cannot be stored: {error.strerror}") from error
+        if head.fault:
+            raise OurFault(note_of(head, ()))
+        if task.result is None or version_of(head) != task.terminal.fetched:
+            task = await _import(context, await _give_up_result(context, results, task), version_of(head))
+        file.unlink(missing_ok=True)
+        await channel.send(TERMINAL_MESSAGES.encode(ResultTaken()))
+        await receive_reply(channel)
+    return task
+
+
+async def _receive(context: TaskContext, channel: Channel, path: Path) -> bytes:
+    """Store a result, and return its first bytes."""
+    with path.open("w+b") as file:
+        while not isinstance(message := await receive_reply(channel), OrderDone):
+            if not isinstance(message, ResultChunk) or message.offset != file.tell() or message.offset > RESULT_BYTES_MAX + HEAD_BYTES_MAX:
+                raise PeerFault("the terminal's changes are invalid or too large")
+            if context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN:
+                raise Refused("the disk is too full for the terminal's changes", reason="disk_full", hint="free some disk space")
+            file.write(message.data)
+        file.seek(0)
+        return file.read(HEAD_BYTES_MAX)
+
+
+async def _give_up_result(context: TaskContext, results: Results, task: Task) -> Task:
+    assert task.terminal is not None
+    ref, top, applied = ref_of(task.text_id, 1), Path(os.fsdecode(task.origin)), task.terminal.applied
+    if task.result is not None and results.applied_in(task) is not None:
+        applied = task.result.tip
+        await context.own_git.run(["update-ref", "--no-deref", f"{ref}-applied", applied], cwd=top)
+    task = replace(task, result=None, terminal=replace(task.terminal, applied=applied, fetched=""))
+    await context.store.put(task)
+    await remove_parts(context.folder_of(task.key), (NOTE, FOLDER), task.inode)
+    for name in (ref, f"{ref}-left"):
+        with suppress(MeshError):
+            await context.own_git.run(["update-ref", "--no-deref", "-d", name], cwd=top)
+    return task
+
+
+async def _import(context: TaskContext, task: Task, version: str) -> Task:
+    assert task.terminal is not None
+    imported = await import_result(context, task)
+    if imported.result is None or (imported.result.tip and not imported.result.ref):
+        raise OurFault(f"the terminal's changes were not imported: {imported.note}")
+    task = replace(task, result=imported.result, detail=truncate(imported.note, DETAIL_BYTES_MAX), terminal=replace(task.terminal, fetched=version))
+    await context.store.put(task)
+    return task

@@ -1,0 +1,84 @@
+"""Collects the changes in a terminal's own tree while it runs, with the script and sandbox that collect those of a run."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import trio
+
+from mesh.base.crypto import digest
+from mesh.base.errors import OurFault, Refused
+from node.system.open_at import open_file, open_folder
+from node.system.remove import remove_parts
+from node.tasks.executor.job import JobSpec
+from node.tasks.executor.limits import count_threads
+from node.tasks.launcher.executor_handle import launch, prepare_folder
+from node.tasks.policy.environment import task_environment
+from node.tasks.state.context import TaskContext
+from node.tasks.state.result import HEAD_BYTES_MAX, ResultHeader, read_result_head_untrusted
+from node.tasks.state.task import Task
+from node.tasks.worker.collect_script import COLLECT_S_MAX
+from node.tasks.worker.job import build_collect_step, kernel_limits
+
+FOLDER = "collect"
+"""Folder of the executor that collects, in the terminal's own."""
+
+
+def version_of(head: ResultHeader) -> str:
+    """Return a hash that is the same for the same changes; empty if there are none."""
+    return digest(head.tip.encode(), head.unmerged.encode(), person=b"hivemesh-changes")[:16].hex() if head.tip or head.unmerged else ""
+
+
+@asynccontextmanager
+async def open_changes(context: TaskContext, task: Task) -> AsyncIterator[tuple[int, ResultHeader]]:
+    """Collect the changes, and yield the open result with its header; one collection of a terminal runs at a time.
+
+    Raises:
+        Refused, OurFault, BadResult: They cannot be collected.
+    """
+    assert task.spec.tree is not None
+    own = context.folder_of(task.key)
+    async with context.locks.hold(replace(task.key, attempt=0)):
+        await remove_parts(own, [FOLDER], task.inode)
+        prepare_folder(own / FOLDER)
+        executor = await launch(own / FOLDER, _job(context, task))
+        with trio.CancelScope(shield=True):
+            while await executor.wait_notification() is not None:
+                continue
+            await executor.aclose()
+            await executor.reap()
+        at = open_folder(own / FOLDER, 0)
+        try:
+            result = open_file(at, "result")
+        except OSError:
+            raise OurFault("the changes in the terminal's tree could not be collected", hint="try again") from None
+        finally:
+            os.close(at)
+        try:
+            yield result, read_result_head_untrusted(os.pread(result, HEAD_BYTES_MAX, 0), id_chars=len(task.spec.tree))
+        finally:
+            os.close(result)
+            await remove_parts(own, [FOLDER], task.inode)
+
+
+def _job(context: TaskContext, task: Task) -> JobSpec:
+    folder, times = context.folder_of(task.key), context.times
+    env = task_environment(context.environment, task=f"{task.text_id}-{FOLDER}", home=str(folder / "home"), temporary=str(folder / "tmp"), user=context.user)
+    # With a fixed date the same files give the same commit.
+    dates = dict.fromkeys(("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"), f"{task.created_ms // 1000} +0000")
+    step = build_collect_step(context, task, env | dates, str(folder / "tree"))
+    memory_bytes_max = context.settings.memory_bytes_max or os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") * 3 // 4
+    limits = kernel_limits(context.settings, memory_bytes_max, count_threads())
+    return JobSpec((b"true",), env, folder, COLLECT_S_MAX, times.term_s, 0, 0, limits=limits, after=step, after_s=COLLECT_S_MAX)
+
+
+async def check_fetched(context: TaskContext, task: Task) -> None:
+    """Refuse to delete a terminal's own tree while it has changes that the machine which sent it has not stored."""
+    assert task.terminal is not None
+    async with open_changes(context, task) as (_, head):
+        if head.fault or head.left or version_of(head) not in ("", task.terminal.fetched):
+            hint = f"fetch them on the machine that opened it (hivemesh diff {task.text_id[:12]}), or give them up with --force"
+            raise Refused(f"the tree of {task.terminal.name} has changes that are stored nowhere else", reason="uncommitted", hint=hint)

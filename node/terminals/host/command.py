@@ -1,0 +1,94 @@
+"""Command line and environment of a terminal's program."""
+
+from __future__ import annotations
+
+import json
+import os
+import pwd
+import shlex
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from node.agents.catalog import CLAUDE, codex_hooks
+from node.control.caller import AGENT_MARKS, TASK_MARK
+from node.messages.terminals import TerminalSpec
+from node.tasks.launcher.kill import TERMINAL_MARK
+
+COMMAND_VARIABLE = "HIVEMESH_COMMAND"
+_OF_OTHER_WINDOWS = frozenset(
+    {
+        *AGENT_MARKS, TASK_MARK, "TMUX", "TMUX_PANE", "STY", "WINDOW", "WINDOWID", "COLUMNS", "LINES", "PWD", "OLDPWD", "SHLVL", "_", "TERMCAP",
+        "TERM_PROGRAM", "TERM_PROGRAM_VERSION", "TERM_SESSION_ID", "VTE_VERSION", "LC_TERMINAL", "LC_TERMINAL_VERSION", "SSH_TTY", "GPG_TTY",
+        "INVOCATION_ID", "JOURNAL_STREAM", "NOTIFY_SOCKET", "SYSTEMD_EXEC_PID", "HIVEMESH_INVITE",
+    }
+)  # fmt: skip
+"""Variables that describe the agent, window or service from which the node was started."""
+_PREFIXES = ("CLAUDE_CODE_", "KITTY_", "WEZTERM_", "ITERM_", "GHOSTTY_", "ZELLIJ", "VSCODE_")
+TERMINFO_FOLDERS = ("/lib/terminfo", "/usr/share/terminfo", "/usr/lib/terminfo")
+
+
+def terminal_variables(id_: str) -> dict[str, str]:
+    """Return the variables that describe a terminal to its program; macOS and small systems do not know tmux's own type."""
+    knows_tmux = any(os.path.exists(f"{folder}/{letter}/tmux-256color") for folder in TERMINFO_FOLDERS for letter in ("t", "74"))
+    return {"TERM": "tmux-256color" if knows_tmux else "screen-256color", "COLORTERM": "truecolor", TERMINAL_MARK: id_}
+
+
+def user_environment(own: Mapping[str, str]) -> dict[str, str]:
+    """Return the node's environment as a new window would get it, before the login shell adds the user's own."""
+    kept = {name: value for name, value in own.items() if name not in _OF_OTHER_WINDOWS and not name.startswith(_PREFIXES)}
+    has_locale = any(kept.get(name) for name in ("LC_ALL", "LC_CTYPE", "LANG"))
+    return {**kept, "SHELL": login_shell(own), **({} if has_locale else {"LANG": "C.UTF-8"})}
+
+
+def login_shell(own: Mapping[str, str]) -> str:
+    """Return the user's shell."""
+    shells = [own.get("SHELL", "")]
+    with suppress(KeyError):
+        shells.append(pwd.getpwuid(os.getuid()).pw_shell)
+    usable = (one for one in shells if one.startswith("/") and os.access(one, os.X_OK) and os.path.basename(one) not in ("nologin", "false"))
+    return next(usable, "/bin/sh")
+
+
+def under_login_shell(shell: str, words: Sequence[str], path: str) -> tuple[list[str], dict[str, str]]:
+    """Return the arguments and variables that start a program after the shell's start files.
+
+    The words go through a variable to ``/bin/sh``, because every shell quotes differently.
+
+    Args:
+        shell: The login shell.
+        words: The program and its arguments.
+        path: Folders in which it is looked for after those that the start files leave on PATH.
+    """
+    options = ["-i"] if shell.endswith("csh") else ["-l", "-i"]
+    script = f'unset {COMMAND_VARIABLE}; PATH="$PATH":{shlex.quote(path)}; exec {shlex.join(words)}'
+    return [shell, *options, "-c", f"""exec /bin/sh -c 'eval "${COMMAND_VARIABLE}"'"""], {COMMAND_VARIABLE: script}
+
+
+def agent_arguments(spec: TerminalSpec, resume: str, hooks: Mapping[str, Any] | None, options: Sequence[str], *, first: bool) -> list[str]:
+    """Return the arguments of an interactive agent.
+
+    Args:
+        spec: The terminal.
+        resume: Session to continue, or empty.
+        hooks: Content of a ``hooks.json`` to pass on the command line; None if the user's own plugin reports.
+        options: Further options.
+        first: This is not a restart, so the prompt is sent.
+    """
+    fork = spec.fork and resume == spec.resume
+    if spec.agent == CLAUDE:
+        words = ["--settings", json.dumps(hooks)] if hooks else []
+        words += ["--resume", resume, *["--fork-session"] * fork] if resume else []
+        words += ["--effort", spec.effort] if spec.effort else []
+    else:
+        # Codex's shared server would do the work outside the terminal, or be ended with it.
+        words = [*(["fork" if fork else "resume"] if resume else []), "--no-daemon"]
+        handlers = {event: groups[0]["hooks"][0] for event, groups in hooks["hooks"].items()} if hooks else {}
+        words += ["-c", "features.hooks=true", "-c", codex_hooks(handlers)] if handlers else []
+        words += ["-c", f"model_reasoning_effort={json.dumps(spec.effort)}"] if spec.effort else []
+        words += [resume] if resume else []
+    words += [*options, *(["--model", spec.model] if spec.model else [])]
+    if first and spec.prompt:
+        # A single word could be one of the agent's own commands.
+        words += ["--", spec.prompt if len(spec.prompt.split()) > 1 else f"{spec.prompt} "]
+    return words

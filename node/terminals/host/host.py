@@ -1,0 +1,451 @@
+"""The life of this machine's terminals: opens, follows, restarts, ends and removes them.
+
+A terminal is a task, recorded as ``starting`` before its executor exists, so it never starts twice. Its executor outlives the node,
+which finds it again by its lock; without one the terminal is ``lost``, as after a reboot, and can be restarted.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import MeshError, OurFault, Refused, Usage
+from mesh.base.names import NodeId, TaskId
+from node.checkouts.worktrees import Worktrees
+from node.journal.journal import Journal
+from node.messages.tasks import KIND_TERMINAL, STATES, Hop, TaskSpec, TtySpec
+from node.messages.terminals import NAME_BYTES_MAX, PATH_BYTES_MAX, SHELL, TerminalSpec
+from node.sessions.transcripts.workspace import read_place
+from node.system.open_at import inode_of
+from node.system.processes import start_time
+from node.system.remove import remove_folder, remove_parts
+from node.tasks.executor.main import MARK
+from node.tasks.git.unpack import check_out
+from node.tasks.launcher.executor_handle import (
+    ExecutorHandle,
+    has_executor,
+    has_started,
+    launch_in_pane,
+    prepare_folder,
+    read_executor_process,
+    read_exit,
+    reattach,
+)
+from node.tasks.launcher.kill import continue_stopped, kill_processes
+from node.tasks.state.events import CancelAsked, CannotStart, ExecutorLost, Started, WorkerEvent
+from node.tasks.state.task import WORKED, Key, Task, TerminalState, truncate, with_state
+from node.tasks.state.terminal_spec import TERMINALS_MAX, check_name, check_terminal
+from node.tasks.worker.job import start_folder
+from node.tasks.worker.queue import TaskQueue
+from node.tasks.worker.runner import LOCK_POLL_S, exited_event
+from node.tasks.worker.setup_cache import SetupState, restore_setup, save_setup
+from node.terminals.host.changes import check_fetched
+from node.terminals.host.job import TerminalJobs
+from node.terminals.host.place import Places
+from node.terminals.host.server import TmuxServer
+from node.terminals.panes import outside_terminal
+from node.terminals.rights import TYPE
+from node.terminals.service import Terminals
+from node.terminals.terminal import Terminal, free_name
+
+FIRST_SIZE = TtySpec(80, 24)
+END_S = 15.0
+"""Time that an executor has to end its processes; then it is killed with them."""
+_OF_ONE_ATTEMPT = ("exit", "exit.new", "birth", "trouble")
+_LOST = "its machine, its tmux server or the process that ran it was stopped"
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class TerminalHost:
+    """Runs this machine's terminals.
+
+    Attributes:
+        scrollback: Returns the setting ``terminals.scrollback``.
+        is_running: Tells whether any process here has a session, by agent and id, after a fresh look.
+        moved_to: Returns the name of the machine that a session was moved to, or None; set by the part that moves them.
+        resume_options: Returns further arguments for an agent that resumes a session; set by the same part.
+    """
+
+    terminals: Terminals
+    queue: TaskQueue
+    server: TmuxServer
+    jobs: TerminalJobs
+    places: Places
+    worktrees: Worktrees
+    journal: Journal
+    scrollback: Callable[[], int]
+    is_running: Callable[[str, str], Awaitable[bool]]
+    nursery: trio.Nursery
+    moved_to: Callable[[str, str], str | None] = lambda agent, session: None
+    resume_options: Callable[[str, str], tuple[str, ...]] = lambda agent, session: ()
+    _naming: trio.Lock = field(default_factory=trio.Lock)
+    _busy: set[Key] = field(default_factory=set)
+
+    def start(self, *, resume_lost: bool) -> None:
+        """Find the terminals of earlier runs of the node, and from now on open those that the queue accepts."""
+        self.queue.check_terminal = self._check_offer
+        for terminal in self.terminals.local():
+            self.nursery.start_soon(self._find_again, terminal.id, resume_lost and not terminal.by_agent)
+        self.nursery.start_soon(self._open_accepted)
+
+    async def _find_again(self, id_: str, resume_lost: bool) -> None:
+        task = self.terminals.task(id_)
+        folder = self.terminals.folder(id_)
+        with _logged(task):
+            if not task.final and (executor := reattach(folder, task.inode)) is not None:
+                if has_started(folder, task.inode):
+                    await self._advance(task, Started())
+                await self._follow(task, executor, None)
+                return
+            if not task.final:
+                await self._settle(task)
+            if resume_lost and self.terminals.task(id_).state == "lost" and not task.cancel_asked:
+                await self.restart(id_)
+
+    async def _open_accepted(self) -> None:
+        while True:
+            accepted = self.queue.terminal_accepted = trio.Event()
+            for task in self.terminals.context.store.live(WORKED):
+                if task.spec.terminal is not None and task.state == "accepted" and task.key not in self._busy:
+                    self._busy.add(task.key)
+                    self.nursery.start_soon(self._open_offered, task)
+            await accepted.wait()
+
+    async def _check_offer(self, task: Task) -> tuple[str, str] | None:
+        spec = task.spec.terminal
+        assert spec is not None
+        try:
+            outside = outside_terminal(task.worker, spec.agent, spec.resume, "")
+            if spec.resume and (refused := self.terminals.refusal(TYPE, outside, task.key.requester)):
+                raise refused
+            await self._check(spec, sandboxed=spec.own_tree and self.terminals.context.sandbox != "none")
+        except (Refused, Usage) as fault:
+            return _reason(fault), _sentence(fault)
+        return None
+
+    def check_can_open(self, agent: str, name: str = "", *, sandboxed: bool = False) -> None:
+        """Refuse a terminal for which tmux, the agent, room or a free name is missing."""
+        self.server.check(self.terminals.context.directory.me.name)
+        self.jobs.check_agent(agent, sandboxed=sandboxed)
+        self._check_room(name)
+
+    async def _check(self, spec: TerminalSpec, *, sandboxed: bool) -> None:
+        self.check_can_open(spec.agent, spec.name, sandboxed=sandboxed)
+        if spec.resume and not spec.fork:
+            await self._check_free(spec.agent, spec.resume)
+
+    def _check_room(self, name: str) -> None:
+        if len(self.terminals.local()) >= TERMINALS_MAX:
+            message = f"{self.terminals.context.directory.me.name} has {TERMINALS_MAX} terminals, which is the limit"
+            raise Refused(message, reason="limit", hint="remove ended ones: hivemesh fleet --all, then hivemesh rm ID")
+        self._check_name_free(name)
+
+    def _check_name_free(self, name: str, own_id: str = "") -> None:
+        if any(one.name.casefold() == name.casefold() and one.id != own_id for one in self.terminals.local()):
+            raise Usage(f"{self.terminals.context.directory.me.name} has a terminal named {name} already", hint="choose another name")
+
+    async def _check_free(self, agent: str, session: str) -> None:
+        """Refuse a second writer of a conversation; both would succeed on its file."""
+        if machine := self.moved_to(agent, session):
+            raise Refused(f"that session was moved to {machine}", reason="moved", hint=f"hivemesh open {session[:8]}")
+        if await self.is_running(agent, session) or self._is_held(session):
+            raise _in_use(session)
+
+    def _is_held(self, session: str) -> bool:
+        return any(one.alive and one.session == session and one.has_session for one in self.terminals.local())
+
+    async def open_here(self, spec: TerminalSpec, opener: NodeId | None = None, size: TtySpec | None = None) -> Terminal:
+        """Open a terminal without a sandbox, for a user of this machine or a machine whose rights were checked.
+
+        Raises:
+            Usage, Refused, OurFault: It was not opened.
+
+        If cancelled: it is opened all the same.
+        """
+        context = self.terminals.context
+        check_terminal(spec)
+        await self._check(spec, sandboxed=False)
+        key, now_ms = Key(WORKED, opener or context.me, TaskId(context.entropy(16)), 1), context.now_ms()
+        folder = context.folder_of(key)
+        with trio.CancelScope(shield=True):
+            prepare_folder(folder)
+            wanted = TaskSpec(KIND_TERMINAL, (spec.agent.encode(),), "", None, None, context.settings.timeout_s, tty=size, terminal=spec)
+            task = Task(key, context.me, wanted, "accepted", now_ms, inode=inode_of(folder))
+            try:
+                await self._open(task)
+            except MeshError:
+                if context.store.get(key) is None:
+                    await remove_folder(folder)
+                raise
+        terminal = self.terminals.get(task.text_id)
+        assert terminal is not None
+        return terminal
+
+    async def _open_offered(self, task: Task) -> None:
+        with _logged(task):
+            try:
+                await self._open(task)
+            except MeshError as fault:
+                await self.queue.advance(task.key, CannotStart(_reason(fault), _sentence(fault)))
+        self._busy.discard(task.key)
+
+    async def _open(self, task: Task) -> None:
+        """Make the folder of an accepted terminal ready, record it, and start it; one that does not start is not listed."""
+        context = self.terminals.context
+        try:
+            state, setup = await self._prepare(task)
+        except OSError as error:
+            raise OurFault(f"the terminal's folder cannot be made ready: {error.strerror}") from error
+        async with self._naming, context.locks.hold(task.key):
+            task = context.store.get(task.key) or task
+            if task.final:
+                return
+            spec = task.spec.terminal
+            assert spec is not None
+            self._check_room(spec.name)
+            if state.session and self._is_held(state.session):
+                raise _in_use(state.session)
+            name = spec.name or free_name(spec.worktree or spec.agent, [one.name for one in self.terminals.local()])
+            task = replace(with_state(task, "starting", context.now_ms()), terminal=replace(state, name=name))
+            await context.store.put(task)
+        try:
+            await self._launch(task, setup)
+        except MeshError:
+            await self._forget(task)
+            raise
+        self._record("terminal.opened", task)
+
+    async def _prepare(self, task: Task) -> tuple[TerminalState, SetupState | None]:
+        context, spec = self.terminals.context, task.spec.terminal
+        assert spec is not None
+        if task.spec.tree is not None:
+            folder = context.folder_of(task.key)
+            await check_out(context.isolated_git, folder, task.spec.tree)
+            sandboxed = task.caps.sandbox or context.sandbox != "none"
+            cwd = os.fsencode(start_folder(folder / "tree", task.spec.folder))
+            return TerminalState(project=task.spec.project, cwd=cwd, sandboxed=sandboxed), await restore_setup(context, task)
+        place, tree = await self.places.find(task.spec), b""
+        if spec.worktree:
+            place = (await self.worktrees.add(place, spec.worktree, spec.start)).path
+            tree = os.fsencode(place)
+        if len(os.fsencode(place)) > PATH_BYTES_MAX:
+            raise Usage("the path of that folder is too long")
+        project = truncate((await trio.to_thread.run_sync(read_place, str(place))).project or "", NAME_BYTES_MAX)
+        return TerminalState(session="" if spec.fork else spec.resume, project=project, cwd=os.fsencode(place), worktree=tree), None
+
+    async def _launch(self, task: Task, setup: SetupState | None) -> None:
+        """Start the executor of a terminal that is recorded as starting; returns once its program or setup script runs.
+
+        Raises:
+            MeshError: It did not start, which is recorded.
+        """
+        assert task.terminal is not None
+        id_, state = task.text_id, task.terminal
+        try:
+            prefix = self.worktrees.prefix(Path(os.fsdecode(state.worktree))) if state.worktree else ()
+            job = self.jobs.build(task, setup, prefix, self.resume_options)
+            # With this mark the caller check takes every process below the executor for an agent's, whatever its own environment.
+            marks = {MARK: id_} if state.sandboxed else {}
+            hand_over = partial(self.server.start, id_, task.spec.tty or FIRST_SIZE, self.scrollback(), marks)
+            executor = await launch_in_pane(self.terminals.folder(id_), job, task.inode, hand_over)
+        except (MeshError, OSError) as error:
+            fault = error if isinstance(error, MeshError) else OurFault(f"the terminal's folder is not as it was made: {error.strerror}")
+            await self._advance(task, CannotStart(_reason(fault), _sentence(fault)))
+            raise fault from None
+        if job.before is not None:
+            await self._advance(task, Started())
+        self.nursery.start_soon(self._follow, task, executor, setup)
+        task = await self._wait(task, lambda now: now.state != "starting")
+        if task.started_ms is None and not task.cancel_asked:
+            raise OurFault(f"the terminal's program did not start: {task.detail}", hint="hivemesh doctor")
+
+    async def _wait(self, task: Task, is_reached: Callable[[Task], bool]) -> Task:
+        context = self.terminals.context
+        while True:
+            changed = context.signals.next(task.key)
+            task = context.store.get(task.key) or task
+            if is_reached(task):
+                return task
+            await changed.wait()
+
+    async def _advance(self, task: Task, event: WorkerEvent) -> Task:
+        """Record an event without the actions of a run, which would delete the terminal's tree."""
+        return (await self.terminals.context.advance_worked(task.key, event)).task
+
+    async def _follow(self, task: Task, executor: ExecutorHandle, setup: SetupState | None) -> None:
+        """Wait for the end of an executor, without any timer, and record it."""
+        assert task.terminal is not None
+        folder = self.terminals.folder(task.text_id)
+        with _logged(task):
+            try:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._end_when_asked, task, executor)
+                    while (news := await executor.wait_notification()) is not None:
+                        if b"s" in news and setup is not None:
+                            save_setup(folder, setup, sandboxed=task.terminal.sandboxed)
+                        if b"s" in news:
+                            await self._advance(task, Started())
+                    nursery.cancel_scope.cancel()
+            finally:
+                await executor.aclose()
+            await self._settle(task)
+
+    async def _end_when_asked(self, task: Task, executor: ExecutorHandle) -> None:
+        await self._wait(task, lambda now: now.cancel_asked)
+        folder = self.terminals.folder(task.text_id)
+        await trio.to_thread.run_sync(continue_stopped, task.text_id)
+        while True:
+            executor.cancel()
+            await trio.sleep(END_S)
+            pid, started = read_executor_process(folder, task.inode)
+            if started and start_time(pid) == started:
+                await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode, pid)
+
+    async def _settle(self, task: Task) -> None:
+        folder = self.terminals.folder(task.text_id)
+        with trio.move_on_after(END_S):
+            while has_executor(folder, task.inode):  # noqa: ASYNC110 - a file lock wakes nobody
+                await trio.sleep(LOCK_POLL_S)
+        exit_ = read_exit(folder, task.inode)
+        if exit_ is None:
+            await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode)
+        ended = await self._advance(task, ExecutorLost(0, _LOST) if exit_ is None or exit_.outcome == "hung_up" else exited_event(exit_))
+        self._record("terminal.ended", ended, state=ended.state, exit_code=ended.exit_code)
+
+    def _record(self, event: str, task: Task, **fields: object) -> None:
+        if (terminal := self.terminals.get(task.text_id)) is not None:
+            shown = {"terminal": terminal.id, "title": terminal.name, "agent": terminal.agent}
+            self.journal.record(event, project=terminal.project or None, session=terminal.session or None, **shown, **fields)
+
+    @contextmanager
+    def _alone(self, task: Task) -> Iterator[None]:
+        """Keep a restart and a removal of one terminal apart."""
+        if task.key in self._busy:
+            raise Refused("that terminal is being started or removed just now", reason="busy", hint="try again in a moment")
+        self._busy.add(task.key)
+        try:
+            with trio.CancelScope(shield=True):
+                yield
+        finally:
+            self._busy.discard(task.key)
+
+    async def kill(self, id_: str) -> None:
+        """End a terminal's processes with SIGHUP, SIGTERM and SIGKILL, and wait until they are gone; it stays listed."""
+        task = await self._advance(self.terminals.task(id_), CancelAsked())
+        await self._wait(task, lambda now: now.final or not now.cancel_asked)
+
+    async def restart(self, id_: str, *, force: bool = False) -> None:
+        """Start a terminal's program again in its folder; an agent resumes its session.
+
+        Raises:
+            Refused: Its agent still runs and ``force`` is not given, or another process has its conversation.
+        """
+        context, task = self.terminals.context, self.terminals.task(id_)
+        with self._alone(task):
+            terminal = self.terminals.get(id_)
+            assert terminal is not None
+            assert task.terminal is not None
+            if terminal.has_session and not force:
+                raise Refused(f"the agent in {terminal.name} still runs and has its conversation", reason="running", hint="to end it first, add --yes")
+            self.server.check(context.directory.me.name)
+            await self.kill(id_)
+            if terminal.agent != SHELL and terminal.session and not terminal.sandboxed:
+                await self._check_free(terminal.agent, terminal.session)
+            await remove_parts(self.terminals.folder(id_), _OF_ONE_ATTEMPT, task.inode)
+            async with self._naming, context.locks.hold(task.key):
+                if terminal.agent != SHELL and terminal.session and self._is_held(terminal.session):
+                    raise _in_use(terminal.session)
+                task = _next_attempt(self.terminals.task(id_), context.now_ms())
+                await context.store.put(task)
+            context.signals.wake(task.key)
+            await self._launch(task, None)
+            self._record("terminal.restarted", task)
+
+    async def rename(self, id_: str, name: str) -> None:
+        """Give a terminal a name that no other one here has."""
+        check_name(name)
+        async with self._naming:
+            self._check_name_free(name, id_)
+            await self.terminals.update(id_, lambda state: replace(state, name=name))
+        self._record("terminal.renamed", self.terminals.task(id_))
+
+    async def remove(self, id_: str, *, worktree: bool = False, force: bool = False) -> str:
+        """End a terminal and take it off the list.
+
+        Args:
+            id_: Id of the terminal.
+            worktree: Remove the work tree that was made for it too.
+            force: Do so although there is work that is stored nowhere else.
+
+        Returns:
+            The ref with the uncommitted work of the work tree, or empty.
+        """
+        task = self.terminals.task(id_)
+        assert task.terminal is not None
+        with self._alone(task):
+            path = self._worktree_of(task) if worktree else None
+            if path is not None:
+                await self.worktrees.check_removal(path, force=force)
+            if task.spec.tree is not None and not force:
+                await check_fetched(self.terminals.context, task)
+            await self.kill(id_)
+            kept = await self.worktrees.remove(path, force=force) if path is not None else None
+            self._record("terminal.removed", task)
+            await self._forget(task)
+        return kept or ""
+
+    def _worktree_of(self, task: Task) -> Path | None:
+        assert task.terminal is not None
+        if not task.terminal.worktree:
+            return None
+        path = Path(os.fsdecode(task.terminal.worktree))
+        self.check_unused(path, task.text_id)
+        return path
+
+    def check_unused(self, path: Path, own_id: str = "") -> None:
+        """Refuse to remove a work tree in which another terminal runs."""
+        if other := next((one for one in self.terminals.local() if one.alive and one.id != own_id and Path(one.cwd).is_relative_to(path)), None):
+            raise Refused(f"the terminal {other.name} runs in that work tree", reason="in_use", hint=f"first: hivemesh rm {other.id[:12]}")
+
+    async def _forget(self, task: Task) -> None:
+        await self.server.remove(task.text_id)
+        await self.terminals.forget(task.text_id)
+        await self.queue.runner.clean_up(task.key)
+
+
+def _next_attempt(task: Task, now_ms: int) -> Task:
+    assert task.terminal is not None
+    return replace(
+        task, state="starting", hops=(Hop(STATES.index("starting"), now_ms),), cancel_asked=False, exit_code=None, reason="", detail="",
+        started_ms=None, ended_ms=None, terminal=replace(task.terminal, attempt=task.terminal.attempt + 1),
+    )  # fmt: skip
+
+
+def _in_use(session: str) -> Refused:
+    return Refused("another process has that conversation, and two would both write to it", reason="in_use", hint=f"go there: hivemesh open {session[:8]}")
+
+
+def _reason(fault: MeshError) -> str:
+    return fault.reason if isinstance(fault, Refused) else "usage" if isinstance(fault, Usage) else OurFault.kind
+
+
+def _sentence(fault: MeshError) -> str:
+    return f"{fault.message}; {fault.hint}" if fault.hint else fault.message
+
+
+@contextmanager
+def _logged(task: Task) -> Iterator[None]:
+    """Log an error with one terminal, which must not end the node."""
+    try:
+        yield
+    except* (OSError, MeshError) as group:
+        _log.warning("terminal %s: %s", task.text_id, "; ".join(map(str, group.exceptions)))

@@ -1,0 +1,119 @@
+"""Builds the job of a terminal: the user's own shell or agent, or one in the tree and sandbox of a task."""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from mesh.base.errors import Refused
+from node.agents.catalog import KNOWN
+from node.home.paths import Home
+from node.hooks.command import hooks_config
+from node.hooks.plugins.receipts import installed_agents
+from node.messages.terminals import SHELL
+from node.tasks.agent.setup import AgentSetup, find_executable, why_unavailable
+from node.tasks.executor.job import JobSpec
+from node.tasks.launcher.bwrap import SYSTEM_FOLDERS, is_below
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import Task
+from node.tasks.worker.job import build_job_spec, build_setup_step
+from node.tasks.worker.setup_cache import SetupState
+from node.terminals.host.command import (
+    agent_arguments,
+    login_shell,
+    terminal_variables,
+    under_login_shell,
+    user_environment,
+)
+from node.terminals.host.sandboxed_agent import prepare_sandboxed_agent
+from node.terminals.host.transcripts import find_transcript
+
+ResumeOptions = Callable[[str, str], Sequence[str]]
+
+
+@dataclass(frozen=True, slots=True)
+class TerminalJobs:
+    """Builds jobs for the terminals of one home.
+
+    Attributes:
+        agent_folder: Returns the user's folder of an agent.
+    """
+
+    context: TaskContext
+    home: Home
+    agent_folder: Callable[[str], Path]
+
+    def check_agent(self, agent: str, *, sandboxed: bool) -> None:
+        """Refuse an agent that cannot start here; outside a sandbox its user can log it in."""
+        context = self.context
+        if agent == SHELL or (not sandboxed and find_executable(agent, context.environment)):
+            return
+        lack = why_unavailable(agent, context.environment, context.now_ms(), context.directory.me.name)
+        if lack is not None:
+            raise Refused(lack[1], reason=lack[0])
+
+    def session_to_resume(self, task: Task) -> str:
+        """Return the session that a terminal's agent continues; one that never got a prompt has no transcript, and cannot be."""
+        spec, state = task.spec.terminal, task.terminal
+        assert spec is not None
+        assert state is not None
+        if spec.agent == SHELL:
+            return ""
+        folder = self.context.folder_of(task.key) / "home" / KNOWN[spec.agent].folder if state.sandboxed else self.agent_folder(spec.agent)
+        return state.session if state.session and find_transcript(spec.agent, folder, state.session) else spec.resume
+
+    def build(self, task: Task, setup: SetupState | None, prefix: Sequence[str], resume_options: ResumeOptions) -> JobSpec:
+        """Build the job of a terminal that is about to start.
+
+        Args:
+            task: The terminal.
+            setup: State of the setup script of its own tree, at its first start.
+            prefix: Words before the command that finish its work tree.
+            resume_options: Returns further arguments for an agent and the session that it resumes.
+
+        Raises:
+            Refused: Its agent or its sandbox is no longer there.
+        """
+        assert task.terminal is not None
+        if task.terminal.sandboxed:
+            job = build_job_spec(self.context, task, setup, prepare=self._in_sandbox)
+        else:
+            job = self._as_user(task, setup, prefix, resume_options)
+        return replace(job, in_pane=True, masked=(), timeout_s=job.timeout_s if task.agent_depth else math.inf)
+
+    def _in_sandbox(self, context: TaskContext, task: Task, env: Mapping[str, str], cwd: Path, tree: Path, home: str) -> AgentSetup:
+        assert task.spec.terminal is not None
+        shell = login_shell(context.environment)
+        if not any(is_below(os.path.realpath(shell), folder) for folder in SYSTEM_FOLDERS):
+            shell = "/bin/bash" if os.path.exists("/bin/bash") else "/bin/sh"
+        found = AgentSetup((os.fsencode(shell),))
+        if task.spec.terminal.agent != SHELL:
+            found = prepare_sandboxed_agent(context, task, self.session_to_resume(task), cwd, tree, home)
+        return replace(found, env={**found.env, "SHELL": shell, **terminal_variables(task.text_id)})
+
+    def _as_user(self, task: Task, setup: SetupState | None, prefix: Sequence[str], resume_options: ResumeOptions) -> JobSpec:
+        context, spec, state = self.context, task.spec.terminal, task.terminal
+        assert spec is not None
+        assert state is not None
+        cwd = Path(os.fsdecode(state.cwd))
+        if not cwd.is_dir():
+            raise Refused(f"the terminal's folder {cwd} no longer exists", reason="no_folder")
+        env = {**user_environment(context.environment), **terminal_variables(task.text_id), "PWD": str(cwd)}
+        env |= {"HIVEMESH_HOME": self.home.data_dir} if self.home.one_folder else {}
+        words = [env["SHELL"], "-l"]
+        if spec.agent != SHELL:
+            self.check_agent(spec.agent, sandboxed=False)
+            hooks = None if spec.agent in installed_agents(self.home) else hooks_config(self.home, spec.agent)
+            resume = self.session_to_resume(task)
+            arguments = agent_arguments(spec, resume, hooks, resume_options(spec.agent, resume) if resume else (), first=state.attempt == 1)
+            folder = os.path.dirname(find_executable(spec.agent, context.environment) or "/")
+            words, more = under_login_shell(env["SHELL"], [spec.agent, *arguments], f"{folder}:{env.get('PATH', os.defpath)}")
+            env |= more
+        before = None
+        if setup is not None and not setup.ready:
+            before = build_setup_step(context, task, setup, {**env, "HOME": str(context.folder_of(task.key) / "home")})
+        times = context.times
+        return JobSpec(tuple(map(os.fsencode, (*prefix, *words))), env, cwd, math.inf, times.term_s, times.grace_s, 0, before=before)

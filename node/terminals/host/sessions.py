@@ -1,0 +1,79 @@
+"""Finds the agent session in each of this machine's terminals, by the process session of the agent; no variable or file can claim one."""
+
+from __future__ import annotations
+
+import logging
+import os
+from contextlib import suppress
+from dataclasses import dataclass
+
+import trio
+
+from mesh.base.errors import MeshError
+from node.sessions.status.summary import SessionState
+from node.sessions.watcher import Watcher
+from node.system.processes import LINUX, stat_fields
+from node.tasks.launcher.executor_handle import read_main_process
+from node.terminals.service import Terminals
+from node.terminals.terminal import Terminal
+
+_log = logging.getLogger(__name__)
+
+
+def _leader_of(pid: int | None) -> int | None:
+    """Return the leader of the process session of a running process."""
+    with suppress(OSError):
+        if pid and not (LINUX and stat_fields(pid)[:1] == [b"Z"]):
+            return os.getsid(pid)
+    return None
+
+
+@dataclass(frozen=True, slots=True)
+class TerminalSessions:
+    """Keeps the sessions of terminals current."""
+
+    terminals: Terminals
+    watcher: Watcher
+
+    async def is_running(self, agent: str, session: str) -> bool:
+        """Tell whether a process of this machine has a session now."""
+        await self.watcher.scan_once()
+        process = self.watcher.process_of(agent, session)
+        return process is not None and (process.pid is None or _leader_of(process.pid) is not None)
+
+    async def run(self) -> None:
+        """Follow the changes of sessions and terminals until cancelled."""
+        with self.watcher.changes() as changes:
+            while True:
+                changed = self.terminals.changed()
+                try:
+                    await self._update()
+                except MeshError as fault:
+                    _log.warning("the session of a terminal was not stored: %s", fault.message)
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(_cancel_at, changed, nursery.cancel_scope)
+                    await changes.receive()
+                    nursery.cancel_scope.cancel()
+
+    async def _update(self) -> None:
+        running = [one for one in self.terminals.local() if one.alive]
+        by_leader: dict[int | None, SessionState] = {}
+        # An agent that another one started in the same terminal has the younger process.
+        alive = [(found, state) for state in self.watcher.listed() if running and (found := self.watcher.process_of(state.body.agent, state.body.session))]
+        for process, state in sorted(alive, key=lambda pair: (pair[0].life.started_ms, -pair[1].body.last_active_ms)):
+            by_leader.setdefault(_leader_of(process.pid), state)
+        for terminal in running:
+            found = self._in_sandbox(terminal) if terminal.sandboxed else by_leader.get(self._leader(terminal))
+            session, working = (found.body.session, found.body.status == "working") if found else ("", False)
+            await self.terminals.set_session(terminal.id, session, running=found is not None, working=working)
+
+    def _in_sandbox(self, terminal: Terminal) -> SessionState | None:
+        return next((state for state in self.watcher.listed() if state.body.session == terminal.session and state.body.status != "ended"), None)
+
+    def _leader(self, terminal: Terminal) -> int:
+        return read_main_process(self.terminals.folder(terminal.id))[0]
+
+
+async def _cancel_at(event: trio.Event, scope: trio.CancelScope) -> None:
+    await event.wait()
+    scope.cancel()

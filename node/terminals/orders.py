@@ -1,0 +1,144 @@
+"""Orders for terminals: carried out here, or sent to the terminal's machine, which checks the sender's right."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, replace
+
+import trio
+
+from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
+from mesh.base.names import NodeId, base32, unbase32
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
+from node.messages.terminals import PURPOSE_TERMINAL, TERMINAL_MESSAGES, OrderDone, OrderFailed, TerminalOrder
+from node.messages.transfer import RESULT_CHUNK_BYTES_MAX, ResultChunk, ResultTaken
+from node.tasks.state.channels import closing, serve_channels
+from node.tasks.state.task import truncate
+from node.terminals.host.changes import open_changes, version_of
+from node.terminals.host.host import TerminalHost
+from node.terminals.rights import END, SEE, TYPE
+from node.terminals.service import Terminals
+from node.terminals.terminal import NoSuchTerminal
+
+RIGHTS = {"rename": END, "kill": END, "rm": END, "restart": TYPE, "collect": SEE, "check": SEE}
+"""The right that each order needs."""
+CHANNELS_MAX = 64
+"""Orders of other machines at a time; a further one is refused as busy."""
+REPLY_S = 360.0
+"""Longest wait for the next message about an order; collecting a large tree takes longest."""
+
+_log = logging.getLogger(__name__)
+
+
+def order_for(id_: str, act: str, name: str = "", *, worktree: bool = False, force: bool = False) -> TerminalOrder:
+    """Build an order for the terminal with a whole id."""
+    return TerminalOrder(unbase32(id_), act, name, worktree, force)
+
+
+async def receive_reply(channel: Channel) -> object:
+    """Wait for the next message about an order.
+
+    Raises:
+        Refused, Usage, OurFault: The other machine did not carry it out.
+        Unreachable, PeerFault: It does not say.
+    """
+    data = None
+    with trio.move_on_after(REPLY_S):
+        data = await channel.receive()
+    if data is None:
+        raise Unreachable("the terminal's machine did not answer", hint="see what became of it: hivemesh fleet --all")
+    reply = TERMINAL_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+    if isinstance(reply, OrderFailed):
+        raise error_of(reply.reason, reply.message, reply.hint)
+    return reply
+
+
+def error_of(reason: str, message: str, hint: str = "") -> MeshError:
+    """Convert the reason and text of another machine's failure to the error that it was there."""
+    family = {"usage": Usage, NoSuchTerminal.kind: NoSuchTerminal, OurFault.kind: OurFault, "": OurFault}.get(reason)
+    return family(message, hint=hint) if family else Refused(message, reason=reason, hint=hint)
+
+
+@asynccontextmanager
+async def open_order(terminals: Terminals, node: NodeId, order: TerminalOrder) -> AsyncIterator[Channel]:
+    """Send an order to another machine, and yield the channel of its replies."""
+    try:
+        channel = await terminals.context.channels.open_channel(node, PURPOSE_TERMINAL, TERMINAL_MESSAGES.encode(order), bulk=order.act == "collect")
+    except Unreachable:
+        raise Unreachable(f"{terminals.machine_name(node)} is not connected now", hint="see hivemesh peers") from None
+    async with closing(channel):
+        yield channel
+
+
+@dataclass(frozen=True, slots=True)
+class Orders:
+    """Both ends of the orders for terminals."""
+
+    terminals: Terminals
+    host: TerminalHost
+
+    async def send(self, node: NodeId, order: TerminalOrder) -> OrderDone:
+        """Have an order carried out on a machine, which may be this one."""
+        if node == self.terminals.context.me:
+            return await self._carry_out(order, node)
+        async with open_order(self.terminals, node, order) as channel:
+            reply = await receive_reply(channel)
+        if not isinstance(reply, OrderDone):
+            raise PeerFault("the reply to an order is invalid", peer=self.terminals.machine_name(node))
+        return reply
+
+    async def run(self) -> None:
+        """Carry out the orders of other machines until cancelled."""
+        context = self.terminals.context
+        await serve_channels(context.channels.incoming(range(PURPOSE_TERMINAL, PURPOSE_TERMINAL + 1)), context.directory, self._serve, CHANNELS_MAX)
+
+    async def _serve(self, incoming: Incoming) -> None:
+        channel = incoming.channel
+        with suppress(Unreachable, PeerFault):
+            async with closing(channel):
+                order = TERMINAL_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+                if not isinstance(order, TerminalOrder):
+                    raise PeerFault("an order for a terminal was expected")
+                reply: OrderDone | OrderFailed
+                try:
+                    reply = await (self._send_changes(order, channel) if order.act == "collect" else self._carry_out(order, channel.peer))
+                except MeshError as fault:
+                    reason = fault.reason if isinstance(fault, Refused) else fault.kind if isinstance(fault, Usage) else ""
+                    reply = OrderFailed(truncate(reason, 32), truncate(fault.message, 1024), truncate(fault.hint, 1024))
+                except OSError as error:
+                    _log.warning("an order for a terminal failed: %s", error)
+                    reply = OrderFailed("", f"the terminal's files cannot be used: {error.strerror}")
+                await channel.send(TERMINAL_MESSAGES.encode(reply))
+
+    async def _carry_out(self, order: TerminalOrder, peer: NodeId) -> OrderDone:
+        if order.act not in RIGHTS:
+            raise Refused(f"{self.terminals.context.directory.me.name} does not know this order; update hivemesh there", reason="kind")
+        id_ = self.terminals.check(RIGHTS[order.act], base32(order.terminal), peer).id
+        if order.act == "rename":
+            await self.host.rename(id_, order.name)
+        elif order.act == "restart":
+            await self.host.restart(id_, force=order.force)
+        elif order.act == "kill":
+            await self.host.kill(id_)
+        elif order.act == "rm":
+            return OrderDone(truncate(await self.host.remove(id_, worktree=order.worktree, force=order.force), 1024))
+        return OrderDone()
+
+    async def _send_changes(self, order: TerminalOrder, channel: Channel) -> OrderDone:
+        """Send the changes in a terminal's own tree to the machine that sent the tree, and record it once they are stored there."""
+        terminal = self.terminals.check(RIGHTS[order.act], base32(order.terminal), channel.peer)
+        task = self.terminals.task(terminal.id)
+        if task.spec.tree is None or terminal.opener != channel.peer:
+            raise Usage(f"{terminal.name} has no tree from your machine")
+        async with open_changes(self.terminals.context, task) as (result, head):
+            offset = 0
+            while chunk := await trio.to_thread.run_sync(os.pread, result, RESULT_CHUNK_BYTES_MAX, offset):
+                await channel.send(TERMINAL_MESSAGES.encode(ResultChunk(offset, chunk)))
+                offset += len(chunk)
+        await channel.send(TERMINAL_MESSAGES.encode(OrderDone()))
+        if isinstance(await receive_reply(channel), ResultTaken):
+            await self.terminals.update(terminal.id, lambda state: replace(state, fetched=version_of(head)))
+        return OrderDone()

@@ -1,0 +1,128 @@
+"""Terminals in the rows of ``fleet``, and each row's actions, made by the predicates that the operations obey."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from mesh.base.names import NodeId, base32, unbase32
+from mesh.base.ports import Member
+from node.agents.catalog import AGENTS
+from node.sessions.status.summary import NO_PROJECT, SessionBody, fleet_row
+from node.agents.transcript import one_line
+from node.tasks.inbox.answer_rules import naming_command
+from node.terminals.panes import outside_terminal
+from node.terminals.rights import END, SEE, TYPE, Access, refusal
+from node.terminals.terminal import Terminal
+
+Row = dict[str, Any]
+_NONE = {"terminal": None, "terminal_name": None, "terminal_state": None, "attached": None, "parent": None}
+
+
+@dataclass(frozen=True, slots=True)
+class Fleet:
+    """What the rows depend on besides sessions and terminals.
+
+    Attributes:
+        member: Looks up a machine, this one too.
+        access: Settings of the machines that have terminals.
+        redact: Shortens the home in a path, as for sessions.
+    """
+
+    me: Member
+    member: Callable[[NodeId], Member | None]
+    access: Mapping[NodeId, Access]
+    redact: Callable[[str], str]
+    now_ms: int
+
+
+def with_terminals(rows: Sequence[Row], terminals: Sequence[Terminal], fleet: Fleet) -> list[Row]:
+    """Name each session's terminal, add a row for each terminal that shows none, and give all rows their actions."""
+    places = {(row["node"], row["session"]): at for at, row in enumerate(rows) if "shared_by" not in row}
+    joined: dict[int, Terminal] = {}
+    alone: list[tuple[Row, Terminal | None]] = []
+    for terminal in sorted(terminals, key=lambda one: not one.alive):
+        at = places.get((base32(terminal.node), terminal.session))
+        if at is not None and at not in joined and _shows(terminal, rows[at]):
+            joined[at] = terminal
+        elif (member := fleet.member(terminal.node)) is not None:
+            alone.append((_row_of(terminal, member, fleet), terminal))
+    found = [*((row, joined.get(at)) for at, row in enumerate(rows)), *alone]
+    found.sort(key=lambda pair: ("shared_by" in pair[0], pair[0]["status"] == "ended"))
+    return [{**row, **_fields(terminal), "actions": list(_actions(row, terminal, fleet))} for row, terminal in found]
+
+
+def _shows(terminal: Terminal, row: Row) -> bool:
+    if terminal.alive:
+        return terminal.has_session and row["status"] != "ended"
+    return bool(terminal.agent == row["agent"] and row["status"] == "ended")
+
+
+def _fields(terminal: Terminal | None) -> Mapping[str, object]:
+    if terminal is None:
+        return _NONE
+    return {**_NONE, "terminal": terminal.id, "terminal_name": terminal.name, "terminal_state": terminal.state, "attached": terminal.attached}
+
+
+def _row_of(terminal: Terminal, member: Member, fleet: Fleet) -> Row:
+    body = SessionBody(
+        "-", terminal.agent, terminal.project or NO_PROJECT, one_line(fleet.redact(terminal.cwd), 256), terminal.branch or None, None, None,
+        "unknown" if terminal.alive else "ended", terminal.since_ms, None, None, None, None, None, None, None, None,
+        ("died",) if terminal.state == "lost" else (), None, terminal.since_ms,
+    )  # fmt: skip
+    near = member.node == fleet.me.node or member.linked
+    stale = member.node != fleet.me.node and member.state != "live"
+    row = fleet_row(body, node=base32(member.node), node_name=member.name, heard_ms=fleet.now_ms if near else member.last_seen_ms, stale=stale, now_ms=fleet.now_ms)
+    return row | {"session": None}
+
+
+def _action(do: str, label: str, needs: str | None, refused: str | None) -> dict[str, str | None]:
+    return {"do": do, "label": label, "needs": needs, "refused": refused}
+
+
+def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict[str, str | None]]:
+    host = None if "shared_by" in row else fleet.member(NodeId(unbase32(row["node"])))
+    if host is None:
+        return
+    access = fleet.access.get(host.node)
+    away = f"{host.name} is not connected now" if row["stale"] else None
+    subject = terminal or outside_terminal(host.node, row["agent"], row["session"], row["project"] or "")
+
+    def lacks(act: str) -> str | None:
+        if access is None:
+            return f"{host.name} has no terminals; update hivemesh there"
+        refused = refusal(act, subject, host, fleet.me, access)
+        return away or (refused and refused.message)
+
+    is_named = host.node == fleet.me.node or access is None or fleet.me.node in access.answer_from
+    unnamed = None if is_named else f"{fleet.me.name} may not speak for you on {host.name}; to let it, type there: {naming_command(fleet.me)}"
+    if not row["task"]:
+        yield _action("open", "Open", None, lacks(SEE) if row["status"] != "ended" or terminal else "the session has ended")
+    if row["session"]:
+        yield _action("show", "Show the conversation", None, away)
+    if row["status"] == "needs_you":
+        yield _action("allow", "Allow", "confirm", away or (None if row["task"] else unnamed))
+        yield _action("deny", "Deny", "text", away)
+    if row["session"] and not row["task"] and row["agent"] in AGENTS:
+        yield from _session_actions(row, terminal, away or unnamed, lacks)
+    if terminal is not None:
+        yield from _terminal_actions(terminal, fleet.me.node, lacks)
+
+
+def _session_actions(row: Row, terminal: Terminal | None, unnamed: str | None, lacks: Callable[[str], str | None]) -> Iterator[dict[str, str | None]]:
+    if row["status"] != "ended":
+        yield _action("say", "Send a message", "text", unnamed)
+        yield _action("compact", "Compact the conversation", "confirm", lacks(TYPE))
+    sandboxed = "a conversation that began in a sandbox stays there" if terminal and terminal.sandboxed else None
+    yield _action("move", "Move to another machine", "node", sandboxed or lacks(TYPE))
+
+
+def _terminal_actions(terminal: Terminal, me: NodeId, lacks: Callable[[str], str | None]) -> Iterator[dict[str, str | None]]:
+    if terminal.own_tree and terminal.opener == me:
+        yield _action("diff", "Show the changes", None, lacks(SEE))
+    yield _action("rename", "Rename", "text", lacks(END))
+    yield _action("restart", "Restart", "confirm" if terminal.alive else None, lacks(TYPE))
+    if terminal.alive:
+        yield _action("kill", "End", "confirm", lacks(END))
+    yield _action("rm", "Remove", "confirm", lacks(END))

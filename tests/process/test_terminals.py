@@ -1,0 +1,250 @@
+"""Terminals of real nodes in a real tmux: opening, surviving, restarting, ending, and the rights on them."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+
+import pytest
+
+from node.tasks.launcher.executor_handle import read_executor_process
+from tests.process.nodes import git, repository, until
+from tests.process.terminals import (
+    ask,
+    enter,
+    needs_tmux,
+    new,
+    open_terminal_network,
+    picture,
+    power_off,
+    row_of,
+    tmux,
+    wait_for,
+)
+
+pytestmark = needs_tmux
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory):
+    with open_terminal_network(tmp_path_factory.mktemp("terminals")) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        mini.settings = '[tasks]\nsandbox = "off"\n[terminals]\nallow = "mine"\n'
+        for node in (laptop, mini):
+            node.environ |= {"SHELL": "/bin/bash", "CLAUDE_CODE_ENTRYPOINT": "cli", "TMUX": "/nowhere,1,0", "OF_THE_NODE": "kept"}
+            node.up(wait=False)
+        for node in (laptop, mini):
+            node.facts = node.first_line()
+        network.pair(laptop, mini)
+        yield laptop, mini
+
+
+def said(host, terminal, expression):
+    """Have the shell in a terminal expand an expression, and return the result."""
+    mark = os.urandom(3).hex()
+    enter(host, terminal, f'echo "{mark}<"{expression}">"')
+    return until("the shell answers", lambda: re.search(f"{mark}<(.*)>", picture(host, terminal).replace(f'{mark}<"', "")))[1]
+
+
+def is_running(pid):
+    try:
+        with open(f"/proc/{pid}/stat") as file:
+            return file.read().rpartition(") ")[2][0] != "Z"
+    except OSError:
+        return False
+
+
+def executor_of(host, terminal):
+    return read_executor_process(next(host.home.glob(f"tasks/{terminal[:8]}*")))[0]
+
+
+def test_terminals_a3_a21_a_new_terminal_is_the_users_login_shell_in_the_current_folder(fleet):
+    laptop, _ = fleet
+    (laptop.user / ".bash_profile").write_text("export OF_THE_PROFILE=read\n")
+    folder = laptop.user / "a #{pane_id} 'b;"
+    folder.mkdir()
+    opened = laptop.ask("new", "--runtime", "shell", "--name", "api", cwd=folder)
+    assert opened == {"terminal": opened["terminal"], "node": laptop.id, "name": "laptop", "title": "api"}
+    terminal = opened["terminal"]
+    assert said(laptop, terminal, '"$PWD"') == str(folder)
+    assert said(laptop, terminal, "$OF_THE_PROFILE,$OF_THE_NODE,$HIVEMESH_TERMINAL") == f"read,kept,{terminal}"
+    assert said(laptop, terminal, "$CLAUDE_CODE_ENTRYPOINT$TMUX$HIVEMESH_TASK") == ""
+    enter(laptop, terminal, "sh -c 'echo sleeps$((1+1)); exec sleep 1000'")
+    wait_for(laptop, terminal, "sleeps2")
+    tmux(laptop, "send-keys", "-t", f"={terminal}:", "C-z")
+    wait_for(laptop, terminal, "Stopped")
+    assert laptop.fault("new", "--name", "API", code=2)["message"] == "laptop has a terminal named API already"
+    assert ask(laptop, "tasks") == []
+    assert [(task["kind"], task["title"], task["state"]) for task in ask(laptop, "tasks", terminals=True)] == [("terminal", "api", "running")]
+    ask(laptop, "terminal.rm", terminal="api")
+    assert row_of(laptop, terminal) == {}
+
+
+def test_terminals_a5_a_terminal_of_another_machine_is_renamed_restarted_ended_and_removed(fleet):
+    laptop, mini = fleet
+    terminal = new(laptop, "mini")
+    assert said(mini, terminal, "$PWD") == str(mini.user)
+    first = int(said(mini, terminal, "$$"))
+    row = row_of(laptop, terminal)
+    assert (row["name"], row["session"], row["agent"], row["terminal_name"], row["attached"]) == ("mini", None, "shell", "shell", 0)
+    assert {action["do"]: action["refused"] for action in row["actions"]} == dict.fromkeys(("open", "rename", "restart", "kill", "rm"))
+    assert laptop.run("rename", "mini:shell", "build").out == "renamed to build on mini\n"
+    assert laptop.ask("restart", "build")["attempt"] == 2
+    assert not is_running(first)
+    second = int(said(mini, terminal, "$$"))
+    assert laptop.ask("kill", terminal[:6])["state"] == "cancelled"
+    assert not is_running(second)
+    assert row_of(laptop, terminal)["status"] == "ended"
+    assert [one["state"] for one in laptop.ask("rm", "build")] == ["removed"]
+    assert laptop.fault("kill", "build", code=2)["kind"] == "unknown_terminal"
+    events = [event["event"] for event in mini.lines("events") if event.get("terminal") == terminal]
+    assert events == [f"terminal.{word}" for word in ("opened", "renamed", "ended", "restarted", "ended", "removed")]
+
+
+def test_terminals_a1_a6_check_2_a_terminal_outlives_its_node(fleet):
+    laptop, _ = fleet
+    terminal = new(laptop)
+    shell = said(laptop, terminal, "$$")
+    enter(laptop, terminal, "i=0; until [ -e stop ]; do i=$((i+1)); echo n$i; sleep 0.05; done; echo over$((1+1))")
+    wait_for(laptop, terminal, "n3\n")
+    laptop.kill()
+    last = max(map(int, re.findall(r"^n(\d+)", picture(laptop, terminal), re.M)))
+    wait_for(laptop, terminal, f"n{last + 2}\n")
+    laptop.up()
+    (laptop.user / "stop").touch()
+    wait_for(laptop, terminal, "over2")
+    counted = list(map(int, re.findall(r"^n(\d+)$", picture(laptop, terminal), re.M)))
+    assert counted == list(range(1, len(counted) + 1))
+    assert said(laptop, terminal, "$$") == shell
+    assert laptop.fault("down", "--terminals", code=5)["reason"] == "needs_yes"
+    assert row_of(laptop, terminal)["terminal_state"] == "running"
+    enter(laptop, terminal, "exit 7")
+    until("the end is seen", lambda: row_of(laptop, terminal)["status"] == "ended")
+    assert ask(laptop, "task", task=terminal)["exit_code"] == 7
+    assert "over2" in picture(laptop, terminal)
+    ask(laptop, "terminal.rm", terminal=terminal)
+    until("the machines are linked again", lambda: laptop.sees(fleet[1]))
+
+
+def test_terminals_a22_after_a_crash_only_the_terminals_own_processes_are_ended(fleet):
+    laptop, _ = fleet
+    crashing, other = (ask(laptop, "terminal.new")["terminal"] for _ in range(2))
+    left, kept = (int(said(laptop, one, "$(setsid sleep 1000 >/dev/null & echo $!)")) for one in (crashing, other))
+    os.kill(executor_of(laptop, crashing), signal.SIGKILL)
+    until("it is lost", lambda: row_of(laptop, crashing)["terminal_state"] == "lost")
+    until("its process is gone", lambda: not is_running(left))
+    assert is_running(kept)
+    for one in (crashing, other):
+        ask(laptop, "terminal.rm", terminal=one)
+    assert not is_running(kept)
+
+
+def test_a_killed_tmux_loses_its_terminals_and_a_restart_brings_a_new_server(fleet):
+    laptop, _ = fleet
+    terminal = ask(laptop, "terminal.new")["terminal"]
+    shell = said(laptop, terminal, "$$")
+    os.kill(int(tmux(laptop, "display", "-p", "#{pid}")), signal.SIGKILL)
+    until("it is lost", lambda: row_of(laptop, terminal)["terminal_state"] == "lost")
+    ask(laptop, "terminal.restart", terminal=terminal)
+    assert said(laptop, terminal, "$$") != shell
+    ask(laptop, "terminal.rm", terminal=terminal)
+
+
+def test_a_tree_goes_along_and_its_changes_are_applied_while_the_terminal_runs(fleet):
+    laptop, mini = fleet
+    shop = repository(laptop)
+    (shop / "a.txt").write_text("one\nmine\n")
+    terminal = new(laptop, "mini", "--name", "work", cwd=shop)
+    assert said(mini, terminal, "$(tail -1 a.txt; echo first >>a.txt)") == "mine"
+    assert "+first" in laptop.run("diff", "work", cwd=shop).out
+    laptop.run("apply", "work", "--yes", cwd=shop)
+    assert (shop / "a.txt").read_text() == "one\nmine\nfirst\n"
+    said(mini, terminal, "$(sed -i s/first/second/ a.txt)")
+    laptop.run("apply", "work", "--yes", cwd=shop)
+    assert (shop / "a.txt").read_text() == "one\nmine\nsecond\n"
+    said(mini, terminal, "$(echo late >b.txt)")
+    assert mini.fault("rm", "work", code=5)["reason"] == "uncommitted"
+    [removed] = laptop.ask("rm", "work")
+    assert git(laptop, shop, "show", f"{removed['kept']}:b.txt") == "late\n"
+    assert not list(mini.home.glob(f"tasks/{terminal[:8]}*/tree"))
+
+
+def test_there_opens_the_other_machines_own_checkout(fleet):
+    laptop, mini = fleet
+    here = repository(laptop, "store")
+    assert laptop.fault("new", "mini", "--there", code=5, cwd=here)["reason"] == "no_checkout"
+    git(mini, mini.user, "clone", "-q", str(here), "src/store")
+    terminal = new(laptop, "mini", "--there", cwd=here)
+    assert said(mini, terminal, "$PWD") == str(mini.user / "src/store")
+    ask(laptop, "terminal.rm", terminal=terminal)
+
+
+def test_a_terminal_on_a_machine_that_asks_waits_for_its_yes_and_only_its_opener_may_use_it(fleet):
+    laptop, mini = fleet
+    own = ask(laptop, "terminal.new")["terminal"]
+    row = until("mini lists it", lambda: row_of(mini, own))
+    refusal = mini.fault("kill", own, code=5)
+    assert refusal["reason"] == "not_named"
+    assert [action["refused"] for action in row["actions"] if action["do"] == "kill"] == [refusal["message"]]
+    asking = mini.begin("--json", "new", "laptop", "--name", "asked")
+    [item] = until("it is in the inbox", lambda: ask(laptop, "inbox"))
+    assert "wants a terminal on laptop" in item["what"]
+    assert "WITHOUT A SANDBOX" in item["what"]
+    laptop.run("allow", item["id"], "--yes")
+    assert '"title":"asked"' in mini.finish(asking).out.replace(" ", "")
+    mini.run("rm", "asked")
+    ask(laptop, "terminal.rm", terminal=own)
+
+
+@pytest.mark.parametrize("words", [("new",), ("new", "mini"), ("restart", "x"), ("rename", "x", "y")])
+def test_next_9_an_agent_gets_no_terminal_without_a_sandbox(fleet, words):
+    assert fleet[0].fault(*words, code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+
+
+@pytest.mark.parametrize(
+    ("args", "words"),
+    [
+        ({"name": "a:b"}, "cannot be the name"),
+        ({"agent": "shell", "prompt": "hi"}, "is for an agent"),
+        ({"dir": "/nowhere"}, "has no folder /nowhere"),
+        ({"node": "mini", "dir": "nowhere"}, "mini has no folder"),
+        ({"start": "HEAD"}, "--from needs"),
+        ({"node": "maxi"}, "maxi"),
+    ],
+)
+def test_a_mistake_opens_nothing(fleet, args, words):
+    from node.cli.client import NodeError
+
+    with pytest.raises(NodeError, match=words) as refused:
+        ask(fleet[0], "terminal.new", **args)
+    assert refused.value.exit_code == 2
+    assert not [row for row in ask(fleet[0], "fleet", all=True) if row["terminal_state"] in ("starting", "failed")]
+
+
+@pytest.mark.soak
+def test_terminals_a_check_9_kill_leaves_nothing_of_a_tree_that_ignores_signals(fleet):
+    laptop, _ = fleet
+    terminal = ask(laptop, "terminal.new")["terminal"]
+    enter(laptop, terminal, """(setsid sh -c 'trap "" HUP TERM; echo deaf$$.; while :; do sleep 1; done' &)""")
+    deaf = int(until("it runs", lambda: re.search(r"deaf(\d+)\.", picture(laptop, terminal)))[1])
+    assert laptop.ask("kill", terminal)["state"] == "cancelled"
+    assert not is_running(deaf)
+
+
+def test_terminals_a19_after_a_reboot_terminals_are_listed_and_come_back(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        node = network.node("laptop").up()
+        (node.user / "work").mkdir()
+        lost, ended = (ask(node, "terminal.new", name=name, cwd=str(node.user / "work"))["terminal"] for name in ("lost", "ended"))
+        ask(node, "terminal.kill", terminal=ended)
+        node.run("config", "set", "terminals.after_boot", "resume")
+        node.kill()
+        power_off(node)
+        node.up()
+        until("it runs again", lambda: ask(node, "task", task=lost)["attempt"] == 2 and row_of(node, lost)["terminal_state"] == "running")
+        assert (row_of(node, lost)["terminal_name"], row_of(node, ended)["terminal_state"]) == ("lost", "cancelled")
+        assert said(node, lost, "$PWD") == str(node.user / "work")
+        shell = int(said(node, lost, "$$"))
+        node.run("down", "--terminals", "--yes")
+        assert not is_running(shell)
