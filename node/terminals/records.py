@@ -19,8 +19,8 @@ from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import Records, Sealer
 from mesh.records.kinds import TERMINAL, TERMINAL_ACCESS
-from node.messages.terminals import ANSWERERS_MAX, AccessBody, TerminalBody
 from node.agents.transcript import one_line
+from node.messages.terminals import ANSWERERS_MAX, AccessBody, TerminalBody
 from node.tasks.state.task import truncate
 from node.terminals.rights import Access
 from node.terminals.service import Terminals
