@@ -79,14 +79,14 @@ class LineConverter:
     """Converts captured lines to the form that travels, and remembers the last picture, whose lines mostly come again."""
 
     def __init__(self) -> None:
-        self._known: dict[tuple[bytes, Pen], tuple[str, Pen]] = {}
+        self._known: dict[tuple[bytes, Pen, bool], tuple[str, Pen]] = {}
 
     async def convert(self, captured: Sequence[bytes], *, coloured: bool = True) -> list[str]:
         """Convert the lines of one picture."""
         known, self._known = self._known, {}
         lines, pen, done_bytes = [], Pen(), 0
         for raw in captured:
-            key = raw, pen
+            key = raw, pen, coloured
             if key not in known:
                 text = raw.decode(errors="replace")
                 line, pen = standalone_untrusted(text if coloured else plain(text), pen)

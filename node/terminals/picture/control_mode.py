@@ -149,7 +149,10 @@ class ControlConnection:
         self._to_pause = [one for one in self._to_pause if one != self.pane.id]
         self._paused.discard(self.pane.id)
         commands = [" ".join(f"'{word}'" for word in command) for command in capture_commands(self.pane)]
-        return capture_untrusted(self.pane.id, await self.run(f"refresh-client -A '{self.pane.id}:continue'", *commands))
+        output = await self.run(f"refresh-client -A '{self.pane.id}:continue'", *commands)
+        if output and output[0].startswith(b"%continue"):  # Some versions of tmux put this notification into the command's output.
+            del output[0]
+        return capture_untrusted(self.pane.id, output)
 
     async def serve(self, stream: trio.abc.ReceiveStream, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Read the connection until it ends, which raises TmuxFailed; has started when it is attached."""

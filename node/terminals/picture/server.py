@@ -76,7 +76,7 @@ class PictureServer:
         """Send one picture, or a live one until the viewer leaves or the program ends or starts; an error becomes the last message."""
         try:
             await self._serve(request, peer, port)
-        except Exception as error:  # A failing view must not stop the node.
+        except* Exception as error:  # A failing view must not stop the node.
             if (fault := mesh_error_in(error)) is None:
                 _log.exception("the picture of a terminal failed")
                 fault = OurFault("the picture failed because of an error in the node", hint="see the log on the terminal's machine")

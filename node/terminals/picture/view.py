@@ -207,4 +207,4 @@ class View:
         taken_by_another = typed and last is not None and (last.state.cols, last.state.rows) != self._size
         if self._keyboard.claim_size(self._size, typed=typed) or taken_by_another:
             # Switching to its own session makes a client the latest, whose size counts.
-            await self._control.run("refresh-client -C {}x{}".format(*self._size), f"switch-client -E -t '{pane.session}'")
+            await self._control.run(f"switch-client -E -t '{pane.session}'", "refresh-client -C {}x{}".format(*self._size))

@@ -45,7 +45,7 @@ class _Scrollback:
 class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
     """The live picture of the terminal of a ``fleet`` row; a picture that is larger than the widget is clipped around its cursor."""
 
-    HELP: ClassVar[tuple[tuple[str, str], ...]] = (
+    HELP: ClassVar[tuple[tuple[str, str], ...]] = (  # type: ignore[assignment]
         ("any key", "goes to the program, and gives it this size"),
         ("wheel", "scroll; a program that uses the mouse gets it"),
         ("Shift-PgUp Shift-PgDn", "scroll back and forth; any other key returns"),

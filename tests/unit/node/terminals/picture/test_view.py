@@ -1,0 +1,313 @@
+"""The live picture, with a real tmux server, real programs and the real guard of keys."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import trio
+import trio.testing
+
+from mesh.base.errors import MeshError, OurFault, Refused
+from node.messages.screen import AskPicture, AskView, Frame, Taken, ViewKeys, ViewPaste, ViewSize
+from node.system.key_frames import LATE_MS, steady_ms
+from node.terminals.key_guard import KeyGuard
+from node.terminals.picture import view as view_module
+from node.terminals.picture.client import open_local, receive_picture
+from node.terminals.picture.server import PictureServer
+from node.terminals.picture.styles import plain
+from node.terminals.picture.view import UNTAKEN_MAX, Port
+from node.terminals.rights import SEE, TYPE
+from node.terminals.terminal import Terminal
+from node.terminals.tmux import Pane, Tmux
+
+PATIENCE_S = 15
+ME: Any = SimpleNamespace(node=bytes(32))
+pytestmark = pytest.mark.skipif(not shutil.which("tmux"), reason="needs tmux")
+
+
+@dataclass
+class Machine:
+    """One pane on a private server, and the rights on it."""
+
+    folder: Path
+    rights: set[str] = field(default_factory=lambda: {SEE, TYPE})
+    guard: KeyGuard = field(default_factory=KeyGuard)
+    wake: trio.Event = field(default_factory=trio.Event)
+    the_pane: Any = None
+
+    def __post_init__(self) -> None:
+        self.client = Tmux(shutil.which("tmux") or "", str(self.folder / "socket"))
+        self.terminals = SimpleNamespace(changed=lambda: self.wake)
+        self.server = PictureServer(self, self.guard)  # type: ignore[arg-type]
+
+    def tmux(self, *words: str) -> str:
+        environ = {"LC_ALL": "C.UTF-8", "PATH": "/usr/bin:/bin", "SSH_AUTH_SOCK": "/agent"}
+        return subprocess.run([self.client.program, "-u", "-f", "/dev/null", "-S", self.client.socket, *words], capture_output=True, text=True, env=environ, cwd=self.folder).stdout.strip()
+
+    def start(self, script: str, *, own: bool = True, size: tuple[int, int] = (40, 8)) -> None:
+        form = ("-P", "-F", "#{session_id} #{pane_id} #{pane_tty}", "-x", str(size[0]), "-y", str(size[1]))
+        self.the_pane = Pane(self.client, *self.tmux("start", ";", "set", "-g", "status", "off", ";", "new", "-d", *form, script).split(), own=own)
+
+    def size(self) -> str:
+        return self.tmux("display", "-p", "-t", self.the_pane.id, "#{pane_width}x#{pane_height}")
+
+    def allow(self, *rights: str) -> None:
+        self.rights, wake, self.wake = set(rights), self.wake, trio.Event()
+        wake.set()
+
+    def check(self, act: str, id_: str, peer: bytes) -> Terminal:
+        if act not in self.rights:
+            raise Refused(f"no right to {act}", reason="not_named")
+        return Terminal(id_, ME.node, "a", "shell", "running", ME.node)
+
+    async def pane(self, terminal: Terminal) -> Pane:
+        return self.the_pane
+
+    @asynccontextmanager
+    async def view(self, cols: int = 40, rows: int = 8) -> AsyncIterator[Viewer]:
+        async with open_local(self.server, ME, AskView("t", cols, rows)) as port:
+            yield Viewer(port)
+
+
+@dataclass
+class Viewer:
+    port: Port
+    lines: dict[int, str] = field(default_factory=dict)
+    changes: list[set[int]] = field(default_factory=list)
+    frame: Any = None
+
+    @property
+    def text(self) -> str:
+        return "\n".join(plain(self.lines.get(y, "")) for y in range(self.frame.state.rows)).rstrip()
+
+    async def next(self, *, take: bool = True) -> Frame:
+        picture = await receive_picture(self.port, "there", timeout_s=PATIENCE_S)
+        assert picture is not None
+        self.lines.update(picture[0])
+        self.changes.append(set(picture[0]))
+        self.frame = picture[1]
+        if take:
+            await self.port.send(Taken())
+        return picture[1]
+
+    async def until(self, holds: Callable[[], object]) -> None:
+        with trio.fail_after(PATIENCE_S):
+            while self.frame is None or not holds():
+                await self.next()
+
+    async def shows(self, text: str) -> None:
+        await self.until(lambda: text in self.text)
+
+    async def type(self, data: bytes, holds: Callable[[], object], kind: Any = ViewKeys) -> None:
+        """Type until it has its effect, again if the guard found it late on a busy machine."""
+        while True:
+            drops = self.frame.drops
+            await self.port.send(kind(steady_ms(), self.frame.drawn_ms, drops, data, True))
+            await self.until(lambda: holds() or self.frame.drops != drops)
+            if holds():
+                return
+
+
+@pytest.fixture
+def machine() -> Iterator[Machine]:
+    with tempfile.TemporaryDirectory() as folder:  # The path of a socket has to be short.
+        one = Machine(Path(folder))
+        yield one
+        one.tmux("kill-server")
+
+
+async def wait_until(holds: Callable[[], object]) -> None:
+    with trio.fail_after(PATIENCE_S):
+        while not holds():
+            await trio.sleep(0.02)
+
+
+def printing(machine: Machine, data: bytes) -> str:
+    (machine.folder / "data").write_bytes(data)
+    return "cat data; exec cat"
+
+
+RAW = "stty raw -echo; printf 'ready\\r\\n'; exec cat -v"
+
+
+async def test_only_changed_lines_travel_and_modes_come_along(machine: Machine):
+    machine.start("printf 'one\\n\\033[31mtwo\\033[m\\n'; read x; printf '\\033[?1049h\\033[?1002h\\033[?1006h\\033[?1h\\033[?25lalt'; exec cat")
+    async with machine.view() as viewer:
+        await viewer.shows("one\ntwo")
+        assert viewer.lines[1] == "\x1b[0;31mtwo\x1b[0m"
+        await viewer.until(lambda: viewer.frame.state.y == 2)
+        viewer.changes.clear()
+        await viewer.type("é;'#\"".encode(), lambda: viewer.text.endswith("é;'#\""))
+        assert set().union(*viewer.changes) == {2}
+        assert (viewer.frame.state.x, viewer.frame.state.mouse, viewer.frame.state.alternate) == (5, "", False)
+        await viewer.type(b"\r", lambda: viewer.text.strip() == "alt")
+        state = viewer.frame.state
+        assert (state.alternate, state.mouse, state.mouse_encoding, state.cursor_keys, state.cursor_visible) == (True, "drag", "sgr", True, False)
+
+
+async def test_a_terminal_that_nobody_watches_has_no_control_connection(machine: Machine):
+    machine.start("exec cat")
+    async with open_local(machine.server, ME, AskPicture("t", 0)) as port:
+        assert await receive_picture(port, "there")
+        assert not machine.tmux("list-clients")
+    async with machine.view() as viewer:
+        await viewer.next()
+        assert machine.tmux("list-clients", "-F", "#{client_control_mode}") == "1"
+    await wait_until(lambda: not machine.tmux("list-clients"))
+    assert machine.guard.viewers(machine.the_pane.tty) == 0
+
+
+async def test_next_10_bad_input_leaves_only_text_and_colours(machine: Machine):
+    bombs = b"\x1b]52;c;eA==\x07\x1b]0;title\x07\x1bPtmux;\x1b\x1b]1337;File=:eA==\x07\x1b\\\x1b_Gq=2\x1b\\\x1b[" + b"9;" * 50_000 + b"m\x1b[999999999S\x1b[H\x1b[m"
+    machine.start(printing(machine, bombs + b"a\xff\xc3(b\n" + "日本e\u0301\u202ex\n".encode() + b"\x1b(0lqk\x1b(B\n%end 1 1 1\n%exit\ndone"))
+    async with machine.view() as viewer:
+        await viewer.shows("done")
+        assert viewer.text.replace("\ufffd", "").replace("(", "").split("\n") == ["ab", "日本e\u0301x", "┌─┐", "%end 1 1 1", "%exit", "done"]
+        assert all(line.isprintable() for line in viewer.lines.values())
+
+
+async def test_terminals_a18_a_paste_holds_no_marker(machine: Machine):
+    machine.start("printf '\\033[?2004h'; " + RAW)
+    async with machine.view(100) as viewer:
+        await viewer.shows("ready")
+        await viewer.type(b"a\x1b[201~b\x1b[20\x1b[200~1~\x03\r\nc", lambda: viewer.text.endswith("^[[201~"), ViewPaste)
+        assert viewer.text == "ready\n^[[200~ab[201~^Mc^[[201~"
+    assert not machine.tmux("list-buffers")
+
+
+async def test_next_11_late_keys_and_keys_behind_a_prompt_are_dropped(machine: Machine):
+    machine.start(RAW)
+    async with machine.view() as viewer:
+        await viewer.shows("ready")
+        await viewer.port.send(ViewKeys(steady_ms() - LATE_MS - 1, viewer.frame.drawn_ms, 0, b"late", typed=True))
+        await viewer.port.send(ViewPaste(steady_ms(), viewer.frame.drawn_ms, 0, b"behind", last=True))
+        await viewer.until(lambda: viewer.frame.drops)
+        assert viewer.frame.dropped == "late"
+        machine.guard.prompt_appears(machine.the_pane.tty)
+        seen_ms = viewer.frame.drawn_ms
+        while viewer.frame.dropped != "prompt":
+            drops = viewer.frame.drops
+            await viewer.port.send(ViewKeys(steady_ms(), seen_ms, drops, b"yes", typed=True))
+            await viewer.until(lambda: viewer.frame.drops > drops)
+        await viewer.type(b"seen", lambda: "seen" in viewer.text)
+        assert viewer.text == "ready\nseen"
+    assert not machine.tmux("list-buffers")
+
+
+async def test_rights_are_checked_again_when_they_change(machine: Machine):
+    machine.start(RAW)
+    machine.allow(SEE)
+    async with machine.view(30, 5) as viewer:
+        await viewer.shows("ready")
+        assert (viewer.frame.read_only, machine.size()) == ("no right to type", "40x8")
+        await viewer.port.send(ViewKeys(steady_ms(), viewer.frame.drawn_ms, 0, b"no", typed=True))
+        await trio.testing.wait_all_tasks_blocked()
+        machine.allow(SEE, TYPE)
+        await viewer.until(lambda: not viewer.frame.read_only)
+        await viewer.type(b"yes", lambda: "yes" in viewer.text)
+        assert viewer.text == "ready\nyes"
+        machine.allow()
+        with pytest.raises(Refused, match="no right to see"):
+            await viewer.until(lambda: False)
+
+
+async def test_the_viewer_that_typed_last_sets_the_size(machine: Machine):
+    machine.start(RAW)
+    async with machine.view(50, 10) as first:
+        await first.shows("ready")
+        async with machine.view(500, 200) as second:
+            await second.port.send(ViewSize(499, 200))
+            await second.shows("ready")
+            assert machine.size() == "50x10"
+            await second.type(b"2", lambda: (second.frame.state.cols, second.frame.state.rows) == (499, 200))
+            await first.shows("ready\n2")
+            await first.type(b"1", lambda: first.frame.state.cols == 50)
+            await second.shows("ready\n21")
+            await first.port.send(ViewSize(1, 1))
+            await second.until(lambda: (second.frame.state.cols, second.frame.state.rows) == (1, 1))
+
+
+async def test_a_client_that_attaches_later_takes_the_size_and_loses_it_again(machine: Machine):
+    machine.start(RAW)
+    async with machine.view(50, 10) as viewer:
+        await viewer.shows("ready")
+        attach = f"TMUX= exec {shlex.join(machine.client.words('attach', '-t', machine.the_pane.session))}"
+        machine.tmux("new", "-d", "-s", "outer", "-x", "70", "-y", "20", attach, ";", "resize-window", "-t", "outer:", "-x", "70", "-y", "20")
+        await viewer.until(lambda: viewer.frame.state.cols == 70)
+        await viewer.type(b"v", lambda: viewer.frame.state.cols == 50)
+        machine.tmux("send-keys", "-t", "outer", "a")
+        await viewer.until(lambda: viewer.frame.state.cols == 70)
+
+
+async def test_the_users_own_server_keeps_options_environment_and_layout(machine: Machine):
+    machine.start(RAW, own=False)
+    machine.tmux("split-window", "-h", "yes", ";", "copy-mode", "-t", machine.the_pane.id)
+
+    def settings() -> list[str]:
+        return [machine.size(), machine.tmux("show-environment"), *(machine.tmux("show-options", flags) for flags in ("-s", "-g", "-gw", "-w", "-q"))]
+
+    before = settings()
+    async with machine.view(100, 30) as viewer:
+        await viewer.shows("ready")
+        await viewer.type(b"x", lambda: viewer.text == "ready\nx")
+        assert settings() == before
+
+
+async def test_a_flood_gives_twenty_frames_a_second_at_most_and_ctrl_c_ends_it(machine: Machine):
+    machine.start("trap 'echo; echo stopped; exec cat' INT; seq 1000000000")
+    async with machine.view() as viewer:
+        times = [(await viewer.next()).drawn_ms for _ in range(8)]
+        assert times[-1] - times[0] >= 7 * 49
+        await viewer.type(b"\x03", lambda: "stopped" in viewer.text)
+
+
+async def test_a_viewer_that_never_takes_gets_a_few_frames_and_is_closed(machine: Machine, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(view_module, "TAKE_S", 0.2)
+    machine.start("seq 1000000000")
+    async with machine.view() as viewer:
+        for _ in range(UNTAKEN_MAX):
+            await viewer.next(take=False)
+        with pytest.raises(MeshError, match="takes no pictures"):
+            await viewer.next()
+        await wait_until(lambda: not machine.tmux("list-clients"))
+
+
+async def test_a_killed_server_ends_the_view_with_a_reason(machine: Machine):
+    machine.start("exec cat")
+    async with machine.view() as viewer:
+        await viewer.next()
+        subprocess.run(["kill", "-9", machine.tmux("display", "-p", "#{pid}")], check=True)  # noqa: ASYNC221
+        with pytest.raises(OurFault, match="no longer open"):
+            await viewer.until(lambda: False)
+    async with open_local(machine.server, ME, AskPicture("t", 0)) as port:
+        with pytest.raises(OurFault, match="no longer open"):
+            await receive_picture(port, "there")
+
+
+async def test_a_pane_that_is_gone_shows_no_other(machine: Machine):
+    machine.start("exec cat")
+    machine.the_pane = replace(machine.the_pane, id="%99")
+    for request in (AskPicture("t", 0), AskView("t", 40, 8)):
+        async with open_local(machine.server, ME, request) as port:
+            with pytest.raises(OurFault, match="no longer open"):
+                await receive_picture(port, "there")
+
+
+@pytest.mark.soak
+async def test_a_picture_of_500_by_200_with_a_colour_in_each_cell_is_shown_without_colours(machine: Machine):
+    cells = "sys.stdout.write(''.join(f'\\033[38;2;{n % 256};{n // 256 % 256};9;48;2;{n % 251};100;100mx' for n in range(99_999)) + '!'); sys.stdout.flush()"
+    machine.start(shlex.join([sys.executable, "-c", f"import sys; {cells}; input()"]), size=(500, 200))
+    async with machine.view(500, 200) as viewer:
+        await viewer.shows("!")
+        assert "".join(viewer.lines[y] for y in range(200)) == "x" * 99_999 + "!"
