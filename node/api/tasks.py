@@ -19,7 +19,7 @@ from node.api.results import EditGate, apply_change, show_change
 from node.control.call import Call
 from node.daemon.machine_names import find_other, title
 from node.messages.agents import AgentSpec
-from node.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX, TtySpec
+from node.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX, TtySpec, TtyState
 from node.messages.terminals import CELLS_MAX
 from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.workspace import read_place
@@ -94,7 +94,10 @@ class TaskHandlers:
         async def report(taken: int, over: bool) -> None:
             await call.event({"kind": "input", "offset": taken, "over": over})
 
-        return await self.runs.send_input(task.key, offset, call.data, report, call.agent)
+        async def on_tty(state: TtyState) -> None:
+            await call.event({"kind": "tty", "at_ms": state.at_ms, "drops": state.drops, "reason": state.reason})
+
+        return await self.runs.send_input(task.key, offset, call.data, report, call.agent, on_tty)
 
     async def delegate(self, call: Call) -> object:
         """Run a coding agent on another machine; returns the finished task, or with ``detach`` the new one."""

@@ -482,6 +482,21 @@ class InputTaken:
     over: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class TtyState:
+    """Reply to :class:`Input` for a command on a terminal, repeated every second; each :class:`InputChunk` then has frames of keys.
+
+    Attributes:
+        at_ms: The worker's steady clock.
+        drops: Number of times that keys were dropped; later ones pass only if their frame repeats it.
+        reason: Reason for the last time.
+    """
+
+    at_ms: Annotated[int, Range(0, 1 << 52)]
+    drops: Annotated[int, Range(0, (1 << 32) - 1)]
+    reason: Word
+
+
 TASK_TAGS: dict[int, type] = {
     64: Offer,
     65: Follow,
@@ -505,6 +520,7 @@ TASK_TAGS: dict[int, type] = {
     97: Input,
     98: InputChunk,
     99: InputTaken,
+    198: TtyState,
 }
 """Message types by tag. The first four open a channel, so their tags are also the numbers of its purpose."""
 

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from mesh.base.errors import OurFault
 from node.messages.reach import REACH_MESSAGES, Connect, FindSession, Piece, PutFile
+from node.system.tty_frames import TtyFrame, split_frames_untrusted
 from node.terminals.reach.exchange import parse_untrusted
 from node.terminals.reach.focus import objects_untrusted
 from node.terminals.reach.uploads import file_name_untrusted
@@ -37,6 +38,7 @@ def _windows(data: bytes) -> None:
 _MESSAGES = (FindSession("claude", "abcd"), Connect("t", 3000, check_only=False), PutFile("t", b"a.png", 3), Piece(b"abc"))
 
 REACH: dict[str, Door] = {
+    "node.system.tty_frames.split_frames_untrusted": Door(split_frames_untrusted, (TtyFrame(1, 2, 0, 80, 24, b"ls").encode() * 2,)),
     "node.terminals.reach.exchange.parse_untrusted": Door(_message, tuple(map(REACH_MESSAGES.encode, _MESSAGES))),
     "node.terminals.reach.uploads.file_name_untrusted": Door(_file_name, (b"../a b.png", "ü".encode() * 120)),
     "node.terminals.user_tmux.pane_with_untrusted": Door(_pane, (b"$0 %1 /dev/pts/2 0\n$1 %4 /dev/pts/3 1\n",)),

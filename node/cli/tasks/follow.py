@@ -134,7 +134,7 @@ def follow(
                 if not known["task"]:
                     raise
                 line.clear()
-                conversation = stack.enter_context(_resume(console, known["task"], output.at, show_output, line.wanted, gone))
+                conversation = stack.enter_context(resume(console, known["task"], output.at, show_output, line.wanted, gone))
             else:
                 line.clear()
                 output.finish()
@@ -257,11 +257,11 @@ def _read(conversation: Conversation, console: Console, known: dict[str, str], l
         elif kind != "output":
             if kind == "question" and output.has_shown(event):
                 event = {**event, "command": ""}
-            _print_event(console, event, known)
+            print_event(console, event, known)
         line.wrote("")
 
 
-def _resume(console: Console, task: str, since: int, show_output: bool, live: bool, gone: NodeGone) -> Conversation:
+def resume(console: Console, task: str, since: int, show_output: bool, live: bool, gone: NodeGone, *, quiet: bool = False) -> Conversation:
     """Wait for this machine's node to restart, and follow the task again from byte ``since``. Ctrl-C ends the wait.
 
     Raises:
@@ -269,7 +269,7 @@ def _resume(console: Console, task: str, since: int, show_output: bool, live: bo
     """
     verb, args = ("logs", {"task": task, "since": since, "follow": True}) if show_output else ("wait", {"task": task})
     began_s = time.monotonic()
-    noted = False
+    noted = quiet
     with suppress(KeyboardInterrupt):
         while time.monotonic() < began_s + RESTART_S:
             time.sleep(RESTART_LOOK_S)
@@ -293,7 +293,7 @@ def _known(event: Mapping[str, object]) -> dict[str, str]:
     return {"task": str(task.get("task", "")), "name": str(task.get("name", ""))}
 
 
-def _print_event(console: Console, event: Mapping[str, object], known: Mapping[str, str]) -> None:
+def print_event(console: Console, event: Mapping[str, object], known: Mapping[str, str]) -> None:
     """Print a note or warning for an event other than output."""
     kind = event.get("kind")
     if kind == "untracked":

@@ -28,6 +28,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         parser.add_argument("node", metavar="NODE", help="name or fingerprint of a machine, or `any`")
         parser.add_argument("bare", nargs="*", default=[], help=argparse.SUPPRESS)
         parser.add_argument("-i", "--stdin", action="store_true", help="send standard input to the command")
+        parser.add_argument("-t", "--tty", action="store_true", help="give the command a terminal, and send it your keys")
+        parser.add_argument("-it", "-ti", action="store_true", dest="tty", help=argparse.SUPPRESS)
         add_options(parser)
         parser.set_defaults(act=_run)
         return
@@ -61,6 +63,12 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
         from node.tasks.requester.validate import checked_command
 
         checked_command(words)
+    if arguments.tty:
+        from node.cli.tasks.remote_tty import check_terminal
+
+        if arguments.detach:
+            raise Usage("-t does not go with --detach", hint=f"for a terminal that stays: hivemesh new {shown(arguments.node)}")
+        return start("run_with_tty", {"argv": words, **check_terminal(console)}, arguments, console)
     if arguments.stdin:
         if arguments.detach:
             raise Usage("-i does not go with --detach, because this command sends the input while the task runs", hint="leave out one of them")
@@ -153,6 +161,10 @@ def begin(console: Console, verb: str, args: dict[str, object]) -> int:
     Returns:
         The exit code.
     """
+    if verb == "run_with_tty":
+        from node.cli.tasks.remote_tty import follow_tty
+
+        return end(follow_tty(console, args | live_argument(console)), console, tree=args.get("tree"))
     with stream(console.home, verb, args | live_argument(console)) as conversation:
         task = follow(conversation, console, cancels=True, sends_input=verb == "run_with_input")
     if not args["detach"]:

@@ -88,6 +88,7 @@ class JobSpec:
         after_s: Time limit of the step ``after``.
         masked: Values to mask in the output.
         in_pane: The executor's standard output is a terminal, which the command and ``before`` get in place of pipes.
+        tty_size: Columns and rows of a terminal that the executor makes for the command, or None; ``takes_input`` is then false.
     """
 
     argv: tuple[bytes, ...]
@@ -109,6 +110,7 @@ class JobSpec:
     after_s: float = 0.0
     masked: tuple[bytes, ...] = ()
     in_pane: bool = False
+    tty_size: tuple[int, int] | None = None
 
 
 def packed(value: object) -> Any:

@@ -8,7 +8,7 @@ node can tell for certain whether the executor still runs: unlike a pid file, a 
 
 It communicates with the node through FIFOs in the task's folder, which work with any path length and need no socket module:
 ``orders`` (the node writes ``c`` to cancel), ``news`` (``s``: started, ``+``: more output, end of file: ended) and ``input``
-(``node.tasks.executor.command_input``). A missed
+(``node.tasks.executor.command_input`` or ``pseudo_terminal``). A missed
 notification does no harm, because the log and the file ``exit`` hold the state.
 
 It imports little, because a user waits for its start. On Linux it is a subreaper: processes that the command leaves
@@ -24,7 +24,7 @@ import time
 from node.system.open_at import open_fifo, open_file
 from node.system.processes import LINUX, send_signal, start_time
 from node.tasks.executor.limits import ProcessLimits
-from node.tasks.executor.output_log import LogWriter
+from node.tasks.executor.output_log import STDERR, STDOUT, LogWriter
 from node.tasks.executor.process_tree import ProcessTree, now_s
 from node.tasks.executor.received_job import Received
 
@@ -122,7 +122,7 @@ class Executor:
                 self._finish(started_ms, outcome, error, tree)
                 return
         tree = self._process_tree(self._job)
-        error = tree.start(given=self._input, tty=tty)
+        error = self._start_on_terminal(tree, self._job.tty_size) if self._job.tty_size else tree.start(given=self._input, tty=tty)
         if error:
             self._finish(started_ms, "unstarted", error, tree)
             return
@@ -134,8 +134,24 @@ class Executor:
         self._finish(started_ms, tree.outcome, 0, tree, self._collect(tree))
 
     def _process_tree(self, command: JobSpec | JobStep) -> ProcessTree:
+        """Prepare a command. In a job with a terminal, all output of pipes counts as stderr, so that a viewer can tell it from the terminal's."""
         job = self._job
-        return ProcessTree(command, job.limits, self._control, self._limits, job.term_s, job.grace_s, self._write, lambda: self._notify(b"+"))
+        write = (lambda stream, data: self._write(STDERR, data)) if job.tty_size else self._write
+        return ProcessTree(command, job.limits, self._control, self._limits, job.term_s, job.grace_s, write, lambda: self._notify(b"+"))
+
+    def _start_on_terminal(self, tree: ProcessTree, size: tuple[int, int]) -> int:
+        from node.tasks.executor.pseudo_terminal import PseudoTerminal
+
+        def write(data: bytes) -> int:
+            self._write(STDOUT, data)
+            self._notify(b"+")
+            return self._log.end
+
+        try:
+            tree.terminal = PseudoTerminal(self._folder, size, write)
+        except OSError as error:
+            return error.errno or 1
+        return tree.start(tty=tree.terminal.device)
 
     def _collect(self, tree: ProcessTree) -> bool:
         """Run the step that collects the result, however the command ended.

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
     from node.tasks.executor.command_input import CommandInput
     from node.tasks.executor.job import JobSpec, JobStep
+    from node.tasks.executor.pseudo_terminal import PseudoTerminal
 
 READ_BYTES = 240 * 1024
 PIPE_BYTES = 1 << 20
@@ -66,6 +67,7 @@ class ProcessTree:
         outcome: ``exited``, ``timed_out``, ``cancelled``, or ``over_`` and the limit that was exceeded.
         leftovers: Processes that still ran when the command had ended, and were ended.
         unkillable: Processes that could not be ended.
+        terminal: Terminal of the command that is served while it runs, and closed at its end; or None.
 
     Args:
         command: The command.
@@ -86,6 +88,7 @@ class ProcessTree:
         self.status: int | None = None
         self.outcome = "exited"
         self.leftovers = self.unkillable = 0
+        self.terminal: PseudoTerminal | None = None
         self._command = command
         self._limits = limits
         self._control = control
@@ -166,14 +169,16 @@ class ProcessTree:
             self._close_stream(fd)
         if self._input is not None:
             self._input.close()
+        if self.terminal is not None:
+            self.terminal.close()
 
     def _round(self) -> None:
         """Wait for the next event and handle it."""
-        grew = False
-        for fd, events in self._poll.poll(self._pause_ms()):
+        grew, pause_ms, terminal = False, self._pause_ms(), self.terminal
+        for fd, events in self._poll.poll(pause_ms if terminal is None else min(pause_ms, terminal.prepare(self._poll))):
             if fd in self._streams:
                 grew = self._read_stream(fd) or grew
-            elif self._input is not None and self._input.handle(fd, events):
+            elif (self._input is not None and self._input.handle(fd, events)) or (terminal is not None and terminal.handle(fd)):
                 continue
             elif fd == self._control and b"c" in os.read(fd, 64) and self._stage == RUNNING:
                 self._end("cancelled")

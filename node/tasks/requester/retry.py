@@ -111,7 +111,7 @@ def _check(context: TaskContext, tracker: TaskTracker, task: Task, env: Mapping[
             hint=f"hivemesh cancel {task.text_id} first, or retry once its machine has been unreachable for {lease_s} s",
         )
     if task.spec.kind in INPUT_KINDS:
-        raise Refused("the task had input, which is not stored", reason="no_input", hint="run the command again, with the input: hivemesh run -i")
+        raise Refused("the task had input, which is not stored", reason="no_input", hint=f"run the command again, with the input: hivemesh run {'-t' if task.spec.tty else '-i'}")
     check_variables_given(env, task.spec)
 
 

@@ -1,4 +1,4 @@
-"""Sends the standard input of commands (``run -i``) from the user's command line to their workers.
+"""Sends the standard input of commands (``run -i``), or their keys (``run -t``), from the user's command line to their workers.
 
 This node stores no input. The command line keeps what the worker has not confirmed, and sends it again after a lost connection or a restart.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 import trio
 
@@ -15,12 +16,14 @@ from mesh.base.ports import Channel
 from node.control.caller import CallingAgent
 from node.messages.tasks import (
     INPUT_BYTES_MAX,
-    KIND_INPUT,
+    INPUT_KINDS,
+    KIND_TTY,
     PURPOSE_INPUT,
     TASK_MESSAGES,
     Input,
     InputChunk,
     InputTaken,
+    TtyState,
 )
 from node.system.open_at import open_file, read_file
 from node.tasks.requester.agent_limits import caller_id
@@ -31,6 +34,7 @@ from node.tasks.state.task import REQUESTED, Key, Task
 
 Receive = Callable[[], Awaitable[bytes]]
 Report = Callable[[int, bool], Awaitable[None]]
+OnTty = Callable[[TtyState], Awaitable[None]]
 
 
 class InputSender:
@@ -55,7 +59,7 @@ class InputSender:
 
     async def cancel_abandoned(self, now_s: float) -> None:
         """Cancel the tasks with incomplete input to which no command has been connected for too long."""
-        waiting = {task.key for task in self._context.store.live(REQUESTED) if task.spec.kind == KIND_INPUT and not self._is_complete(task)}
+        waiting = {task.key for task in self._context.store.live(REQUESTED) if task.spec.kind in INPUT_KINDS and not self._is_complete(task)}
         self._last_seen_s = {key: self._last_seen_s.get(key, now_s) for key in waiting}
         for key in waiting:
             if key not in self._connected and now_s - self._last_seen_s[key] > self._context.times.abandoned_s:
@@ -65,7 +69,7 @@ class InputSender:
         with self._context.opened(task) as at:
             return bool(read_file(at, "input-sent", 1))
 
-    async def send(self, key: Key, offset: int, receive: Receive, report: Report, agent: CallingAgent | None = None) -> bool:
+    async def send(self, key: Key, offset: int, receive: Receive, report: Report, agent: CallingAgent | None = None, on_tty: OnTty | None = None) -> bool:
         """Send input as it arrives from the command line.
 
         Args:
@@ -75,6 +79,8 @@ class InputSender:
             report: Called first with the offset at which to begin, then with each offset up to which the worker has the input, and
                 whether the command needs no more.
             agent: Agent that sends the input; None for a user.
+            on_tty: For a command on a terminal, called with the worker's reports in place of ``report``. The pieces are then frames of
+                keys, which are never sent again.
 
         Returns:
             True if the command needs no more input; False if the connection to the worker was lost, and the input must be sent again
@@ -85,7 +91,7 @@ class InputSender:
             Refused: The agent did not start the task.
         """
         task = self._context.store.get(key)
-        if task is None or key.side != REQUESTED or task.spec.kind != KIND_INPUT:
+        if task is None or key.side != REQUESTED or task.spec.kind not in INPUT_KINDS:
             raise Usage("that task takes no input from this machine")
         if agent is not None and caller_id(self._context, agent) != task.agent_caller:
             raise Refused("an agent can send input only to tasks that it started", reason="agent_limit")
@@ -94,12 +100,30 @@ class InputSender:
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._wait_final, key, nursery.cancel_scope)
-                is_over = await self._send(task, offset, receive, report)
+                is_over = await (self._send_keys(task, receive, on_tty) if task.spec.kind == KIND_TTY else self._send(task, offset, receive, report))
                 nursery.cancel_scope.cancel()
         finally:
             self._connected.remove(key)
             self._last_seen_s[key] = trio.current_time()
         return is_over
+
+    async def _send_keys(self, task: Task, receive: Receive, report: OnTty | None) -> bool:
+        async def send() -> None:
+            with suppress(Unreachable):
+                while data := await receive():
+                    await channel.send(TASK_MESSAGES.encode(InputChunk(0, data[:INPUT_BYTES_MAX])))
+            nursery.cancel_scope.cancel()
+
+        with suppress(Unreachable):
+            request = TASK_MESSAGES.encode(Input(task.key.task, task.key.attempt))
+            channel = await self._context.channels.open_channel(task.worker, PURPOSE_INPUT, request)
+            async with closing(channel), trio.open_nursery() as nursery:
+                nursery.start_soon(send)
+                with suppress(Unreachable, PeerFault):
+                    while report and isinstance(state := await receive_message(channel), TtyState):
+                        await report(state)
+                nursery.cancel_scope.cancel()
+        return False
 
     async def _wait_final(self, key: Key, scope: trio.CancelScope) -> None:
         while (task := self._context.store.get(key)) is not None and not task.final:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import dataclasses
 import os
+import re
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from mesh.base.errors import Refused
 from node.agents.catalog import GATE, KNOWN, QUESTIONS
-from node.messages.tasks import INPUT_KINDS, has_result
+from node.messages.tasks import KIND_INPUT, KIND_TTY, has_result
 from node.system.files import inner_place, opened_folder
 from node.tasks.agent.setup import AgentSetup, prepare_agent
 from node.tasks.executor.job import EgressRoute, JobSpec, JobStep, SandboxLaunch
@@ -71,6 +72,8 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
     agent_setup = prepare(context, task, env, cwd, tree, home)
     # Sent variables and an agent's login are for the command alone, not for the setup script or the collect step.
     own = {**env, **{name: os.fsdecode(value) for name, value in variables.items()}, **agent_setup.env}
+    if tty := task.spec.tty if task.spec.kind == KIND_TTY else None:
+        own["TERM"] = known_term(tty.term)
     binds, network = (*task_binds(str(folder)), *agent_setup.binds), task.caps.network_of(settings.network)
     if agent_setup.credentials and network != NETWORK_ON:
         message = "another user's agent can use this machine's login only through the sandbox's proxy; set network=on in the policy line that allows the task"
@@ -92,11 +95,18 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
         disk_bytes_max=settings.disk_bytes_max,
         masked=(*variables.values(), *agent_setup.secrets),
         stdin=agent_setup.stdin + (f"\n\n{lessons}".encode() if lessons else b""),
-        takes_input=task.spec.kind in INPUT_KINDS,
+        takes_input=task.spec.kind == KIND_INPUT,
+        tty_size=tty and (tty.cols, tty.rows),
         before=None if setup is None or setup.ready else build_setup_step(context, task, setup, env),
         after=after,
         after_s=COLLECT_S_MAX,
     )
+
+
+def known_term(term: str) -> str:
+    """Return the type of the requester's terminal if this machine has its description, and else one that every machine has."""
+    places = (f"{top}/terminfo/{first}/{term}" for top in ("/usr/share", "/lib") for first in (term[:1], term[:1].encode().hex()))
+    return term if re.fullmatch(r"\w[\w.+-]*", term) and any(map(os.path.isfile, places)) else "xterm-256color"
 
 
 def take_sent_variables(context: TaskContext, task: Task) -> Mapping[str, bytes]:

@@ -1,4 +1,4 @@
-"""Receives the standard input of running commands (``run -i``) and passes it on to their executors.
+"""Receives the standard input of running commands (``run -i``), or their keys (``run -t``), and passes it on to their executors.
 
 Input is only ever in memory here. A command that reads slowly holds up the channel, and through it the requester.
 """
@@ -13,15 +13,20 @@ import trio
 from mesh.base.errors import MeshError, PeerFault
 from mesh.base.names import TaskId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
-from node.messages.tasks import KIND_INPUT, PURPOSE_INPUT, TASK_MESSAGES, Input, InputChunk, InputTaken
+from node.messages.tasks import INPUT_KINDS, KIND_TTY, PURPOSE_INPUT, TASK_MESSAGES, Input, InputChunk, InputTaken, TtyState
+from node.system.key_frames import BEAT_S, steady_ms
 from node.system.open_at import open_fifo
+from node.system.tty_frames import split_frames_untrusted
 from node.tasks.executor.command_input import input_frames, read_taken
+from node.tasks.executor.pseudo_terminal import read_losses
 from node.tasks.state.channels import closing, receive_message, serve_channels
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key
 
 CHANNELS_MAX = 128
 """Commands that receive input at once, at most half of them for other users; the channel of a further one is closed as busy and tried again."""
+LOSSES_S = 0.2
+"""Interval at which an executor's count of dropped keys is read."""
 
 _log = logging.getLogger(__name__)
 
@@ -53,12 +58,14 @@ class InputReceiver:
 
     async def _receive_until_end(self, channel: Channel, key: Key) -> None:
         """Receive input until the command or its input has ended."""
+        task = self._context.store.get(key)
+        receive = self._receive_keys if task is not None and task.spec.kind == KIND_TTY else self._receive
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._receive, channel, key, nursery.cancel_scope)
+            nursery.start_soon(receive, channel, key, nursery.cancel_scope)
             while True:
                 changed = self._context.signals.next(key)
                 task = self._context.store.get(key)
-                if task is None or task.final or task.spec.kind != KIND_INPUT:
+                if task is None or task.final or task.spec.kind not in INPUT_KINDS:
                     break
                 await changed.wait()
             nursery.cancel_scope.cancel()
@@ -81,6 +88,24 @@ class InputReceiver:
                 os.close(fifo)
         scope.cancel()
 
+    async def _receive_keys(self, channel: Channel, key: Key, scope: trio.CancelScope) -> None:
+        """Pass frames of keys on to the executor, which judges them, and report its losses."""
+        with self._context.opened(self._context.store.get(key)) as at:
+            while read_losses(at) is None:
+                await self._context.signals.next(key).wait()
+            fifo = open_fifo(at, "input", os.O_RDWR)
+            try:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(_report_losses, channel, at)
+                    while (message := await receive_message(channel)) is not None:
+                        if not isinstance(message, InputChunk):
+                            raise PeerFault("the other machine sent something else than keys")
+                        for frame in split_frames_untrusted(message.data)[0]:
+                            await _write(fifo, frame.encode())
+                    scope.cancel()
+            finally:
+                os.close(fifo)
+
     async def _wait_for_executor(self, key: Key, at: int) -> tuple[int, bool]:
         """Wait until the task's executor takes input; returns how much it has, and whether that is all."""
         while True:
@@ -89,6 +114,16 @@ class InputReceiver:
             if taken is not None:
                 return taken
             await changed.wait()
+
+
+async def _report_losses(channel: Channel, at: int) -> None:
+    told, told_s = None, 0.0
+    while True:
+        losses = read_losses(at)
+        if losses is not None and (losses != told or trio.current_time() - told_s >= BEAT_S - LOSSES_S):
+            told, told_s = losses, trio.current_time()
+            await channel.send(TASK_MESSAGES.encode(TtyState(steady_ms(), *losses)))
+        await trio.sleep(LOSSES_S)
 
 
 async def _write(fifo: int, frame: bytes) -> None:

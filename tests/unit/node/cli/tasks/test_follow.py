@@ -15,7 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.cli.console import Console
-from node.cli.tasks.follow import FINAL, _print_event, exit_of_task, output_lines
+from node.cli.tasks.follow import FINAL, exit_of_task, output_lines, print_event
 from node.home.paths import find_home
 from tests.fakes.answers import TASK
 from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of
@@ -60,12 +60,12 @@ def test_every_end_has_an_exit_code(task):
     ],
 )
 def test_events_are_printed_as_notes(capfd: pytest.CaptureFixture[str], event, printed):
-    _print_event(Console(None, {}), event, {"name": "ben"})
+    print_event(Console(None, {}), event, {"name": "ben"})
     assert capfd.readouterr().err == f"{printed}\n"
 
 
 def test_untracked_files_that_were_sent_before_are_not_mentioned(capfd: pytest.CaptureFixture[str]):
-    _print_event(Console(None, {}), {"kind": "untracked", "files": [], "count": 2, "bytes": 12}, {})
+    print_event(Console(None, {}), {"kind": "untracked", "files": [], "count": 2, "bytes": 12}, {})
     assert capfd.readouterr().err == ""
 
 
