@@ -23,6 +23,8 @@ NAME_COLUMNS_MAX = 20
 """Width of a terminal's name in the place of an id; a longer one stands before the title."""
 BRANCH_COLUMNS_MAX = 24
 """Width of a branch beside other texts; a longer one is cut."""
+FOLDER_COLUMNS_MAX = 18
+"""Width of a folder in the place of a title; of a longer one only the last names are shown."""
 OPEN = "open"
 """Shown for the status ``unknown`` of a terminal in which no agent runs."""
 
@@ -123,8 +125,15 @@ def status_of(row: FleetRow) -> str:
 def title_of(row: FleetRow, address: str) -> str:
     """Return a session's title, or the folder of a terminal without one, after the terminal's name unless the address has that."""
     name = row.get("terminal_name")
-    title = row.get("title") or (row.get("cwd") if row["session"] is None else None)
+    title = row.get("title") or (_folder_end(row.get("cwd") or "") if row["session"] is None else None)
     return ": ".join(part for part in (name if name != address.rpartition(":")[2] else None, title) if part)
+
+
+def _folder_end(path: str) -> str:
+    """Shorten a long path at its start, since titles are cut at their end."""
+    names = path.split("/")
+    ends = (path, *("…/" + "/".join(names[at:]) for at in range(2, len(names))))
+    return next((end for end in ends if width_of(end) <= FOLDER_COLUMNS_MAX), ends[-1])
 
 
 def git_note(row: FleetRow) -> str:

@@ -6,7 +6,7 @@ import argparse
 import sys
 
 from mesh.base.errors import Usage
-from node.cli.client import NodeError
+from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
 from node.cli.sessions.say import drop_message, find_session, list_messages, say_to_session
 from node.cli.tasks.run import add_options, begin, start, variables_of
@@ -14,6 +14,8 @@ from node.control.protocol import PROMPT_BYTES_MAX
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Any
+
     from node.cli.entry import ArgumentParser
 
 
@@ -62,18 +64,24 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("say: the following arguments are required: TEXT", hint="hivemesh say --help; a text that begins with - needs -- before it")
     text = _prompt(arguments, console)
     try:
-        variables = variables_of(arguments.id, console)
+        task: Any = call(console.home, "task", {"task": arguments.id})
     except NodeError as error:
         if not error.message.startswith("no task "):
             raise
-        session = find_session(console, arguments.id)
-        if session is None:
-            raise Usage(f"{error.message}, and no such session", hint="list them: `hivemesh tasks --all`, `hivemesh fleet`") from None
-        if arguments.allow:
-            raise Usage("--allow is for tasks, and this is a session", hint="see hivemesh rules --help") from None
-        return say_to_session(console, session, text)
+        return _say_to_session(arguments, console, arguments.id, text, f"{error.message}, and no such session")
+    if task["kind"] == "terminal":
+        return _say_to_session(arguments, console, task["task"], text, "that terminal was removed")
     args = {"task": arguments.id, "text": text, "detach": arguments.detach} | ({"allow": arguments.allow} if arguments.allow else {})
-    return begin(console, "say", args | variables)
+    return begin(console, "say", args | variables_of(arguments.id, console))
+
+
+def _say_to_session(arguments: argparse.Namespace, console: Console, named: str, text: str, if_missing: str) -> int:
+    session = find_session(console, named)
+    if session is None:
+        raise Usage(if_missing, hint="list them: `hivemesh tasks --all`, `hivemesh fleet`")
+    if arguments.allow:
+        raise Usage("--allow is for tasks, and this is a session", hint="see hivemesh rules --help")
+    return say_to_session(console, session, text)
 
 
 def _prompt(arguments: argparse.Namespace, console: Console) -> str:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+import os
+import re
 from typing import Any
 
 from node.cli.client import NodeError, call
@@ -57,7 +59,8 @@ def _kill(arguments: argparse.Namespace, console: Console) -> int:
 
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
     removed = []
-    for id_ in dict.fromkeys(arguments.ids):
+    is_relative = re.compile(r"\.\.?(/|$)").match
+    for id_ in dict.fromkeys(os.path.abspath(one) if arguments.worktree and is_relative(one) else one for one in arguments.ids):
         try:
             removed.append(found := _order(console, "rm", id_, worktree=arguments.worktree, force=arguments.force))
         except NodeError as error:

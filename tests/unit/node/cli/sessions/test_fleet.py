@@ -90,7 +90,7 @@ GIT = {"branch": "fix/vat", "ahead": 2, "behind": 0, "changed": 3, "untracked": 
 
 
 def terminal(name: str, id_: str, /, **more: object) -> dict[str, object]:
-    empty = {"session": None, "agent": "shell", "model": None, "branch": None, "context_pct": None, "cwd": "/home/ana/shop", "tokens": {}}
+    empty = {"session": None, "agent": "shell", "model": None, "branch": None, "context_pct": None, "cwd": "/home/ana/code/work/shop", "tokens": {}}
     return row("", "unknown") | empty | {"terminal": id_ * 26, "terminal_name": name} | more
 
 
@@ -109,7 +109,7 @@ def test_terminals_a4_the_table_shows_an_id_for_each_row_and_its_git_state(colum
     lines = screen_lines(TERMINALS, {}, NOW_MS / 1000, columns=columns, colour=False)
     text = "\n".join(lines)
     assert max(map(width_of, lines)) <= columns
-    for wanted in (*addresses(TERMINALS), "fix/vat", "↑2 ~3 ?1 !4", "clean", "/home/ana/shop", "a name that"):
+    for wanted in (*addresses(TERMINALS), "fix/vat", "↑2 ~3 ?1 !4", "clean", "…/code/work/shop", "a name that"):
         assert wanted in text
     assert ("\x1b" in text, "None" in text, "GIT" in lines[0]) == (False, False, columns == 200)
     assert totals_line(TERMINALS) == "1 needs_you, 1 working, 2 open, 1 ended"
