@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from mesh.base.errors import MeshError
@@ -54,8 +55,8 @@ class Actions:
     def _named(self, entry: Entry) -> str:
         return f"{entry.name} on {self._state.machine_name(entry.row)}"
 
-    def _call(self, verb: str, args: Mapping[str, object], then: str | Callable[[Any], object], questions: Mapping[str, tuple[str, str]] = _QUESTIONS) -> None:
-        """Call an operation in the background; ``then`` is told at its end, or is called with its result."""
+    def _call(self, verb: str, args: Mapping[str, object], then: str | Callable[[Any, int], object], questions: Mapping[str, tuple[str, str]] = _QUESTIONS) -> None:
+        """Call an operation in the background; ``then`` is told at its end, or is called with its result and the app's ``inputs`` at its start."""
         app, inputs = self._app, self._app.inputs
 
         async def work() -> None:
@@ -72,16 +73,15 @@ class Actions:
                 else:
                     app.tell("; ".join(part for part in (str(error), getattr(error, "hint", "")) if part), error=True)
                 return
-            app.tell(then) if isinstance(then, str) else then(exchange.result)
+            app.tell(then) if isinstance(then, str) else then(exchange.result, inputs)
 
-        app.run_worker(work())
+        app.start(work)
 
     async def _do_open(self, entry: Entry) -> None:
         if entry.row.get("terminal"):
             await self._app.open_pane("terminal", entry)
             return
-        inputs = self._app.inputs
-        self._call("open", {"terminal": _id(entry.row)}, lambda way: self._app.run_worker(self._follow(way, entry, inputs)))
+        self._call("open", {"terminal": _id(entry.row)}, lambda way, inputs: self._app.start(partial(self._follow, way, entry, inputs)))
 
     async def _follow(self, way: Row, entry: Entry, inputs: int) -> None:
         """Go to a session outside our terminals as ``open`` does: by its window, by its pane of tmux, or by a command to type."""
@@ -106,7 +106,7 @@ class Actions:
         await self._app.open_pane("diff", entry)
 
     async def _do_say(self, entry: Entry) -> None:
-        def said(found: Row) -> None:
+        def said(found: Row, _: int) -> None:
             text = f"{found['state']}: your message to {self._named(entry)}" + (f": {found['reason']}" if found["reason"] else "")
             self._app.tell(text, error=found["state"] == "dropped")
 
@@ -220,7 +220,6 @@ class Actions:
             args |= {"node": None if values["node"] == here else machine(machines[values["node"]]), "there": values["there"].startswith("that")}
             args |= {"cwd": os.path.normpath(os.path.join(self._app.folder, os.path.expanduser(values["cwd"]))), "cols": cols, "rows": rows}
             self._app.tell(f"opening a terminal on {values['node']}")
-            inputs = self._app.inputs
-            self._call("terminal.new", args, lambda found: self._app.expect(found, inputs))
+            self._call("terminal.new", args, self._app.expect)
 
         await self._app.ask(Form("New terminal", "open", fields), create)

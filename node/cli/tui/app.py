@@ -6,10 +6,10 @@ import asyncio
 import importlib
 import inspect
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypeVar
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any
 
 from textual import events
 from textual.app import App, ComposeResult
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from node.cli.tui.dialogs import Dialog
     from node.cli.tui.panes.pane import Act
 
-T = TypeVar("T")
 DRAW_S = 1.0
 """Shortest time between two drawings of the list that no key has caused."""
 READ_S = 0.5
@@ -87,6 +86,7 @@ class FleetApp(App[None], inherit_bindings=False):
         self._main, self._bar, self._notice_view = Container(self.inspector, id="main"), LinesView(id="bar"), LinesView(id="notice")
         self._navigation = Navigation(self.sidebar, self.view)
         self._opened: tuple[str, Entry | None] | None = None
+        self._dialog: tuple[Dialog, Callable[[Any], object] | None] | None = None
         self._notice: Notice | None = None
         self._changed = asyncio.Event()
         self._after_prefix = self._list_hidden = False
@@ -104,7 +104,7 @@ class FleetApp(App[None], inherit_bindings=False):
         """Draw the first picture, and keep it current."""
         self.draw()
         self._connect()
-        self.run_worker(self._run_drawing())
+        self.start(self._run_drawing)
 
     def on_resize(self) -> None:
         """Fit the lines to the new size."""
@@ -112,11 +112,15 @@ class FleetApp(App[None], inherit_bindings=False):
 
     # The node
 
+    def start(self, work: Callable[[], Awaitable[None]], group: str = "default") -> None:
+        """Run something in the background. It is given as a function, since a worker may be cancelled before it begins."""
+        self.run_worker(work, group=group)  # type: ignore[arg-type]  # it takes functions too
+
     def _connect(self) -> None:
         self.workers.cancel_group(self, "node")
-        self.run_worker(run_watch(self.client, "fleet", {"all": True}, self._take_rows), group="node")
-        self.run_worker(run_watch(self.client, "inbox", INBOX_ARGS, self._take_inbox), group="node")
-        self.run_worker(run_poll(self.client, self.state, self._polled), group="node")
+        self.start(partial(run_watch, self.client, "fleet", {"all": True}, self._take_rows), "node")
+        self.start(partial(run_watch, self.client, "inbox", INBOX_ARGS, self._take_inbox), "node")
+        self.start(partial(run_poll, self.client, self.state, self._polled), "node")
 
     def _take_rows(self, rows: list[Row] | None) -> None:
         if rows is None:
@@ -197,7 +201,8 @@ class FleetApp(App[None], inherit_bindings=False):
         if not items or not fits(items[0], *size):
             self._request = None
         elif self._request is None or any(self._request[0][name] != items[0][name] for name in ("id", "digest")):
-            self._request = items[0], time.monotonic()
+            # One that appears behind a dialog has not been seen.
+            self._request = None if self._dialog else (items[0], time.monotonic())
             self.inspector.scroll_to(y=0, animate=False, immediate=True)
         if self.pane is not None:
             return
@@ -207,7 +212,8 @@ class FleetApp(App[None], inherit_bindings=False):
         row, (key, mark, recent) = entry.row, self._recent
         if entry.kind == "session" and row["session"] and (key, mark) != (entry.key, mark := (row.get("last_active"), row["status"], row["stale"])):
             self._recent = key, mark, recent = entry.key, mark, recent if key == entry.key else []
-            self.run_worker(self._fetch_recent(key, mark, row["session"]), group="recent", exclusive=True)
+            self.workers.cancel_group(self, "recent")
+            self.start(partial(self._fetch_recent, key, mark, row["session"]), "recent")
         self.inspector.show(inspector_lines(entry, self.state, recent if key == entry.key else [], size, self._now()))
 
     def _draw_bottom(self) -> None:
@@ -228,7 +234,7 @@ class FleetApp(App[None], inherit_bindings=False):
         if self._notice is not None:
             parts = folded(self._notice.text.replace("\n", " ")[: NOTICE_LINES_MAX * columns], columns - 2)[:NOTICE_LINES_MAX]
             return [((f" {part}", "bold red" if self._notice.error else "yellow"),) for part in parts]
-        if self.pane is not None:
+        if self.pane is not None or self._dialog is not None:
             return []
         if self._navigation.searching:
             return [clipped([(" /", "bold"), (self.view.search, ""), (" ", "reverse"), ("  Enter keeps it, Esc clears it", "dim")], columns)]
@@ -331,29 +337,44 @@ class FleetApp(App[None], inherit_bindings=False):
 
         return Actions(self)
 
-    async def ask(self, dialog: Dialog[T], then: Callable[[T], object] | None = None) -> None:
-        """Show a dialog; unless it is cancelled, ``then`` is called with its result, and awaited if need be."""
-
-        async def closed(result: T | None) -> None:
-            if result is not None and then is not None and inspect.isawaitable(outcome := then(result)):
-                await outcome
-
-        await self.push_screen(dialog, lambda result: self.call_later(closed, result))
+    async def ask(self, dialog: Dialog, then: Callable[[Any], object] | None = None) -> None:
+        """Show a dialog, unless one is open; if it is not cancelled, ``then`` is called with its result, and awaited if need be."""
+        if self._dialog is None:
+            self._dialog = dialog, then
+            self._draw_bottom()
+            await self.push_screen(dialog)
 
     async def on_event(self, event: events.Event) -> None:
-        """Take the prefix, the key after it and the keys of the list here, in order, so that each later key goes where they lead."""
-        if isinstance(event, (events.Key, events.MouseDown, events.Paste)) and not getattr(event, "is_forwarded", False):
-            self.inputs += 1
-            if self._notice is not None:
-                self._notice = None
-                self._draw_bottom()
-            if isinstance(event, events.Key) and len(self.screen_stack) == 1 and await self._take_key(event):
-                self.draw()
-                return
-        await super().on_event(event)
+        """Handle all input that is not a pane's here, in order, so that each later key goes where the earlier ones lead."""
+        if not isinstance(event, (events.Key, events.MouseUp, events.Paste)) or event.is_forwarded:
+            await super().on_event(event)
+            return
+        self.inputs += 1
+        if self._notice is not None:
+            self._notice = None
+            self._draw_bottom()
+        name = ((event.is_printable and event.key != "space" and event.character) or event.key) if isinstance(event, events.Key) else ""
+        if self._dialog is not None:
+            await self._give_to_dialog(event, name)
+        elif isinstance(event, events.Paste) and self._navigation.searching:
+            self._navigation.add_to_search(event.text)
+        elif not (isinstance(event, events.Key) and await self._take_key(event, name)):
+            await super().on_event(event)
+            return
+        self.draw()
 
-    async def _take_key(self, event: events.Key) -> bool:
-        prefix, name = self.options.prefix, (event.is_printable and event.key != "space" and event.character) or event.key
+    async def _give_to_dialog(self, event: events.Event, name: str) -> None:
+        assert self._dialog is not None
+        dialog, then = self._dialog
+        dialog.take(event, name)
+        if dialog.closed:
+            self._dialog = None
+            await self.pop_screen()
+            if dialog.result is not None and then is not None and inspect.isawaitable(outcome := then(dialog.result)):
+                await outcome
+
+    async def _take_key(self, event: events.Key, name: str) -> bool:
+        prefix = self.options.prefix
         letter = prefix.name.partition("-")[2]
         is_prefix = event.character == chr(prefix.code) or event.key in (f"ctrl+{letter}", f"ctrl+{_CONTROL_NAMES.get(letter)}")
         after_prefix, self._after_prefix = self._after_prefix, is_prefix and not self._after_prefix
@@ -362,9 +383,9 @@ class FleetApp(App[None], inherit_bindings=False):
         elif after_prefix and not is_prefix:
             await self._run(keys.PREFIXED.get(name), name)
         elif self.pane is not None:
-            if is_prefix and (send := getattr(self.pane, "send", None)):
-                send(bytes([prefix.code]))
-            return is_prefix
+            if is_prefix:  # It goes the way of all keys, so that it overtakes none.
+                self._draw_bottom()
+            return False
         elif self._navigation.searching:
             self._navigation.edit_search(name)
         else:
@@ -403,7 +424,7 @@ class FleetApp(App[None], inherit_bindings=False):
             self.workers.cancel_group(self, "focus")
             self.view.focused = frozenset()
         if kind == "focus" and self.view.focus:
-            self.run_worker(run_watch(self.client, "fleet", {"all": True, "focus": self.view.focus}, self._take_focused), group="focus")
+            self.start(partial(run_watch, self.client, "fleet", {"all": True, "focus": self.view.focus}, self._take_focused), "focus")
 
     async def _press_enter(self, key: str) -> None:
         entry = self.sidebar.chosen

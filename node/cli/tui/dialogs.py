@@ -1,90 +1,128 @@
-"""Dialogs above the screen: forms, confirmations, the menu of actions and the help."""
+"""Dialogs above the screen: forms, confirmations, the menu of actions and the help.
+
+The app hands them each key directly. Textual's own fields get theirs through queues, where keys that are typed ahead overtake each other.
+"""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import ClassVar, TypeVar
 
+from rich.cells import cell_len
 from textual import events
 from textual.app import ComposeResult
-from textual.binding import Binding, BindingType
-from textual.containers import Horizontal, Vertical
 from textual.content import Content
 from textual.screen import ModalScreen
-from textual.widgets import Input, Static
 
 from mesh.base.printable import escaped
-from node.cli.tui.lines import Line, LinesView, folded, spread
+from node.cli.tui.lines import Line, LinesView, Span, clipped, folded, spread, width_of_line
 
-T = TypeVar("T")
-COLUMNS = 72
+COLUMNS = 80
 """Width of a dialog on a screen that is wide enough."""
+LABEL_COLUMNS = 11
+ABOUT_LINES_MAX = 8
+TEXT_CHARS_MAX = 16_384
+"""Characters of a field; a key or paste that would exceed them is refused with the bell."""
+CANCEL = ("escape", "ctrl+c")
+_STEPS = {"j": 1, "down": 1, "k": -1, "up": -1}
 
 
-def _plain(text: str, classes: str = "") -> Static:
-    return Static(Content(escaped(text)), classes=classes)
+class Dialog(ModalScreen[None], inherit_bindings=False):
+    """A box of lines with a title and its keys.
 
-
-class Dialog(ModalScreen[T | None], inherit_bindings=False):
-    """A box with a title and a line of keys; Esc closes it with None."""
+    Attributes:
+        closed: The dialog is over; the app removes it.
+        result: Its outcome; None if it was cancelled.
+    """
 
     DEFAULT_CSS = f"""
     Dialog {{ align: center middle; }}
-    Dialog > Vertical {{
+    Dialog > LinesView {{
         width: {COLUMNS}; max-width: 100%; height: auto; max-height: 100%; padding: 0 1; background: $background;
         border: round ansi_blue; border-title-color: ansi_default; border-title-style: bold; border-subtitle-color: ansi_default;
     }}
-    Dialog LinesView {{ height: auto; max-height: 100%; }}
     """
-    BINDINGS: ClassVar[list[BindingType]] = [Binding("escape,ctrl+c", "close(None)", priority=True)]
 
     def __init__(self, heading: str, keys: str) -> None:
         super().__init__()
-        self._heading, self._keys = heading, keys
+        self.view = LinesView()
+        self.view.border_title, self.view.border_subtitle = Content(escaped(heading)), Content(keys)
+        self.closed = False
+        self.result: object = None
 
-    @property
-    def columns(self) -> int:
-        """Width of the content."""
-        return max(1, min(COLUMNS, self.app.size.width) - 4)
+    def compose(self) -> ComposeResult:
+        """Show the box."""
+        self.draw()
+        yield self.view
 
-    def box(self) -> Vertical:
-        """Create the container of the content."""
-        box = Vertical()
-        box.border_title, box.border_subtitle = Content(escaped(self._heading)), Content(self._keys)
-        return box
+    def on_resize(self) -> None:
+        """Fit the lines to the screen."""
+        self.draw()
 
-    def action_close(self, result: T | None) -> None:
-        """Close the dialog, once."""
-        if self.app.screen is self:
-            self.dismiss(result)
+    def draw(self) -> None:
+        """Show the present lines."""
+        self.view.show(self.lines(max(LABEL_COLUMNS + 4, min(COLUMNS, self.app.size.width) - 4)))
+
+    def lines(self, columns: int) -> list[Line]:
+        """Format the content for a width."""
+        return []
+
+    def take(self, event: events.Event, key: str) -> None:
+        """Act on a key, a paste or a click; a click beside the box cancels."""
+        if key in CANCEL or (isinstance(event, events.MouseUp) and not self.view.region.contains(event.screen_x, event.screen_y)):
+            self.close(None)
+        elif isinstance(event, events.MouseUp):
+            self.click(event.screen_y - self.view.content_region.y + self.view.scroll_offset.y)
+        elif isinstance(event, events.Paste):
+            self.paste(event.text)
+        else:
+            self.press(key)
+        self.draw()
+
+    def press(self, key: str) -> None:
+        """Act on a key."""
+
+    def paste(self, text: str) -> None:
+        """Act on a paste, which never counts as keys."""
+
+    def click(self, line: int) -> None:
+        """Act on a click on a line."""
+
+    def close(self, result: object) -> None:
+        """End the dialog."""
+        self.closed, self.result = True, result
 
 
-class Confirmation(Dialog[bool]):
+def _paragraph(text: str, columns: int) -> list[Line]:
+    parts = folded(text.replace("\n", " "), columns)
+    return [((part, ""),) for part in parts[:ABOUT_LINES_MAX]] + [(("…", "dim"),)] * (len(parts) > ABOUT_LINES_MAX)
+
+
+class Confirmation(Dialog):
     """A question that ``y`` confirms, or the key that asked it; every other key declines, Enter too."""
 
     def __init__(self, heading: str, text: str, again: str = "") -> None:
         super().__init__(heading, f"y{f' or {again}' * bool(again)} yes · Esc no")
         self._text, self._yes = text, {"y", again}
 
-    def compose(self) -> ComposeResult:
-        """Show the question."""
-        with self.box():
-            yield _plain(self._text)
+    def lines(self, columns: int) -> list[Line]:
+        """Show the question in full."""
+        return [((part, ""),) for part in folded(self._text, columns)]
 
-    def on_key(self, event: events.Key) -> None:
+    def press(self, key: str) -> None:
         """Take the answer."""
-        event.stop()
-        self.action_close(event.key in self._yes or None)
+        self.close(key in self._yes or None)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Field:
     """A line of a form: a text, or one of ``choices``.
 
     Attributes:
         needed: The form is not sent while the text is empty.
         shown_if: Name of another field, and the values with which this one applies.
+        after: Characters of the text after the cursor.
     """
 
     name: str
@@ -94,108 +132,101 @@ class Field:
     placeholder: str = ""
     needed: bool = False
     shown_if: tuple[str, Sequence[str]] | None = None
+    after: int = 0
+
+    def __post_init__(self) -> None:
+        if self.choices and self.value not in self.choices:
+            self.value = self.choices[0]
+
+    def _halves(self) -> tuple[str, str]:
+        at = len(self.value) - self.after
+        return self.value[:at], self.value[at:]
+
+    def insert(self, text: str) -> bool:
+        """Insert at the cursor; False if the text would become too long."""
+        if fits := len(self.value) + len(text) <= TEXT_CHARS_MAX:
+            self.value = text.join(self._halves())
+        return fits
+
+    def press(self, key: str) -> None:
+        """Choose by arrows, Space or a first letter; edit a text by the usual keys of a shell."""
+        if self.choices:
+            at = self.choices.index(self.value) + 1
+            following = [*self.choices[at:], *self.choices[:at]]
+            by_key = {one[:1]: one for one in reversed(following)} | {"right": following[0], "space": following[0], "left": following[-2:][0]}
+            self.value = by_key.get(key, self.value)
+            return
+        head, tail = self._halves()
+        start, end = ("", head + tail), (head + tail, "")
+        head, tail = {
+            "left": (head[:-1], head[-1:] + tail), "right": (head + tail[:1], tail[1:]), "home": start, "ctrl+a": start, "end": end, "ctrl+e": end,
+            "backspace": (head[:-1], tail), "delete": (head, tail[1:]), "ctrl+u": ("", tail), "ctrl+k": (head, ""),
+            "ctrl+w": (head[: len(head) - re.match(r"[\s/]*[^\s/]*", head[::-1]).end()], tail),  # type: ignore[union-attr]  # it always matches
+        }.get(key, (head, tail))  # fmt: skip
+        self.value, self.after = head + tail, len(tail)
+
+    def spans(self, columns: int, *, focused: bool) -> Sequence[Span]:
+        """Format the value: all choices where they fit, or the part of the text around the cursor."""
+        mark = "reverse" if focused else ""
+        if self.choices:
+            every = [span for one in self.choices for span in ((f"● {one}", mark) if one == self.value else (f"○ {one}", "dim"), ("  ", ""))]
+            place = f" {self.choices.index(self.value) + 1} of {len(self.choices)}"
+            return every if width_of_line(every) <= columns else [(f"‹ {self.value} ›", mark), (place, "dim")]
+        if not self.value:
+            return [(self.placeholder[:1] or " ", f"dim {mark}"), (self.placeholder[1:], "dim")]
+        head, tail = (escaped(half.replace("\n", "↵")) for half in (self._halves() if focused else ("", self.value)))
+        head = head[-columns:]
+        while cell_len(head) > columns - 2:
+            head = head[1:]
+        return [(head, ""), (tail[:1] or " ", mark), (tail[1 : 2 * columns], "")]
 
 
-class TextField(Input):
-    """A text of one line; a pasted one keeps all its words."""
-
-    def _on_paste(self, event: events.Paste) -> None:
-        event.stop().prevent_default()
-        self.replace(escaped(" ".join(event.text.expandtabs(1).splitlines())), *self.selection)
-
-
-class ChoiceField(Static, can_focus=True):
-    """One of a few words, chosen by arrows, Space, its first letter or a click."""
-
-    def __init__(self, field: Field, changed: Callable[[], None]) -> None:
-        super().__init__(id=field.name)
-        self.value = field.value if field.value in field.choices else field.choices[0]
-        self._choices, self._changed = field.choices, changed
-
-    def render(self) -> Content:
-        """Show all choices where they fit, else the chosen one."""
-        parts = [(f"{'●' if one == self.value else '○'} {escaped(one)}", one == self.value) for one in self._choices]
-        if sum(len(text) + 2 for text, _ in parts) > self.size.width:
-            parts = [(f"‹ {escaped(self.value)} ›", True), (f"{self._choices.index(self.value) + 1} of {len(parts)}", False)]
-        style = "reverse" if self.has_focus else ""
-        return Content("  ").join(Content.styled(text, style if chosen else "dim") for text, chosen in parts)
-
-    def on_key(self, event: events.Key) -> None:
-        """Change the choice."""
-        at = self._choices.index(self.value) + 1
-        following = [*self._choices[at:], *self._choices[:at]]
-        named = [one for one in following if one[:1] == event.character]
-        self._choose(following[0] if event.key in ("right", "space") else following[-2:][0] if event.key == "left" else (named or following[-1:])[0])
-
-    def on_click(self) -> None:
-        """Take the next choice."""
-        self._choose(self._choices[(self._choices.index(self.value) + 1) % len(self._choices)])
-
-    def _choose(self, value: str) -> None:
-        self.value = value
-        self.refresh()
-        self._changed()
-
-
-class Form(Dialog[dict[str, str]]):
+class Form(Dialog):
     """Fields below an explanation; Enter closes it with the values by name, empty for a field that does not apply."""
 
-    DEFAULT_CSS = """
-    Form .about { margin-bottom: 1; max-height: 8; }
-    Form Horizontal { height: 1; }
-    Form .label { width: 11; text-style: dim; }
-    Form Horizontal:focus-within .label { text-style: bold; color: ansi_blue; }
-    Form TextField, Form ChoiceField { width: 1fr; }
-    """
-    BINDINGS: ClassVar[list[BindingType]] = [Binding("tab,down", "step(1)", priority=True), Binding("shift+tab,up", "step(-1)", priority=True)]
-    AUTO_FOCUS = ""
-
     def __init__(self, heading: str, verb: str, fields: Sequence[Field], about: str = "") -> None:
-        super().__init__(heading, f"Enter {verb} · {'Tab next · ' * (len(fields) > 1)}Esc cancel")
-        self._fields, self._about = fields, about
-        self._widgets: dict[str, TextField | ChoiceField] = {}
+        keys = [f"Enter {verb}", *["Tab next"] * (len(fields) > 1), *["← → choose"] * any(one.choices for one in fields), "Esc cancel"]
+        super().__init__(heading, " · ".join(keys))
+        self._fields, self._about, self._at = {field.name: field for field in fields}, about, fields[0]
 
-    def compose(self) -> ComposeResult:
-        """Show a line for each field."""
-        with self.box():
-            if self._about:
-                yield _plain(self._about, "about")
-            for field in self._fields:
-                if field.choices:
-                    self._widgets[field.name] = ChoiceField(field, self._show_fields)
-                else:
-                    self._widgets[field.name] = text = TextField(escaped(field.value), field.placeholder, id=field.name, compact=True)
-                    text.cursor_blink = False
-                yield Horizontal(_plain(field.label, "label"), self._widgets[field.name], id=f"line-{field.name}")
+    def _shown(self) -> list[Field]:
+        return [one for one in self._fields.values() if one.shown_if is None or self._fields[one.shown_if[0]].value in one.shown_if[1]]
 
-    def on_mount(self) -> None:
-        """Give the keys to the first field."""
-        self._show_fields()
-        self.set_focus(self._widgets[self._fields[0].name])
+    def lines(self, columns: int) -> list[Line]:
+        """Show a line for each field that applies."""
+        lines = [*_paragraph(self._about, columns), ()] if self._about else []
+        for field in self._shown():
+            label = f"{field.label:<{LABEL_COLUMNS}}", "bold blue" if field is self._at else "dim"
+            lines.append(clipped([label, *field.spans(columns - LABEL_COLUMNS, focused=field is self._at)], columns))
+        return lines
 
-    def _applies(self, field: Field) -> bool:
-        return field.shown_if is None or self._widgets[field.shown_if[0]].value in field.shown_if[1]
-
-    def _show_fields(self) -> None:
-        for field in self._fields:
-            self.get_widget_by_id(f"line-{field.name}").display = self._applies(field)
-
-    def action_step(self, by: int) -> None:
-        """Go to another field."""
-        order = [self._widgets[field.name] for field in self._fields if self._applies(field)]
-        at = next((at for at, widget in enumerate(order) if widget is self.focused), 0)
-        self.set_focus(order[(at + by) % len(order)])
-
-    def on_key(self, event: events.Key) -> None:
-        """Send the form, or go to a field that is needed. Enter comes here through its field, after the keys before it."""
-        if event.key != "enter":
-            return
-        event.stop()
-        values = {field.name: self._widgets[field.name].value.strip() * self._applies(field) for field in self._fields}
-        if missing := [field for field in self._fields if field.needed and self._applies(field) and not values[field.name]]:
-            self.set_focus(self._widgets[missing[0].name])
+    def press(self, key: str) -> None:
+        """Go to another field, edit this one, or send the form."""
+        shown = self._shown()
+        if key == "enter":
+            missing = [field for field in shown if field.needed and not field.value.strip()]
+            if missing:
+                self._at = missing[0]
+            else:
+                self.close({name: field.value.strip() * (field in shown) for name, field in self._fields.items()})
+        elif by := {"tab": 1, "down": 1, "shift+tab": -1, "up": -1}.get(key):
+            self._at = shown[(shown.index(self._at) + by) % len(shown)]
+        elif not self._at.choices and (len(key) == 1 or key == "space"):
+            self.paste(" " if key == "space" else key)
         else:
-            self.action_close(values)
+            self._at.press(key)
+
+    def paste(self, text: str) -> None:
+        """Insert a text with all its lines."""
+        if not self._at.choices and not self._at.insert(text.replace("\r\n", "\n").replace("\r", "\n")):
+            self.app.bell()
+
+    def click(self, line: int) -> None:
+        """Go to a field, and take its next choice."""
+        shown = self._shown()
+        if 0 <= (at := line - len(self.view.lines) + len(shown)) < len(shown):
+            self._at = shown[at]
+            self._at.press("right" if self._at.choices else "end")
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,76 +239,57 @@ class MenuItem:
     refused: str | None
 
 
-class Menu(Dialog[str]):
+class Menu(Dialog):
     """The actions of a row; it closes with the ``do`` of the chosen one."""
 
     def __init__(self, heading: str, items: Sequence[MenuItem]) -> None:
         super().__init__(heading, "j k move · Enter do it · Esc close")
-        self._items, self._view = items, LinesView()
+        self._items = items
         self._at = next((at for at, item in enumerate(items) if not item.refused), 0)
 
-    def compose(self) -> ComposeResult:
-        """Show the actions."""
-        with self.box():
-            yield self._view
-        self._draw()
-
-    def _draw(self) -> None:
+    def lines(self, columns: int) -> list[Line]:
+        """Show the actions, and below them why the chosen one is refused."""
         lines: list[Line] = []
         for at, item in enumerate(self._items):
-            line = spread([(f" {item.key:<4}", "cyan"), (item.label, "dim" if item.refused else "")], [("not now " * bool(item.refused), "dim")], self.columns)
+            line = spread([(f" {item.key:<4}", "cyan"), (item.label, "dim" if item.refused else "")], [("not now " * bool(item.refused), "dim")], columns)
             lines.append(tuple((text, "reverse") for text, _ in line) if at == self._at else line)
-        reasons = [folded(item.refused, self.columns) if item.refused else [] for item in self._items]
+        reasons = [["", *folded(item.refused, columns)] if item.refused else [] for item in self._items]
         room = max(map(len, reasons))
-        self._view.show([*lines, *(((part, "yellow"),) for part in ["", *reasons[self._at], *[""] * room][: room and room + 1])])
+        return [*lines, *(((part, "yellow"),) for part in [*reasons[self._at], *[""] * room][:room])]
 
-    def on_key(self, event: events.Key) -> None:
+    def press(self, key: str) -> None:
         """Move, or choose."""
-        event.stop()
-        by_key = [at for at, item in enumerate(self._items) if item.key == ("Tab" if event.key == "tab" else event.character)]
-        if event.key == "enter" or by_key:
-            self._choose(by_key[0] if by_key else self._at)
-        elif event.key == "q":
-            self.action_close(None)
+        by_key = [at for at, item in enumerate(self._items) if item.key == {"tab": "Tab"}.get(key, key)]
+        if key == "enter" or by_key:
+            self.click(by_key[0] if by_key else self._at)
+        elif key in ("q", "."):
+            self.close(None)
         else:
-            self._at = (self._at + {"j": 1, "down": 1, "k": -1, "up": -1}.get(event.key, 0)) % len(self._items)
-            self._draw()
+            self._at = (self._at + _STEPS.get(key, 0)) % len(self._items)
 
-    def on_click(self, event: events.Click) -> None:
-        """Choose an action; a click beside the menu closes it."""
-        at = event.screen_y - self._view.region.y
-        if event.widget is self._view and at < len(self._items):
-            self._choose(at)
-        elif event.widget is self:
-            self.action_close(None)
-
-    def _choose(self, at: int) -> None:
-        self._at = at
-        self._draw()
-        if not self._items[at].refused:
-            self.action_close(self._items[at].do)
+    def click(self, line: int) -> None:
+        """Choose an action, unless it is refused."""
+        if 0 <= line < len(self._items):
+            self._at = line
+            if not self._items[line].refused:
+                self.close(self._items[line].do)
 
 
-class Help(Dialog[None]):
-    """The keys; ``lines`` formats them for a width."""
+class Help(Dialog):
+    """The keys; ``lines_for`` formats them for a width."""
 
-    DEFAULT_CSS = "Help > Vertical { height: 100%; max-height: 100%; } Help LinesView { height: 1fr; }"
-
-    def __init__(self, lines: Callable[[int], list[Line]]) -> None:
+    def __init__(self, lines_for: Callable[[int], list[Line]]) -> None:
         super().__init__("Keys", "j k Space scroll · Esc close")
-        self._lines, self._view = lines, LinesView()
+        self._lines_for = lines_for
 
-    def compose(self) -> ComposeResult:
-        """Show the lines."""
-        self._view.show(self._lines(self.columns))
-        with self.box():
-            yield self._view
+    def lines(self, columns: int) -> list[Line]:
+        """Show all sections."""
+        return self._lines_for(columns)
 
-    def on_key(self, event: events.Key) -> None:
+    def press(self, key: str) -> None:
         """Scroll, or close."""
-        event.stop()
-        page = self._view.size.height - 1
-        if event.character in ("q", "?", "\r"):
-            self.action_close(None)
-        elif by := {"j": 1, "down": 1, "k": -1, "up": -1, "space": page, "pagedown": page, "pageup": -page}.get(event.key):
-            self._view.scroll_relative(y=by, animate=False, immediate=True)
+        page = self.view.size.height - 1
+        if key in ("q", "?", "enter"):
+            self.close(None)
+        elif by := (_STEPS | {"space": page, "pagedown": page, "pageup": -page}).get(key):
+            self.view.scroll_relative(y=by, animate=False, immediate=True)

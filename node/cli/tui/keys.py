@@ -25,7 +25,8 @@ DIGITS = "1 2 3 4 5 6 7 8 9"
 KEYS = (
     Key("down", "j down", "", "move down"),
     Key("up", "k up", "", "move up"),
-    Key("jump", "pageup pagedown home end", "", "move by a page, or to an end"),
+    Key("jump", "pageup pagedown", "", "move by a page"),
+    Key("jump", "home end", "", "move to an end"),
     Key("parent", "h left", "", "go to the parent"),
     Key("child", "l right", "", "go to the first child"),
     Key("fold", "space", "", "fold or unfold"),

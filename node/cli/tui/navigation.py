@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TypeVar
 
+from mesh.base.printable import one_line
 from node.cli.sessions.fleet import FOCUSES
 from node.cli.sessions.fleet_table import STATUSES
 from node.cli.tui.sidebar import Sidebar
@@ -106,6 +107,10 @@ class Navigation:
         edited = {"backspace": text[:-1], "space": text + " ", "escape": "", "ctrl+c": "", "ctrl+u": ""}.get(key, text + key * (len(key) == 1))
         self._view.search, self.searching = edited[:SEARCH_CHARS_MAX], key not in ("enter", "escape", "ctrl+c")
         self._list.move({"down": 1, "up": -1}.get(key, 0))
+
+    def add_to_search(self, text: str) -> None:
+        """Take a paste into the search."""
+        self._view.search = (self._view.search + one_line(text, SEARCH_CHARS_MAX))[:SEARCH_CHARS_MAX]
 
     def show_all(self) -> None:
         """Remove filters and folds."""
