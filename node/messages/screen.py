@@ -24,8 +24,6 @@ LINES_MAX = 1000
 """Lines in one message; more are sent as several."""
 PICTURE_BYTES_MAX = 16 << 20
 """Bytes of one picture with its scrollback; a larger one is refused."""
-PASTE_BYTES_MAX = 1 << 20
-"""Bytes of one paste; a longer one is refused."""
 PASTE_PIECE_BYTES_MAX = 16 * 1024
 """Bytes of a paste in one message."""
 WORDS_CHARS_MAX = 300

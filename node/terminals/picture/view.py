@@ -1,7 +1,6 @@
 """Live view of one pane for one viewer: sends the lines that change, and writes the viewer's keys.
 
-A picture is read only when the viewer has room for it, so nothing piles up behind a slow one. Each view is a client of tmux
-of its own; the size that it gives a terminal lasts until another client types, or the view ends.
+A picture is read only when the viewer has room for it, so nothing piles up behind a slow one.
 """
 
 from __future__ import annotations
@@ -18,9 +17,9 @@ import trio
 
 from mesh.base.codec import Struct
 from mesh.base.errors import PeerFault, Unreachable
-from node.messages.screen import PASTE_BYTES_MAX, WORDS_CHARS_MAX, Frame, Taken, ViewKeys, ViewPaste, ViewSize
-from node.system.key_frames import BEAT_S, DRAW_MS, KEYS_BYTES_MAX, Stamp, steady_ms
-from node.terminals.key_guard import Keyboard
+from node.messages.screen import WORDS_CHARS_MAX, Frame, Taken, ViewKeys, ViewPaste, ViewSize
+from node.system.key_frames import BEAT_S, DRAW_MS, KEYS_BYTES_MAX, LATE_MS, TEXT_BYTES_MAX, Stamp, steady_ms
+from node.terminals.key_guard import LINE_BYTES_MAX, LOOK_S, QUIET_LOOKS, Keyboard
 from node.terminals.picture.capture import COLOURED_BYTES_MAX, Capture, LineConverter, in_messages
 from node.terminals.picture.control_mode import ControlConnection
 from node.terminals.tmux import TmuxFailed
@@ -95,7 +94,6 @@ class View:
         """
         post, inputs = trio.open_memory_channel[ViewKeys | ViewPaste | ViewSize](INPUTS_MAX)
         async with trio.open_nursery() as nursery:
-            await self._take_size(typed=False)
             nursery.start_soon(self._send_frames)
             nursery.start_soon(self._write_inputs, inputs)
             while (message := await self._port.receive()) is not None:
@@ -123,6 +121,7 @@ class View:
         converter, shown, last = LineConverter(), list[str](), None
         while True:
             await self._wait_for_room()
+            await self._take_size(typed=False)
             self._changed, started_s, drawn_ms = trio.Event(), trio.current_time(), steady_ms()
             capture = self._last = await self._control.capture()
             captured_s = trio.current_time()
@@ -162,7 +161,7 @@ class View:
                     await self._write(f"send-keys -t '{self._control.pane.id}' -H {message.data.hex(' ')}", typed=message.typed)
             else:
                 paste += message.data
-                if len(paste) > PASTE_BYTES_MAX:
+                if len(paste) > TEXT_BYTES_MAX:
                     raise PeerFault("the viewer sent a paste that is too long")
                 if message.last:
                     await self._paste(message, pasted_untrusted(bytes(paste)))
@@ -185,7 +184,11 @@ class View:
 
     async def _paste(self, last: ViewPaste, text: bytes) -> None:
         """Paste through a buffer of tmux, which alone knows if the program wants markers."""
-        if not text or self._read_only:
+        keyboard = self._keyboard
+        if not text or keyboard is None or self._read_only:
+            return
+        if keyboard.reads_lines() and max(map(len, text.splitlines())) > LINE_BYTES_MAX:
+            self._notified(keyboard.refuse("long"))
             return
         pane, buffer = self._control.pane, f"hivemesh-{secrets.token_hex(8)}"
         written = False
@@ -198,13 +201,34 @@ class View:
             if not written:
                 with trio.move_on_after(1, shield=True), suppress(TmuxFailed):
                     await pane.tmux.run("delete-buffer", "-b", buffer)
+        if written and len(text) > KEYS_BYTES_MAX:
+            await self._control.run("display-message -p")  # By its answer tmux has begun to write.
+            if not await _is_read(keyboard):
+                await keyboard.flush()
+                self._notified(keyboard.refuse("unread"))
 
     async def _take_size(self, *, typed: bool) -> None:
         """Give the terminal the viewer's size if it is its turn. A window of the user's own tmux changes only for typing, and never a split one."""
-        pane, last = self._control.pane, self._last
-        if self._keyboard is None or self._read_only or not (pane.own or (typed and last is not None and last.alone)):
+        pane, last, (cols, rows) = self._control.pane, self._last, self._size
+        if self._keyboard is None or self._read_only:
             return
-        taken_by_another = typed and last is not None and (last.state.cols, last.state.rows) != self._size
-        if self._keyboard.claim_size(self._size, typed=typed) or taken_by_another:
-            # Switching to its own session makes a client the latest, whose size counts.
-            await self._control.run(f"switch-client -E -t '{pane.session}'", "refresh-client -C {}x{}".format(*self._size))
+        if pane.own:
+            if self._keyboard.claim_size(self._size, typed=typed):
+                await self._control.run(f"resize-window -t '{pane.id}' -x {cols} -y {rows}")
+        elif typed and last is not None and last.alone and (last.state.cols, last.state.rows) != self._size:
+            # resize-window would set an option. This makes the connection the latest client, until the user's own types again.
+            await self._control.run(f"switch-client -E -t '{pane.session}'", f"refresh-client -C {cols}x{rows}")
+
+
+async def _is_read(keyboard: Keyboard) -> bool:
+    """Wait until a program has read its input; returns False if it stops for LATE_MS, since even Ctrl-C would wait behind the rest."""
+    unread, since_ms, quiet = None, steady_ms(), 0
+    while quiet < QUIET_LOOKS:
+        await trio.sleep(LOOK_S)
+        before, unread = unread, keyboard.unread()
+        quiet = 0 if unread else quiet + 1
+        if unread != before:
+            since_ms = steady_ms()
+        elif unread and steady_ms() - since_ms > LATE_MS:
+            return False
+    return True

@@ -11,7 +11,6 @@ from mesh.base.errors import MeshError, NotRunning
 from node.cli.client import NodeGone
 from node.cli.tui.client import RETRY_S, Exchange, NodeClient
 from node.messages.screen import (
-    PASTE_BYTES_MAX,
     PASTE_PIECE_BYTES_MAX,
     SCREEN_MESSAGES,
     VIEWER_CELLS_MAX,
@@ -22,7 +21,7 @@ from node.messages.screen import (
     ViewPaste,
     ViewSize,
 )
-from node.system.key_frames import DROPS, KEYS_BYTES_MAX, KeySender, steady_ms
+from node.system.key_frames import DROPS, KEYS_BYTES_MAX, TEXT_BYTES_MAX, KeySender, steady_ms
 
 SILENT_S = 3.0
 """Time without a frame after which the connection counts as lost; a frame comes every second."""
@@ -87,8 +86,8 @@ class TerminalStream:
     def paste(self, data: bytes, *, age_s: float = 0) -> None:
         """Send a paste, or refuse it."""
         size = PASTE_PIECE_BYTES_MAX
-        if len(data) > PASTE_BYTES_MAX:
-            self._refuse(f"the paste is longer than {PASTE_BYTES_MAX >> 20} MiB")
+        if len(data) > TEXT_BYTES_MAX:
+            self._refuse(DROPS["large"])
         elif stamp := self._stamp(data, age_s):
             self._post(ViewPaste(*stamp, data[at : at + size], last=at + size >= len(data)) for at in range(0, len(data), size))
 

@@ -31,7 +31,7 @@ from node.terminals.rights import SEE, TYPE
 from node.terminals.terminal import Terminal
 from node.terminals.tmux import Pane, Tmux
 
-PATIENCE_S = 15
+PATIENCE_S = 60
 ME: Any = SimpleNamespace(node=bytes(32))
 pytestmark = pytest.mark.skipif(not shutil.which("tmux"), reason="needs tmux")
 
@@ -129,7 +129,7 @@ def machine() -> Iterator[Machine]:
 
 async def wait_until(holds: Callable[[], object]) -> None:
     with trio.fail_after(PATIENCE_S):
-        while not holds():
+        while not holds():  # noqa: ASYNC110 - another process
             await trio.sleep(0.02)
 
 
@@ -186,6 +186,26 @@ async def test_terminals_a18_a_paste_holds_no_marker(machine: Machine):
     assert not machine.tmux("list-buffers")
 
 
+async def test_a_long_paste_arrives_whole_between_one_pair_of_markers(machine: Machine):
+    machine.start("printf '\\033[?2004h'; stty raw -echo; echo ready; head -c 12012 >got; echo read; exec cat")
+    async with machine.view() as viewer:
+        await viewer.shows("ready")
+        await viewer.type("é".encode() * 6000, lambda: viewer.text.endswith("read"), ViewPaste)
+    assert (machine.folder / "got").read_bytes() == f"\x1b[200~{'é' * 6000}\x1b[201~".encode()
+
+
+@pytest.mark.soak
+async def test_a_paste_into_a_program_that_never_reads_is_discarded_and_ctrl_c_still_works(machine: Machine):
+    machine.start("trap 'echo stopped; exec cat' INT; stty -echo; echo ready; sleep 600")
+    async with machine.view() as viewer:
+        await viewer.shows("ready")
+        await viewer.type(b"x" * 5000, lambda: viewer.frame.dropped == "long", ViewPaste)
+        await viewer.type(b"line\n" * 3000, lambda: viewer.frame.dropped == "unread", ViewPaste)
+        await viewer.type(b"\x03", lambda: "stopped" in viewer.text)
+        await viewer.type(b"end\r", lambda: "end" in viewer.text)
+        assert viewer.text == "ready\nstopped\nend"
+
+
 async def test_next_11_late_keys_and_keys_behind_a_prompt_are_dropped(machine: Machine):
     machine.start(RAW)
     async with machine.view() as viewer:
@@ -238,16 +258,18 @@ async def test_the_viewer_that_typed_last_sets_the_size(machine: Machine):
             await second.until(lambda: (second.frame.state.cols, second.frame.state.rows) == (1, 1))
 
 
-async def test_a_client_that_attaches_later_takes_the_size_and_loses_it_again(machine: Machine):
-    machine.start(RAW)
+async def test_the_size_in_the_users_own_tmux_goes_back_to_the_users_client(machine: Machine):
+    machine.start(RAW, own=False)
     async with machine.view(50, 10) as viewer:
         await viewer.shows("ready")
+        assert machine.size() == "40x8"
         attach = f"TMUX= exec {shlex.join(machine.client.words('attach', '-t', machine.the_pane.session))}"
         machine.tmux("new", "-d", "-s", "outer", "-x", "70", "-y", "20", attach, ";", "resize-window", "-t", "outer:", "-x", "70", "-y", "20")
         await viewer.until(lambda: viewer.frame.state.cols == 70)
         await viewer.type(b"v", lambda: viewer.frame.state.cols == 50)
         machine.tmux("send-keys", "-t", "outer", "a")
         await viewer.until(lambda: viewer.frame.state.cols == 70)
+    assert not machine.tmux("show-options", "-w", "-t", machine.the_pane.id)
 
 
 async def test_the_users_own_server_keeps_options_environment_and_layout(machine: Machine):
