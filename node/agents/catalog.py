@@ -230,5 +230,10 @@ def home_files(spec: AgentSpec, memories: Sequence[str], wait_s: float, trees: S
     found = {f"{folder}/settings.json": json.dumps(settings).encode(), f"{QUESTIONS}/ask": HOOK.encode(), f"{QUESTIONS}/server": SERVER.encode()}
     if memories:
         # Without project settings Claude Code does not read the project's CLAUDE.md, so the user's CLAUDE.md includes it.
-        found[f"{folder}/CLAUDE.md"] = "".join(f"@{path.replace(' ', chr(92) + ' ')}\n" for path in memories).encode()
+        found[f"{folder}/CLAUDE.md"] = memory_file(memories)
     return found
+
+
+def memory_file(paths: Sequence[str]) -> bytes:
+    """Return a CLAUDE.md that includes other files."""
+    return "".join(f"@{path.replace(' ', chr(92) + ' ')}\n" for path in paths).encode()

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import shlex
 import sys
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from node.home.paths import Home
@@ -36,16 +38,21 @@ def hooks_config(home: Home, agent: str) -> dict[str, Any]:
 
     It does not depend on the settings, because Codex stops trusting a hook that has changed.
     """
-    hooks = {event: [_handler(home, agent, event)] for event in EVENTS[agent]}
+    return hooks_of(agent, partial(hook_argv, home, agent), SCRIPT)
+
+
+def hooks_of(agent: str, argv_of: Callable[[str], list[str]], script: str) -> dict[str, Any]:
+    """Build a ``hooks.json`` from the arguments that start a script for each event."""
+    hooks = {event: [_handler(argv_of(event), script, agent, event)] for event in EVENTS[agent]}
     waiter = hooks.pop(IDLE, [])
     for event in (SESSION_START, STOP):
         hooks[event] += waiter
     return {"hooks": {event: [{"hooks": handlers}] for event, handlers in hooks.items()}}
 
 
-def _handler(home: Home, agent: str, event: str) -> dict[str, Any]:
+def _handler(argv: list[str], script: str, agent: str, event: str) -> dict[str, Any]:
     # Python exits with 2 if the script is gone, and to an agent that means "block": uninstalling would break every prompt.
-    otherwise = f"{{ [ $? = {WAKE_EXIT_CODE} ] && [ -r {shlex.quote(SCRIPT)} ] && exit {WAKE_EXIT_CODE}; exit 0; }}" if event == IDLE else "exit 0"
-    command = f"{shlex.join(hook_argv(home, agent, event))} || {otherwise}"
+    otherwise = f"{{ [ $? = {WAKE_EXIT_CODE} ] && [ -r {shlex.quote(script)} ] && exit {WAKE_EXIT_CODE}; exit 0; }}" if event == IDLE else "exit 0"
+    command = f"{shlex.join(argv)} || {otherwise}"
     handler = {"type": "command", "command": command, "timeout": _TIMEOUTS_S.get((agent, event), TIMEOUT_S)}
     return {**handler, **_WAKING} if event == IDLE else handler

@@ -23,7 +23,7 @@ from node.home.lock import choose_control_address
 from node.home.paths import Home
 from node.hooks.agent_process import find_agent_process
 from node.hooks.decisions import record_decision, record_spooled
-from node.hooks.event import HookEvent, HookReply, parse_report_untrusted
+from node.hooks.event import HookEvent, HookReply, Report, parse_report_untrusted
 from node.hooks.protocol import IDLE, LINE_BYTES_MAX, PERMISSION_REQUEST, hooks_address
 from node.journal.journal import Journal
 from node.system.fast_json import dumps
@@ -63,12 +63,14 @@ class Hooks:
         assert name not in self._responders
         self._responders[name] = responder
 
-    async def serve(self, stream: trio.SocketStream) -> None:
-        """Serve one hook; only a cancellation is passed on."""
+    async def serve(self, stream: trio.SocketStream, confine: Callable[[Report], Report | None] = lambda report: report) -> None:
+        """Serve one hook, whose report ``confine`` may change or drop; only a cancellation is passed on."""
         with _logged_errors(), stream.socket, suppress(Malformed, trio.BrokenResourceError):
             if peer_of(stream.socket)[0] != os.getuid():  # type: ignore[arg-type]
                 return
-            report = parse_report_untrusted(await self._read_line(stream), self._clock().wall_ms)
+            report = confine(parse_report_untrusted(await self._read_line(stream), self._clock().wall_ms))
+            if report is None:
+                return
             process, headless = find_agent_process(self._table, report.event.agent, report.parents)
             event = dataclasses.replace(report.event, process=process, interactive=False if headless else report.event.interactive)
             if headless and event.name in (PERMISSION_REQUEST, IDLE):

@@ -1,4 +1,4 @@
-"""The hook of a delegated agent: the same gate, inside the task and without a connection to the node.
+"""The hooks in a sandbox, with the same gate. That of a delegated agent has no connection to the node.
 
 A call that must be asked about waits here for a person's answer, as the task's other permission requests do.
 """
@@ -10,6 +10,12 @@ import os
 from node.hooks.program import Hook
 from node.hooks.protocol import DECIDED
 from node.system.fast_json import dumps, loads
+
+
+class TerminalHook(Hook):
+    """One call of the hook of an agent in a sandboxed terminal; its home is a read-only folder with rules and a socket."""
+
+    _dry = True
 
 
 class TaskHook(Hook):

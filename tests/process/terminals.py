@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import signal
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,8 +11,8 @@ from typing import Any
 
 from node.cli.client import call
 from node.home.paths import find_home, read_note
+from node.system.processes import descendants, send_signal
 from node.tasks.launcher.executor_handle import has_executor, read_executor_process
-from node.tasks.launcher.kill import kill_processes
 from node.terminals.host.server import socket_note
 from tests.fakes.agents import needs
 from tests.process.nodes import Network, Node, open_network, until
@@ -36,8 +36,9 @@ def power_off(node: Node) -> None:
     """Kill all terminals of a machine with their executors and its tmux server, as a power cut does."""
     for folder in node.home.glob("tasks/*"):
         if has_executor(folder) and (pid := read_executor_process(folder)[0]):
-            os.kill(pid, 19)
-            kill_processes(folder, folder.name, 0, pid)
+            for one in (pid, *descendants(pid)):
+                send_signal(one, signal.SIGKILL)
+            until("the executor is gone", lambda folder=folder: not has_executor(folder))
     tmux(node, "kill-server", check=False)
 
 
@@ -50,7 +51,7 @@ def tmux(node: Node, *words: str, check: bool = True) -> str:
     return subprocess.run(["tmux", "-u", "-N", "-S", address, *words], capture_output=True, text=True, timeout=60, check=check).stdout
 
 
-def ask(node: Node, verb: str, **args: object) -> Any:
+def ask(node: Node, verb: str, /, **args: object) -> Any:
     """Call an operation of a node directly."""
     return call(find_home(str(node.home), {}), verb, args, timeout_s=120)
 

@@ -32,6 +32,7 @@ from node.daemon.machine_names import find_machine
 from node.terminals.host.host import TerminalHost
 from node.terminals.host.job import TerminalJobs
 from node.terminals.host.place import Places
+from node.terminals.host.sandbox_hooks import SandboxHooks
 from node.terminals.host.server import TmuxServer
 from node.terminals.host.sessions import TerminalSessions
 from node.terminals.key_guard import KeyGuard
@@ -101,8 +102,11 @@ def _start_host(node: NodeParts, terminals: Terminals, worktrees: Worktrees, nur
         latest = sorted((state.body for state in node.watcher.listed()), key=lambda body: -body.last_active_ms)
         return [*(body.cwd for body in latest if body.project == project and body.cwd), *(one.cwd for one in terminals.local() if one.project == project and not one.own_tree)]
 
-    sessions = TerminalSessions(terminals, node.watcher)
-    nursery.start_soon(sessions.run)
+    hooks = SandboxHooks(terminals, node.hooks, node.watcher)
+    live.on_reload(hooks.update_rules)
+    sessions = TerminalSessions(terminals, node.watcher, hooks.sessions_of)
+    for run in (hooks.run, sessions.run):
+        nursery.start_soon(run)
     return TerminalHost(
         terminals, node.runs.queue, TmuxServer(node.home, os.environ), TerminalJobs(context, node.home, agent_folder), Places(context, agent_folder, used_for),
         worktrees, node.journal, lambda: live.current.terminals_scrollback, sessions.is_running, nursery,

@@ -244,9 +244,13 @@ async def renew_login(context: TaskContext, task: Task) -> None:
     The agent's own program renews it for the user of this machine. It runs with a fixed command, outside of any
     repository and without a prompt.
     """
-    if task.spec.agent is None:
-        return
-    name, own = task.spec.agent.agent, context.environment
+    if task.spec.agent is not None:
+        await renew_login_of(context, task.spec.agent.agent)
+
+
+async def renew_login_of(context: TaskContext, name: str) -> None:
+    """Renew the login of an agent if it has expired."""
+    own = context.environment
     lack, program = why_unavailable(name, own, context.now_ms(), ""), find_program(name, own)
     if lack is None or lack[0] != "login_over" or program is None:
         return
@@ -307,7 +311,7 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
         raise Refused(sentence, reason=reason)
     secrets = tuple(secret.encode() for secret in login.secrets(spec.agent))
     credentials = b""
-    if not context.is_mine(task.key.requester) or (KNOWN[spec.agent].address in login.env and _has_credential_proxy(context, task)):
+    if not context.is_mine(task.key.requester) or (KNOWN[spec.agent].address in login.env and has_credential_proxy(context, task)):
         login, address, keys = with_placeholder_keys(login, spec.agent, context.entropy)
         proxy = ProxyCredentials(address, keys, spec.budget_cents)
         credentials = encode_credentials(proxy)
@@ -315,7 +319,7 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
     before = earlier_task(context, task)
     resume = restore_conversation(context, before, Path(env["HOME"])) if before else ""
     trees = link_earlier_trees(context, task) if context.sandbox == "none" else []
-    memories = _instruction_files(context.folder_of(task.key) / "tree", cwd, inside)
+    memories = instruction_files(context.folder_of(task.key) / "tree", cwd, inside)
     # The node denies an unanswered request, with the reason, before the agent stops waiting.
     wait_s = context.times.permission_s + PATIENCE_S
     start = str(inside / cwd.relative_to(context.folder_of(task.key) / "tree"))
@@ -324,7 +328,7 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
     return dataclasses.replace(found, secrets=secrets, credentials=credentials)
 
 
-def _has_credential_proxy(context: TaskContext, task: Task) -> bool:
+def has_credential_proxy(context: TaskContext, task: Task) -> bool:
     """Return whether the task's network access passes our proxy. A server of one's own, often on this machine, can only be reached through it."""
     return context.sandbox != "none" and task.caps.network_of(context.settings.network) == NETWORK_ON
 
@@ -363,7 +367,7 @@ def build_agent_setup(
     )
 
 
-def _instruction_files(tree: Path, cwd: Path, inside: Path) -> list[str]:
+def instruction_files(tree: Path, cwd: Path, inside: Path) -> list[str]:
     """List the instruction files for agents, from the top of the tree down to the directory in which the agent starts.
 
     Args:

@@ -26,19 +26,9 @@ from node.tasks.state.task import Task
 
 LDD_S = 5.0
 """Seconds for listing Python's shared libraries; after them only those of the system are in the sandbox."""
-_PYTHON = os.path.realpath(sys.executable)
+PYTHON = os.path.realpath(sys.executable)
 _ENTRY = "node.hooks.task_hook"
-_MODULES = marshal.dumps(collect(_ENTRY, IMPORTER))
-_START = f"""\
-import marshal, sys
-folder = __file__.rpartition("/")[0]
-with open(folder + "/modules", "rb") as file:
-    modules = marshal.loads(file.read())
-exec(marshal.loads(modules[{IMPORTER!r}][1]))
-use(modules)
-from {_ENTRY} import TaskHook
-TaskHook(["PreToolUse", "--agent", sys.argv[1], "--home", folder]).run()
-"""
+HOOK_MODULES = marshal.dumps(collect(_ENTRY, IMPORTER))
 _CANNOT_START = "HiveMesh denied this call: its gate cannot start in this task."
 
 
@@ -79,16 +69,31 @@ def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: s
         project=task.spec.project,
         start=start,
     )
-    files = {"start.py": _START.encode(), "modules": _MODULES, "gate/rules.json": json.dumps(compiled).encode(), "empty/.keep": b""}
+    script = hook_start("TaskHook", '["PreToolUse", "--agent", sys.argv[1], "--home", folder]')
+    files = {"start.py": script.encode(), "modules": HOOK_MODULES, "gate/rules.json": json.dumps(compiled).encode(), "empty/.keep": b""}
     # Exit code 2 blocks the call in both agents; with any other failure they would run it.
-    command = f"{shlex.join([_PYTHON, '-I', '-S', f'{inside_home}/{GATE}/start.py', agent])} || {{ echo '{_CANNOT_START}' >&2; exit 2; }}"
+    command = f"{shlex.join([PYTHON, '-I', '-S', f'{inside_home}/{GATE}/start.py', agent])} || {{ echo '{_CANNOT_START}' >&2; exit 2; }}"
     own = f"{folder}/home/{GATE}"
-    python = _python_binds(settings.sandbox_read, f"{own}/empty") if context.sandbox != "none" else []
+    python = python_binds(settings.sandbox_read, f"{own}/empty") if context.sandbox != "none" else []
     return TaskGate(
         {"type": "command", "command": command, "timeout": int(2 * wait_s)},
         {f"{GATE}/{name}": data for name, data in files.items()},
         (*(Bind(own, f"{home}/{GATE}") for home in homes), *python),
     )
+
+
+def hook_start(hook: str, arguments: str) -> str:
+    """Return the script that runs a class of the bundled hooks with the arguments in a Python expression."""
+    return f"""\
+import marshal, sys
+folder = __file__.rpartition("/")[0]
+with open(folder + "/modules", "rb") as file:
+    modules = marshal.loads(file.read())
+exec(marshal.loads(modules[{IMPORTER!r}][1]))
+use(modules)
+from {_ENTRY} import {hook}
+{hook}({arguments}).run()
+"""
 
 
 def task_lines(lines: Iterable[str], *, trusted: bool) -> list[str]:
@@ -100,10 +105,10 @@ def task_lines(lines: Iterable[str], *, trusted: bool) -> list[str]:
     return [line for line in lines if parse_rule_untrusted(line).action in actions]
 
 
-def _python_binds(shown: Iterable[str], empty: str) -> list[Bind]:
+def python_binds(shown: Iterable[str], empty: str) -> list[Bind]:
     """List the mounts for a Python that the sandbox does not show already; the packages installed in it stay hidden."""
     library, visible = os.path.realpath(os.path.dirname(os.__file__)), (*SYSTEM_FOLDERS, *shown)
-    paths = [path for path in (_PYTHON, library, *_shared_libraries()) if not any(is_below(path, folder) for folder in visible)]
+    paths = [path for path in (PYTHON, library, *_shared_libraries()) if not any(is_below(path, folder) for folder in visible)]
     packages = f"{library}/site-packages"
     hide = library in paths and os.path.isdir(packages) and not os.path.islink(packages)
     return [*(Bind(path) for path in paths), *([Bind(empty, packages)] if hide else [])]
@@ -113,7 +118,7 @@ def _python_binds(shown: Iterable[str], empty: str) -> list[Bind]:
 def _shared_libraries() -> tuple[str, ...]:
     """List the shared libraries and the loader of this Python, by the paths under which it looks for them."""
     try:
-        listed = subprocess.run(["ldd", _PYTHON], stdin=subprocess.DEVNULL, capture_output=True, timeout=LDD_S, check=False).stdout
+        listed = subprocess.run(["ldd", PYTHON], stdin=subprocess.DEVNULL, capture_output=True, timeout=LDD_S, check=False).stdout
     except (OSError, subprocess.TimeoutExpired):
         return ()
     paths = re.findall(r"(?:^\s*|=> )(/.*?)(?= =>| \(0x)", os.fsdecode(listed), re.MULTILINE)

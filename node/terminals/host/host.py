@@ -26,6 +26,7 @@ from node.sessions.transcripts.workspace import read_place
 from node.system.open_at import inode_of
 from node.system.processes import start_time
 from node.system.remove import remove_folder, remove_parts
+from node.tasks.agent.setup import renew_login_of
 from node.tasks.executor.main import MARK
 from node.tasks.git.unpack import check_out
 from node.tasks.launcher.executor_handle import (
@@ -41,7 +42,7 @@ from node.tasks.launcher.executor_handle import (
 from node.tasks.launcher.kill import continue_stopped, kill_processes
 from node.tasks.state.events import CancelAsked, CannotStart, ExecutorLost, Started, WorkerEvent
 from node.tasks.state.task import WORKED, Key, Task, TerminalState, truncate, with_state
-from node.tasks.state.terminal_spec import TERMINALS_MAX, check_name, check_terminal
+from node.tasks.state.terminal_spec import TERMINALS_MAX, agent_of, check_name, check_terminal
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.runner import LOCK_POLL_S, exited_event
@@ -49,6 +50,7 @@ from node.tasks.worker.setup_cache import SetupState, restore_setup, save_setup
 from node.terminals.host.changes import check_fetched
 from node.terminals.host.job import TerminalJobs
 from node.terminals.host.place import Places
+from node.terminals.host.sandboxed_agent import HOOKS_FOLDER
 from node.terminals.host.server import TmuxServer
 from node.terminals.panes import outside_terminal
 from node.terminals.rights import TYPE
@@ -252,6 +254,8 @@ class TerminalHost:
         id_, state = task.text_id, task.terminal
         try:
             prefix = self.worktrees.prefix(Path(os.fsdecode(state.worktree))) if state.worktree else ()
+            if state.sandboxed and (agent := agent_of(task.spec)):
+                await renew_login_of(self.terminals.context, agent)
             job = self.jobs.build(task, setup, prefix, self.resume_options)
             # With this mark the caller check takes every process below the executor for an agent's, whatever its own environment.
             marks = {MARK: id_} if state.sandboxed else {}
@@ -420,6 +424,7 @@ class TerminalHost:
         await self.server.remove(task.text_id)
         await self.terminals.forget(task.text_id)
         await self.queue.runner.clean_up(task.key)
+        await remove_parts(self.terminals.context.folder_of(task.key), [HOOKS_FOLDER], task.inode)
 
 
 def _next_attempt(task: Task, now_ms: int) -> Task:

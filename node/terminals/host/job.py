@@ -52,7 +52,7 @@ class TerminalJobs:
         if agent == SHELL or (not sandboxed and find_executable(agent, context.environment)):
             return
         lack = why_unavailable(agent, context.environment, context.now_ms(), context.directory.me.name)
-        if lack is not None:
+        if lack is not None and lack[0] != "login_over":
             raise Refused(lack[1], reason=lack[0])
 
     def session_to_resume(self, task: Task) -> str:

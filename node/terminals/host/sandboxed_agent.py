@@ -1,15 +1,145 @@
-"""An interactive agent in a sandbox."""
+"""Prepares an interactive agent in a sandbox: its home with this machine's login, and hooks that report to a socket of its own.
+
+As in a delegated task, the settings, hooks and MCP servers that the tree defines are not used, and its written instructions are.
+"""
 
 from __future__ import annotations
 
+import json
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from mesh.base.errors import Refused
-from node.tasks.agent.setup import AgentSetup
+from node.agents.catalog import CLAUDE, CODEX, KNOWN, environment_of, memory_file
+from node.agents.credentials import Login, with_placeholder_keys
+from node.gate.compiled import compile_rules, read_compiled
+from node.gate.storage import with_checksum
+from node.home.lock import write_note
+from node.hooks.command import hooks_of
+from node.system.files import inner_place, opened_folder
+from node.tasks.agent.setup import (
+    AgentSetup,
+    find_program,
+    has_credential_proxy,
+    instruction_files,
+    login_of,
+    why_unavailable,
+)
+from node.tasks.agent.task_gate import HOOK_MODULES, PYTHON, hook_start, python_binds, task_lines
+from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
+from node.tasks.launcher.bwrap import Bind
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
+from node.terminals.host.command import agent_arguments
+
+HOOKS_FOLDER = "hooks"
+"""Folder in a terminal's own with its hook, rules and socket; read-only in the sandbox."""
+INSIDE_HOOKS = "/hivemesh"
+_KEY_END_CHARS = 20
+"""Characters at the end of an API key by which Claude Code remembers that its user approved it."""
 
 
 def prepare_sandboxed_agent(context: TaskContext, task: Task, resume: str, cwd: Path, tree: Path, home: str) -> AgentSetup:
-    """Prepare the home of a terminal's agent, and return its command."""
-    raise Refused("an agent's terminal cannot be opened in a sandbox", reason="sandbox")
+    """Prepare the home and the hooks of a terminal's agent, and return its command.
+
+    Args:
+        context: Shared dependencies of the task code.
+        task: A terminal whose tree is checked out, and in which nothing runs.
+        resume: Session to continue, or empty.
+        cwd: Folder in which the agent starts, outside the sandbox.
+        tree: Path of the tree inside.
+        home: Path of the home inside.
+
+    Raises:
+        Refused: The agent is no longer installed or logged in.
+        OurFault, OSError: Its files cannot be written.
+    """
+    spec, state, own, folder = task.spec.terminal, task.terminal, context.environment, context.folder_of(task.key)
+    assert spec is not None
+    assert state is not None
+    program, login, known = find_program(spec.agent, own), login_of(spec.agent, own, context.now_ms()), KNOWN[spec.agent]
+    if program is None or login.why_not:
+        reason, sentence = why_unavailable(spec.agent, own, context.now_ms(), context.directory.me.name) or ("no_agent", "the agent is no longer installed")
+        raise Refused(sentence, reason=reason)
+    credentials = b""
+    if known.address in login.env and has_credential_proxy(context, task):
+        login, address, keys = with_placeholder_keys(login, spec.agent, context.entropy)
+        proxy = ProxyCredentials(address, keys, 0)
+        credentials, login = encode_credentials(proxy), replace(login, env={**login.env, known.address: proxy.inside})
+    start = str(tree / cwd.relative_to(folder / "tree"))
+    memories = instruction_files(folder / "tree", cwd, tree)
+    _write_home(folder / "home", _claude_files(login, start, memories) if spec.agent == CLAUDE else _codex_files(login))
+    _write_hooks(context, task, start)
+    hooks = hooks_of(spec.agent, lambda event: [PYTHON, "-I", "-S", f"{INSIDE_HOOKS}/start.py", event], f"{INSIDE_HOOKS}/start.py")
+    options = ["--setting-sources", "user", "--strict-mcp-config", "--permission-mode", "acceptEdits"] if spec.agent == CLAUDE else _codex_options(login, tree, start)
+    arguments = agent_arguments(spec, resume, hooks, options, first=state.attempt == 1)
+    hooks_folder = str(folder / HOOKS_FOLDER)
+    binds = (*map(Bind, program.needs), Bind(hooks_folder, INSIDE_HOOKS), *python_binds(context.settings.sandbox_read, f"{hooks_folder}/empty"))
+    env = {**environment_of(spec.agent, "/tmp"), **login.env}
+    return AgentSetup(tuple(map(os.fsencode, (*program.words, *arguments))), env=env, binds=binds, credentials=credentials)
+
+
+def _claude_files(login: Login, start: str, memories: list[str]) -> dict[str, bytes]:
+    approved = [key[-_KEY_END_CHARS:] for key in [login.env.get("ANTHROPIC_API_KEY", "")] if key]
+    state = {"hasCompletedOnboarding": True, "customApiKeyResponses": {"approved": approved}, "projects": {start: {"hasTrustDialogAccepted": True}}}
+    known = KNOWN[CLAUDE]
+    files = {".claude.json": json.dumps(state).encode(), f"{known.folder}/CLAUDE.md": memory_file(memories)}
+    return files | ({f"{known.folder}/{known.login}": login.file} if login.file else {})
+
+
+def _codex_files(login: Login) -> dict[str, bytes]:
+    """Return Codex's login; on a terminal it reads a key only from that file."""
+    known = KNOWN[CODEX]
+    return {f"{known.folder}/{known.login}": login.file or json.dumps({"auth_mode": "apikey", "OPENAI_API_KEY": login.env.get("CODEX_API_KEY")}).encode()}
+
+
+def _codex_options(login: Login, tree: Path, start: str) -> list[str]:
+    """Return Codex's options; its own sandbox cannot be made inside ours."""
+    projects = ",".join(f'{json.dumps(folder, ensure_ascii=False)}={{trust_level="untrusted"}}' for folder in dict.fromkeys((str(tree), start)))
+    settings = ["check_for_update_on_startup=false", "analytics.enabled=false", f"projects={{{projects}}}"]
+    settings += [f"openai_base_url={json.dumps(address)}" for address in [login.env.get(KNOWN[CODEX].address)] if address]
+    return ["--sandbox", "danger-full-access", "--ask-for-approval", "on-request", *(word for one in settings for word in ("-c", one))]
+
+
+def _write_home(home: Path, files: Mapping[str, bytes]) -> None:
+    """Replace files in a home in which the sandbox may have left links."""
+    with opened_folder(home) as at:
+        for name, data in files.items():
+            with inner_place(at, name.encode(), make=True) as (inside, last):
+                with suppress(FileNotFoundError):
+                    os.unlink(last, dir_fd=inside)
+                fd = os.open(last, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=inside)
+            with os.fdopen(fd, "wb") as file:
+                file.write(data)
+
+
+def _write_hooks(context: TaskContext, task: Task, start: str) -> None:
+    assert task.spec.terminal is not None
+    own = context.folder_of(task.key)
+    for name in ("gate", "run", "empty"):
+        (own / HOOKS_FOLDER / name).mkdir(0o700, parents=True, exist_ok=True)
+    (own / HOOKS_FOLDER / "modules").write_bytes(HOOK_MODULES)
+    (own / HOOKS_FOLDER / "start.py").write_text(hook_start("TerminalHook", f"[sys.argv[1], '--agent', {task.spec.terminal.agent!r}, '--home', folder]"))
+    write_rules(context, task, start)
+
+
+def write_rules(context: TaskContext, task: Task, start: str | None = None) -> None:
+    """Compile this machine's present lines for a terminal's hook. Those of the tree stay as they were before any of its code ran.
+
+    Raises:
+        OurFault: The file cannot be written.
+    """
+    folder, settings = context.folder_of(task.key), context.settings
+    gate = f"{folder}/{HOOKS_FOLDER}/gate"
+    first = read_compiled(gate)
+    lines = task_lines(settings.rules, trusted=not task.request)
+    compiled: dict[str, Any] = compile_rules(
+        lines, danger=settings.danger, protected=[INSIDE_HOOKS], tree=None if first else f"{folder}/tree", project=task.spec.project, start=start
+    )
+    if first:
+        compiled = with_checksum({name: first[name] if name in ("tree", "start") else value for name, value in compiled.items()})
+    write_note(f"{gate}/rules.json", json.dumps(compiled))

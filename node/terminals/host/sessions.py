@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -30,10 +31,15 @@ def _leader_of(pid: int | None) -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class TerminalSessions:
-    """Keeps the sessions of terminals current."""
+    """Keeps the sessions of terminals current.
+
+    Attributes:
+        reported: Lists the sessions that the hooks of a sandboxed terminal have reported, the latest last.
+    """
 
     terminals: Terminals
     watcher: Watcher
+    reported: Callable[[str], Sequence[str]]
 
     async def is_running(self, agent: str, session: str) -> bool:
         """Tell whether a process of this machine has a session now."""
@@ -68,7 +74,8 @@ class TerminalSessions:
             await self.terminals.set_session(terminal.id, session, running=found is not None, working=working)
 
     def _in_sandbox(self, terminal: Terminal) -> SessionState | None:
-        return next((state for state in self.watcher.listed() if state.body.session == terminal.session and state.body.status != "ended"), None)
+        running = {state.body.session: state for state in self.watcher.listed() if state.body.status != "ended"}
+        return next((running[one] for one in reversed(self.reported(terminal.id)) if one in running), None)
 
     def _leader(self, terminal: Terminal) -> int:
         return read_main_process(self.terminals.folder(terminal.id))[0]
