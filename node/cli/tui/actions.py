@@ -21,12 +21,22 @@ if TYPE_CHECKING:
     from node.cli.tui.app import FleetApp
 
 AGENTS = ("shell", "claude", "codex")
-_QUESTIONS = {"untracked": ("may_send", "Send it?"), "needs_yes": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
+_QUESTIONS = {"untracked": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
 """By the reason of a refusal: the argument that confirms it, and the question to the user."""
+_MOVE_QUESTIONS = {"untracked": ("untracked", "Send them?"), "needs_yes": ("merge", "Merge them?")}
 
 
 def _id(row: Mapping[str, Any]) -> str:
     return str(row.get("terminal") or row["session"])
+
+
+def _why_not(do: str, entry: Entry) -> str:
+    """Explain an action that a row does not list."""
+    if do in ("allow", "deny"):
+        return f"{entry.name} asks for nothing"
+    if do in ("rename", "restart", "kill", "rm") and entry.kind == "session" and not entry.row.get("terminal"):
+        return f"{entry.name} runs in no terminal of HiveMesh; Tab leads to its own"
+    return f"{entry.name} has no action '{do}' now; . lists those that it has"
 
 
 class Actions:
@@ -48,7 +58,7 @@ class Actions:
         """Begin an action, or say why the node refuses it."""
         action = next((action for action in actions_of(entry, self._state) if action["do"] == do), None)
         if action is None or action["refused"]:
-            self._app.tell(action["refused"] if action else f"{entry.name} has no action '{do}' now", error=True)
+            self._app.tell(action["refused"] if action else _why_not(do, entry), error=True)
         else:
             await getattr(self, f"_do_{do}")(entry)
 
@@ -69,7 +79,7 @@ class Actions:
                 question = questions.get(error.reason) if isinstance(error, NodeError) else None
                 # A question must not appear under the fingers of someone who has gone on typing.
                 if question and question[0] not in args and app.inputs == inputs:
-                    await app.ask(Confirmation("Confirm", f"{error} {question[1]}"), lambda _: self._call(verb, {**args, question[0]: True}, then, questions))
+                    await app.ask(Confirmation("Confirm", f"{str(error).rstrip('.')}. {question[1]}"), lambda _: self._call(verb, {**args, question[0]: True}, then, questions))
                 else:
                     app.tell("; ".join(part for part in (str(error), getattr(error, "hint", "")) if part), error=True)
                 return
@@ -136,9 +146,20 @@ class Actions:
         self._call("answer", {"id": item["id"], "digest": item["digest"], **args}, done, {"needs_yes": ("secret", "Send it?")})
 
     async def _do_compact(self, entry: Entry) -> None:
-        args = {"terminal": _id(entry.row), "text": "/compact", "enter": True}
+        def is_idle() -> bool:
+            # During a turn a permission dialog can open at any moment, and the Enter would answer it.
+            rows = [row for row in self._state.rows if (row["node"], row["session"]) == (entry.row["node"], entry.row["session"])]
+            if not (idle := any(row["status"] == "your_turn" for row in rows)):
+                self._app.tell(f"{entry.name} can be compacted when its turn has ended", error=True)
+            return idle
+
+        def compact(_: object) -> None:
+            if is_idle():
+                self._call("terminal.type", {"terminal": _id(entry.row), "text": "/compact", "enter": True}, f"typed /compact into {self._named(entry)}")
+
         question = Confirmation("Compact", f"Type /compact into {self._named(entry)}? The agent replaces its context by a summary.", "c")
-        await self._app.ask(question, lambda _: self._call("terminal.type", args, f"typed /compact into {self._named(entry)}"))
+        if is_idle():
+            await self._app.ask(question, compact)
 
     async def _do_move(self, entry: Entry) -> None:
         machines = {name: row for name, row in self._machines().items() if row["node"] != entry.row["node"]}
@@ -148,7 +169,8 @@ class Actions:
 
         def move(values: dict[str, str]) -> None:
             self._app.tell(f"moving {entry.name} to {values['node']}")
-            self._call("move", {"session": entry.row["session"], "node": machine(machines[values["node"]])}, f"moved {entry.name} to {values['node']}")
+            args = {"session": entry.row["session"], "node": machine(machines[values["node"]])}
+            self._call("move", args, f"moved {entry.name} to {values['node']}", _MOVE_QUESTIONS)
 
         about = "The agent ends here after its turn, and resumes there with its conversation and its work tree."
         await self._app.ask(Form(f"Move {self._named(entry)}", "move", [Field("node", "to", choices=list(machines))], about), move)
@@ -159,7 +181,7 @@ class Actions:
 
     async def _do_restart(self, entry: Entry) -> None:
         def restart(_: object) -> None:
-            self._call("terminal.restart", {"terminal": _id(entry.row)}, f"restarted {self._named(entry)}")
+            self._call("terminal.restart", {"terminal": _id(entry.row), "yes": entry.status != "ended"}, f"restarted {self._named(entry)}")
 
         if entry.status == "ended":
             restart(None)
@@ -170,12 +192,15 @@ class Actions:
         row = entry.row
         verb, args = ("cancel", {"task": row["task"]}) if row.get("task") and not row.get("terminal") else ("terminal.kill", {"terminal": _id(row)})
         question = Confirmation("End", f"End {self._named(entry)} with all its processes?", "x")
-        await self._app.ask(question, lambda _: self._call(verb, args, f"ending {self._named(entry)}"))
+        await self._app.ask(question, lambda _: self._call(verb, args, f"{'cancelling' if verb == 'cancel' else 'ended'} {self._named(entry)}"))
 
     async def _do_rm(self, entry: Entry) -> None:
+        def removed(found: Row, _: int) -> None:
+            self._app.tell(f"removed {self._named(entry)}" + (f"; its changes are kept under {found['kept']}" if found["kept"] else ""))
+
         def remove(values: dict[str, str]) -> None:
             args = {"terminal": _id(entry.row), "worktree": values["tree"] != "keep", "force": values["tree"] == "force"}
-            self._call("terminal.rm", args, f"removed {self._named(entry)}")
+            self._call("terminal.rm", args, removed)
 
         about = "The terminal is ended and forgotten. A work tree that was made for it can go too, by force also with uncommitted work, which is kept under a ref. Its branch stays."
         await self._app.ask(Form(f"Remove {self._named(entry)}", "remove", [Field("tree", "work tree", choices=("keep", "remove", "force"))], about), remove)

@@ -100,7 +100,7 @@ def _paragraph(text: str, columns: int) -> list[Line]:
 
 
 class Confirmation(Dialog):
-    """A question that ``y`` confirms, or the key that asked it; every other key declines, Enter too."""
+    """A question that ``y`` confirms, or the key that asked it; arrows scroll, and every other key declines, Enter too."""
 
     def __init__(self, heading: str, text: str, again: str = "") -> None:
         super().__init__(heading, f"y{f' or {again}' * bool(again)} yes · Esc no")
@@ -112,7 +112,10 @@ class Confirmation(Dialog):
 
     def press(self, key: str) -> None:
         """Take the answer."""
-        self.close(key in self._yes or None)
+        if key in ("down", "up"):
+            self.view.scroll_relative(y=_STEPS[key], animate=False, immediate=True)
+        else:
+            self.close(key in self._yes or None)
 
 
 @dataclass(slots=True)

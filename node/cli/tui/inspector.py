@@ -58,7 +58,7 @@ def inspector_lines(entry: Entry, state: FleetState, recent: Sequence[Row], size
         fields = task_report.details(row, datetime.fromtimestamp(now_s, UTC), state.machine_name(row))
         return lines + _table([one for one in fields[: len(fields) - len(row["transitions"])] if one[0] != "state"], columns)
     lines += _table(_of_session(row, state, now_s), columns)
-    events = [[(f"{_ago(event['at'], now_s):>3} {event['kind']:<{LABEL_COLUMNS - 5}} ", "dim"), (event["text"], "")] for event in recent]
+    events = [[(f"{_ago(event['at'], now_s):>3} {event['kind']:<{LABEL_COLUMNS - 5}} ", "dim"), (event["text"], "")] for event in recent if event["kind"] != "ended"]
     if events:
         return [*lines, (), *(clipped(event, columns) for event in events[-max(3, rows - len(lines) - 1) :])]
     return lines + _table([("last said", row.get("last_words"))], columns)

@@ -97,6 +97,7 @@ async def test_another_prefix_is_named_and_leaves_ctrl_b_to_the_program():
 async def test_terminals_a5_a6_orders_ask_first_and_stay_with_their_row():
     rows = [row("a", machine="mini"), row("b", project="web")]
     async with screen(state_of(*rows)) as app:
+        app.client.answers["terminal.rm"] = {"kept": None}
         await press(app, B, "x", "enter", B, "R", "n", B, "Q", "escape", B, "X", "escape")
         assert not [verb for verb, _ in app.client.calls if verb.startswith("terminal.")]
         await press(app, B, ",", "ctrl+u", *"new", "enter", B, "R", "R", B, "X", "f", "enter", B, "Q", "y", "x")
@@ -104,7 +105,8 @@ async def test_terminals_a5_a6_orders_ask_first_and_stay_with_their_row():
         app.client.push("fleet", rows[1:])
         await until("the cursor has moved", lambda: app.sidebar.chosen.name == "b")
         await press(app, "x")
-        assert await asked(app, "terminal.kill") == await asked(app, "terminal.restart") == {"terminal": "terminal-a"}
+        assert await asked(app, "terminal.kill") == {"terminal": "terminal-a"}
+        assert await asked(app, "terminal.restart") == {"terminal": "terminal-a", "yes": True}
         assert await asked(app, "terminal.rename") == {"terminal": "terminal-a", "name": "new"}
         assert await asked(app, "terminal.rm") == {"terminal": "terminal-a", "worktree": True, "force": True}
         assert await asked(app, "terminal.close_all") == {}
@@ -180,6 +182,17 @@ async def test_the_menu_has_the_actions_of_the_row_and_says_why_one_is_refused()
         assert not app.client.asked("terminal.type")
         await press(app, "end", "x", "x")
         assert await asked(app, "cancel") == {"task": "task-pytest"}
+
+
+@on_asyncio
+async def test_compact_types_no_enter_into_a_session_that_has_begun_to_ask():
+    async with screen(state_of(row("a", "your_turn"))) as app:
+        await press(app, "c")
+        app.client.push("fleet", [row("a", "needs_you")])
+        await until("it asks", lambda: app.state.waiting())
+        await press(app, "y")
+        await shows(app, "when its turn has ended")
+        assert not app.client.asked("terminal.type")
 
 
 @on_asyncio

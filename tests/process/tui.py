@@ -1,0 +1,55 @@
+"""The real ``hivemesh tui`` in a tmux server of its own, as a person sees it."""
+
+from __future__ import annotations
+
+import shlex
+import subprocess
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.process.nodes import Node, until
+
+
+class Window:
+    """One program in a window of a private tmux server."""
+
+    def __init__(self, socket: Path, environ: dict[str, str]) -> None:
+        self._socket, self._environ = socket, environ
+
+    def tmux(self, *words: str, check: bool = True) -> str:
+        words = ("tmux", "-u", "-f", "/dev/null", "-S", str(self._socket), *words)
+        return subprocess.run(words, env=self._environ, capture_output=True, text=True, timeout=60, check=check).stdout
+
+    def keys(self, *keys: str) -> None:
+        """Press keys, by their names in tmux."""
+        self.tmux("send-keys", *keys)
+
+    def fact(self, name: str) -> str:
+        """Read a format variable of tmux."""
+        return self.tmux("display-message", "-p", f"#{{{name}}}").strip()
+
+    def text(self) -> str:
+        return self.tmux("capture-pane", "-p")
+
+    def shows(self, *texts: str) -> None:
+        """Wait until all texts are on the screen; a failure shows it."""
+        try:
+            until(f"{texts} are on the screen", lambda: all(map(self.text().__contains__, texts)))
+        except AssertionError as missing:
+            raise AssertionError(f"{missing}\n{self.text()}") from None
+
+
+@contextmanager
+def open_window(node: Node, words: Sequence[str], size: tuple[int, int] = (80, 24), cwd: Path | None = None) -> Iterator[Window]:
+    """Run a command line as a machine's user; the program does not know that it is in a tmux."""
+    with tempfile.TemporaryDirectory(prefix="tui-") as folder:
+        window = Window(Path(folder, "socket"), node.environ | {"LANG": "C.UTF-8", "SHELL": "/bin/sh"})
+        options = ("set", "-g", "status", "off", ";", "set", "-g", "remain-on-exit", "on", ";")
+        command = f"exec env -u TMUX {shlex.join(words)}"
+        window.tmux(*options, "new-session", "-d", "-x", str(size[0]), "-y", str(size[1]), "-c", str(cwd or node.user), command)
+        try:
+            yield window
+        finally:
+            window.tmux("kill-server", check=False)
