@@ -173,9 +173,11 @@ class KeyGuard:
                 state.sized = None
             self.on_change()
 
-    def prompt_may_appear(self, tty: str) -> None:
-        """Hold keys back at the start of a tool call, because Claude Code draws a prompt before its hook reports it."""
-        self._input(tty).hold_ms = steady_ms() + HOLD_MS
+    def prompt_may_appear(self, tty: str, *, own: bool = False) -> None:
+        """Hold keys back at the start of a tool call and discard unread ones, because Claude Code draws a prompt before its hook reports it."""
+        state = self._input(tty)
+        state.hold_ms = steady_ms() + HOLD_MS
+        self._discard_unread(state, tty, own=own, surely=False)
 
     def no_prompt(self, tty: str) -> None:
         """Release the keys that were held back for a tool call."""
@@ -192,10 +194,14 @@ class KeyGuard:
         state.prompt_ms, state.hold_ms = steady_ms(), 0
         for keyboard in state.keyboards:
             keyboard.notify("")
+        self._discard_unread(state, tty, own=own, surely=True)
+
+    def _discard_unread(self, state: _Input, tty: str, *, own: bool, surely: bool) -> None:
+        """Discard the program's unread input; without ``surely``, only if the kernel has some."""
         fd = None if state.flushing or not (own or state.device) else _open(tty)
         if fd is None:
             return
-        if own or os.fstat(fd).st_ctime_ns == state.device:
+        if (surely or _unread(fd)) and (own or os.fstat(fd).st_ctime_ns == state.device):
             if _discard(fd):
                 _report_discarded(state)
             with suppress(trio.WouldBlock):

@@ -40,7 +40,7 @@ class PromptWatch:
             self._guard.prompt_appears(tty, own=own)
         elif (event.decision or {}).get("verdict") != "deny":
             self._calls[tty, event.call_id] = now_ms
-            self._guard.prompt_may_appear(tty)
+            self._guard.prompt_may_appear(tty, own=own)
 
     def unanswered(self, event: HookEvent) -> None:
         """Take an event whose hook has ended without a verdict: Codex and sub-agents show their dialog only then."""

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import os
 import re
+import time
 from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 
 import trio
 
@@ -14,6 +15,7 @@ from node.system.key_frames import (
     DRAW_MS,
     DROPS,
     KEYS_BYTES_MAX,
+    LATE_MS,
     TEXT_BYTES_MAX,
     KeySender,
     Stamp,
@@ -29,6 +31,8 @@ ENTER_PAUSE_S = 0.15
 """Time between a text and its Enter; agents take an Enter that follows sooner for part of a paste."""
 READ_S = 1.0
 """Longest wait for the program to read a text before its Enter is sent."""
+_BUFFER = "hivemesh-type"
+_LOOK = "look at the terminal before you repeat it"
 _CONTROL = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 _LINE_END = re.compile(rb"\r\n?|\n")
 
@@ -100,15 +104,8 @@ async def _type(pane: Pane, keyboard: Keyboard, text: bytes, submit: Submit) -> 
     if keyboard.prompt_ms is not None and keyboard.prompt_ms <= submit.seen_ms:
         await trio.sleep(max(0, keyboard.prompt_ms + DRAW_MS + 1 - steady_ms()) / 1000)
     stamp = Stamp(submit.typed_ms, submit.seen_ms + DRAW_MS, 0)  # The command may be the answer to a prompt that is older than it.
-    buffer = f"hivemesh-{os.urandom(8).hex()}"
-
-    async def paste(piece: bytes) -> None:
-        await pane.tmux.run("load-buffer", "-b", buffer, "-", ";", "paste-buffer", "-drp", "-b", buffer, "-t", pane.id, stdin=piece)
-
-    async def press(piece: bytes) -> None:
-        await pane.tmux.run("copy-mode", "-q", "-t", pane.id, ";", "send-keys", "-H", "-t", pane.id, *piece.hex(" ").split())
-
-    written, reason = await feed(keyboard, stamp, text, *((paste, PASTE_PIECE_BYTES) if as_paste else (press, KEYS_BYTES_MAX)))
+    press = partial(_press, pane)
+    written, reason = await feed(keyboard, stamp, text, *((partial(_paste, pane), PASTE_PIECE_BYTES) if as_paste else (press, KEYS_BYTES_MAX)))
     if enter and not reason:
         if text:
             await _wait_read(keyboard)
@@ -117,7 +114,24 @@ async def _type(pane: Pane, keyboard: Keyboard, text: bytes, submit: Submit) -> 
     if reason:
         what = "nothing was typed" if not written else "Enter was not typed" if written == len(text) else f"typing stopped after {written} of {len(text)} bytes"
         reason = "prompt" if reason == "behind" and (keyboard.prompt_ms or 0) > submit.seen_ms else reason
-        raise Refused(f"{what}: {DROPS[reason].replace('they took', 'the keys took')}", reason=reason, hint="look at the terminal before you repeat it")
+        raise Refused(f"{what}: {DROPS[reason].replace('they took', 'the keys took')}", reason=reason, hint=_LOOK)
+
+
+async def _press(pane: Pane, keys: bytes) -> None:
+    await _run_in_time(pane, f"copy-mode -q -t {pane.id} ; send-keys -H -t {pane.id} {keys.hex(' ')}")
+
+
+async def _paste(pane: Pane, text: bytes) -> None:
+    """Paste a text, with markers if the program has asked for them."""
+    escaped = "".join(f"\\{byte:03o}" for byte in text)
+    await _run_in_time(pane, f'set-buffer -b {_BUFFER} -- "{escaped}" ; paste-buffer -drp -b {_BUFFER} -t {pane.id}')
+
+
+async def _run_in_time(pane: Pane, commands: str) -> None:
+    """Run commands unless tmux gets to them late, which it decides itself, in whole seconds."""
+    in_time = f"#{{e|<=:#{{T:#{{l:%s}}}},{int(time.time() + LATE_MS / 1000)}}}"
+    if await pane.tmux.run("if-shell", "-F", in_time, commands, "display-message -p late"):
+        raise Refused("typing stopped: tmux took more than 2 s", reason="late", hint=_LOOK)
 
 
 async def _wait_read(keyboard: Keyboard) -> None:
@@ -149,6 +163,6 @@ async def send_text(wire: Wire, text: bytes, started_ms: int, *, enter: bool) ->
     except Unreachable:
         reply = None
     if not isinstance(reply, Closed):
-        raise Unreachable("the link was lost, and the text may have been typed", hint="look at the terminal before you repeat it")
+        raise Unreachable("the link was lost, and the text may have been typed", hint=_LOOK)
     if reply.reason != "done":
         raise error_of(reply)

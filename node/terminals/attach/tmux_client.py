@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import select
 import signal
@@ -81,12 +82,16 @@ class TmuxClient:
                 except OSError:
                     return
 
-    def discard_keys(self) -> None:
-        """Discard the keys that a busy or stopped tmux has not read."""
+    def has_unread_keys(self, *, discard: bool) -> bool:
+        """Return True if a busy or stopped tmux has not read all keys, and on request discard those."""
         with suppress(OSError, termios.error), ExitStack() as stack:
             fd = os.open(self._device, os.O_RDONLY | os.O_NOCTTY | os.O_NONBLOCK)
             stack.callback(os.close, fd)
-            termios.tcflush(fd, termios.TCIFLUSH)
+            if any(fcntl.ioctl(fd, termios.FIONREAD, bytes(4))):
+                if discard:
+                    termios.tcflush(fd, termios.TCIFLUSH)
+                return True
+        return False
 
     def resize(self, cols: int, rows: int) -> None:
         """Set the client's size; tmux sends all modes and the whole picture again."""

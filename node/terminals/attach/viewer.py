@@ -24,6 +24,7 @@ from node.system.key_frames import (
     BEAT_S,
     DRAW_MS,
     KEYS_BYTES_MAX,
+    LATE_MS,
     PASTE_END,
     PASTE_START,
     TEXT_BYTES_MAX,
@@ -50,6 +51,8 @@ BACKLOG_BYTES = 256 * 1024
 """Most output that waits between tmux and the node."""
 LOOK_S = 0.25
 """Shortest time between two looks at the scrollback."""
+EXPIRY_S = 0.1
+"""Time between two looks at keys that were written to tmux."""
 FRAMES_MAX = 64
 """Frames of keys that wait for the guard; then the viewer's messages are not read."""
 
@@ -66,9 +69,9 @@ class Viewer:
         self._size = request.cols, request.rows
         self._scrollback = Scrollback(request.mark)
         self._mark, self._alternate = request.mark, not client.in_place
-        self._sent = self._shown = self._unlooked = self._drawn_ms = 0
+        self._sent = self._shown = self._unlooked = self._drawn_ms = self._unread_ms = 0
         self._room = trio.lowlevel.ParkingLot()
-        self._scrolled, self._noticed = trio.Event(), trio.Event()
+        self._scrolled, self._noticed, self._written = trio.Event(), trio.Event(), trio.Event()
         self._loss = ""
 
     async def run(self) -> None:
@@ -84,6 +87,7 @@ class Viewer:
             nursery.start_soon(self._run_receive, post)
             nursery.start_soon(self._run_keys, frames)
             nursery.start_soon(self._run_beats)
+            nursery.start_soon(self._run_expiry)
             if self._client.in_place:
                 nursery.start_soon(self._run_scrollback)
             with suppress(EOFError):
@@ -125,9 +129,26 @@ class Viewer:
         return self._drawn_ms < (self._keyboard.prompt_ms or 0) + DRAW_MS
 
     def _notify(self, reason: str) -> None:
+        if self._client.has_unread_keys(discard=True):
+            reason = reason or self._keyboard.refuse("prompt")
         self._loss = reason or self._loss
-        self._client.discard_keys()
         self._noticed.set()
+
+    async def _write(self, keys: bytes, typed_ms: int) -> None:
+        self._unread_ms = self._unread_ms or typed_ms
+        self._written.set()
+        await self._client.write(keys)
+
+    async def _run_expiry(self) -> None:
+        """Take back the keys that tmux does not read in time."""
+        while True:
+            await self._written.wait()
+            await trio.sleep(EXPIRY_S)
+            is_late = steady_ms() - self._unread_ms > LATE_MS
+            if (waiting := self._client.has_unread_keys(discard=is_late)) and is_late:
+                self._notify(self._keyboard.refuse("late"))
+            if is_late or not waiting:
+                self._written, self._unread_ms = trio.Event(), 0
 
     async def _run_beats(self) -> None:
         """Report discarded keys, and show that the link stands while the window is full."""
@@ -197,7 +218,7 @@ class Viewer:
             elif isinstance(frame, Keys) and self._may_type():
                 reason = await self._keyboard.admit(Stamp(frame.typed_ms, frame.seen_ms, frame.drops), frame.data, typed=frame.typed)
                 if not reason:
-                    await self._client.write(frame.data)
+                    await self._write(frame.data, frame.typed_ms)
                     await self._claim_size(typed=frame.typed)
             if reason not in ("", "behind"):
                 await self._wire.send(Dropped(reason, self._keyboard.drops))
@@ -209,7 +230,7 @@ class Viewer:
 
         async def write(piece: bytes) -> None:
             nonlocal start
-            await self._client.write(start + piece)
+            await self._write(start + piece, steady_ms())
             start = b""
             await trio.sleep(0.001)  # The guard counts only the keys that tmux has passed on.
 
