@@ -25,6 +25,9 @@ ASKING = {
     "claudectl access list": "access list",
     "claudectl access revoke gr_a38487": "access revoke gr_a38487",
     "anthrex ls": "fleet",
+    "anthrex ls --dir .": "fleet",
+    "anthrex tree": "fleet --tree",
+    "anthrex tree --project shop": "fleet --tree --project shop",
     "anthrex daemon status": "status",
 }
 """Lines that only ask the node, with their counterparts."""
@@ -79,6 +82,27 @@ WITH_DECISIONS = {
     "anthrex lessons forget ID --yes": "lessons forget ID",
 }
 """Lines that run in this order on a machine with decisions and a lesson, with their counterparts."""
+WITH_TERMINALS = {
+    "anthrex new --runtime claude --name api": "new --agent claude --name api",
+    'anthrex new --runtime codex --worktree fix-login --prompt "fix the flaky login test"': (
+        "new --agent codex --worktree fix-login --prompt 'fix the flaky login test'"
+    ),
+    "anthrex --dir backend new --runtime shell --name sh": "new --agent shell --name sh --dir backend",
+    "anthrex ls": "fleet",
+    "anthrex tree --project .": "fleet --tree --project shop",
+    "anthrex attach api": "attach api",
+    "anthrex": "tui",
+    "anthrex rename sh web": "rename sh web",
+    "anthrex restart web": "restart web",
+    "anthrex kill web": "kill web",
+    "anthrex rm web": "rm web",
+    "anthrex rm ID --worktree --force": "rm ID --worktree --force",
+    "anthrex daemon stop": "down --terminals",
+    'claudectl --new --cwd ./backend --prompt "Add auth"': "new --agent claude --cwd ./backend --prompt 'Add auth'",
+    "claudectl --resume ID --cwd ./backend": "new --agent claude --resume ID --cwd ./backend",
+    "claudectl": "tui",
+}
+"""Lines that ``tests/process/test_old_terminal_lines.py`` runs in a repository, with their counterparts."""
 WITH_THE_DEMO = ("claudectl demo", "claudectl --demo")
 README_RULES = """\
 [[rules]]

@@ -30,11 +30,13 @@ class Row(NamedTuple):
         new: The new command.
         options: Options that differ.
         finish: Returns the new command's last arguments, from the remaining ones and the values of the options that are None.
+        bare: The new command on a terminal if there are no arguments, for which the node is started.
     """
 
     new: str
     options: Mapping[str, Option] = {}
     finish: Callable[[list[str], dict[str, str], Console], list[str]] | None = None
+    bare: str = ""
 
 
 def _status(value: str) -> list[str]:
@@ -58,14 +60,20 @@ def _webhook(rest: list[str], values: dict[str, str], console: Console) -> list[
 
 
 def _with_node(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    """Start the node if none runs, and set the gate's mode that the flags name."""
-    from node.cli.node.service import start_in_background
+    """Start the node if none runs, unless only the help is wanted."""
+    if _HELP_FLAGS.isdisjoint(rest) and lock_holder(console.home) is None:
+        from node.cli.node.service import start_in_background
 
-    if {"-h", "--help"} & set(rest):
-        return ["--help"]
-    if lock_holder(console.home) is None:
         console.note("runs: hivemesh up -d")
         start_in_background(console, {})
+    return rest
+
+
+def _with_mode(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    """Start the node if none runs, and set the gate's mode that the flags name."""
+    if _HELP_FLAGS.intersection(rest):
+        return ["--help"]
+    _with_node(rest, values, console)
     if mode := next((mode for flag, mode in _MODE_FLAGS.items() if flag in rest), None):
         console.note(f"runs: hivemesh gate {mode}")
         call(console.home, "gate.mode", {"mode": mode})
@@ -87,12 +95,40 @@ def _word(option: str, forms: Mapping[str, str]) -> Callable[[list[str], dict[st
 def _in_folder(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Change to the folder of ``--cwd``, whose tree is sent: a task never names a path on the worker."""
     if "--cwd" in values:
-        try:
-            os.chdir(os.path.expanduser(values["--cwd"]))
-        except OSError as error:
-            hint = "name the project's folder on this machine; its tree is sent along"
-            raise Usage(f"--cwd {values['--cwd']}: {error.strerror}", hint=hint) from None
-        console.note(f"runs: cd {shown(shlex.quote(values['--cwd']))}", quotes=True)
+        _change_folder("--cwd", values["--cwd"], console, "name the project's folder on this machine; its tree is sent along")
+    return rest
+
+
+def _change_folder(option: str, folder: str, console: Console, hint: str = "") -> None:
+    try:
+        os.chdir(os.path.expanduser(folder))
+    except OSError as error:
+        raise Usage(f"{option} {folder}: {error.strerror}", hint=hint) from None
+    console.note(f"runs: cd {shown(shlex.quote(folder))}", quotes=True)
+
+
+def _project(value: str) -> list[str]:
+    """Name the project of a folder; a word that is no folder is the name itself."""
+    from node.sessions.transcripts.workspace import read_place
+
+    folder = os.path.abspath(os.path.expanduser(value))
+    return ["--project", (os.path.isdir(folder) and read_place(folder).project) or value]
+
+
+def _common_to_anthrex(old: list[str], console: Console) -> list[str]:
+    """Carry out ``--dir``, which each of its commands takes at any place, and name its variables that are set in vain."""
+    for name, here in _VARIABLES.items():
+        if console.environ.get(name):
+            console.warn(f"warning: {name} has no effect; its counterpart is {here}")
+    if "--dir" not in old:
+        return old
+    at = old.index("--dir")
+    if at + 1 == len(old):
+        raise Usage("--dir needs a value")
+    rest = [*old[:at], *old[at + 2 :]]
+    if rest[:1] == ["new"]:
+        return [*rest, *old[at : at + 2]]
+    _change_folder("--dir", old[at + 1], console)
     return rest
 
 
@@ -122,6 +158,14 @@ def _interrupt(rest: list[str], values: dict[str, str], console: Console) -> lis
 
 
 _HELP = "list the lines that work: hivemesh {} --help"
+_HELP_FLAGS = frozenset({"-h", "--help"})
+_VARIABLES = {
+    **dict.fromkeys(("ANTHREX_SOCKET", "ANTHREX_DATA_DIR", "ANTHREX_CONFIG"), "HIVEMESH_HOME"),
+    "ANTHREX_LOG": "the setting log.level",
+    "ANTHREX_GIT": "the setting git.enabled",
+}
+_OWN_TOO = ("ls", "tree")
+"""Commands of anthrex that also work directly behind ``hivemesh``."""
 _NOTIFY = "'when status=needs_you then=notify'"
 _FLEET: Mapping[str, Option] = {
     "-l": "",
@@ -165,6 +209,8 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "access revoke": Row("access revoke"),
         "query serve": Row("query serve"),
         "query stdio": Row("query stdio"),
+        "--new": Row("new --agent claude", finish=_with_node),
+        "--resume": Row("new --agent claude --resume", finish=_with_node),
         "--demo": Row("demo"),
         "--init": Row("init"),
         "--uninstall": Row("init --remove"),
@@ -174,7 +220,7 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "--policy init": Row("rules init"),
         "--policy": Row("rules"),
         "--brain-query": Row("gate ask --json", {"--tool": None, "--tool-input": None, **_BRAIN}, _query),
-        "--headless": Row("events --follow", {flag: flag for flag in _MODE_FLAGS}, _with_node),
+        "--headless": Row("events --follow", {flag: flag for flag in _MODE_FLAGS}, _with_mode),
         "--brain-review": Row("gate review", _BRAIN),
         "--brain-export": Row("gate decisions", _BRAIN, _word("--brain-export", _EXPORTS)),
         "--brain-stats": Row("stats", {"--project": "--project {}", "--since": "--since {}", **_BRAIN}, _word("--brain-stats", _STATS)),
@@ -186,15 +232,20 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "--brain": Row("gate advise"),
         "--webhook": Row("rules add", {"--webhook-on": None}, _webhook),
         "--notify": Row(f"rules add {_NOTIFY}"),
-        "": Row("fleet", _FLEET),
+        "": Row("fleet", _FLEET, bare="tui"),
     },
     "anthrex": {
+        "attach": Row("attach", finish=_with_node),
+        "new": Row("new", {"--runtime": "--agent {}"}, _with_node),
         "ls": Row("fleet"),
+        "tree": Row("fleet --tree", {"--project": _project}),
+        **{word: Row(word) for word in ("rename", "restart", "kill", "rm")},
         **{f"lessons {word}": Row(f"lessons {word}") for word in ("list", "approve", "reject", "forget")},
         "daemon start --foreground": Row("up"),
         "daemon start": Row("up -d"),
-        "daemon stop": Row("down"),
+        "daemon stop": Row("down --terminals"),
         "daemon status": Row("status"),
+        "": Row("tui", bare="tui"),
     },
 }
 """Rows by program and by the words that select them; the first that fits counts. Words that begin with a dash may stand anywhere."""
@@ -202,7 +253,8 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare ``claudectl`` or ``anthrex`` for its help; the entry point translates its arguments before any are parsed."""
-    lines = [f"  {old or '--watch, --search, filters':<28}{row.new or 'cancel, or say'}" for old, row in TABLE[name].items()]
+    pairs = [(old or "--watch, --search, filters", row.new or "cancel, or say") for old, row in TABLE[name].items() if old or row.options]
+    lines = [f"  {old:<28}{new}" for old, new in (*pairs, ("without arguments", TABLE[name][""].bare))]
     parser.usage = "\n".join([f"hivemesh {name} ARGUMENTS", "", f"  {name.upper():<28}HIVEMESH", *lines])
 
 
@@ -210,7 +262,7 @@ def translate(words: list[str], console: Console, parser_of: Callable[[str], arg
     """Translate an old command line, and say so on stderr.
 
     Args:
-        words: The command line without global options; for claudectl's commands the program's name may be missing.
+        words: The command line without global options; the program's name may be missing for some commands.
         console: Gets the global options that the new line has.
         parser_of: Returns the parser of a command.
 
@@ -220,14 +272,17 @@ def translate(words: list[str], console: Console, parser_of: Callable[[str], arg
     Raises:
         Usage: The command or an option has no counterpart.
     """
-    program, old = (words[0], words[1:]) if words[0] in TABLE else ("claudectl", words)
+    program, old = (words[0], words[1:]) if words[0] in TABLE else ("anthrex" if words[0] in _OWN_TOO else "claudectl", words)
     old = [part for word in old for part in (word.split("=", 1) if re.match("--[a-z-]+=[^-]", word) else [word])]
     is_old_grant = old[1:2] == ["grant"] and _GRANT.keys() & old
     if words[0] == "access" and not is_old_grant:
         return None
-    if words[1:] in (["-h"], ["--help"], ["help"]) or old == ["relay"]:
+    if (words[1:] in (["-h"], ["--help"], ["help"]) and words[0] not in _OWN_TOO) or old == ["relay"]:
         return [program, "--help"]
+    old = _common_to_anthrex(old, console) if words[0] == "anthrex" else old
     row, rest = _find(program, old)
+    if not old and console.on_terminal and console.may_ask():
+        row = Row(row.bare, finish=_with_node)
     new = shlex.split(row.new)
     rest, values = _options(program, row, rest, _own_options(parser_of(new[0]), new[1:]) if new else set(), console)
     new += row.finish(rest, values, console) if row.finish else rest

@@ -9,7 +9,7 @@ from node.home.paths import find_home
 from tests.fakes.answers import MANY
 from tests.fakes.commands import call_here
 from tests.fakes.daemon import FakeDaemon
-from tests.fakes.old_lines import ASKING, WITH_DECISIONS, WITH_NODES, WITH_THE_DEMO
+from tests.fakes.old_lines import ASKING, WITH_DECISIONS, WITH_NODES, WITH_TERMINALS, WITH_THE_DEMO
 
 
 @pytest.fixture(scope="module")
@@ -20,7 +20,7 @@ def served(tmp_path_factory):
 
 
 def test_every_row_has_a_line_that_is_run():
-    lines = map(shlex.split, [*ASKING, *WITH_DECISIONS, *WITH_NODES, *WITH_THE_DEMO])
+    lines = map(shlex.split, [*ASKING, *WITH_DECISIONS, *WITH_NODES, *WITH_TERMINALS, *WITH_THE_DEMO])
     found = {id(_find(program, old)[0]) for program, *old in lines if program in TABLE}
     assert not [key for rows in TABLE.values() for key, row in rows.items() if id(row) not in found]
 
@@ -58,9 +58,13 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
         ("claudectl --filter-status Bored", "not a status"),
         ("claudectl --webhook http://127.0.0.1/SECRET --webhook-on Never", "not a status"),
         ("claudectl --policy drop", "invalid choice"),
-        ("anthrex", "no counterpart"),
-        ("anthrex new --runtime claude", "no counterpart"),
-        ("anthrex ls --dir .", "--dir"),
+        ("anthrex", "needs a terminal"),
+        ("anthrex run start --goal SECRET", "`anthrex run start` has no counterpart"),
+        ("anthrex new --runtime", "needs a value"),
+        ("anthrex new --colour red", "--colour of anthrex has no counterpart"),
+        ("anthrex ls --dir /nonexistent", "No such file"),
+        ("anthrex ls --dir", "needs a value"),
+        ("claudectl --new --budget 5", "--budget"),
     ],
 )
 def test_a_line_without_a_counterpart_says_so_and_does_nothing(tmp_path, line, cause):
@@ -74,3 +78,10 @@ def test_own_lines_are_not_translated_and_old_ones_are_not_in_the_help(served):
     assert "runs:" not in call_here(served[0], "hive", "status").err + call_here(served[0], "access", "grant", "shop").err
     assert "relay" not in call_here(served[0], "--help").out
     assert "relay invite" in call_here(served[0], "claudectl", "--help").out
+
+
+@pytest.mark.parametrize("name", ["ANTHREX_SOCKET", "ANTHREX_DATA_DIR", "ANTHREX_CONFIG", "ANTHREX_LOG"])
+def test_terminals_f5_a_variable_of_anthrex_names_its_counterpart_and_hivemesh_home_finds_the_node(served, name):
+    ran = call_here(served[0], "anthrex", "daemon", "status", environ={name: "debug"})
+    assert ran.code == 0
+    assert f"{name} has no effect; its counterpart is {'the setting log.level' if name == 'ANTHREX_LOG' else 'HIVEMESH_HOME'}" in ran.err
