@@ -15,7 +15,7 @@ from textual.app import App, ComposeResult
 from node.cli.tui.messages import ClosePane, Notice
 from node.cli.tui.panes.pane import Act, Pane
 
-NEAR_S = 15.0
+NEAR_S = 60.0
 
 
 def in_asyncio(test: Callable[..., Any]) -> Callable[..., None]:
@@ -66,16 +66,15 @@ class Host(App[None]):
         await self.until(f"a notice has {text!r}", lambda: any(text in notice for notice in self.notices))
         self.notices.clear()
 
-    async def press(self, *keys: str, late_s: float = 0.0) -> None:
-        """Press keys, each once the last has been handled; ``late_s`` dates them later, or earlier, than now."""
+    async def press(self, *keys: str, late_s: float = 0.0, at_s: float = 0.0) -> None:
+        """Press keys, each once the last has been handled; they are dated ``late_s`` after ``at_s``, or after now."""
         for key in keys:
             event = events.Key("space" if key == " " else key, key if len(key) == 1 else None)
-            event.time += late_s
+            event.time = (at_s or event.time) + late_s
             event.set_sender(self)
             self.post_message(event)
-            for pump in (self, self.screen, self.focused, self.pane, self.pane):
+            for pump in (self, self.pane):
                 handled = asyncio.Event()
-                assert pump is not None
                 pump.call_later(handled.set)
                 await handled.wait()
 

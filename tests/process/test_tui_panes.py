@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import time
 import tomllib
 import uuid
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
+from textual import events
 
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.conversation import ConversationPane
@@ -17,13 +20,18 @@ from node.cli.tui.panes.inbox import SETTLE_S, InboxPane
 from node.cli.tui.panes.machines import MachinesPane
 from node.cli.tui.panes.settings import SettingsPane
 from node.cli.tui.panes.task import TaskPane
+from node.config.form import read_form, save_form
+from node.config.settings import SETTINGS
+from node.control.call import Call
 from node.home.paths import find_home
 from tests.fakes.commands import call_here
+from tests.fakes.daemon import FakeDaemon
 from tests.fakes.journals import history, write_journal
 from tests.fakes.pane_host import Host, hosting, in_asyncio
 from tests.fakes.transcripts import Claude
-from tests.process.nodes import Node, open_network, repository, until
+from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, name_answerers, reply, verb
+from tests.process.terminals import enter, needs_tmux, new, open_terminal_network, row_of, wait_for
 
 HOSTILE = "[red]x[/] [@click=app.quit]y[/] \x1b]52;c;AAAA\x07 \u202e"
 ESCAPED = "[@click=app.quit]y[/]", "\\x1b]52", "\\u202e"
@@ -35,7 +43,7 @@ EARLY = {"late_s": -3600.0}
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
-    with open_network(tmp_path_factory.mktemp("panes")) as network:
+    with open_terminal_network(tmp_path_factory.mktemp("panes")) as network:
         laptop, tower = network.mesh("laptop", "tower")
         repository(laptop), repository(tower)
         name_answerers(laptop, tower)
@@ -105,10 +113,11 @@ async def test_terminals_a14_next_15_an_item_that_came_under_a_key_is_not_answer
         second = session.prompt(command=f"rm -rf build {HOSTILE}")
         await host.sees("$ rm -rf build [red]x[/]")
         assert is_harmless(host)
-        for _ in range(3):  # A held key.
-            await host.press("y", **READ)
+        held_s = time.monotonic() + READ["late_s"]
+        for repeat in range(4):
+            await host.press("y", at_s=held_s, late_s=repeat * 0.9 * SETTLE_S)
             await host.told("this item is new")
-            host.pane._since_s += READ["late_s"]
+        host.post_message(events.Paste("y\ny"))
         assert second.poll() is None
         await host.press("o")
         await host.until("it asks to open", lambda: [(act.do, act.subject["session"]) for act in host.acts] == [("open", session.id)])
@@ -175,6 +184,25 @@ async def test_next_21_a_task_s_output_is_live_and_its_changes_are_text(nodes: l
         assert is_harmless(host)
 
 
+@pytest.mark.soak
+@needs_tmux
+@in_asyncio
+async def test_a_terminal_s_changes_are_shown_while_it_runs(nodes: list[Node], client: NodeClient):
+    laptop, tower = nodes
+    verb(laptop, "config.set", key="terminals.allow", value="mine")
+    terminal = new(tower, "laptop", "--agent", "shell", cwd=tower.user / "shop")
+    async with hosting(DiffPane(client, until("it is listed", lambda: row_of(tower, terminal)))) as host:
+        await host.until("it is read", lambda: "reading" not in host.picture)
+        enter(laptop, terminal, "seq 50 >> a.txt; seq 100 150 > b.txt; echo written$?")
+        wait_for(laptop, terminal, "written0")
+        await host.press("r")
+        await host.sees("2 files", "\n a.txt\n")
+        await host.press("]")
+        await host.sees("\n b.txt\n", "+100")
+        await host.press("[")
+        await host.sees("\n a.txt\n")
+
+
 @in_asyncio
 async def test_the_gate_s_page_reviews_decisions_and_changes_the_mode(nodes: list[Node], client: NodeClient):
     tower = nodes[1]
@@ -182,8 +210,8 @@ async def test_the_gate_s_page_reviews_decisions_and_changes_the_mode(nodes: lis
     async with hosting(GatePane(client)) as host:
         await host.sees("mode: advise", "CALL")
         await host.press("tab")
+        chosen = await host.until("the list is read", lambda: host.pane.entries.item)
         await host.sees("was right")
-        chosen = host.pane.entries.item
         await host.press("c")
         await host.told("corrected")
         await host.until("it has left the list", lambda: host.pane.entries.item != chosen)
@@ -235,6 +263,45 @@ async def test_terminals_f4_f_check_9_the_form_saves_live_but_not_over_a_hand_ed
     assert tomllib.loads(path.read_text())["sessions"]["answer_from"][0].startswith("laptop~")
     stale = call_here(tower.home, "config", "set", "tasks.slots", "3", "--if-hash", "0" * 64)
     assert (stale.code, "tasks.slots is 9 there, yours is 3" in " ".join(stale.err.split())) == (5, True)
+
+
+TYPED = {
+    "text": "studio", "line": "C-a", "addresses": "192.0.2.1:9", "address or off": "127.0.0.1:9", "folders": "/srv/a,/srv/b",
+    "paths": "/srv/data", "places": "db.invalid:5432", "policy": "deny role=member", "rules": 'deny command="a, b"', "variables": "COLOUR",
+    "machines": "studio", "names": "dist", "words": "technique", "url": "http://127.0.0.1:9/v1", "file": "/srv/file",
+}  # fmt: skip
+"""A value that is not the default, for each kind of setting that is typed."""
+
+
+@in_asyncio
+async def test_terminals_f_check_10_every_setting_on_the_form_round_trips_with_comments_kept(tmp_path: Path):
+    home = find_home(str(tmp_path), {})
+    comments = [f"# about {one.key}." for one in SETTINGS]
+    home.config_file.write_text("".join(f"{one.key} = {json.dumps(one.default)}  {comment}\n" for one, comment in zip(SETTINGS, comments, strict=True)))
+    before = {row["key"]: row["value"] for row in read_form(home, {}).rows}
+
+    async def save(call: Call) -> object:
+        """Stands for the node, which would listen and ask a model where these settings say."""
+        saved = save_form(home, call.args["changes"], call.args["file_hash"], lambda one, text: text + f"~{'a' * 26}" * (one.kind == "machines"))
+        return [{"key": key, "applied": True} for key in saved]
+
+    with FakeDaemon(home, {"config.set": save}):
+        async with hosting(SettingsPane(NodeClient(home))) as host:
+            await host.sees("Name of this machine")
+            for one in SETTINGS:
+                host.pane.entries.go_to((one.key, 0))
+                await host.press("enter")
+                if one.kind not in ("switch", "choice"):
+                    number = one.kind == "number" and str(one.default + 1 if one.default != one.high else one.low)
+                    await host.press("ctrl+u")
+                    host.post_message(events.Paste(number or TYPED[one.kind]))
+                    await host.press("enter")
+            wanted = dict(host.pane._changes)
+            await host.press("w")
+            await host.told("saved and applied")
+    after = {row["key"]: row["value"] for row in read_form(home, {}).rows}
+    assert [key for key in after if after[key] == before[key] or (after[key] != wanted[key] and not key.endswith("answer_from"))] == []
+    assert [comment for comment in comments if comment not in home.config_file.read_text()] == []
 
 
 @pytest.mark.soak

@@ -55,7 +55,8 @@ def numbered_options(item: Item) -> list[dict[int, str]]:
 def item_lines(item: Item, now: datetime) -> Iterator[Line]:
     """Format all of an item. Each row of its text has a mark in front, so that none can pass for HiveMesh's own."""
     yield Line(item["what"], BOLD)
-    fields = ("machine", machine(item)), ("folder", item.get("cwd")), ("session", item["session"]), ("task", item["task"])
+    folder = item.get("cwd")
+    fields = ("machine", machine(item)), ("folder", None if folder and f"({folder})" in item["what"] else folder), ("session", item["session"]), ("task", item["task"])
     yield from field_lines(fields)
     form = item.get("form") or ("text" if item["kind"] == "question" else "command")
     numbers = {at: number for options in numbered_options(item) for number, at in enumerate(options, 1)}
@@ -69,6 +70,11 @@ def item_lines(item: Item, now: datetime) -> Iterator[Line]:
         yield Line(answer_elsewhere(item), YELLOW)
     elif not item["complete"]:
         yield Line(f"this is only the start; it can be allowed once all of it is here, or on {item['name']}", YELLOW)
+
+
+def _summary(item: Item) -> str:
+    first = item["command"][:200].partition("\n")[0]
+    return f"edit {first.rpartition('/')[2]}" if item.get("form") == "diff" and first.startswith("--- ") else str(first or item["what"])
 
 
 def _identity(item: Item | None) -> tuple[str, str, str] | None:
@@ -117,6 +123,7 @@ class InboxPane(ListPane):
         self.draw()
         if _identity(self._shown) != before:
             self._unasked = (self.subject is not None and wanted is None) if first else before is None or before != self._answered
+            self._answered = None
 
     def _is_subject(self, item: Item) -> bool:
         subject = self.subject or {}
@@ -128,7 +135,7 @@ class InboxPane(ListPane):
     def _draw_list(self) -> None:
         now, items = datetime.now(UTC), self._items or {}
         cells = [
-            (item["kind"], item["name"], age((now - datetime.fromisoformat(item["since"])).total_seconds()), item["command"].partition("\n")[0][:200] or item["what"])
+            (item["kind"], item["name"], age((now - datetime.fromisoformat(item["since"])).total_seconds()), _summary(item))
             for item in items.values()
         ]
         rows = table_lines(_HEADS, cells, columns=self.entries.columns)[1:]
@@ -149,7 +156,7 @@ class InboxPane(ListPane):
         self.set_keys(self._hint_for(item))
 
     def _drawn_now(self) -> None:
-        self._since_s = time.monotonic()
+        self._since_s = max(self._since_s, time.monotonic())
 
     def _hint_for(self, item: Item | None) -> str:
         if item is None:

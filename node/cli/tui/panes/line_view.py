@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import chain
+from itertools import accumulate, chain, takewhile
 from typing import NamedTuple
 
-from rich.cells import cell_len, chop_cells
+from rich.cells import cell_len, get_character_cell_size
 from rich.style import Style
 from rich.text import Span, Text
 from textual import events
@@ -56,7 +56,16 @@ class _Row(NamedTuple):
 
 def diff_style(line: str) -> str:
     """Return the style of a line of a diff."""
-    return {"+": GREEN, "-": RED, "@": CYAN}.get(line[:1], "")
+    return BOLD if line.startswith("--- /") else {"+": GREEN, "-": RED, "@": CYAN}.get(line[:1], "")
+
+
+def _fitting(text: str, columns: int) -> str:
+    """Return the start of a text that fits into a width."""
+    piece = text[: sum(1 for _ in takewhile(columns.__ge__, accumulate(map(get_character_cell_size, text))))]
+    # A variation selector widens the character before it.
+    while cell_len(piece) > columns:
+        piece = piece[:-1]
+    return piece
 
 
 def _rows(line: Line, columns: int) -> Iterator[_Row]:
@@ -71,7 +80,7 @@ def _rows(line: Line, columns: int) -> Iterator[_Row]:
             return
         piece = text[start : start + width]
         if not piece.isascii():
-            piece = chop_cells(text[start : start + width * _CHARS_A_COLUMN], width)[0] or text[start]
+            piece = _fitting(text[start : start + width * _CHARS_A_COLUMN], width)
         if start + len(piece) < len(text) and (space := piece.rfind(" ")) >= len(piece) // 2:
             piece = piece[: space + 1]
         yield _Row(line, head, piece, start)
@@ -89,7 +98,7 @@ class LineView(ScrollView, can_focus=False, inherit_bindings=False):
         blanks: The cursor may stand on lines without an item.
     """
 
-    DEFAULT_CSS = "LineView { height: 1fr; overflow-x: hidden; overflow-y: auto; scrollbar-size-vertical: 1; scrollbar-gutter: stable; }"
+    DEFAULT_CSS = "LineView { height: 1fr; overflow-x: hidden; overflow-y: auto; scrollbar-size: 0 1; scrollbar-gutter: stable; }"
 
     @dataclass
     class Moved(Message):

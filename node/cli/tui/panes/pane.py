@@ -13,18 +13,19 @@ from textual import events
 from textual.app import ComposeResult
 from textual.message import Message
 from textual.widget import Widget
-from textual.widgets import Input, Static
+from textual.widgets import Static
 
 from mesh.base.errors import MeshError
 from node.cli.console import shown
 from node.cli.tui.client import RETRY_S, NodeClient
+from node.cli.tui.dialogs import CANCEL, Field
 from node.cli.tui.messages import ClosePane, Notice
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line, LineView
 
-TYPED_CHARS_MAX = 4096
-"""Characters that can be typed into the last line; further ones are refused."""
 TROUBLE_CHARS_MAX = 300
+"""Characters of the text above the content; the rest is cut off."""
 RETRY_S_MAX = 5.0
+"""Longest pause before a failed reading is tried again."""
 MOVE_KEYS = (("j k", "down, up"), ("PgDn PgUp", "a page down, up"), ("g G", "to the start, to the end"))
 SEARCH_KEYS = (("/", "search"), ("n N", "next, previous match"))
 CLOSE_KEYS = (("q Esc", "close"),)
@@ -65,7 +66,7 @@ class Pane(Widget, can_focus=True):
     Pane > .title { height: 1; padding: 0 1; background: $panel; text-wrap: nowrap; text-overflow: ellipsis; }
     Pane > .trouble { height: auto; max-height: 4; padding: 0 1; display: none; }
     Pane > .keys { height: auto; max-height: 4; padding: 0 1; }
-    Pane > Input { display: none; }
+    Pane > .typed { height: 1; padding: 0 1; display: none; text-wrap: nowrap; text-overflow: clip; }
     Pane > .list { height: auto; max-height: 35%; }
     Pane > .detail { border-top: solid $panel-lighten-2; padding-left: 1; }
     Pane > .text { padding-left: 1; }
@@ -74,8 +75,9 @@ class Pane(Widget, can_focus=True):
     def __init__(self, client: NodeClient, *views: LineView) -> None:
         super().__init__()
         self.client, self.views = client, views
-        self._title, self._trouble, self._keys = (Static(markup=False, classes=name) for name in ("title", "trouble", "keys"))
-        self._input = Input(compact=True, max_length=TYPED_CHARS_MAX, restrict=r"[^\x00-\x1f\x7f-\x9f]*", select_on_focus=False)
+        parts = (Static(markup=False, classes=name) for name in ("title", "trouble", "keys", "typed"))
+        self._title, self._trouble, self._keys, self._input = parts
+        self._field = Field("", "")
         self._drawn: dict[Static, Text] = {}
         self._hint = self._sought = self._question = ""
         self._typed: Callable[[str], object] | None = None
@@ -124,7 +126,7 @@ class Pane(Widget, can_focus=True):
 
     def _update(self, part: Static, text: Text) -> None:
         if self._drawn.get(part) != text:
-            self._drawn[part] = text
+            self._drawn[part] = text.copy()
             part.update(text)
 
     def set_title(self, title: str, more: str = "") -> None:
@@ -143,9 +145,13 @@ class Pane(Widget, can_focus=True):
             self._retry_s = RETRY_S
 
     def set_keys(self, hint: str) -> None:
-        """Name the most useful keys in the last line."""
+        """Name the most useful keys in the last line, as many as fit; two spaces stand between them."""
         self._hint = hint
+        while len(hint) > self.size.width - 2 and "  " in hint:
+            hint = hint.rpartition("  ")[0]
         self._update(self._keys, Text.assemble((shown(self._question or hint), YELLOW if self._question else DIM)))
+        self._input.display = self._typed is not None
+        self._update(self._input, Text.assemble(*self._field.spans(self.size.width - 2, focused=True)))
 
     def tell(self, text: str, *, error: bool = False) -> None:
         """Show a line until the next key."""
@@ -164,50 +170,46 @@ class Pane(Widget, can_focus=True):
 
     def ask_text(self, question: str, typed: Callable[[str], object], text: str = "") -> None:
         """Ask for a line; Enter passes it on and Esc cancels."""
-        self._question, self._typed = question, typed
-        self._input.value, self._input.display = shown(text), True
-        self._input.cursor_position = len(self._input.value)
-        self.screen.set_focus(self._input)
+        self._question, self._typed, self._field = question, typed, Field("", "", text)
         self.set_keys(self._hint)
 
     def ask_key(self, question: str, choices: Mapping[str, Callable[[], object]]) -> None:
         """Ask for one key; any other cancels."""
-        self._question, self._choices = question, choices
+        self._question, self._choices, self._typed = question, choices, None
         self.set_keys(self._hint)
 
     def end_question(self) -> None:
         """Take an open question away."""
-        if self._input.has_focus or self.screen.focused is self._input:
-            self.screen.set_focus(self)
-        self._question, self._typed, self._choices, self._input.display = "", None, {}, False
+        self._question, self._typed, self._choices = "", None, {}
         self.set_keys(self._hint)
 
-    def on_input_submitted(self, event: Input.Submitted) -> None:
-        """Pass the typed line on."""
+    def on_paste(self, event: events.Paste) -> None:
+        """Put pasted text into the typed line; it never acts as keys."""
         event.stop()
-        typed = self._typed
-        self.end_question()
-        if typed is not None:
-            typed(event.value)
+        if self._typed is not None:
+            self._insert(" ".join(event.text.splitlines()))
 
-    def on_input_changed(self, event: Input.Changed) -> None:
-        """Keep typed text from the screen's own handlers."""
-        event.stop()
+    def _insert(self, text: str) -> None:
+        if not self._field.insert(text):
+            self.app.bell()
+        self.set_keys(self._hint)
+
+    def _type(self, key: str, typed: Callable[[str], object]) -> None:
+        if key in ("enter", *CANCEL):
+            self.end_question()
+            if key == "enter":
+                typed(self._field.value)
+        elif len(key) == 1:
+            self._insert(key)
+        else:
+            self._field.press(key)
+            self.set_keys(self._hint)
 
     def on_key(self, event: events.Key) -> None:
         """Give a key to the open question, else to the subclass, else to the first view."""
         key = event.character if event.is_printable and event.character else event.key
         if self._typed is not None:
-            if key == "escape":
-                self.end_question()
-            elif self.screen.focused is self._input and key not in ("tab", "shift+tab"):
-                return
-            elif event.is_printable:
-                # It was on its way before the question had the focus, or the user has come back from elsewhere.
-                self._input.insert_text_at_cursor(key)
-                self.screen.set_focus(self._input)
-            else:
-                self.screen.set_focus(self._input)
+            self._type(key, self._typed)
         elif self._choices:
             chosen = self._choices.get(key)
             self.end_question()
