@@ -12,10 +12,7 @@ import dataclasses
 import json
 import os
 import shlex
-import stat
-import tempfile
-import time
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,10 +23,10 @@ from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.printable import escaped_exactly
 from node.system.open_at import read_file
 from node.system.remove import remove_parts
+from node.tasks.apply.change import TreeChange, plan_change, write_change
 from node.tasks.apply.merge import TreeMerge, list_changes
-from node.tasks.apply.originals import FOLDER, Originals, adopt_line_ends
-from node.tasks.apply.plan import FileChange, MergePlan, runs_later
-from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree
+from node.tasks.apply.originals import FOLDER
+from node.tasks.apply.plan import MergePlan, runs_later
 from node.tasks.git.bare import update_alternates
 from node.tasks.git.command import GitFailed, last_line
 from node.tasks.git.repository import Repository, find_repository
@@ -40,10 +37,6 @@ from node.tasks.state.task import REQUESTED, Key, Task
 NOTE = "applied"
 NOTE_BYTES_MAX = 64 * 1024
 """Size of the record of an applied result."""
-TRIES = 4
-"""Number of attempts to plan while files in the work tree keep changing."""
-STILL_S = 0.02
-"""Time for which a file must be unchanged before its content is trusted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,25 +58,25 @@ class ApplyRecord:
 
 @dataclass(frozen=True, slots=True)
 class ApplyJob:
-    """A planned change to a work tree.
+    """A planned change to a work tree by a task's result.
 
     Attributes:
         note: Record that is written before the first file is changed.
-        seen: State of each affected file when the plan was made.
-        undo: Whether the change undoes an earlier one.
-        exact: Files that are now as they were before the first change, or will be so again by undoing it.
-        left_out: Files that the index marks as left out of a sparse checkout, when undoing.
     """
 
     task: Task
-    repository: Repository
-    merge: TreeMerge
-    plan: MergePlan
+    change: TreeChange
     note: ApplyRecord
-    seen: dict[bytes, FileStamp | None]
-    undo: bool
-    exact: frozenset[bytes]
-    left_out: Collection[bytes]
+
+    @property
+    def plan(self) -> MergePlan:
+        """The planned changes."""
+        return self.change.plan
+
+    @property
+    def repository(self) -> Repository:
+        """The user's repository."""
+        return self.change.repository
 
 
 class Results:
@@ -208,35 +201,18 @@ class Results:
         assert task.spec.tree is not None
         merge = TreeMerge(self._context.own_git, self._context.isolated_git, self.repository_of(task), repository)
         if note is None:
-            base, theirs = await merge.tree_of(task.spec.tree), await merge.tree_of(task.result.tip)
+            # A terminal's changes are applied step by step while it runs.
+            base, theirs = await merge.tree_of((task.terminal and task.terminal.applied) or task.spec.tree), await merge.tree_of(task.result.tip)
         else:
             base, theirs = (note.after, note.before) if undo else (note.before, note.after)
-        for _ in range(TRIES):
-            # A file written since then may have been read half-written. File times lag behind by up to one kernel tick.
-            began_ns = time.time_ns() - int(STILL_S * 1e9)
-            now = await merge.snapshot_tree()
-            after, conflicts = (theirs, ()) if now == base else await merge.merge(base, now, theirs)
-            changes = () if conflicts else await merge.changes(now, after)
-            with WorkTree(repository.top) as tree:
-                seen = {change.path: tree.stamp(change.path) for change in changes}
-                conflicts = (*conflicts, *_obstacles(tree, changes))
-            if all(one is None or one.changed_ns < began_ns for one in seen.values()):
-                break
-            await trio.sleep(STILL_S)
-        else:
-            raise Refused("files in the work tree keep changing", reason="moved", hint="stop the program that writes there, then run the command again")
-        not_deleted = tuple(change.path for change in changes if change.after is None and seen[change.path] is None)
-        changes = tuple(change for change in changes if change.path not in not_deleted)
-        # A change that is continued or undone was already checked when it started.
-        resumed = note is not None
-        run = () if resumed else await merge.find_run_later()
-        later = () if resumed else tuple(change.path for change in changes if runs_later(change.path, run))
-        plan = MergePlan(now, after, changes, now != base and not resumed, conflicts, later, not_deleted)
+        change = await plan_change(merge, repository, base, theirs, resumed=note is not None)
+        changes = change.plan.changes
         first = changes if note is None else await merge.changes(note.before, note.after)
-        originals = {change.path: change.before for change in first}
-        exact = frozenset(change.path for change in changes if originals.get(change.path) == (change.after if undo else change.before))
-        fresh = ApplyRecord(str(repository.top), now, after, "") if note is None else note
-        return ApplyJob(task, repository, merge, plan, dataclasses.replace(fresh, state="undoing" if undo else "applying"), seen, undo, exact, await merge.left_out() if undo else ())
+        originals = {one.path: one.before for one in first}
+        exact = frozenset(one.path for one in changes if originals.get(one.path) == (one.after if undo else one.before))
+        fresh = ApplyRecord(str(repository.top), change.plan.before, change.plan.after, "") if note is None else note
+        change = dataclasses.replace(change, undo=undo, exact=exact, left_out=await merge.left_out() if undo else ())
+        return ApplyJob(task, change, dataclasses.replace(fresh, state="undoing" if undo else "applying"))
 
     async def carry_out(self, job: ApplyJob) -> None:
         """Apply a planned change.
@@ -248,22 +224,15 @@ class Results:
         If cancelled: the change is completed all the same, or did not start.
         """
         folder = self._context.folder_of(job.task.key)
-        wanted = [change.path for change in job.plan.changes if change.after is not None]
-        replaced = [change.path for change in job.plan.changes if change.after is not None and change.before is not None]
         if self._note(job.task) is None:
             await remove_parts(folder, (FOLDER,), job.task.inode)
-        with _on_disk(), trio.CancelScope(shield=True), tempfile.TemporaryDirectory(prefix="stage-", dir=folder) as stage:
+        with _on_disk(), trio.CancelScope(shield=True):
             self._write(folder, job.note)
-            for name, version, paths in (("before", job.plan.before, replaced), ("after", job.plan.after, wanted)):
-                (Path(stage) / name).mkdir()
-                if paths:
-                    await job.merge.export_files(version, paths, Path(stage) / name)
-            moved = await trio.to_thread.run_sync(_change, job, Path(stage), Originals(folder / FOLDER))
-            if moved:
-                again = f"hivemesh apply {job.task.text_id[:12]}" + " --undo" * job.undo
+            if moved := await write_change(job.change, folder):
+                again = f"hivemesh apply {job.task.text_id[:12]}" + " --undo" * job.change.undo
                 message = f"{os.fsdecode(moved)} was changed while the result was being applied and is left as it is; earlier files are done"
                 raise Refused(message, reason="moved", hint=f"to continue: {again}")
-            if job.undo:
+            if job.change.undo:
                 await remove_parts(folder, (NOTE, FOLDER), job.task.inode)
             else:
                 self._write(folder, dataclasses.replace(job.note, state="applied"))
@@ -352,51 +321,3 @@ def _on_disk() -> Iterator[None]:
     except OSError as error:
         name = f"{os.fsdecode(error.filename)}: " if error.filename else ""
         raise OurFault(f"{name}{error.strerror}", hint="check the disk and the file permissions, then run the same command again to continue") from error
-
-
-def _obstacles(tree: WorkTree, changes: Collection[FileChange]) -> tuple[bytes, ...]:
-    """Find files in the way of new files that git does not list: ignored files, repositories and links."""
-    going = {change.path for change in changes if change.after is None}
-    found = (tree.obstacle(change.path, going) for change in changes if change.before is None)
-    return tuple(dict.fromkeys(path for path in found if path))
-
-
-def _change(job: ApplyJob, stage: Path, originals: Originals) -> bytes:
-    """Delete files, then write the new ones. Returns the path of a file that was changed meanwhile, at which it stopped, or an empty path."""
-    changes = sorted(job.plan.changes, key=lambda change: change.after is not None)
-    with WorkTree(job.repository.top) as tree:
-        for change in changes:
-            save = not job.undo and change.before is not None and change.path in job.exact
-            try:
-                if save:
-                    originals.save(tree, change.path)
-                _change_file(job, change, tree, stage, originals)
-            except FileChanged as moved:
-                if save:
-                    originals.forget(change.path)
-                return moved.path
-    return b""
-
-
-def _change_file(job: ApplyJob, change: FileChange, tree: WorkTree, stage: Path, originals: Originals) -> None:
-    """Delete or write one file.
-
-    Raises:
-        FileChanged: The file was changed meanwhile.
-    """
-    # Where a file is new, the plan saw at most a directory, which the deletions have removed since.
-    path, seen = change.path, job.seen[change.path] if change.before else None
-    restored = job.undo and path in job.exact
-    if change.after is None or (restored and originals.was_absent(path) and path in job.left_out):
-        tree.remove(path, seen)
-        return
-    if restored and (copy := originals.find(path)) is not None:
-        tree.put(path, copy, seen, copy.lstat().st_mode & 0o777)
-        return
-    source, mode = stage / "after" / os.fsdecode(path), None
-    if change.before is not None and seen is not None and stat.S_ISREG(seen.mode) and not source.is_symlink():
-        with tree.open(path) as file:
-            adopt_line_ends(file.read(), stage / "before" / os.fsdecode(path), source)
-        # With core.fileMode=false the permissions on disk are not those in git.
-        mode = seen.mode & 0o777 if change.before[0] == change.after[0] else None
-    tree.put(path, source, seen, mode)

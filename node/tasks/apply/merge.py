@@ -13,7 +13,7 @@ from pathlib import Path
 from mesh.base.errors import Refused
 from node.system.remove import remove_parts
 from node.tasks.apply.plan import FileChange, runs_later
-from node.tasks.git.bare import copy_objects
+from node.tasks.git.bare import copy_alternates, copy_objects
 from node.tasks.git.command import Git, GitFailed, last_line
 from node.tasks.git.repository import Repository, read_config
 from node.tasks.git.unpack import TAKE_CONFIG
@@ -69,6 +69,7 @@ class TreeMerge:
         await remove_parts(fresh.parent, (fresh.name,))
         snapshot = await take_snapshot(self._own_git, self._repository, fresh, yes=True)
         copy_objects(fresh, self._back)
+        copy_alternates(fresh, self._back)
         await remove_parts(fresh.parent, (fresh.name,))
         return await self.tree_of(snapshot.commit)
 

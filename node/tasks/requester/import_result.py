@@ -12,20 +12,17 @@ import dataclasses
 import itertools
 import os
 import re
-import tempfile
-from collections.abc import AsyncIterator
 from pathlib import Path
-
-import trio
 
 from mesh.base.errors import MeshError, OurFault, Refused
 from node.system.free_space import DISK_FREE_BYTES_MIN
 from node.system.open_at import open_file
 from node.system.remove import remove_parts
 from node.tasks.git.bare import make_bare
-from node.tasks.git.command import Git, GitFailed, feed_all, last_line
+from node.tasks.git.command import GitFailed, last_line
 from node.tasks.git.tree_check import refuse_clashes
 from node.tasks.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive
+from node.tasks.requester.received_objects import check_origin, copy_missing, read_chunks
 from node.tasks.state.context import TaskContext
 from node.tasks.state.result import (
     COLLECTOR_EMAIL,
@@ -43,13 +40,8 @@ from node.tasks.state.task import Task
 
 COMMITS_MAX = 10_000
 """Number of commits in one result; a result with more is not imported."""
-LOOSE_MAX = 100
-"""Number of objects from which on they are added to the repository as a pack and not as loose objects, as ``git fetch`` does."""
 LISTED_MAX = 1_000
 """Number of artifacts of a task that are listed; all of them are stored."""
-LISTED_BYTES_MAX = 256 << 20
-"""Size of the object list that is compared during an import. A result with a longer list is not imported and stays in the task's directory."""
-CHUNK_BYTES = 1 << 20
 WAITS = "its result waits in"
 """Start of the note about a result that was not imported. It is stored with the task and looked for later, so it must not change."""
 _COUNTED = re.compile(r"(\d+) (file|insertion|deletion)")
@@ -125,9 +117,10 @@ class _Import:
         head = self._head
         await self._prepare()
         try:
-            await index_pack(self._git, self._back, _chunks(result, head.size))
+            await index_pack(self._git, self._back, read_chunks(result, head.size))
             if self._task.spec.tree:
-                await self._check_origin(os.fstat(result).st_size - head.size)
+                tops = [top for top in (head.tip, head.unmerged, head.artifacts) if top]
+                await check_origin(self._git, self._back, self._task.spec.tree, tops, os.fstat(result).st_size - head.size)
             if head.unmerged and not head.tip and (only := await self._only_unmerged()):
                 self._notes.append("the task left its changes in a stash or on another branch")
                 head = self._head = dataclasses.replace(head, tip=only, unmerged="")
@@ -193,37 +186,6 @@ class _Import:
         except (GitFailed, Refused) as fault:
             raise Refused(f"the repository of that task cannot be opened: {fault.message}", reason="no_repository") from fault
 
-    async def _check_origin(self, pack_bytes: int) -> None:
-        """Check that the result consists only of received objects and of the tree that was sent.
-
-        Commit ids are widely known. A result that named another commit or file of the user's repository by its id
-        would make the next sent tree carry that content to the worker.
-
-        Args:
-            pack_bytes: Size of the received pack; git appends the borrowed base objects behind it.
-
-        Raises:
-            BadResult: The result refers to other objects of the user's repository.
-        """
-        sent = self._task.spec.tree or ""
-        [index] = (self._back / "objects" / "pack").glob("*.idx")
-        form = f"--object-format={'sha256' if len(sent) == 64 else 'sha1'}"
-        rows = [line.split(b" ") for line in (await self._git.run(["show-index", form], feed=index.read_bytes())).splitlines()]
-        came = {name for at, name, *_ in rows if int(at) < pack_bytes - len(sent) // 2}
-        borrowed = {name for _, name, *_ in rows} - came
-        tops = [top for top in (self._head.tip, self._head.unmerged, self._head.artifacts) if top]
-        fresh = set((await self._list(*tops, "--not", sent)).split())
-        # The worker leaves out objects that it had from older commits, for example a file that is as it once was again.
-        not_received = (fresh | borrowed) - came
-        if not_received <= set((await self._list(f"{sent}^{{tree}}")).split()) or not_received <= set((await self._list(sent)).split()):
-            return
-        raise BadResult("the result refers to objects of your repository that were not sent to the worker")
-
-    async def _list(self, *tops: str) -> bytes:
-        """List the objects that the given ones reach."""
-        args = ["rev-list", "--objects", "--no-object-names", *tops]
-        return await self._git.run(args, cwd=self._back, env={"GIT_DIR": str(self._back)}, stdout_bytes_max=LISTED_BYTES_MAX)
-
     async def _check_tip(self) -> TaskResult:
         """Check the returned commit and count its changes."""
         tip, sent = self._head.tip, self._task.spec.tree or ""
@@ -285,27 +247,13 @@ class _Import:
         Returns:
             The ref, or an empty string if the repository refused it; the notes give the reason.
         """
-        sent = self._task.spec.tree or ""
         try:
-            with tempfile.TemporaryFile(dir=self._folder) as pack:
-                missing = await self._list_missing(tip, sent)
-                args = ["pack-objects", "--stdout", "--delta-base-offset", "-q"]
-                async with self._git.open(args, cwd=self._back, env={"GIT_DIR": str(self._back)}, config=TAKE_CONFIG, stdout=pack.fileno()) as process:
-                    await feed_all(process, b"".join(one + b"\n" for one in missing))
-                if missing:
-                    into = ["unpack-objects", "-q"] if len(missing) < LOOSE_MAX else ["index-pack", "--stdin"]
-                    await self._feed(self._own_git, into, self._top, pack.fileno())
+            await copy_missing(self._git, self._own_git, self._back, self._top, [tip, "--not", f"{self._task.spec.tree}^@"])
             await self._create_ref(ref, tip)
         except (GitFailed, Refused, OurFault) as fault:
             self._notes.append(f"the result could not be written to the repository ({fault.message}); hivemesh diff and hivemesh apply try again")
             return ""
         return ref
-
-    async def _list_missing(self, tip: str, sent: str) -> list[bytes]:
-        """List the objects that the user's repository needs for the commit, objects of submodules included, which are stored elsewhere."""
-        ids = await self._list(tip, "--not", f"{sent}^@")
-        known = await self._own_git.run(["cat-file", "--buffer", "--batch-check"], cwd=self._top, feed=ids, stdout_bytes_max=2 * LISTED_BYTES_MAX)
-        return [line.split(b" ")[0] for line in known.splitlines() if line.endswith(b" missing")]
 
     async def _create_ref(self, ref: str, tip: str) -> None:
         """Create the ref; accept an existing one that names the same commit.
@@ -319,16 +267,3 @@ class _Import:
             found = await self._own_git.run(["for-each-ref", "--format=%(objectname)", ref], cwd=self._top)
             if found.decode().strip() != tip:
                 raise
-
-    async def _feed(self, git: Git, args: list[str], cwd: Path, pack: int) -> None:
-        async with git.open(args, cwd=cwd, config=TAKE_CONFIG) as process:
-            assert process.stdin is not None
-            async for chunk in _chunks(pack, 0):
-                await process.stdin.send_all(chunk)
-
-
-async def _chunks(fd: int, at: int) -> AsyncIterator[bytes]:
-    """Read a file in chunks from a position on."""
-    while chunk := await trio.to_thread.run_sync(os.pread, fd, CHUNK_BYTES, at):
-        yield chunk
-        at += len(chunk)

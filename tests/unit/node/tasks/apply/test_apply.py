@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import OurFault, Refused, Usage
-from node.tasks.apply import apply as room
 from node.tasks.apply.apply import ApplyJob
 from node.tasks.apply.plan import check_plan
+from node.tasks.apply.work_tree import WorkTree
 from node.tasks.gc import sweep_old
 from node.tasks.requester.submit import RunRequest
 from node.tasks.state.task import Task
@@ -168,11 +168,11 @@ async def test_an_interrupted_apply_is_continued_or_undone(tmp_path: Path, monke
                 raise OSError(28, "no room here", "x")
             put(self, *words)
 
-        put = room.WorkTree.put
+        put = WorkTree.put
         for undo in (False, True):
             calls = 0
             with monkeypatch.context() as patch:
-                patch.setattr(room.WorkTree, "put", die)
+                patch.setattr(WorkTree, "put", die)
                 with pytest.raises(OurFault, match="x: no room here"):
                     await apply(p, over, undo=undo)
             write(p.shop, {"a.txt": (p.shop / "a.txt").read_text().replace("line 20", "mine 20")})

@@ -1,0 +1,152 @@
+"""Changes a work tree by a three-way merge: plans while its files hold still, then writes only files that are as they were seen."""
+
+from __future__ import annotations
+
+import os
+import stat
+import tempfile
+import time
+from collections.abc import Collection
+from dataclasses import dataclass
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import Refused
+from node.tasks.apply.merge import TreeMerge
+from node.tasks.apply.originals import FOLDER, Originals, adopt_line_ends
+from node.tasks.apply.plan import FileChange, MergePlan, runs_later
+from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree
+from node.tasks.git.repository import Repository
+
+TRIES = 4
+"""Number of attempts to plan while files in the work tree keep changing."""
+STILL_S = 0.02
+"""Time for which a file must be unchanged before its content is trusted."""
+
+
+@dataclass(frozen=True, slots=True)
+class TreeChange:
+    """A planned change to a work tree.
+
+    Attributes:
+        seen: State of each affected file when the plan was made.
+        undo: Whether the change undoes an earlier one.
+        exact: Files that are now as they were before the first change, or will be so again by undoing it.
+        left_out: Files that the index marks as left out of a sparse checkout, when undoing.
+    """
+
+    repository: Repository
+    merge: TreeMerge
+    plan: MergePlan
+    seen: dict[bytes, FileStamp | None]
+    undo: bool = False
+    exact: frozenset[bytes] = frozenset()
+    left_out: Collection[bytes] = ()
+
+
+async def plan_change(merge: TreeMerge, repository: Repository, base: str, theirs: str, *, resumed: bool = False) -> TreeChange:
+    """Plan how the change from one tree to another gets into the work tree.
+
+    Args:
+        merge: Merges in a repository that has both trees.
+        repository: User's repository.
+        base: Tree before the change.
+        theirs: Tree after it.
+        resumed: The change is continued or undone, so it was already checked when it started.
+
+    Raises:
+        Refused: Files keep changing, or git is too old.
+        GitFailed, OSError: Git or the disk failed.
+    """
+    for _ in range(TRIES):
+        # A file written since then may have been read half-written. File times lag behind by up to one kernel tick.
+        began_ns = time.time_ns() - int(STILL_S * 1e9)
+        now = await merge.snapshot_tree()
+        after, conflicts = (theirs, ()) if now == base else await merge.merge(base, now, theirs)
+        changes = () if conflicts else await merge.changes(now, after)
+        with WorkTree(repository.top) as tree:
+            seen = {change.path: tree.stamp(change.path) for change in changes}
+            conflicts = (*conflicts, *_obstacles(tree, changes))
+        if all(one is None or one.changed_ns < began_ns for one in seen.values()):
+            break
+        await trio.sleep(STILL_S)
+    else:
+        raise Refused("files in the work tree keep changing", reason="moved", hint="stop the program that writes there, then run the command again")
+    not_deleted = tuple(change.path for change in changes if change.after is None and seen[change.path] is None)
+    changes = tuple(change for change in changes if change.path not in not_deleted)
+    run = () if resumed else await merge.find_run_later()
+    later = () if resumed else tuple(change.path for change in changes if runs_later(change.path, run))
+    plan = MergePlan(now, after, changes, now != base and not resumed, conflicts, later, not_deleted)
+    return TreeChange(repository, merge, plan, seen)
+
+
+async def write_change(job: TreeChange, folder: Path) -> bytes:
+    """Carry a planned change out.
+
+    Args:
+        job: The change.
+        folder: Private folder for temporary files, and for the originals of ``job.exact``.
+
+    Returns:
+        The path of a file that was changed meanwhile, at which it stopped, or an empty path.
+
+    Raises:
+        OSError: The disk failed.
+    """
+    wanted = [change.path for change in job.plan.changes if change.after is not None]
+    replaced = [change.path for change in job.plan.changes if change.after is not None and change.before is not None]
+    with tempfile.TemporaryDirectory(prefix="stage-", dir=folder) as stage:
+        for name, version, paths in (("before", job.plan.before, replaced), ("after", job.plan.after, wanted)):
+            (Path(stage) / name).mkdir()
+            if paths:
+                await job.merge.export_files(version, paths, Path(stage) / name)
+        return await trio.to_thread.run_sync(_change, job, Path(stage), Originals(folder / FOLDER))
+
+
+def _obstacles(tree: WorkTree, changes: Collection[FileChange]) -> tuple[bytes, ...]:
+    """Find files in the way of new files that git does not list: ignored files, repositories and links."""
+    going = {change.path for change in changes if change.after is None}
+    found = (tree.obstacle(change.path, going) for change in changes if change.before is None)
+    return tuple(dict.fromkeys(path for path in found if path))
+
+
+def _change(job: TreeChange, stage: Path, originals: Originals) -> bytes:
+    """Delete files, then write the new ones. Returns the path of a file that was changed meanwhile, at which it stopped, or an empty path."""
+    changes = sorted(job.plan.changes, key=lambda change: change.after is not None)
+    with WorkTree(job.repository.top) as tree:
+        for change in changes:
+            save = not job.undo and change.before is not None and change.path in job.exact
+            try:
+                if save:
+                    originals.save(tree, change.path)
+                _change_file(job, change, tree, stage, originals)
+            except FileChanged as moved:
+                if save:
+                    originals.forget(change.path)
+                return moved.path
+    return b""
+
+
+def _change_file(job: TreeChange, change: FileChange, tree: WorkTree, stage: Path, originals: Originals) -> None:
+    """Delete or write one file.
+
+    Raises:
+        FileChanged: The file was changed meanwhile.
+    """
+    # Where a file is new, the plan saw at most a directory, which the deletions have removed since.
+    path, seen = change.path, job.seen[change.path] if change.before else None
+    restored = job.undo and path in job.exact
+    if change.after is None or (restored and originals.was_absent(path) and path in job.left_out):
+        tree.remove(path, seen)
+        return
+    if restored and (copy := originals.find(path)) is not None:
+        tree.put(path, copy, seen, copy.lstat().st_mode & 0o777)
+        return
+    source, mode = stage / "after" / os.fsdecode(path), None
+    if change.before is not None and seen is not None and stat.S_ISREG(seen.mode) and not source.is_symlink():
+        with tree.open(path) as file:
+            adopt_line_ends(file.read(), stage / "before" / os.fsdecode(path), source)
+        # With core.fileMode=false the permissions on disk are not those in git.
+        mode = seen.mode & 0o777 if change.before[0] == change.after[0] else None
+    tree.put(path, source, seen, mode)

@@ -1,0 +1,88 @@
+"""Git objects from another machine in a repository that borrows the user's: checks where they come from, and copies them to the user's."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import AsyncIterator, Sequence
+from pathlib import Path
+
+import trio
+
+from node.tasks.git.command import Git, feed_all
+from node.tasks.git.unpack import TAKE_CONFIG
+from node.tasks.state.result import BadResult
+
+LOOSE_MAX = 100
+"""Number of objects from which on they are added to the repository as a pack and not as loose objects, as ``git fetch`` does."""
+LISTED_BYTES_MAX = 256 << 20
+"""Size of the object list that is compared during an import. A result with a longer list is not imported and stays in the task's directory."""
+CHUNK_BYTES = 1 << 20
+
+
+async def read_chunks(fd: int, at: int) -> AsyncIterator[bytes]:
+    """Read a file in chunks from a position on."""
+    while chunk := await trio.to_thread.run_sync(os.pread, fd, CHUNK_BYTES, at):
+        yield chunk
+        at += len(chunk)
+
+
+async def _list(git: Git, back: Path, *tops: str) -> bytes:
+    """List the objects that the given ones reach."""
+    args = ["rev-list", "--objects", "--no-object-names", *tops]
+    return await git.run(args, cwd=back, env={"GIT_DIR": str(back)}, stdout_bytes_max=LISTED_BYTES_MAX)
+
+
+async def check_origin(git: Git, back: Path, sent: str, tops: Sequence[str], pack_bytes: int) -> None:
+    """Check that a result consists only of received objects and of the tree that was sent.
+
+    Commit ids are widely known. A result that named another commit or file of the user's repository by its id
+    would make the next sent tree carry that content to the worker.
+
+    Args:
+        git: Runs git without anybody's configuration.
+        back: Repository whose only pack is the received one.
+        sent: Commit that the other machine was sent.
+        tops: The objects that it returned.
+        pack_bytes: Size of the received pack; git appends the borrowed base objects behind it.
+
+    Raises:
+        BadResult: The result refers to other objects of the user's repository.
+    """
+    form = f"--object-format={'sha256' if len(sent) == 64 else 'sha1'}"
+    index = b"".join(path.read_bytes() for path in (back / "objects" / "pack").glob("*.idx"))
+    rows = [line.split(b" ") for line in (await git.run(["show-index", form], feed=index)).splitlines()] if index else []
+    came = {name for at, name, *_ in rows if int(at) < pack_bytes - len(sent) // 2}
+    borrowed = {name for _, name, *_ in rows} - came
+    fresh = set((await _list(git, back, *tops, "--not", sent)).split())
+    # The worker leaves out objects that it had from older commits, for example a file that is as it once was again.
+    not_received = (fresh | borrowed) - came
+    if not_received <= set((await _list(git, back, f"{sent}^{{tree}}")).split()) or not_received <= set((await _list(git, back, sent)).split()):
+        return
+    raise BadResult("the result refers to objects of your repository that were not sent to the worker")
+
+
+async def copy_missing(git: Git, own_git: Git, back: Path, top: Path, revisions: Sequence[str]) -> None:
+    """Copy the objects that the user's repository lacks, those of submodules included, which are stored elsewhere.
+
+    Args:
+        git: Runs git without anybody's configuration.
+        own_git: Runs git with the user's configuration.
+        back: Repository that has the objects.
+        top: Top of the user's work tree.
+        revisions: The commits, as arguments of ``git rev-list``.
+    """
+    ids = await _list(git, back, *revisions)
+    known = await own_git.run(["cat-file", "--buffer", "--batch-check"], cwd=top, feed=ids, stdout_bytes_max=2 * LISTED_BYTES_MAX)
+    missing = [line.split(b" ")[0] for line in known.splitlines() if line.endswith(b" missing")]
+    if not missing:
+        return
+    with tempfile.TemporaryFile(dir=back.parent) as pack:
+        args = ["pack-objects", "--stdout", "--delta-base-offset", "-q"]
+        async with git.open(args, cwd=back, env={"GIT_DIR": str(back)}, config=TAKE_CONFIG, stdout=pack.fileno()) as process:
+            await feed_all(process, b"".join(one + b"\n" for one in missing))
+        into = ["unpack-objects", "-q"] if len(missing) < LOOSE_MAX else ["index-pack", "--stdin"]
+        async with own_git.open(into, cwd=top, config=TAKE_CONFIG) as process:
+            assert process.stdin is not None
+            async for chunk in read_chunks(pack.fileno(), 0):
+                await process.stdin.send_all(chunk)
