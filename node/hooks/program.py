@@ -14,6 +14,7 @@ import time
 from node.home.paths import Home, control_address, find_home
 from node.hooks.client import NODE_S, NodeClient
 from node.hooks.heard import note_heard
+from node.hooks.moved import moved_refusal
 from node.hooks.protocol import (
     CLAUDE,
     CODEX,
@@ -49,6 +50,8 @@ GATE_S = 2.0
 RECONNECT_S = 2.0
 """Seconds between the attempts of an idle session's hook to reach a node that is down."""
 _FOREVER = float("inf")
+_STOPS = {SESSION_START: "stop", USER_PROMPT: "stop", PRE_TOOL_USE: "deny"}
+"""Act that keeps a session from going on, by event."""
 _IN_INBOX = "A person must allow this call first: it waits in `hivemesh inbox`. Tell your user, and repeat exactly this call after their yes."
 _NO_NODE = "A person must allow this call first, and HiveMesh's node does not answer. Tell your user to run `hivemesh up -d`."
 _TOO_LARGE = "A person must allow this call first, and it is too large to show. Split it into smaller calls."
@@ -156,6 +159,8 @@ class Hook:
         self._dry = self._dry or not os.path.isdir(self._home.data_dir)
         if not self._dry and self._event != IDLE:
             note_heard(self._home, self._agent, self._event)
+        if self._event in _STOPS and (refusal := moved_refusal(self._home.gate_dir, self._agent, self._report["session"])):
+            self._reply(_STOPS[self._event], refusal)
         handlers = {
             SESSION_START: self._teach, USER_PROMPT: self._teach, PRE_TOOL_USE: self._before_call,
             PERMISSION_REQUEST: self._at_prompt, STOP: self._at_stop, IDLE: self._while_idle,

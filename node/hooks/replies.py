@@ -47,6 +47,8 @@ def _deny_prompt(text: str, _: object) -> Json:
 REPLIES: dict[tuple[str, str, str], Callable[[str, object], Json]] = {
     (CLAUDE, SESSION_START, "teach"): lambda text, _: _specific(SESSION_START, additionalContext=text),
     (CLAUDE, USER_PROMPT, "teach"): lambda text, _: _specific(USER_PROMPT, additionalContext=text),
+    (CLAUDE, SESSION_START, "stop"): lambda text, _: {"systemMessage": text},
+    (CLAUDE, USER_PROMPT, "stop"): lambda text, _: {"decision": "block", "reason": text},
     (CLAUDE, PRE_TOOL_USE, "deny"): _before_call("deny"),
     (CLAUDE, PRE_TOOL_USE, "ask"): _before_call("ask"),
     (CLAUDE, PRE_TOOL_USE, "allow"): _before_call("allow"),
@@ -55,6 +57,7 @@ REPLIES: dict[tuple[str, str, str], Callable[[str, object], Json]] = {
     (CLAUDE, STOP, "continue"): lambda text, _: _specific(STOP, additionalContext=text),
     (CODEX, SESSION_START, "teach"): lambda text, _: _specific(SESSION_START, additionalContext=text),
     (CODEX, USER_PROMPT, "teach"): lambda text, _: _specific(USER_PROMPT, additionalContext=text),
+    (CODEX, USER_PROMPT, "stop"): lambda text, _: {"decision": "block", "reason": text},
     (CODEX, PRE_TOOL_USE, "deny"): _before_call("deny"),
     (CODEX, PRE_TOOL_USE, "ask"): _before_call("deny"),
     (CODEX, PERMISSION_REQUEST, "deny"): _deny_prompt,

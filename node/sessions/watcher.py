@@ -6,7 +6,7 @@ state of every session. The processes come first, so that the last lines of one 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -114,6 +114,7 @@ class Watcher:
         self._hooks_since: Callable[[str], int | None] = lambda _: None
         self._due = trio.Event()
         self._unread: set[Key] = set()
+        self._moved: Collection[Key] = ()
         self.disk_trouble = ""
         self.on_read: Callable[[], None] = lambda: None
         self._load_since(self._listing.oldest_ms(clock().wall_ms))
@@ -135,7 +136,18 @@ class Watcher:
 
     def listed(self) -> list[SessionState]:
         """Return the sessions as of the last pass: running ones, and those active in the last ``listed_h`` hours."""
-        return self._listing.listed()
+        listed = self._listing.listed()
+        return [state for state in listed if state.alive or (state.body.agent, state.body.session) not in self._moved] if self._moved else listed
+
+    def note_moves(self, moved: Collection[Key], arrived_ms: Mapping[Key, int]) -> None:
+        """Leave out the copies of sessions that other machines have, unless they run.
+
+        Args:
+            moved: These sessions.
+            arrived_ms: For each session that came from another machine, when it did.
+        """
+        self._moved, self._listing.guard.arrived_ms = moved, arrived_ms
+        self._wake()
 
     def changes(self) -> trio.MemoryReceiveChannel[None]:
         """Subscribe to changes of the sessions, until the channel is closed; at most one notification waits."""

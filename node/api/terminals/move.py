@@ -1,13 +1,179 @@
-"""Handlers of move."""
+"""Handlers of ``move`` and ``new --fork``, on the machine where they are typed: it finds the session, and gives target and source their orders."""
 
 from __future__ import annotations
 
+import os
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
 import trio
 
+from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.names import NodeId, base32
+from node.agents.transcript import encodable
+from node.api.fleet_filter import FleetRow
+from node.api.learning import NodeParts
 from node.api.terminals.parts import TerminalParts
+from node.control.call import Call
 from node.control.server import VerbHandler
+from node.hooks.protocol import CLAUDE
+from node.messages.move import Arrived, Done, Expect, Locate, Location, Release
+from node.move.context import MoveContext, sandboxed
+from node.move.records import Records
+from node.move.service import Moves
+from node.move.transcripts import AgentFolders
+from node.tasks.git.command import Git
+from node.tasks.state.terminal_spec import check_name
+from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal
+
+CHECKOUT_S = 1_800.0
+"""Seconds for one git command that checks an arriving tree out."""
+
+
+def worktrees_root(node: NodeParts) -> Path:
+    """Return the folder for new work trees."""
+    return Path(node.live.current.terminals_worktrees or f"{node.home.data_dir}-worktrees").expanduser()
+
+
+async def _tell(call: Call, text: str) -> None:
+    await call.event({"kind": "note", "text": text})
+
+
+@dataclass(frozen=True, slots=True)
+class MoveHandlers:
+    """Handlers of ``move`` and ``move.fork``."""
+
+    parts: TerminalParts
+    moves: Moves
+
+    async def move(self, call: Call) -> object:
+        """Move a session to ``node``, or with ``back`` to where it began; with ``here`` let this machine's copy go on."""
+        text, named = call.text("session", bytes_max=256), call.optional_text("node", bytes_max=256)
+        if (named is not None) + call.flag("back") + call.flag("here") != 1:
+            raise Usage("say where the session goes: a machine, --back or --here", hint="hivemesh move SESSION NODE")
+        if call.flag("here"):
+            return await self._claim(call, text)
+        context = self.moves.context
+        target = None if named is None else self._machine(named)
+        place = await self._locate(call, text)
+        target = target or context.present(place.home)
+        if target == place.holder:
+            where = "at home on" if named is None else "on"
+            raise Usage(f"the session is already {where} {context.name(target)}", hint=f"hivemesh open {place.session[:13]}")
+        return await self._send(call, place, target, fork=False)
+
+    async def fork(self, call: Call) -> object:
+        """Open a copy of a session under a new id, here or on ``node``."""
+        named = call.optional_text("node", bytes_max=256)
+        target = self.moves.context.me if named is None else self._machine(named)
+        return await self._send(call, await self._locate(call, call.text("session", bytes_max=256)), target, fork=True)
+
+    def _machine(self, text: str) -> NodeId:
+        member = self.parts.terminals.find_machine(text)
+        if member.node != self.moves.context.me and not member.mine:
+            raise Refused(f"{member.name} is another person's machine; sessions move only between your own", reason="role")
+        return member.node
+
+    async def _send(self, call: Call, place: Location, target: NodeId, *, fork: bool) -> dict[str, object]:
+        context, tell, source = self.moves.context, partial(_tell, call), NodeId(place.holder)
+        move, key, name = context.tasks.entropy(16), (place.agent, place.session), call.optional_text("name", bytes_max=256) or ""
+        if name:
+            check_name(name)
+        if target != source:
+            await self.moves.ask(target, Expect(move, *key, source, fork, name, call.flag("merge"), call.flag("yes_executes")), Done, tell)
+        arrived = await self.moves.ask(source, Release(move, *key, target, fork, name, call.flag("untracked")), Arrived, tell)
+        if not arrived.terminal:
+            hint = f"hivemesh new {context.name(target)} --resume {arrived.session}"
+            raise MeshError(f"the session is on {context.name(target)} now, but has no terminal: {arrived.problem}", hint=hint)
+        found = {"terminal": arrived.terminal, "node": base32(target), "name": context.name(target), "title": arrived.title}
+        return {**found, "agent": place.agent, "session": arrived.session or None, "from": context.name(source), "folder": os.fsdecode(arrived.folder)}
+
+    def _guess(self, text: str) -> tuple[NodeId, str]:
+        """Return a machine that has or had the session which a user names, and the start of its id."""
+        terminals = self.parts.terminals
+        try:
+            terminal = terminals.find(text)
+        except NoSuchTerminal:
+            pass
+        else:
+            if terminal.sandboxed:
+                raise sandboxed()
+            if not terminal.session:
+                raise Usage(f"there is no agent's session in the terminal {terminal.name}", hint="see hivemesh fleet")
+            return terminal.node, terminal.session
+        machine, _, prefix = encodable(text).strip().lower().rpartition(":")
+        if not PREFIX_CHARS_MIN <= len(prefix.encode()) <= 64:
+            raise NoSuchTerminal(f"there is no session or terminal {text[:80]!r}", hint="see hivemesh fleet --all")
+        node = self._machine(machine) if machine else None
+        rows = [row for row in self.parts.fleet.rows() if row["session"].startswith(prefix) and (node is None or row["node"] == base32(node))]
+        if len({row["session"] for row in rows}) > 1:
+            raise Usage(f"{text[:80]!r} matches several sessions", hint="type more characters of the id")
+        row = min(rows, key=lambda row: (row["status"] == "ended", row["stale"]), default=None)
+        if row is None:
+            return node or self.moves.context.me, prefix
+        if row.get("task"):
+            raise Refused("this session belongs to a delegated task, and is never resumed outside it", reason="sandboxed", hint=f"hivemesh say {row['task'][:12]} TEXT")
+        return terminals.find_machine(row["node"]).node, row["session"]
+
+    async def _locate(self, call: Call, text: str) -> Location:
+        """Follow a session from machine to machine, to the one that has it."""
+        (machine, session), asked = self._guess(text), []
+        while machine not in asked:
+            asked.append(machine)
+            place = await self.moves.ask(machine, Locate(session), Location, partial(_tell, call))
+            if place.holder == machine:
+                return place
+            machine, session = NodeId(place.holder), place.session
+        between = " and ".join(map(self.moves.context.name, dict.fromkeys((asked[-1], machine))))
+        hint = f"wait a moment, or type on the machine where it is to go on: hivemesh move {session[:13]} --here"
+        raise Refused(f"the session is on its way between {between}", reason="moving", hint=hint)
+
+    async def _claim(self, call: Call, text: str) -> object:
+        context = self.moves.context
+        place = self.moves.locate(self._guess(text)[1])
+        here, other, key = context.name(context.me), context.name(place.holder), (place.agent, place.session)
+        if place.holder == context.me:
+            raise Usage(f"the session is already on {here}", hint=f"hivemesh new --resume {place.session}")
+        if not call.flag("sure"):
+            message = f"{other} may have gone on with this session; what it did there stays there, and it stops when it hears of this."
+            raise Refused(message, reason="needs_yes", hint=f"to get its work too: hivemesh move {place.session[:13]} {here}; else add --yes")
+        record = await self.moves.claim(key)
+        found = {"terminal": None, "node": base32(context.me), "name": here, "title": None}
+        return {**found, "agent": place.agent, "session": place.session, "from": other, "folder": os.fsdecode(record.folder)}
+
+    def mark_rows(self, rows: list[FleetRow]) -> list[FleetRow]:
+        """Add ``moved_to`` to the rows of ``fleet``; a machine knows it of its own copies."""
+        context = self.moves.context
+        me, sessions = base32(context.me), {one.id: one.session for one in context.terminals.local()}
+
+        def moved_to(row: FleetRow) -> str | None:
+            session = row.get("session") or sessions.get(row.get("terminal") or "")
+            return self.moves.moved_to(row["agent"], session) if session and row["node"] == me else None
+
+        return [row | {"moved_to": moved_to(row)} for row in rows]
 
 
 def start_move(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbHandler]:
     """Start the services, and return the handlers by the name of their operation."""
-    return {}
+    node, terminals, host = parts.node, parts.terminals, parts.host
+
+    def agent_folders(agent: str) -> AgentFolders:
+        return AgentFolders(agent, node.live.current.sessions_claude_dir if agent == CLAUDE else node.live.current.sessions_codex_dir)
+
+    context = MoveContext(
+        records=Records(node.home.gate_dir, terminals.machine_name),
+        terminals=terminals,
+        watcher=node.watcher,
+        journal=node.journal,
+        host=host,
+        agent_folders=agent_folders,
+        checkouts=partial(worktrees_root, node),
+        checkout_git=Git(terminals.context.environment, time_limit_s=CHECKOUT_S, trusted_home=False, user_files=True),
+        scratch=Path(node.home.data_dir, "moves"),
+    )
+    handlers = MoveHandlers(parts, moves := Moves(context))
+    host.moved_to, host.resume_options = moves.moved_to, moves.resume_options
+    parts.fleet.extensions.append(handlers.mark_rows)
+    nursery.start_soon(moves.run)
+    return {"move": handlers.move, "move.fork": handlers.fork}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from node.sessions.status.fold import Evidence
@@ -67,10 +67,12 @@ class GuardCheck:
 
     Attributes:
         expected_ms: For each agent with hooks, since when they are installed and this node listens.
+        arrived_ms: For each session that came from another machine, when it did; its earlier calls passed the hook there.
     """
 
     def __init__(self) -> None:
         self.expected_ms: dict[str, int] = {}
+        self.arrived_ms: Mapping[Key, int] = {}
         self._heard: dict[str, int] = {}  # Of all sessions, because a fork's transcript repeats its parent's calls.
         self._forgotten_ms = 0
         self._last_ms: dict[Key, int] = {}
@@ -98,7 +100,7 @@ class GuardCheck:
         if key[0] not in self.expected_ms:
             return False
         mended_ms = max(evidence.hooks.started_ms, min(self._last_ms.get(key, 0), now_ms - UNGUARDED_MS))
-        since_ms = max(self.expected_ms[key[0]], self._forgotten_ms, mended_ms)
+        since_ms = max(self.expected_ms[key[0]], self._forgotten_ms, mended_ms, self.arrived_ms.get(key, 0))
         found = [call for call in self._unheard(key, evidence, now_ms) if call[0] > since_ms] if evidence.last_active_ms > since_ms else []
         if missed and missed.call_id and missed.call_id not in self._heard and missed.at_ms > mended_ms:
             found.append((missed.at_ms, missed.call_id))

@@ -1,0 +1,22 @@
+"""The hook's check that a session has not moved to another machine; it reads the node's record, so it works while the node is down."""
+
+from __future__ import annotations
+
+import os
+
+FOLDER = "moves"
+
+
+def record_path(gate_dir: str, agent: str, session: str) -> str:
+    """Return the file with the record of a session that has taken part in a move."""
+    return f"{gate_dir}/{FOLDER}/{agent}-{session.replace('/', '')}.json"
+
+
+def moved_refusal(gate_dir: str, agent: str, session: str) -> str:
+    """Return the sentence that stops a session which another machine has; empty if it may go on here."""
+    path = record_path(gate_dir, agent, session)
+    if not os.path.lexists(path):
+        return ""
+    from node.gate.storage import read_object
+
+    return str((read_object(path) or {}).get("refusal", ""))

@@ -1,0 +1,86 @@
+"""Dependencies of the code that moves sessions."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from mesh.base.errors import Refused
+from mesh.base.names import NodeId
+from node.journal.journal import Journal
+from node.move.records import Key, Records
+from node.move.transcripts import AgentFolders
+from node.sessions.watcher import Watcher
+from node.tasks.git.command import Git
+from node.tasks.inbox.answer_rules import session_refusal
+from node.tasks.state.context import TaskContext
+from node.terminals.host.host import TerminalHost
+from node.terminals.service import Terminals
+from node.terminals.terminal import Terminal
+
+Tell = Callable[[str], Awaitable[None]]
+"""Shows a line to the user who typed the command."""
+
+
+@dataclass(frozen=True, slots=True)
+class MoveContext:
+    """The parts of the node that a move uses.
+
+    Attributes:
+        agent_folders: Returns the folders of an agent.
+        checkouts: Returns the folder below which the trees of arriving sessions are made.
+        checkout_git: Runs git without anybody's configuration, and gives files the usual permissions.
+        scratch: Private folder for transfers.
+    """
+
+    records: Records
+    terminals: Terminals
+    watcher: Watcher
+    journal: Journal
+    host: TerminalHost
+    agent_folders: Callable[[str], AgentFolders]
+    checkouts: Callable[[], Path]
+    checkout_git: Git
+    scratch: Path
+
+    @property
+    def tasks(self) -> TaskContext:
+        """Git, channels, members and clock."""
+        return self.terminals.context
+
+    @property
+    def me(self) -> NodeId:
+        """This machine."""
+        return self.tasks.me
+
+    def present(self, machine: bytes) -> NodeId:
+        """Return the id that a machine has after all rotations of its key."""
+        return self.terminals.present_key(NodeId(machine))
+
+    def name(self, machine: bytes) -> str:
+        """Return the display name of a machine."""
+        return self.terminals.machine_name(self.present(machine))
+
+    def check_right(self, asker: NodeId) -> None:
+        """Refuse a machine that may not move sessions to or from this one: it is the right to speak to them."""
+        self.terminals.check_machine(asker)
+        directory = self.tasks.directory
+        sender = directory.me if asker == self.me else directory.member(asker)
+        if refused := session_refusal(directory.me, sender, self.terminals.access().answer_from):
+            raise refused
+
+    def terminals_of(self, key: Key) -> list[Terminal]:
+        """List this machine's terminals whose last session this is, the running one first, then the newest."""
+        found = [one for one in self.terminals.local() if one.session == key[1]]
+        return sorted(found, key=lambda one: (not one.alive, -one.since_ms))
+
+    def is_running(self, key: Key) -> bool:
+        """Tell whether an agent has a session open on this machine."""
+        return self.watcher.process_of(*key) is not None or any(one.alive and one.has_session for one in self.terminals_of(key))
+
+
+def sandboxed() -> Refused:
+    """Return the refusal to move a conversation out of its sandbox."""
+    message = "this conversation began in a sandbox, and is never resumed outside it"
+    return Refused(message, reason="sandboxed", hint="to get its changes: hivemesh diff, hivemesh apply")

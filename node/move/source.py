@@ -1,0 +1,293 @@
+"""The source of a move: ends the agent, sends conversation and tree, marks its copy, and tells the target of the mark."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import Refused, Unreachable
+from mesh.base.names import NodeId
+from node.agents.transcript import fit
+from node.messages.move import Arrived, Done, Marked, Offer, Part, Release, Tree, Want
+from node.messages.terminals import NAME_BYTES_MAX, SHELL, TerminalSpec
+from node.messages.transfer import PACK_CHUNK_BYTES_MAX, PackChunk
+from node.move import state
+from node.move.context import MoveContext, Tell, sandboxed
+from node.move.exchange import REPLY_S, WORK_S, Exchange, open_exchange
+from node.move.records import Key, Record
+from node.move.scratch import on_disk, open_scratch
+from node.move.snapshots import extended, keep
+from node.move.transcripts import FILES_MAX, Stamp, stamp
+from node.sessions.transcripts import store
+from node.tasks.git.command import GitFailed
+from node.tasks.git.repository import NO_TREE, Repository, find_repository
+from node.tasks.git.tree_check import is_commit_id
+from node.tasks.requester.received_objects import copy_missing
+from node.tasks.requester.send_pack import write_pack
+from node.tasks.requester.snapshot import Snapshot, take_snapshot
+from node.tasks.requester.tree_refs import stored_tree_refs
+
+LOOK_S = 1.0
+"""Longest pause between two looks at an agent whose end is awaited."""
+LISTED_MAX = 5
+"""Untracked files that a move names; further ones are only counted."""
+_IN_TURN = ("working", "stuck", "needs_you")
+_PIECE_BYTES = 16 * PACK_CHUNK_BYTES_MAX
+
+
+@dataclass(slots=True)
+class Source:
+    """Sends the sessions of this machine.
+
+    Attributes:
+        leaving: The target of each session that is being sent; nothing of the node resumes it meanwhile.
+    """
+
+    context: MoveContext
+    leaving: dict[Key, NodeId] = field(default_factory=dict)
+
+    async def release(self, order: Release, asker: NodeId, tell: Tell) -> Arrived:
+        """Move or fork a session.
+
+        Raises:
+            MeshError: The session stays here, unless the message says that it is marked.
+
+        If cancelled: before the mark the session stays here; after it the node finishes the move.
+        """
+        context, key, target = self.context, (order.agent, order.session), NodeId(order.target)
+        context.check_right(asker)
+        if order.fork:
+            return await self._fork(order, asker, tell)
+        self._check_here(key)
+        if key in self.leaving:
+            raise Refused(f"the session is being moved to {context.name(self.leaving[key])}", reason="moving")
+        self.leaving[key] = target
+        try:
+            await context.watcher.scan_once()
+            if context.is_running(key):
+                await self._rehearse(order, key)
+                await self._end_agent(key, tell)
+            record = await self._transfer(order, await self._describe(key), tell)
+            try:
+                return await self.finish(record, tell)
+            except Unreachable:
+                here, there = context.name(context.me), context.name(target)
+                message = f"the link broke after {here} had given the session up; it resumes on {there} when they meet"
+                raise Unreachable(message, hint=f"or type on the machine where it is to go on: hivemesh move {key[1][:13]} --here") from None
+        finally:
+            del self.leaving[key]
+
+    async def _fork(self, order: Release, asker: NodeId, tell: Tell) -> Arrived:
+        record = await self._describe((order.agent, order.session))
+        if order.target == self.context.me:
+            terminal = await self.context.host.open_here(TerminalSpec(order.agent, order.name, resume=order.session, fork=True, path=record.folder), asker)
+            return Arrived("", record.folder, terminal.id, terminal.name)
+        await self._transfer(order, record, tell)
+        return await self._announce(record.key, order.move, NodeId(order.target), tell)
+
+    async def finish(self, record: Record, tell: Tell | None = None) -> Arrived:
+        """Tell the target of the mark, so that it resumes the session."""
+        context, custody = self.context, record.custody
+        arrived = await self._announce(record.key, custody.move, context.present(custody.peer), tell)
+        await context.records.advance(context.records.get(record.key) or record, partial(state.acknowledge, move=custody.move))
+        return arrived
+
+    async def _announce(self, key: Key, move: bytes, target: NodeId, tell: Tell | None) -> Arrived:
+        async with open_exchange(self.context, target, Marked(move, *key)) as exchange:
+            return await exchange.reply(Arrived, REPLY_S, tell)
+
+    def _check_here(self, key: Key) -> Record:
+        context = self.context
+        if any(one.sandboxed for one in context.terminals_of(key)):
+            raise sandboxed()
+        context.records.check_room(key)
+        record = context.records.get(key) or Record(*key, context.me)
+        if record.custody.state != state.HERE:
+            raise Refused(f"the session has moved to {context.name(record.custody.peer)}", reason="moved")
+        return record
+
+    async def _describe(self, key: Key) -> Record:
+        """Describe a session that can leave, with the folder in which it works now."""
+        context, record = self.context, self._check_here(key)
+        await context.watcher.scan_once()
+        await self._files(key)
+        position = store.main_position(context.watcher.database.reader, *key)
+        seen = (position.state.folder or position.state.cwd or "", position.state.cwd or "") if position else ("", "")
+        folder, last = await trio.to_thread.run_sync(lambda: (_existing(os.fsdecode(record.folder) or seen[0]), _existing(seen[1])))
+        if folder is None:
+            raise Refused("the session's folder no longer exists", reason="no_folder")
+        own, other = await self._repository(folder), await self._repository(last) if last not in (None, folder) and last else None
+        # An agent that has changed to another work tree of its repository has its uncommitted work there.
+        if own and other and own.objects == other.objects and own.top != other.top:
+            folder, own = other.top, other
+        top = os.fsencode(own.top) if own else b""
+        name = next((one.name for one in context.terminals_of(key) if one.agent != SHELL), record.name)
+        return replace(record, name=name, folder=os.fsencode(folder), top=top, made=record.made and top == record.top, changed_ms=context.tasks.now_ms())
+
+    async def _repository(self, folder: Path) -> Repository | None:
+        try:
+            return await find_repository(self.context.tasks.own_git, folder)
+        except Refused as refused:
+            raise _reworded(refused) from None
+
+    async def _files(self, key: Key) -> dict[str, Path]:
+        helpers = [one.path for one in store.subagents_of(self.context.watcher.database.reader, *key, FILES_MAX)]
+        with on_disk():
+            return await trio.to_thread.run_sync(self.context.agent_folders(key[0]).files, key[1], helpers)
+
+    async def _snapshot(self, order: Release, record: Record, scratch: Path) -> Snapshot | None:
+        repository = await self._repository(Path(os.fsdecode(record.folder)))
+        try:
+            return await take_snapshot(self.context.tasks.own_git, repository, scratch / "sent", yes=order.yes) if repository else None
+        except Refused as refused:
+            raise _reworded(refused) from None
+
+    async def _rehearse(self, order: Release, key: Key) -> None:
+        """Refuse a session that cannot be sent while its agent still runs; in its first turn it may have no transcript yet."""
+        try:
+            record = await self._describe(key)
+        except Refused as refused:
+            if refused.reason == "transcript" and self._status(key) in _IN_TURN:
+                return
+            raise
+        async with open_scratch(self.context.scratch) as scratch:
+            await self._snapshot(order, record, scratch)
+
+    def _status(self, key: Key) -> str:
+        return next((one.body.status for one in self.context.watcher.listed() if (one.body.agent, one.body.session) == key), "")
+
+    async def _end_agent(self, key: Key, tell: Tell) -> None:
+        """End the agent of a terminal of ours when its turn is over, or wait until the user has left it."""
+        context, said, killed = self.context, "", False
+        with context.watcher.changes() as changes:
+            while context.is_running(key):
+                own = next((one for one in context.terminals_of(key) if one.alive and one.agent != SHELL), None)
+                status = self._status(key)
+                if own is not None and status not in _IN_TURN:
+                    await context.host.kill(own.id)
+                    killed = True
+                elif own is not None or not killed:
+                    text = f"the session runs in a terminal of your own on {context.name(context.me)}; leave it with /exit, and the move goes on"
+                    if own is not None:
+                        text = "waiting for the end of the session's turn" + "; it needs an answer in hivemesh inbox" * (status == "needs_you")
+                    if text != said:
+                        await tell(said := text)
+                if context.is_running(key):
+                    with trio.move_on_after(LOOK_S):
+                        await changes.receive()
+
+    async def _transfer(self, order: Release, record: Record, tell: Tell) -> Record:
+        """Send the session and, unless it is forked, mark it once the target has confirmed."""
+        context, key = self.context, record.key
+        async with open_scratch(context.scratch) as scratch:
+            files = await self._files(key)
+            before = stamp(files)
+            snapshot = await self._snapshot(order, record, scratch)
+            for note in _notes(snapshot, record):
+                await tell(note)
+            if snapshot is not None:
+                record = replace(record, snapshots=extended(record.snapshots, [snapshot.commit]))
+            if not order.fork:
+                await self._keep(record, snapshot, scratch)
+                record = await context.records.advance(record, partial(state.offer, move=order.move, target=order.target))
+            offer = await self._offer(order, record, snapshot, scratch)
+            async with open_exchange(context, NodeId(order.target), offer, bulk=True) as exchange:
+                want = await exchange.reply(Want, WORK_S, tell)
+                if snapshot is not None:
+                    await self._send_pack(exchange, snapshot, scratch, want)
+                for name, path in files.items():
+                    await exchange.send(Part(name))
+                    await _send(exchange, context.agent_folders(key[0]).read(path) if path.suffix == ".jsonl" else _pieces(path))
+                await exchange.send(Done())
+                await exchange.reply(Done, WORK_S, tell)
+            if order.fork:
+                return record
+            with trio.CancelScope(shield=True):
+                record = await context.records.advance(record, partial(state.mark, move=order.move))
+                # The hook refuses from now on; whatever began before shows here.
+                if context.is_running(key) or not _is_unchanged(files, before):
+                    await context.records.advance(record, partial(state.unmark, move=order.move))
+                    raise Refused("the session was resumed during the move, so it stays", reason="resumed", hint="run the command again")
+        context.journal.record("session.moved", agent=key[0], session=key[1], to=context.name(order.target))
+        return record
+
+    async def _keep(self, record: Record, snapshot: Snapshot | None, scratch: Path) -> None:
+        if snapshot is not None:
+            tasks, top, commit = self.context.tasks, snapshot.repository.top, snapshot.commit
+            await copy_missing(tasks.isolated_git, tasks.own_git, scratch / "sent", top, ["--no-walk", commit])
+            await keep(tasks.own_git, top, record.session, commit, record.snapshots)
+
+    async def _offer(self, order: Release, record: Record, snapshot: Snapshot | None, scratch: Path) -> Offer:
+        folder, name = Path(os.fsdecode(record.folder)), "" if order.fork else record.name
+        if snapshot is None:
+            return Offer(order.move, record.home, fit(folder.name, NAME_BYTES_MAX), name, None)
+        repository = snapshot.repository
+        try:
+            ref = await self.context.tasks.own_git.run(["symbolic-ref", "-q", "HEAD"], cwd=repository.top)
+        except GitFailed:
+            ref = b""
+        branch = ref.decode(errors="replace").strip().removeprefix("refs/heads/") if len(ref) < 256 else ""
+        head = snapshot.commit if repository.shallow else repository.head or ""
+        inner = b"/".join(map(os.fsencode, folder.relative_to(repository.top.resolve()).parts))
+        tree = Tree(record.snapshots, head, branch, inner, stored_tree_refs(scratch / "sent"))
+        return Offer(order.move, record.home, fit(repository.project, NAME_BYTES_MAX), name, tree)
+
+    async def _send_pack(self, exchange: Exchange, snapshot: Snapshot, scratch: Path, want: Want) -> None:
+        if snapshot.commit not in want.known:
+            with (scratch / "pack").open("wb") as pack:
+                known = [bytes.fromhex(one) for one in want.known if is_commit_id(one)]
+                try:
+                    await write_pack(self.context.tasks.isolated_git, scratch / "sent", snapshot.commit, pack.fileno(), known)
+                except Refused as refused:
+                    raise _reworded(refused) from None
+            await _send(exchange, _pieces(scratch / "pack"))
+
+
+def _existing(folder: str) -> Path | None:
+    return Path(os.path.realpath(folder)) if os.path.isabs(folder) and os.path.isdir(folder) else None
+
+
+def _is_unchanged(files: dict[str, Path], before: Stamp) -> bool:
+    try:
+        return stamp(files) == before
+    except OSError:
+        return False
+
+
+def _reworded(refused: Refused) -> Refused:
+    """Take the advice that only fits ``run`` out of a refusal."""
+    message, hint = (text.replace(NO_TREE, "").rstrip(",; ") for text in (refused.message, refused.hint))
+    if refused.reason == "untracked":
+        hint = "add files that must not be sent to .gitignore, or send everything with --yes"
+    return Refused(message, reason=refused.reason, hint=hint)
+
+
+def _notes(snapshot: Snapshot | None, record: Record) -> list[str]:
+    if snapshot is None:
+        return [f"{os.fsdecode(record.folder)} is in no git repository, so only the conversation is sent"]
+    names = [one.path for one in snapshot.untracked]
+    more = f" and {len(names) - LISTED_MAX} more" if len(names) > LISTED_MAX else ""
+    return [*([f"untracked files that are sent: {', '.join(names[:LISTED_MAX])}{more}"] if names else []), *snapshot.notes]
+
+
+def _pieces(path: Path) -> Iterator[bytes]:
+    with path.open("rb") as file:
+        yield from iter(partial(file.read, _PIECE_BYTES), b"")
+
+
+def _gather(pieces: Iterator[bytes]) -> bytearray:
+    data = bytearray()
+    while len(data) < _PIECE_BYTES and (piece := next(pieces, None)) is not None:
+        data += piece
+    return data
+
+
+async def _send(exchange: Exchange, pieces: Iterator[bytes]) -> None:
+    while data := await trio.to_thread.run_sync(_gather, pieces):
+        for at in range(0, len(data), PACK_CHUNK_BYTES_MAX):
+            await exchange.send(PackChunk(bytes(data[at : at + PACK_CHUNK_BYTES_MAX])))

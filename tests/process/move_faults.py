@@ -1,0 +1,61 @@
+"""Runs a node that fails once at a step of a move: ``move_faults.py FILE WORD...``.
+
+The file, which a test writes at any time, holds ``kill|cut before|after STEP``. A step is a transition of ``node.move.state``, or the
+class of a message that is sent. ``cut`` shuts all TCP connections of the node down; the machines then dial again by themselves.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import socket
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+from node.cli.entry import main
+from node.move.exchange import Exchange
+from node.move.records import Records
+
+
+def _cut() -> None:
+    for name in os.listdir("/dev/fd"):
+        with suppress(OSError):
+            os.fstat(int(name))
+            one = socket.socket(fileno=int(name))
+            try:
+                if one.family != socket.AF_UNIX and one.type == socket.SOCK_STREAM and one.getpeername():
+                    one.shutdown(socket.SHUT_RDWR)
+            finally:
+                one.detach()
+
+
+def _pass(order: Path, moment: str, step: str) -> None:
+    act, *place = order.read_text().split() if order.exists() else [""]
+    if place == [moment, step]:
+        order.unlink()
+        if act == "kill":
+            os.kill(os.getpid(), signal.SIGKILL)
+        _cut()
+
+
+def _install(order: Path) -> None:
+    advance, send = Records.advance, Exchange.send
+
+    async def advance_or_fail(self, record, step):
+        name = getattr(step, "func", step).__name__
+        _pass(order, "before", name)
+        found = await advance(self, record, step)
+        _pass(order, "after", name)
+        return found
+
+    async def send_or_fail(self, message):
+        _pass(order, "before", type(message).__name__)
+        await send(self, message)
+
+    Records.advance, Exchange.send = advance_or_fail, send_or_fail
+
+
+if __name__ == "__main__":
+    _install(Path(sys.argv.pop(1)))
+    sys.exit(main())
