@@ -226,8 +226,14 @@ class TaskServer:
         return verdict, (verdict.reason, verdict.detail) if isinstance(verdict, Deny) else self._reached_limit(fresh.key, verdict)
 
     async def _record(self, fresh: Task) -> TaskReport:
-        """Record a task whose tree has arrived. Only one is recorded at a time, and the policy is applied again because the transfer may have taken long."""
+        """Record a task whose tree has arrived. Only one is recorded at a time, and the policy is applied again because the transfer may have taken long.
+
+        A cancel that arrived meanwhile holds.
+        """
         context = self._context
+        if (cancelled := context.store.get(fresh.key)) is not None:
+            await self._queue.discard(fresh.key)
+            return _report_again(cancelled, fresh)
         verdict, refused = self._apply_policy(fresh)
         if refused is None:
             request = context.entropy(16) if isinstance(verdict, Ask) else b""
@@ -285,8 +291,11 @@ class TaskServer:
                 await channel.send(TASK_MESSAGES.encode(_refusal(never, context.now_ms(), "refused", denied.reason, denied.detail)))
                 return
             before_ms = context.now_ms() - NEVER_MS
-            if not await context.store.put_early_cancel(apply_worker_event(never, CancelAsked(), context.now_ms()).task, before_ms=before_ms, count_max=NEVER_MAX):
-                raise PeerFault("too many tasks of this requester were cancelled before their offer arrived; try again later")
+            cancelled = apply_worker_event(never, CancelAsked(), context.now_ms()).task
+            # The offer may be recorded at this moment; then the task is cancelled like any other, and its record is not overwritten.
+            async with self._recording:
+                if context.store.get(key) is None and not await context.store.put_early_cancel(cancelled, before_ms=before_ms, count_max=NEVER_MAX):
+                    raise PeerFault("too many tasks of this requester were cancelled before their offer arrived; try again later")
         step = await self._queue.advance(key, CancelAsked())
         await channel.send(TASK_MESSAGES.encode(report_of(step.task)))
 

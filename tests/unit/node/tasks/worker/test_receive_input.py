@@ -26,4 +26,4 @@ async def test_input_for_other_tasks_is_refused(tmp_path: Path):
             # Executors outlive their node, and one that is still starting gets its cancel only once it runs.
             for key in (plain.key, task.key):
                 await asks.cancel(key)
-                await asks.wait_final(key)
+                assert (await asks.wait_final(key)).state == "cancelled"

@@ -195,6 +195,19 @@ async def test_a_task_cancelled_before_its_offer_never_starts(tmp_path: Path):
         assert (await r.offer(attempt=2))[0] in ("starting", "running", "done"), "another attempt is another thing"
 
 
+async def test_a_task_cancelled_while_its_offer_is_checked_never_starts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    async with rogue(tmp_path) as r:
+
+        async def cancel_meanwhile(*_: object) -> None:
+            reply = await r.ask(PURPOSE_CANCEL, Cancel(b"t" * 16, 1))
+            assert isinstance(reply, TaskReport)
+            assert STATES[reply.state] == "cancelled"
+
+        monkeypatch.setattr("node.tasks.worker.server.check_agent", cancel_meanwhile)
+        assert await r.offer() == ("cancelled", "cancelled")
+        assert r.nothing_ran()
+
+
 async def test_cancels_without_an_offer_are_limited_forgotten_and_not_listed(tmp_path: Path):
     async with rogue(tmp_path) as r:
         async def cancel(number: int) -> object:
