@@ -39,7 +39,5 @@ def test_shell_scripts_are_clean():
 
 
 def test_types_hold():
-    done = subprocess.run(
-        [sys.executable, "-m", "mypy", "--cache-dir=/dev/null"], cwd=ROOT, capture_output=True, text=True, timeout=300
-    )
+    done = subprocess.run([sys.executable, "-m", "mypy"], cwd=ROOT, capture_output=True, text=True, timeout=300)
     assert done.returncode == 0, done.stdout[-4000:]

@@ -1,4 +1,4 @@
-"""Worlds in the ordinary run: fifty short ones, the same seed twice, every planted bug by the first seed that shows it."""
+"""Worlds in the ordinary run: sixteen short ones, every planted bug by the first seed that shows it."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ from tests.sim.world import play
 ROOT = Path(__file__).parents[2]
 CHAOS_S = 45.0
 ORDINARY_CHAOS_S = 20.0
-"""Seconds of faults of the fifty worlds in every run; two thousand longer ones run by ``--soak``."""
-SEEDS = 50
+"""Seconds of faults of the short worlds; two thousand longer ones run by ``--soak``."""
 SHOWN_BY = {
     "no_quota": 4,
     "no_salt": 0,
@@ -35,12 +34,13 @@ SHOWN_BY = {
 }
 
 
-def test_every_invariant_holds_in_fifty_worlds() -> None:
+@pytest.mark.parametrize(("first", "seeds"), [(0, 16), pytest.param(16, 34, marks=pytest.mark.soak)])
+def test_every_invariant_holds_in_short_worlds(first: int, seeds: int) -> None:
     """On both cores at once; a world that fails prints the command that plays it again."""
-    command = [sys.executable, "-m", "tests.sim", "--seeds", str(SEEDS), "--jobs", "2", "--chaos", f"{ORDINARY_CHAOS_S:g}"]
+    command = [sys.executable, "-m", "tests.sim", "--first", str(first), "--seeds", str(seeds), "--jobs", "2", "--chaos", f"{ORDINARY_CHAOS_S:g}"]
     run = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert run.returncode == 0, run.stdout[-8000:] + run.stderr[-2000:]
-    assert f"{SEEDS} seeds, 0 failed" in run.stdout
+    assert f"{seeds} seeds, 0 failed" in run.stdout
 
 
 FOUND = {
