@@ -114,11 +114,9 @@ class Pane(Widget, can_focus=True):
 
     async def follow(self) -> None:
         """Load the content and keep it current; ``set_trouble("")`` ends the display of an earlier error."""
-        raise NotImplementedError
 
     def draw(self) -> None:
         """Show the present state."""
-        raise NotImplementedError
 
     def press(self, key: str, event: events.Key) -> bool:
         """Act on a key, given as its character if it has one; False if it means nothing here."""
