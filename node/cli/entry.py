@@ -88,7 +88,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
 """Every command, with its module in ``node.cli`` and its line of help."""
 SHOWN = ("up", "join", "invite", "fleet", "run", "delegate", "inbox", "doctor")
 """Commands that ``hivemesh --help`` describes, in this order; it only names the others."""
-TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "access")
+TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "access", "ls", "tree")
 """First words of command lines that may be those of another program."""
 DEFAULT_SUBCOMMANDS = {"gate": "status", "stats": "impact", "lessons": "list"}
 """Subcommands that run when none is named, also with options."""
@@ -385,7 +385,7 @@ def _without_command(given: GlobalOptions, console: Console) -> int:
 
 
 _MEANT = {
-    "version": "--version", "start": "up", "stop": "down", "ls": "fleet", "list": "fleet", "sessions": "fleet", "ps": "tasks",
+    "version": "--version", "start": "up", "stop": "down", "list": "fleet", "sessions": "fleet", "ps": "tasks",
     "nodes": "peers", "machines": "peers", "exec": "run", "ssh": "run", "settings": "config",
     "review": "gate review", "decisions": "gate decisions", "insights": "gate insights", "brain": "gate", "policy": "rules",
 }  # fmt: skip

@@ -17,7 +17,7 @@ from node.terminals.rights import END, SEE, TYPE, Access, refusal
 from node.terminals.terminal import Terminal
 
 Row = dict[str, Any]
-_NONE = {"terminal": None, "terminal_name": None, "terminal_state": None, "attached": None, "parent": None}
+_NONE = {"terminal": None, "terminal_name": None, "terminal_state": None, "attached": None}
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,12 +28,14 @@ class Fleet:
         member: Looks up a machine, this one too.
         access: Settings of the machines that have terminals.
         redact: Shortens the home in a path, as for sessions.
+        parents: For the terminals and tasks that agents of this machine started, the session or task of that agent.
     """
 
     me: Member
     member: Callable[[NodeId], Member | None]
     access: Mapping[NodeId, Access]
     redact: Callable[[str], str]
+    parents: Mapping[str, str]
     now_ms: int
 
 
@@ -50,7 +52,10 @@ def with_terminals(rows: Sequence[Row], terminals: Sequence[Terminal], fleet: Fl
             alone.append((_row_of(terminal, member, fleet), terminal))
     found = [*((row, joined.get(at)) for at, row in enumerate(rows)), *alone]
     found.sort(key=lambda pair: ("shared_by" in pair[0], pair[0]["status"] == "ended"))
-    return [{**row, **_fields(terminal), "actions": list(_actions(row, terminal, fleet))} for row, terminal in found]
+    return [
+        {**row, **_fields(terminal), "parent": fleet.parents.get(terminal.id if terminal else row["task"]), "actions": list(_actions(row, terminal, fleet))}
+        for row, terminal in found
+    ]
 
 
 def _shows(terminal: Terminal, row: Row) -> bool:
@@ -62,7 +67,7 @@ def _shows(terminal: Terminal, row: Row) -> bool:
 def _fields(terminal: Terminal | None) -> Mapping[str, object]:
     if terminal is None:
         return _NONE
-    return {**_NONE, "terminal": terminal.id, "terminal_name": terminal.name, "terminal_state": terminal.state, "attached": terminal.attached}
+    return {"terminal": terminal.id, "terminal_name": terminal.name, "terminal_state": terminal.state, "attached": terminal.attached}
 
 
 def _row_of(terminal: Terminal, member: Member, fleet: Fleet) -> Row:
@@ -93,7 +98,7 @@ def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict
         if access is None:
             return f"{host.name} has no terminals; update hivemesh there"
         refused = refusal(act, subject, host, fleet.me, access)
-        return away or (refused and refused.message)
+        return away or (None if refused is None else refused.message)
 
     is_named = host.node == fleet.me.node or access is None or fleet.me.node in access.answer_from
     unnamed = None if is_named else f"{fleet.me.name} may not speak for you on {host.name}; to let it, type there: {naming_command(fleet.me)}"
@@ -113,7 +118,7 @@ def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict
 def _session_actions(row: Row, terminal: Terminal | None, unnamed: str | None, lacks: Callable[[str], str | None]) -> Iterator[dict[str, str | None]]:
     if row["status"] != "ended":
         yield _action("say", "Send a message", "text", unnamed)
-        yield _action("compact", "Compact the conversation", "confirm", lacks(TYPE))
+        yield _action("compact", "Compact the conversation", "confirm", lacks(TYPE) or (None if row["status"] == "your_turn" else "its turn has not ended"))
     sandboxed = "a conversation that began in a sandbox stays there" if terminal and terminal.sandboxed else None
     yield _action("move", "Move to another machine", "node", sandboxed or lacks(TYPE))
 

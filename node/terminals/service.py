@@ -84,7 +84,7 @@ class Terminals:
     def get(self, id_: str) -> Terminal | None:
         """Return the terminal of this machine with a whole id."""
         task = self._tasks.get(id_)
-        return task and self._terminal(task)
+        return None if task is None else self._terminal(task)
 
     def is_here(self, terminal: Terminal) -> bool:
         """Return whether a terminal is one of this machine."""

@@ -28,6 +28,8 @@ ASKING = {
     "anthrex ls --dir .": "fleet",
     "anthrex tree": "fleet --tree",
     "anthrex tree --project shop": "fleet --tree --project shop",
+    "ls": "fleet",
+    "tree --all": "fleet --tree --all",
     "anthrex daemon status": "status",
 }
 """Lines that only ask the node, with their counterparts."""

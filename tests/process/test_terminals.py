@@ -4,11 +4,20 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import signal
+import sys
+from pathlib import Path
 
 import pytest
 
+from mesh.base.errors import Refused
+from node.cli.client import NodeError
+from node.cli.setup.doctor import check_tmux
+from node.home.paths import find_home
 from node.tasks.launcher.executor_handle import read_executor_process
+from node.terminals.host.server import TmuxServer
+from node.terminals.tmux import INSTALL_HINT
 from tests.process.nodes import git, repository, until
 from tests.process.terminals import (
     ask,
@@ -214,8 +223,6 @@ def test_next_9_an_agent_gets_no_terminal_without_a_sandbox(fleet, words):
     ],
 )
 def test_a_mistake_opens_nothing(fleet, args, words):
-    from node.cli.client import NodeError
-
     with pytest.raises(NodeError, match=words) as refused:
         ask(fleet[0], "terminal.new", **args)
     assert refused.value.exit_code == 2
@@ -248,3 +255,57 @@ def test_terminals_a19_after_a_reboot_terminals_are_listed_and_come_back(tmp_pat
         shell = int(said(node, lost, "$$"))
         node.run("down", "--terminals", "--yes")
         assert not is_running(shell)
+
+
+@pytest.mark.soak
+def test_terminals_go_on_when_either_machine_gets_a_new_key_and_end_when_their_opener_is_expelled(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        mini, laptop = network.node("mini"), network.node("laptop")
+        mini.settings = '[terminals]\nallow = "mine"\n'
+        network.pair(mini.up(), laptop.up())
+        shop = repository(laptop)
+        sent, own = new(laptop, "mini", cwd=shop), new(mini)
+        for number, node in enumerate((laptop, mini)):
+            node.run("mesh", "rotate-key", "--yes")
+            until("they are linked again", lambda: laptop.sees(mini) and mini.sees(laptop))
+            until("it is listed there", lambda: row_of(laptop, sent).get("node") == mini.id and row_of(laptop, sent)["actions"][0]["refused"] is None)
+            ask(laptop, "terminal.restart", terminal=sent)
+            assert said(mini, sent, f"$(git log --format=%s | tail -1; echo {number} >b.txt)") == "one"
+            assert f"+{number}" in laptop.run("diff", sent, cwd=shop).out
+        mini.run("expel", "laptop", "--yes")
+        until("it has ended", lambda: row_of(mini, sent)["status"] == "ended")
+        assert row_of(mini, own)["terminal_state"] == "running"
+
+
+def test_purging_names_running_terminals_and_leaves_no_tmux(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        node = network.node("laptop").up()
+        terminal = new(node)
+        server = int(tmux(node, "display", "-p", "#{pid}"))
+        enter(node, terminal, "exit")
+        until("it has ended", lambda: row_of(node, terminal)["status"] == "ended")
+        node.run("init", "--purge", "--yes")
+        until("the server is gone", lambda: not is_running(server))
+        assert not node.home.exists()
+
+
+def test_without_tmux_doctor_and_new_say_how_to_get_it(tmp_path, monkeypatch):
+    monkeypatch.setattr(shutil, "which", lambda *_, **__: None)
+    assert check_tmux({}).mend == INSTALL_HINT
+    with pytest.raises(Refused, match="apt install tmux"):
+        TmuxServer(find_home(str(tmp_path), {}), {}).check("mini")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can run a program that was deleted")
+def test_a_tmux_that_was_replaced_under_its_server_still_serves_its_terminals(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        node = network.node("laptop")
+        program = Path(shutil.copy(shutil.which("tmux"), node.user))
+        node.environ["PATH"] = f"{node.user}:{node.environ['PATH']}"
+        first = ask(node.up(), "terminal.new")["terminal"]
+        program.unlink()
+        program.write_text("#!/bin/sh\necho 'protocol version mismatch (client 9, server 8)' >&2; exit 1\n")
+        program.chmod(0o755)
+        second = ask(node, "terminal.new")["terminal"]
+        assert said(node, second, "$((40+2))") == "42"
+        assert ask(node, "terminal.screen", terminal=first)["cols"] == 80

@@ -11,7 +11,7 @@ from pathlib import Path
 import trio
 
 from hive.redaction.redact import redact
-from mesh.base.names import NodeId, unbase32
+from mesh.base.names import NodeId, base32, unbase32
 from mesh.records.kinds import SESSION
 from node.agents.catalog import KNOWN
 from node.api.fleet import FleetHandlers
@@ -23,12 +23,16 @@ from node.api.terminals.move import start_move
 from node.api.terminals.new import NewHandler
 from node.api.terminals.orders import OrderHandlers
 from node.api.terminals.parts import TerminalParts
-from node.api.terminals.reach import start_reach
+from node.api.terminals.reach import start_reach, with_window
 from node.api.terminals.screen import start_screen
 from node.api.terminals.worktrees import open_worktrees
 from node.checkouts.worktrees import Worktrees
+from node.control.caller import CallingAgent, ProcessKey
 from node.control.server import VerbHandler
 from node.daemon.machine_names import find_machine
+from node.system.processes import start_time
+from node.tasks.requester.agent_limits import caller_id
+from node.tasks.state.task import REQUESTED
 from node.terminals.host.host import TerminalHost
 from node.terminals.host.job import TerminalJobs
 from node.terminals.host.place import Places
@@ -72,6 +76,7 @@ async def open_terminals(node: NodeParts, fleet: FleetHandlers, of_tasks: Mappin
         verbs = {"terminal.new": new.new, **handlers.by_name()}
         for start in (start_attach, start_screen, start_reach, start_move, start_checkouts):
             verbs |= start(parts, nursery)
+        verbs["terminal.attach"] = partial(with_window, parts, verbs["terminal.attach"])
         host.start(resume_lost=node.live.current.terminals_after_boot == "resume")
         for run in (records.run, guard.run, orders.run, handlers.run, partial(_wake_watchers, node, terminals)):
             nursery.start_soon(run)
@@ -114,8 +119,20 @@ def _start_host(node: NodeParts, terminals: Terminals, worktrees: Worktrees, nur
 
 
 def _add_terminals(node: NodeParts, terminals: Terminals, records: TerminalRecords, rows: list[FleetRow]) -> list[FleetRow]:
-    fleet = Fleet(node.replica.me, terminals.member, records.access(), redact, terminals.context.now_ms())
+    fleet = Fleet(node.replica.me, terminals.member, records.access(), redact, _parents(node), terminals.context.now_ms())
     return with_terminals(rows, terminals.all(), fleet)
+
+
+def _parents(node: NodeParts) -> dict[str, str]:
+    context = node.runs.context
+    started = [task for task in (*context.store.live(REQUESTED), *context.store.terminals(REQUESTED)) if task.agent_caller]
+    sessions = {
+        bytes(caller_id(context, CallingAgent(ProcessKey(state.pid, start_time(state.pid))))): state.body.session
+        for state in (node.watcher.listed() if started else ())
+        if state.alive and state.pid
+    }
+    found = {task.text_id: sessions.get(task.agent_caller) or base32(task.agent_caller) for task in started}
+    return {id_: parent for id_, parent in found.items() if parent in sessions.values() or context.store.find(parent)}
 
 
 def _outside(fleet: FleetHandlers, terminals: Terminals) -> Iterator[Terminal]:
@@ -128,7 +145,7 @@ def _outside(fleet: FleetHandlers, terminals: Terminals) -> Iterator[Terminal]:
 
 async def _user_pane(node: NodeParts, terminal: Terminal) -> Pane | None:
     process = node.watcher.process_of(terminal.agent, terminal.session)
-    return await find_user_pane(process.pid, os.environ) if process is not None and process.pid else None
+    return await find_user_pane(process.terminal_pid, os.environ) if process is not None and process.terminal_pid else None
 
 
 async def _wake_watchers(node: NodeParts, terminals: Terminals) -> None:

@@ -189,7 +189,7 @@ class OrderHandlers:
     async def with_changes(self, call: Call) -> object:
         """Handle ``diff`` or ``apply``; the present changes of a terminal are fetched first."""
         terminal = self._named(call)
-        task = terminal and self._opened(terminal.id)
+        task = None if terminal is None else self._opened(terminal.id)
         if terminal is not None and (task is None or task.spec.tree is None):
             where = f"its tree came from {self.terminals.machine_name(terminal.opener)}" if terminal.own_tree else "it works in a checkout of its own machine"
             raise Usage(f"this machine has no changes of that terminal: {where}", hint="use that machine, or git in the terminal")

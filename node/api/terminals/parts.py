@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from node.api.fleet import FleetHandlers
 from node.api.learning import NodeParts
@@ -24,3 +24,5 @@ class TerminalParts:
     guard: KeyGuard
     worktrees: Worktrees
     host: TerminalHost
+    attached: dict[int, str] = field(default_factory=dict)
+    """The terminal that each ``attach`` of this machine shows, by its process, so that ``open`` can focus its window."""

@@ -54,6 +54,15 @@ def start_reach(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbHa
     return {"open": handlers.open, "open.port": handlers.port, "put": handlers.put}
 
 
+async def with_window(parts: TerminalParts, attach: VerbHandler, call: Call) -> object:
+    """Run the handler of ``attach``, and remember meanwhile which terminal the caller's window shows."""
+    parts.attached[call.caller.pid] = parts.panes.locate(call.text("terminal")).id
+    try:
+        return await attach(call)
+    finally:
+        parts.attached.pop(call.caller.pid, None)
+
+
 @dataclass(frozen=True, slots=True)
 class _Places:
     """Finds the places of this machine's sessions."""
@@ -91,7 +100,7 @@ class ReachHandlers:
         return way | {"pids": self._viewers(found.id), "enter": found.id, "words": ["hivemesh", "attach", found.id[:12]]}
 
     def _viewers(self, id_: str) -> list[int]:
-        return []
+        return [pid for pid, shown in reversed(self.parts.attached.items()) if shown == id_]
 
     async def _way_to_session(self, row: FleetRow) -> dict[str, object]:
         machine, agent, session, ended = self._machine(row), row["agent"], row["session"], row["status"] == "ended"

@@ -9,6 +9,7 @@ from mesh.base.errors import Refused
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.table import local_time
+from node.cli.terminals.orders import confirm_terminals
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -49,7 +50,7 @@ def _leave(arguments: argparse.Namespace, console: Console) -> int:
     question = f"Leave the mesh of {members} machines for good? This machine gets a new key and a mesh of its own."
     if members == 1:
         question = "This machine is the only one in its mesh. Give it a new key and a new mesh?"
-    if not console.ask(question):
+    if not confirm_terminals(console, "Leave although they keep running?") or not console.ask(question):
         raise Refused("this machine stays in its mesh", reason="needs_yes", hint="to confirm, answer y or add --yes")
     left: Any = call(console.home, "leave", {"yes": console.yes})
     if console.as_json:

@@ -11,7 +11,7 @@ from node.cli.client import call
 from node.cli.console import Console, OutputLost, shown
 from node.cli.node.daemonize import check_overrides, run_in_foreground, stop_node
 from node.cli.node.service import find_service, offer_service, start_in_background
-from node.cli.terminals.orders import confirm_ending
+from node.cli.terminals.orders import confirm_terminals
 from node.config.file import Value
 from node.home.lock import lock_holder
 
@@ -77,7 +77,7 @@ def show_ready(console: Console, facts: dict[str, Any]) -> None:
 
 
 def _end_terminals(console: Console) -> None:
-    if not confirm_ending(console, "End them?"):
+    if not confirm_terminals(console, "End them?"):
         raise Refused("nothing was stopped, because terminals run here", reason="needs_yes", hint="to end them, answer y or add --yes")
     call(console.home, "terminal.close_all")
 

@@ -75,7 +75,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-def confirm_ending(console: Console, question: str) -> bool:
+def confirm_terminals(console: Console, question: str) -> bool:
     """Name this machine's running terminals and ask a question; True if there are none, or the user agrees."""
     running: Any = call(console.home, "terminal.close_all", {"plan": True})
     names = ", ".join(shown(one["title"]) for one in running)

@@ -44,8 +44,10 @@ class Places:
         """
         terminal, here = spec.terminal, self.context.directory.me.name
         assert terminal is not None
-        transcript = terminal.resume and await trio.to_thread.run_sync(find_transcript, terminal.agent, self.agent_folder(terminal.agent), terminal.resume)
-        if transcript is None:
+        transcript = None
+        if terminal.resume:
+            transcript = await trio.to_thread.run_sync(find_transcript, terminal.agent, self.agent_folder(terminal.agent), terminal.resume)
+        if terminal.resume and transcript is None:
             raise Usage(f"{here} has no session {terminal.resume} of {terminal.agent}", hint="see hivemesh fleet --all")
         if terminal.path:
             folder = self._expanded(os.fsdecode(terminal.path))

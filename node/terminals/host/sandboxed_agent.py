@@ -75,7 +75,10 @@ def prepare_sandboxed_agent(context: TaskContext, task: Task, resume: str, cwd: 
     _write_home(folder / "home", _claude_files(login, start, memories) if spec.agent == CLAUDE else _codex_files(login))
     _write_hooks(context, task, start)
     hooks = hooks_of(spec.agent, lambda event: [PYTHON, "-I", "-S", f"{INSIDE_HOOKS}/start.py", event], f"{INSIDE_HOOKS}/start.py")
-    options = ["--setting-sources", "user", "--strict-mcp-config", "--permission-mode", "acceptEdits"] if spec.agent == CLAUDE else _codex_options(login, tree, start)
+    options = ["--setting-sources", "user", "--strict-mcp-config", "--permission-mode", "acceptEdits"]
+    if spec.agent == CODEX:
+        has_settings = any(os.path.lexists(one / known.folder) for one in (cwd, *cwd.parents) if one.is_relative_to(folder / "tree"))
+        options = _codex_options(login, tree, start, has_settings=has_settings)
     arguments = agent_arguments(spec, resume, hooks, options, first=state.attempt == 1)
     hooks_folder = str(folder / HOOKS_FOLDER)
     binds = (*map(Bind, program.needs), Bind(hooks_folder, INSIDE_HOOKS), *python_binds(context.settings.sandbox_read, f"{hooks_folder}/empty"))
@@ -97,9 +100,10 @@ def _codex_files(login: Login) -> dict[str, bytes]:
     return {f"{known.folder}/{known.login}": login.file or json.dumps({"auth_mode": "apikey", "OPENAI_API_KEY": login.env.get("CODEX_API_KEY")}).encode()}
 
 
-def _codex_options(login: Login, tree: Path, start: str) -> list[str]:
-    """Return Codex's options; its own sandbox cannot be made inside ours."""
-    projects = ",".join(f'{json.dumps(folder, ensure_ascii=False)}={{trust_level="untrusted"}}' for folder in dict.fromkeys((str(tree), start)))
+def _codex_options(login: Login, tree: Path, start: str, *, has_settings: bool) -> list[str]:
+    """Return Codex's options; its own sandbox cannot be made inside ours. It asks before it opens an untrusted tree, so one without settings is trusted."""
+    trust = "untrusted" if has_settings else "trusted"
+    projects = ",".join(f'{json.dumps(folder, ensure_ascii=False)}={{trust_level="{trust}"}}' for folder in dict.fromkeys((str(tree), start)))
     settings = ["check_for_update_on_startup=false", "analytics.enabled=false", f"projects={{{projects}}}"]
     settings += [f"openai_base_url={json.dumps(address)}" for address in [login.env.get(KNOWN[CODEX].address)] if address]
     return ["--sandbox", "danger-full-access", "--ask-for-approval", "on-request", *(word for one in settings for word in ("-c", one))]

@@ -141,9 +141,11 @@ class TmuxServer:
                 cells = ("-x", str(min(size.cols, CELLS_MAX)), "-y", str(min(size.rows, CELLS_MAX)))
                 variables = [word for name, value in marks.items() for word in ("-e", f"{name}={value}")]
                 command = (sys.executable, "-I", "-S", "-c", PANE_CODE, address)
+                # With viewers on other sessions, tmux 3.3 gives a new one their size.
+                resize = ("resize-window", "-t", f"={id_}:", *cells, ";", "set", "-wu", "-t", f"={id_}:", "window-size")
                 await self._remove(id_)
                 words = ["set", "-g", "history-limit", str(scrollback), ";", "new-session", "-d", "-s", id_, *cells, *variables]
-                pid, pane = await self._new_session([*words, "-P", "-F", "#{pane_pid} " + _PANE_FORMAT, "--", *command])
+                pid, pane = await self._new_session([*words, "-P", "-F", "#{pane_pid} " + _PANE_FORMAT, "--", *command, ";", *resize])
                 await _hand_over(listener, pid, files)
                 self._panes[id_] = pane
 

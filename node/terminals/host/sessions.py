@@ -65,7 +65,7 @@ class TerminalSessions:
         running = [one for one in self.terminals.local() if one.alive]
         by_leader: dict[int | None, SessionState] = {}
         # An agent that another one started in the same terminal has the younger process.
-        alive = [(found, state) for state in self.watcher.listed() if running and (found := self.watcher.process_of(state.body.agent, state.body.session))]
+        alive = [(one, state) for state in self.watcher.listed() if running and (one := self.watcher.process_of(state.body.agent, state.body.session))]
         for process, state in sorted(alive, key=lambda pair: (pair[0].life.started_ms, -pair[1].body.last_active_ms)):
             by_leader.setdefault(_leader_of(process.pid), state)
         for terminal in running:

@@ -347,7 +347,7 @@ def test_a_bare_word_behind_run_is_never_a_prompt(tmp_path):
     [
         ("run mini ls -la", "hivemesh run mini -- ls -la"), ("run mini pytest -q", "hivemesh run mini -- pytest -q"), ("run mini 'fix the bug'", "hivemesh run mini -- 'fix the bug'"),
         ("run --timeout 5s mini ls", "hivemesh run mini -- ls"), ("version", "did you mean: hivemesh --version"), ("start", "did you mean: hivemesh up"),
-        ("stop", "did you mean: hivemesh down"), ("ls", "did you mean: hivemesh fleet"), ("hive preview ben", "hivemesh hive preview --help"), ("stauts", "did you mean: hivemesh status"), ("bogus", "list all commands: hivemesh --help"),
+        ("stop", "did you mean: hivemesh down"), ("list", "did you mean: hivemesh fleet"), ("hive preview ben", "hivemesh hive preview --help"), ("stauts", "did you mean: hivemesh status"), ("bogus", "list all commands: hivemesh --help"),
     ],
 )  # fmt: skip
 def test_a_mistake_is_answered_with_the_command_that_was_meant(tmp_path, words, hint):
