@@ -76,6 +76,7 @@ def main() -> None:
     """Print the figures beside the goals."""
     with tempfile.TemporaryDirectory() as folder, open_network(Path(folder)) as network:
         node = network.node("desk").up()
+        node.environ.pop("PYTHONDONTWRITEBYTECODE", None)
         shop = repository(node)
         sessions = [Session(node, shop) for _ in range(SESSIONS)]
         for session in sessions:
@@ -94,7 +95,7 @@ def main() -> None:
             print(f"each session changes every 5 s: {load(terminal, pids, sessions, 5 / SESSIONS)}; goal 10 %")
             print(f"20 changes a second: {load(terminal, pids, sessions, 0.05)}")
             print(f"nothing changes but 50 times in seconds: {load(terminal, pids, sessions, None)}")
-            for _ in range(4):
+            for _ in range(5):  # After a minute the times are shown in minutes.
                 idle = load(terminal, pids, sessions, None)
             print(f"nothing changes: {idle}; goal 1 %; load {os.getloadavg()[0]:.1f}")
 

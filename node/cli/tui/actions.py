@@ -101,7 +101,7 @@ class Actions:
         from node.terminals.reach.focus import focus
 
         for pid in way["pids"]:
-            if window := await asyncio.to_thread(trio.run, focus, pid, os.environ):
+            if window := await asyncio.to_thread(trio.run, partial(focus, pid, os.environ)):
                 self._app.tell(f"focused {entry.name} in {window}")
                 return
         if not way["enter"]:

@@ -92,6 +92,7 @@ class FleetApp(App[None], inherit_bindings=False):
         self._after_prefix = self._list_hidden = False
         self._list_width: int | None = None
         self._title = ""
+        self._inspected: str | None = None
         self._expected: tuple[str, int] | None = None
         self._request: tuple[Row, float] | None = None
         self._recent: tuple[str | None, object, list[Row]] = None, None, []
@@ -114,7 +115,7 @@ class FleetApp(App[None], inherit_bindings=False):
 
     def start(self, work: Callable[[], Awaitable[None]], group: str = "default") -> None:
         """Run something in the background. It is given as a function, since a worker may be cancelled before it begins."""
-        self.run_worker(work, group=group)  # type: ignore[arg-type]  # it takes functions too
+        self.run_worker(work, group=group)
 
     def _connect(self) -> None:
         self.workers.cancel_group(self, "node")
@@ -203,6 +204,9 @@ class FleetApp(App[None], inherit_bindings=False):
         elif self._request is None or any(self._request[0][name] != items[0][name] for name in ("id", "digest")):
             # One that appears behind a dialog has not been seen.
             self._request = None if self._dialog else (items[0], time.monotonic())
+            self._inspected = None
+        if self._inspected != self.sidebar.cursor:
+            self._inspected = self.sidebar.cursor
             self.inspector.scroll_to(y=0, animate=False, immediate=True)
         if self.pane is not None:
             return
@@ -256,7 +260,7 @@ class FleetApp(App[None], inherit_bindings=False):
     async def open_pane(self, kind: str, entry: Entry | None = None) -> None:
         """Fill the main pane with the widget of a module of ``panes``, and give it the keys."""
         create = getattr(importlib.import_module(f"node.cli.tui.panes.{kind}"), f"{kind.capitalize()}Pane")
-        subject: Mapping[str, Any] | None = entry and {**entry.row, **({"subagent": entry.subagent["id"]} if entry.subagent else {})}
+        subject: Mapping[str, Any] | None = {**entry.row, **({"subagent": entry.subagent["id"]} if entry.subagent else {})} if entry else None
         if entry and kind == "inbox":
             subject = next(iter(self.state.items_of(entry.row)), None)
         await self._remove_pane()

@@ -96,7 +96,7 @@ class Dialog(ModalScreen[None], inherit_bindings=False):
 
 def _paragraph(text: str, columns: int) -> list[Line]:
     parts = folded(text.replace("\n", " "), columns)
-    return [((part, ""),) for part in parts[:ABOUT_LINES_MAX]] + [(("…", "dim"),)] * (len(parts) > ABOUT_LINES_MAX)
+    return [((part, ""),) for part in [*parts[:ABOUT_LINES_MAX], *"…" * (len(parts) > ABOUT_LINES_MAX)]]
 
 
 class Confirmation(Dialog):

@@ -73,6 +73,7 @@ class LinesView(ScrollView, can_focus=False, inherit_bindings=False):
     def __init__(self, *, id: str | None = None) -> None:
         super().__init__(id=id)
         self.lines: Sequence[Line] = ()
+        self._base = Style.null()
 
     def show(self, lines: Sequence[Line]) -> None:
         """Replace the lines."""
@@ -86,8 +87,13 @@ class LinesView(ScrollView, can_focus=False, inherit_bindings=False):
             if before != after:
                 self.refresh(Region(0, y, self.size.width, 1))
 
+    def render_lines(self, crop: Region) -> list[Strip]:
+        """Draw a part; the widget's style is looked up once, which takes longer than a line does."""
+        self._base = self.rich_style
+        return super().render_lines(crop)
+
     def render_line(self, y: int) -> Strip:
         """Draw one visible line."""
-        at, base = y + self.scroll_offset.y, self.rich_style
+        at, base = y + self.scroll_offset.y, self._base
         line = self.lines[at] if at < len(self.lines) else ()
         return Strip([Segment(escaped(text), base + _style(style)) for text, style in line]).adjust_cell_length(self.size.width, base)
