@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import subprocess
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import trio
@@ -21,7 +20,7 @@ from node.messages.screen import (
     ScreenState,
 )
 from node.terminals.picture.styles import Pen, plain, standalone_untrusted
-from node.terminals.tmux import CLIENT_ENVIRON, COMMAND_S, INSTALL_HINT, Pane, Tmux, TmuxFailed
+from node.terminals.tmux import CLIENT_ENVIRON, COMMAND_S, INSTALL_HINT, Pane, TmuxFailed
 
 COLOURED_BYTES_MAX = 2 << 20
 """Bytes of a live picture; a larger one is shown without colours."""
@@ -117,31 +116,6 @@ def in_messages(lines: Iterable[tuple[int, str]]) -> Iterator[Lines]:
         yield Lines(tuple(batch))
 
 
-@asynccontextmanager
-async def open_client(tmux: Tmux, *arguments: str) -> AsyncIterator[tuple[trio.abc.SendStream, trio.abc.ReceiveStream]]:
-    """Run a tmux client during the block, and yield its input and output.
-
-    Raises:
-        TmuxFailed: It cannot be started.
-    """
-    try:
-        process = await trio.lowlevel.open_process(
-            tmux.words(*arguments), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=CLIENT_ENVIRON, cwd="/"
-        )
-    except OSError as error:
-        raise TmuxFailed(f"tmux cannot be started: {error.strerror}", hint=INSTALL_HINT) from None
-    assert process.stdin is not None
-    assert process.stdout is not None
-    try:
-        yield process.stdin, process.stdout
-    finally:
-        process.kill()
-        with trio.CancelScope(shield=True):
-            await process.wait()
-            await process.stdin.aclose()
-            await process.stdout.aclose()
-
-
 def client_failure(last_words: bytes) -> TmuxFailed:
     """Return the error for a client that has ended without an answer."""
     if b"version" in last_words:
@@ -157,14 +131,27 @@ async def capture_once(pane: Pane, history: int) -> Capture:
         Refused: The picture has more than PICTURE_BYTES_MAX.
     """
     state, lines = capture_commands(pane, history)
+    try:
+        client = await trio.lowlevel.open_process(
+            pane.tmux.words(*state, ";", *lines), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=CLIENT_ENVIRON, cwd="/"
+        )
+    except OSError as error:
+        raise TmuxFailed(f"tmux cannot be started: {error.strerror}", hint=INSTALL_HINT) from None
+    assert client.stdout is not None
     output = bytearray()
-    with trio.move_on_after(COMMAND_S):
-        async with open_client(pane.tmux, *state, ";", *lines) as (_, stream):
-            async for piece in stream:
+    try:
+        with trio.move_on_after(COMMAND_S) as waiting:
+            async for piece in client.stdout:
                 output += piece
                 if len(output) > PICTURE_BYTES_MAX:
                     raise Refused(f"these lines have more than {PICTURE_BYTES_MAX >> 20} MiB", reason="limit", hint="ask for fewer")
-        if not output.startswith(b"%"):
-            raise client_failure(bytes(output[:200]))
-        return capture_untrusted(pane.id, bytes(output).split(b"\n")[:-1])
-    raise TmuxFailed("tmux does not answer")
+    finally:
+        client.kill()
+        with trio.CancelScope(shield=True):
+            await client.wait()
+            await client.stdout.aclose()
+    if waiting.cancelled_caught:
+        raise TmuxFailed("tmux does not answer")
+    if not output.startswith(b"%"):
+        raise client_failure(bytes(output[:200]))
+    return capture_untrusted(pane.id, bytes(output).split(b"\n")[:-1])

@@ -22,8 +22,8 @@ from node.terminals.picture.capture import (
     capture_commands,
     capture_untrusted,
     client_failure,
-    open_client,
 )
+from node.terminals.picture.control_process import open_control_process
 from node.terminals.tmux import COMMAND_S, Pane, TmuxFailed
 
 RECEIVE_BYTES = 64 * 1024
@@ -112,7 +112,7 @@ class ControlConnection:
         on_change: Called when the pane's picture may have changed.
     """
 
-    def __init__(self, pane: Pane, stream: trio.abc.SendStream) -> None:
+    def __init__(self, pane: Pane, stream: trio.abc.Stream) -> None:
         self.pane = pane
         self.on_change: Callable[[], None] = lambda: None
         self._stream = stream
@@ -154,10 +154,10 @@ class ControlConnection:
             del output[0]
         return capture_untrusted(self.pane.id, output)
 
-    async def serve(self, stream: trio.abc.ReceiveStream, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+    async def serve(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Read the connection until it ends, which raises TmuxFailed; has started when it is attached."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._read, stream)
+            nursery.start_soon(self._read)
             with trio.move_on_after(COMMAND_S):
                 await self._attached.wait()
             if not self._attached.is_set():
@@ -165,9 +165,15 @@ class ControlConnection:
             task_status.started()
             await self._pause()
 
-    async def _read(self, stream: trio.abc.ReceiveStream) -> None:
+    async def _receive(self) -> bytes:
+        try:
+            return bytes(await self._stream.receive_some(RECEIVE_BYTES))
+        except trio.BrokenResourceError:
+            return b""
+
+    async def _read(self) -> None:
         reader = ControlReader(self._secret.encode())
-        while piece := await stream.receive_some(RECEIVE_BYTES):
+        while piece := await self._receive():
             replies, notifications = reader.take_untrusted(piece)
             for reply in replies[: len(self._requests)]:
                 request = self._requests.popleft()
@@ -204,14 +210,18 @@ class ControlConnection:
 
 
 @asynccontextmanager
-async def open_control(pane: Pane) -> AsyncIterator[ControlConnection]:
+async def open_control(pane: Pane, turn: trio.Lock) -> AsyncIterator[ControlConnection]:
     """Attach to the session of a pane during the block, without changing its size, options or environment.
+
+    Args:
+        pane: The pane.
+        turn: The same lock for all connections to one server.
 
     Raises:
         TmuxFailed: The session or its server has ended; as part of an exception group.
     """
-    async with open_client(pane.tmux, "-C", "attach-session", "-E", "-t", pane.session) as (send, receive), trio.open_nursery() as nursery:
-        connection = ControlConnection(pane, send)
-        await nursery.start(connection.serve, receive)
+    async with open_control_process(pane, turn) as stream, trio.open_nursery() as nursery:
+        connection = ControlConnection(pane, stream)
+        await nursery.start(connection.serve)
         yield connection
         nursery.cancel_scope.cancel()

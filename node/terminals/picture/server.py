@@ -6,6 +6,7 @@ import logging
 from collections.abc import AsyncIterable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
+from weakref import WeakValueDictionary
 
 import trio
 
@@ -28,6 +29,8 @@ VIEWS_MAX = 64
 """Live views of this machine's terminals; a further one is refused."""
 READERS_MAX = 4
 """Single pictures that are read and sent at the same time; further ones wait."""
+START_S = 2.0
+"""Longest wait of a view for a terminal that is starting; then the viewer has to ask again."""
 
 _log = logging.getLogger(__name__)
 
@@ -57,6 +60,7 @@ class PictureServer:
         self._panes, self._guard = panes, guard
         self._readers = trio.CapacityLimiter(READERS_MAX)
         self._views = 0
+        self._turns = WeakValueDictionary[str, trio.Lock]()
 
     async def run(self, incoming: AsyncIterable[Incoming]) -> None:
         """Answer other machines, until cancelled."""
@@ -118,9 +122,18 @@ class PictureServer:
                 if waiting.cancelled_caught:
                     raise Unreachable("the viewer takes no pictures")
 
+    async def _started(self, id_: str, peer: NodeId) -> Terminal:
+        """Wait briefly for a terminal whose session is being made, since a control client must not connect at that moment."""
+        with trio.move_on_after(START_S):
+            while (terminal := self._panes.check(SEE, id_, peer)).state == "starting":
+                await self._panes.terminals.changed().wait()
+            return terminal
+        raise Refused("the terminal is starting", reason="starting")
+
     async def _serve_view(self, request: AskView, peer: NodeId, port: Port) -> None:
-        terminal = self._panes.check(SEE, request.terminal, peer)
+        terminal = await self._started(request.terminal, peer)
         pane = await self._pane(terminal)
+        turn = self._turns.setdefault(pane.tmux.socket, trio.Lock())
 
         def read_only() -> str:
             try:
@@ -131,7 +144,7 @@ class PictureServer:
 
         with ExitStack() as stack:
             keyboard = stack.enter_context(self._guard.open_keyboard(pane.tty)) if terminal.alive else None
-            async with open_control(pane) as control, trio.open_nursery() as nursery:
+            async with open_control(pane, turn) as control, trio.open_nursery() as nursery:
                 view = View(control, port, keyboard, (request.cols, request.rows), read_only)
                 nursery.start_soon(self._follow, terminal, peer, view, nursery.cancel_scope)
                 await view.run()

@@ -94,7 +94,7 @@ class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
         """Send a key to the program."""
         event.stop().prevent_default()
         state = self.stream.state
-        if event.key in ("shift+pageup", "shift+pagedown") and not (state and state.alternate):
+        if event.key in ("shift+pageup", "shift+pagedown") and not (state and state.alternate and state.rows <= self.size.height):
             self._scroll_by(max(1, self.size.height - 1) * (1 if event.key == "shift+pageup" else -1))
         elif self._back and event.key == "escape":  # It would interrupt an agent.
             self._scroll_by(-self._back)
@@ -207,7 +207,7 @@ class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
         cursor = None
         if self._scrollback is not None:
             lines = self._scrollback.lines
-            self._back = min(self._back, max(0, len(lines) - height))
+            self._back = self._back if self._fetching else min(self._back, max(0, len(lines) - height))
             self._origin = Offset(0, max(0, len(lines) - height - self._back))
             self._scrollback = self._scrollback if self._back else None
         if self._scrollback is None and state is not None:
@@ -238,7 +238,10 @@ class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
             return ["connecting"]
         if copy is not None:
             return [f"{self._back} of {copy.above + len(copy.lines) - self.size.height} lines back"]
-        return ["ended"] if stream.state.ended else ["view only"] if stream.read_only else []
+        cols, rows = stream.state.cols, stream.state.rows
+        words = ["ended"] if stream.state.ended else ["view only"] if stream.read_only else []
+        words += [f"part of {cols}x{rows}"] if cols > self.size.width or rows > self.size.height else []
+        return [", ".join(words)] if words else []
 
     def render_line(self, y: int) -> Strip:
         """Draw one row: its part of the picture, the cursor, and at the right a label."""

@@ -14,7 +14,7 @@ _NUMBER = {
 }  # fmt: skip
 _TMUX_HOME_AND_END = {"home": 1, "end": 4}
 """The program's terminal is tmux, whose description has these forms."""
-_SIMPLE = {"enter": "\r", "tab": "\t", "escape": "\x1b", "backspace": "\x7f", "space": " "}
+_SIMPLE = {"enter": "\r", "tab": "\t", "escape": "\x1b", "backspace": "\x7f", "space": " ", "slash": "/", "backslash": "\\", "at": "@", "minus": "-", "plus": "+", "underscore": "_"}
 _WITH_CTRL = {
     " ": "\0", "2": "\0", "3": "\x1b", "4": "\x1c", "5": "\x1d", "6": "\x1e", "7": "\x1f", "8": "\x7f",
     "/": "\x1f", "-": "\x1f", "?": "\x7f", "\x7f": "\b",

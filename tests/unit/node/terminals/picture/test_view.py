@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import shlex
 import shutil
 import subprocess
@@ -303,6 +304,26 @@ async def test_a_viewer_that_never_takes_gets_a_few_frames_and_is_closed(machine
         with pytest.raises(MeshError, match="takes no pictures"):
             await viewer.next()
         await wait_until(lambda: not machine.tmux("list-clients"))
+
+
+@pytest.mark.soak
+async def test_viewers_that_come_and_go_at_any_moment_do_not_crash_tmux(machine: Machine):
+    """Without the care of ``node.terminals.picture.control_process`` about one early end in thirty does."""
+    machine.start("seq 100000000000")
+    server = machine.tmux("display", "-p", "#{pid}")
+
+    async def come_and_go(seed: int) -> None:
+        chance = random.Random(seed)
+        for _ in range(150):
+            with trio.move_on_after(chance.uniform(0, chance.choice([0.008, 0.06]))):
+                async with machine.view() as viewer:
+                    await viewer.until(lambda: False)
+
+    async with trio.open_nursery() as nursery:
+        for seed in range(3):
+            nursery.start_soon(come_and_go, seed)
+    assert machine.tmux("display", "-p", "#{pid}") == server
+    await wait_until(lambda: not machine.tmux("list-clients"))
 
 
 async def test_a_killed_server_ends_the_view_with_a_reason(machine: Machine):
