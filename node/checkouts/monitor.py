@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import math
 import os
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -110,7 +110,7 @@ class GitMonitor:
     def follow(self, folders: Iterable[str]) -> None:
         """Replace the folders whose state is kept; the most important come first."""
         wanted = list(dict.fromkeys(folders))[:FOLDERS_MAX]
-        if self._folders.keys() != set(wanted):
+        if list(self._folders) != wanted:
             self._unknown = {folder for folder in wanted if folder in self._unknown or folder not in self._folders}
             self._folders = {folder: self._folders.get(folder, "") for folder in wanted}
             self._checkouts = {top: self._checkouts[top] for top in self._folders.values() if top}
@@ -122,10 +122,15 @@ class GitMonitor:
             self._written.add(path)
             self._wake.set()
 
-    async def look(self) -> None:
-        """Read all checkouts, and wait for those that were quick last time; the caller limits the time."""
+    async def look(self, awaited: Collection[str]) -> None:
+        """Read all checkouts, and wait for those of some folders if they were quick last time; the caller limits the time."""
         number = self._looks if trio.current_time() < self._looked_s + LOOK_GAP_S else self._begin_look()
-        while self._looks_taken < number or any(one.looks < number and one.took_s <= QUICK_S for one in self._checkouts.values()):
+
+        def is_missing(folder: str) -> bool:
+            checkout = self._checkouts.get(self._folders.get(folder, ""))
+            return checkout is not None and checkout.looks < number and checkout.took_s <= QUICK_S
+
+        while self._looks_taken < number or any(map(is_missing, awaited)):
             await self._progress.wait()
 
     def watch(self, duration_s: float) -> None:

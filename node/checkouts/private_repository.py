@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import os
 import re
+import secrets
 import shutil
-import tempfile
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 
 import trio
@@ -24,13 +25,15 @@ from node.control.caller import TASK_MARK
 from node.gate.storage import read_start
 from node.gate.work_tree import WorkTree
 from node.system.files import open_plain
-from node.tasks.git.bare import make_bare
+from node.tasks.git.bare import add_alternate, set_work_tree
 from node.tasks.git.command import Git, GitFailed
 
 INDEX_BYTES_MAX = 256 << 20
 """Largest git index of a checkout; with a larger one its state is not shown."""
 INFO_BYTES_MAX = 4 << 20
 """Bytes read of a repository's ``shallow`` and of each file in ``info``; the rest is ignored."""
+SHARED_INDEXES_MAX = 1_000
+"""Files of a split index that are offered to git; with more, the state may not be shown."""
 MARK = {TASK_MARK: "checkout"}
 """Environment by which the caller check refuses privileged operations to a program that a repository names."""
 TEMPORARY = "git-"
@@ -85,6 +88,7 @@ class CheckoutGit:
     def __init__(self, folder: Path, environ: Mapping[str, str], time_limit_s: float, *, allocation_bytes_max: int = 0) -> None:
         self._env = {**MARK, "GIT_ALLOC_LIMIT": str(allocation_bytes_max)}
         self._folder = folder
+        self._spare: list[Path] = []
         self._home = environ.get("HOME", "/nonexistent")
         self._user_files = os.path.join(environ.get("XDG_CONFIG_HOME") or f"{self._home}/.config", "git")
         self._user = Git(environ, time_limit_s=time_limit_s, trusted_home=True)
@@ -133,14 +137,17 @@ class CheckoutGit:
         stated = {name: value if has_value else "true" for name, has_value, value in (item.partition("\n") for item in listed)}
         has_filters, is_partial = (any(name.startswith(start) for name in stated) for start in ("filter.", "remote."))
         config = self._config(stated, is_users=not isinstance(tree, TaskTree)) | ({"status.renames": "false"} if is_partial else {})
+        # Emptied folders are used again, since removing them can take longer than git does.
+        folder = self._spare.pop() if self._spare else self._folder / f"{TEMPORARY}{secrets.token_hex(8)}"
         try:
-            self._folder.mkdir(mode=0o700, exist_ok=True)
-            with tempfile.TemporaryDirectory(prefix=TEMPORARY, dir=self._folder, ignore_cleanup_errors=True) as place:
-                folder = Path(place, "repository")
-                await trio.to_thread.run_sync(_fill, folder, tree, commits, kind == "sha256")
-                yield PrivateRepository(self._isolated, tree, folder, config, "".join(commits[:1]), self._env, has_filters, is_partial)
+            await trio.to_thread.run_sync(_fill, folder, tree, commits, kind == "sha256")
+            yield PrivateRepository(self._isolated, tree, folder, config, "".join(commits[:1]), self._env, has_filters, is_partial)
         except OSError as error:
             raise OurFault(f"the checkout {tree.top} cannot be read: {error.strerror}", hint="check the disk") from error
+        finally:
+            with trio.CancelScope(shield=True), suppress(OSError):
+                await trio.to_thread.run_sync(_empty, folder)
+                self._spare.append(folder)
 
     def _config(self, stated: Mapping[str, str], *, is_users: bool) -> dict[str, str]:
         copied = {name: value for name, value in stated.items() if re.fullmatch(_COPIED, name)}
@@ -150,15 +157,18 @@ class CheckoutGit:
         return {**copied, "core.bare": "false", "branch.main.remote": ".", "branch.main.merge": "refs/heads/upstream"}
 
     def remove_leftovers(self) -> None:
-        """Delete the private repositories that a crash left behind; call it before any is in use."""
+        """Delete the private repositories of an earlier start; call it before any is in use."""
         for folder in self._folder.glob(f"{TEMPORARY}*"):
             shutil.rmtree(folder, ignore_errors=True)
 
 
 def _fill(folder: Path, tree: WorkTree, commits: list[str], sha256: bool) -> None:
-    make_bare(folder, sha256=sha256, alternates=[Path(tree.common_dir, "objects")])
-    for name in ("refs/heads", "info"):
-        (folder / name).mkdir()
+    folder.parent.mkdir(mode=0o700, exist_ok=True)
+    for name in ("refs/heads", "objects/info", "info"):
+        (folder / name).mkdir(parents=True, exist_ok=True)
+    set_work_tree(folder, Path(tree.top), sha256=sha256)
+    add_alternate(folder, Path(tree.common_dir, "objects"))
+    (folder / "HEAD").write_text("ref: refs/heads/main\n")
     for name, commit in zip(("main", "upstream"), commits, strict=False):
         (folder / "refs/heads" / name).write_text(f"{commit}\n")
     shared = dict.fromkeys(("shallow", "info/exclude", "info/attributes"), tree.common_dir)
@@ -168,8 +178,14 @@ def _fill(folder: Path, tree: WorkTree, commits: list[str], sha256: bool) -> Non
     with (folder / "info/attributes").open("ab") as file:
         file.write(b"\n* -filter\n")
     _copy_index(f"{tree.git_dir}/index", folder / "index")
-    for part in Path(tree.git_dir).glob("sharedindex.*"):
+    for part in islice(Path(tree.git_dir).glob("sharedindex.*"), SHARED_INDEXES_MAX):
         (folder / part.name).symlink_to(part)
+
+
+def _empty(folder: Path) -> None:
+    with os.scandir(folder) as entries:
+        for entry in entries:
+            _empty(Path(entry.path)) if entry.is_dir(follow_symlinks=False) else os.unlink(entry.path)
 
 
 def _copy_index(source: str, target: Path) -> None:

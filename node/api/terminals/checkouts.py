@@ -61,6 +61,7 @@ class FleetGit:
         self._records = GitRecords(node.replica, node.sealer)
         self._looks = RemoteLooks(node.channels, self._records, nursery)
         self._folders: dict[str, str] = {}
+        self._running: set[str] = set()
         self._listed_nodes: set[str] = set()
         self._unpublished = trio.Event()
         self._unpublished.set()
@@ -83,7 +84,8 @@ class FleetGit:
             for state in self._node.watcher.listed() if state.body.session not in confined
         ]  # fmt: skip
         folders = {row_id: folder for _, row_id, folder in sorted(found) if folder and self._is_on}
-        if folders != self._folders:
+        self._running = {folder for has_ended, _, folder in found if not has_ended}
+        if list(folders.items()) != list(self._folders.items()):
             self._folders = folders
             self.monitor.follow(folders.values())
             self._changed()
@@ -112,7 +114,7 @@ class FleetGit:
         return [row | {"git": state_of(row)} for row in rows]
 
     async def look(self, watch: bool) -> None:
-        """Have all machines with rows read their checkouts; a single look waits a moment for those that are quick."""
+        """Have all machines with rows read their checkouts; a single look waits a moment for those in use."""
         if not self._is_on:
             return
         replica = self._node.replica
@@ -133,7 +135,7 @@ class FleetGit:
         if watch:
             self.monitor.watch(WATCH_S)
         elif self._folders:
-            await self.monitor.look()
+            await self.monitor.look(self._running)
 
     async def answer(self, watch: bool) -> bytes:
         """Act on the look of another machine, and return the id of the newest record here."""

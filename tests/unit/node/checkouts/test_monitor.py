@@ -31,7 +31,8 @@ class Rig:
             (folder / name).mkdir(parents=True)
         (folder / "a/.git/HEAD").touch()
         (folder / "b/.git/HEAD").touch()
-        self.monitor.follow(str(self.folder / name) for name in ("a", "a/src", "b", "plain"))
+        self.followed = [str(self.folder / name) for name in ("a", "a/src", "b", "plain")]
+        self.monitor.follow(self.followed)
 
     def _tell(self) -> None:
         self.told += 1
@@ -83,12 +84,12 @@ async def test_a_flood_of_writes_is_read_twice_and_the_last_one_is_seen(rig: Rig
 
 async def test_a_look_waits_for_new_readings_and_an_equal_state_is_no_news(rig: Rig, mock_clock: MockClock) -> None:
     before, told = rig.state("a"), rig.told
-    await rig.monitor.look()
-    await rig.monitor.look()
+    await rig.monitor.look(rig.followed)
+    await rig.monitor.look(rig.followed)
     assert (rig.reads, rig.state("a"), rig.told) == ({"a": 2, "b": 2}, before, told)
     (rig.folder / "plain/.git").mkdir()
     await rig.wait(1)
-    await rig.monitor.look()
+    await rig.monitor.look(rig.followed)
     assert rig.state("plain") is not None
 
 
@@ -96,7 +97,7 @@ async def test_a_look_does_not_wait_for_a_checkout_that_was_slow(rig: Rig, mock_
     rig.takes_s = 1.5
     rig.monitor.watch(1)
     await rig.wait(10, 5)
-    await rig.monitor.look()
+    await rig.monitor.look(rig.followed)
     await rig.wait()
     assert rig.reads == {"a": 3, "b": 3}
 
@@ -109,12 +110,12 @@ async def test_a_watch_reads_at_intervals_until_it_lapses(rig: Rig, mock_clock: 
 
 async def test_failures_keep_the_state_at_first_and_end_the_retries(rig: Rig, mock_clock: MockClock) -> None:
     rig.fails = True
-    await rig.monitor.look()
+    await rig.monitor.look(rig.followed)
     assert rig.state("a") is not None
     await rig.wait(100, 10)
     assert (rig.state("a"), rig.reads["a"]) == (None, 1 + FAILURES_MAX)
     rig.fails = False
-    await rig.monitor.look()
+    await rig.monitor.look(rig.followed)
     assert rig.state("a") is not None
 
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from mesh.base.errors import MeshError
 from node.checkouts.private_repository import CheckoutGit
-from node.checkouts.status import parse_status_untrusted, read_status
+from node.checkouts.status import parse_status_untrusted, read_state, read_status
 from node.checkouts.task_tree import TaskTree, find_checkout
 from node.gate.work_tree import WorkTree
 from node.messages.git import GitState, git_json
@@ -38,7 +39,7 @@ async def test_terminals_f_check_2_counts_are_right_and_the_repository_stays_byt
     before = files_of(shop / ".git")
     assert await user.state(shop) == ("main", 2, 1, 2, 2, 0)
     assert files_of(shop / ".git") == before
-    assert list((user.home / "private").iterdir()) == []
+    assert files_of(user.home / "private") == {}
 
 
 async def test_no_commit_a_detached_head_and_a_linked_work_tree(user: User) -> None:
@@ -53,6 +54,17 @@ async def test_no_commit_a_detached_head_and_a_linked_work_tree(user: User) -> N
     write(user.home, {"linked/a.txt": "edited\n"})
     assert await user.state(shop) == (None, None, None, 0, 0, 0)
     assert await user.state(user.home / "linked") == ("fix/ü", None, None, 1, 0, 0)
+
+
+async def test_a_private_repository_keeps_nothing_of_the_checkout_before(user: User) -> None:
+    first, second = user.repository("first", "--object-format=sha256"), user.repository("second")
+    write(user.home, {"first/.git/info/exclude": "new\n", "second/new": ""})
+    (second / ".git/info/exclude").unlink(missing_ok=True)
+    git = CheckoutGit(user.home / "private", user.environ, 60)
+    assert [(await read_state(git, WorkTree(str(top)), 0)).untracked for top in (first, second, first)] == [0, 1, 0]
+    assert len(os.listdir(user.home / "private")) == 1
+    git.remove_leftovers()
+    assert (await read_state(git, WorkTree(str(second)), 0)).untracked == 1
 
 
 async def test_conflicts_are_counted_apart(user: User) -> None:
@@ -189,6 +201,15 @@ async def test_a_damaged_repository_is_a_typed_error(user: User, damage: str) ->
         write(shop, {f".git/{damage}": "garbage"})
     with pytest.raises(MeshError):
         await user.state(tree)
+
+
+@pytest.mark.parametrize("name", [".git", "real/commondir", "real/HEAD", "real/shallow"])
+async def test_a_nul_in_gits_own_files_is_no_crash(user: User, name: str) -> None:
+    shop = user.repository("shop", f"--separate-git-dir={user.home}/real")
+    path = (shop if name == ".git" else user.home) / name
+    path.write_bytes((path.read_bytes().strip() if path.exists() else b".") + b"\0\xff")
+    with suppress(MeshError):
+        await user.state(shop)
 
 
 async def test_the_tree_of_a_task_is_read_with_the_repository_beside_it(user: User) -> None:
