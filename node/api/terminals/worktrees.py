@@ -57,7 +57,9 @@ async def list_worktrees(trees: Worktrees, terminals: Callable[[], Iterable[Term
         terminal = max(inside, key=lambda one: (bool(one.worktree), one.alive), default=None)
         used_ms = max([found.used_ms or 0, *(one.since_ms for one in inside)])
         if found.merged or not only_merged:
-            row = {"path": str(path), "branch": found.branch, "project": found.project, "terminal": terminal and terminal.id}
-            row |= {"terminal_name": terminal and terminal.name, "in_use": any(one.alive for one in inside) or bool(trees.session_in(path))}
-            rows.append({**row, "changed": found.changed, "merged": found.merged, "last_used": rfc3339(used_ms or None)})
+            rows.append({
+                "path": str(path), "branch": found.branch, "project": found.project, "terminal": terminal.id if terminal else None,
+                "terminal_name": terminal.name if terminal else None, "in_use": any(one.alive for one in inside) or bool(trees.session_in(path)),
+                "changed": found.changed, "merged": found.merged, "last_used": rfc3339(used_ms or None),
+            })  # fmt: skip
     return rows

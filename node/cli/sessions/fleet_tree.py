@@ -46,7 +46,7 @@ def tree_lines(rows: Sequence[FleetRow], *, columns: int | None, colour: bool) -
 
 def _parents(rows: Sequence[FleetRow]) -> list[int | None]:
     """Return for each row the place of the listed row that started it; a circle is broken."""
-    places = {row[key]: at for at, row in enumerate(rows) for key in ("terminal", "session") if row.get(key) and "shared_by" not in row}
+    places = {row[key]: at for at, row in enumerate(rows) for key in ("terminal", "task", "session") if row.get(key) and "shared_by" not in row}
     parents: list[int | None] = [None] * len(rows)
     for at, row in enumerate(rows):
         parent = above = places.get(row.get("parent"))
