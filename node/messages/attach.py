@@ -32,7 +32,7 @@ _Words = Annotated[str, Size(0, 4 * WORDS_CHARS_MAX)]
 
 @dataclass(frozen=True, slots=True)
 class Enter:
-    """Request that opens the channel; ``mode`` is ``attach``, ``watch`` or ``type``, and ``mark`` that of the last ``Output``."""
+    """Request that opens the channel; ``mode`` is ``attach``, ``watch`` or ``type``, and the last fields repeat the last ``Output``."""
 
     terminal: Annotated[str, Size(1, 128)]
     mode: Annotated[str, Size(1, 16)]
@@ -40,6 +40,7 @@ class Enter:
     rows: _Cells
     truecolor: bool
     mark: _Number = 0
+    alternate: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +57,7 @@ class Output:
 
     Attributes:
         alternate: The program uses the alternate screen.
-        scrolled: The ``Text`` so far goes into the viewer's scrollback; the whole picture follows.
+        scrolled: The ``Text`` so far goes into the viewer's scrollback, and ``alternate`` takes effect; the whole picture follows.
         mark: Identifies the last lines of that scrollback, so that a new connection continues there.
     """
 

@@ -57,7 +57,7 @@ class _Handlers:
             raise Refused(f"this is the terminal {terminal.name} itself", reason="nested", hint="attach to it from another window")
         cols, rows = (call.integer(name, low=1, high=CELLS_MAX) for name in ("cols", "rows"))
         mark = call.optional_integer("mark", low=0, high=1 << 60) or 0
-        request = Enter(terminal.id, "watch" if call.flag("watch") else "attach", cols, rows, call.flag("truecolor"), mark)
+        request = Enter(terminal.id, "watch" if call.flag("watch") else "attach", cols, rows, call.flag("truecolor"), mark, call.flag("alternate"))
         async with self.connector.open_wire(terminal, request) as (wire, entered), trio.open_nursery() as nursery:
             await call.event({"kind": "terminal", **self._describe(terminal), "prefix": self.parts.node.live.current.terminals_prefix})
             nursery.start_soon(_pass_input, call, wire)

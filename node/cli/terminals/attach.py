@@ -43,14 +43,14 @@ def attach(console: Console, terminal: str, *, watch: bool = False) -> int:
     environ = console.environ
     request = {"terminal": terminal, "watch": watch, "truecolor": environ.get("COLORTERM") in ("truecolor", "24bit"), "inside": environ.get("HIVEMESH_TERMINAL")}
 
-    def connect(size: tuple[int, int], mark: int) -> NodeLink:
-        return NodeLink(console.home, {**request, "cols": size[0], "rows": size[1], "mark": mark})
+    def connect(size: tuple[int, int], mark: int, alternate: bool) -> NodeLink:
+        return NodeLink(console.home, {**request, "cols": size[0], "rows": size[1], "mark": mark, "alternate": alternate})
 
     on_terminal = os.isatty(0) and os.isatty(1)
     cols, rows = os.get_terminal_size(1) if on_terminal else (0, 0)
     request["no_tty"] = not on_terminal  # The node refuses that, after it has refused agents.
     size = min(cols or 80, CELLS_MAX), min(rows or 24, CELLS_MAX)
-    link = connect(size, 0)
+    link = connect(size, 0, False)
     try:
         found, first = _wait_accepted(link)
         request["terminal"] = f"{found['node']}:{found['terminal']}"

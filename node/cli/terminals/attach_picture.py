@@ -12,18 +12,22 @@ _HOLD, _RELEASE = b"\x1b[?2026h", b"\x1b[?2026l"
 
 
 class Picture:
-    """Draws on the main screen, and on the alternate one while the program does."""
+    """Draws on the main screen, and on the alternate one while the program does.
+
+    Attributes:
+        alternate: The alternate screen is in use.
+    """
 
     def __init__(self, terminal: LocalTerminal) -> None:
         self._terminal = terminal
         self._scrollback = bytearray()
-        self._alternate = self._held = False
+        self.alternate = self._held = False
         terminal.write(b"\r" + b"\n" * (terminal.size()[1] - 1))
 
     def restart(self) -> None:
         """Begin the stream of a new connection."""
         self._scrollback.clear()
-        self._terminal.use_screen(alternate=self._alternate)
+        self._terminal.use_screen(alternate=self.alternate)
 
     def add_scrollback(self, piece: bytes) -> None:
         """Keep a piece of scrollback until its end arrives."""
@@ -32,15 +36,16 @@ class Picture:
     def show(self, output: Output) -> None:
         """Draw output."""
         terminal = self._terminal
-        if output.scrolled and self._scrollback:
-            text = styled_text_untrusted(bytes(self._scrollback)).removesuffix(b"\r\n")
-            self._scrollback.clear()
-            self._held = True
+        if output.scrolled:
+            self.alternate, self._held = output.alternate, True
             terminal.write(_HOLD)
             terminal.switch_screen(alternate=False)
-            terminal.write(b"\x1b7\x1b[m" + _CLEAR + text + b"\x1b[m\r" + b"\n" * terminal.size()[1] + b"\x1b8")
-        self._alternate = output.alternate
-        terminal.switch_screen(alternate=output.alternate)
+            lines = styled_text_untrusted(bytes(self._scrollback)).removesuffix(b"\r\n")
+            scrolled = lines + b"\x1b[m\r" + b"\n" * terminal.size()[1] if self._scrollback else b""
+            self._scrollback.clear()
+            # The main screen is left empty, because it has the first pictures of a program that has moved to the alternate one.
+            terminal.write(b"\x1b7\x1b[m" + _CLEAR + scrolled + (b"\x1b[H" if output.alternate else b"\x1b8"))
+            terminal.switch_screen(alternate=output.alternate)
         if not output.scrolled:
             terminal.write(terminal.filter.take_untrusted(output.data) + (_RELEASE if self._held else b""))
             self._held = False

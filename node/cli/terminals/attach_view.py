@@ -55,12 +55,12 @@ class AttachView:
     Args:
         link: The first connection, which the node has accepted.
         size: The size that it was made for.
-        connect: Makes a new connection for a size and the mark of the scrollback.
+        connect: Makes a new connection for a size, the mark of the scrollback and the screen in use.
         machine: Name of the terminal's machine.
     """
 
     def __init__(
-        self, terminal: LocalTerminal, link: NodeLink, size: tuple[int, int], connect: Callable[[tuple[int, int], int], NodeLink], prefix: Prefix, machine: str
+        self, terminal: LocalTerminal, link: NodeLink, size: tuple[int, int], connect: Callable[[tuple[int, int], int, bool], NodeLink], prefix: Prefix, machine: str
     ) -> None:
         self._terminal, self._connect, self._prefix = terminal, connect, prefix
         self._link: NodeLink | None = link
@@ -112,7 +112,7 @@ class AttachView:
         if self._link is None:
             if now_ms >= self._retry_ms:
                 self._tried_ms, self._size = now_ms, size_of(self._terminal)
-                self._link = self._connect(self._size, self._mark)
+                self._link = self._connect(self._size, self._mark, self._picture.alternate)
             return
         if now_ms - max(self._heard_ms, self._tried_ms) > DEAD_MS:
             raise MeshError("the connection is silent")

@@ -68,7 +68,8 @@ class Viewer:
         self._wire, self._pane, self._client, self._keyboard, self._may_type = wire, pane, client, keyboard, may_type
         self._size = request.cols, request.rows
         self._scrollback = Scrollback(request.mark)
-        self._mark, self._alternate = request.mark, not client.in_place
+        self._mark = request.mark
+        self._alternate = request.alternate
         self._sent = self._shown = self._unlooked = self._drawn_ms = self._unread_ms = 0
         self._room = trio.lowlevel.ParkingLot()
         self._scrolled, self._noticed, self._written = trio.Event(), trio.Event(), trio.Event()
@@ -90,6 +91,8 @@ class Viewer:
             nursery.start_soon(self._run_expiry)
             if self._client.in_place:
                 nursery.start_soon(self._run_scrollback)
+            else:
+                await self._send_scrollback(b"", alternate=True)
             with suppress(EOFError):
                 await self._run_output()
             nursery.cancel_scope.cancel()
