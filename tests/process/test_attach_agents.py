@@ -6,6 +6,7 @@ import os
 import re
 import shlex
 import signal
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -37,6 +38,10 @@ def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
 @pytest.mark.parametrize("agent", ["claude", "codex"])
 def test_next_11_an_enter_on_its_way_does_not_answer_the_real_dialog_and_a_seen_one_does(desk: Desk, agent: str) -> None:
     laptop, between, tower, agents, windows = desk
+
+    def status(node: Node) -> str:
+        return next(row["status"] for row in ask(node, "fleet") if row["project"] == agent and row["session"])
+
     shop = repository(tower, agent)
     agents._trust_folder(agent, shop)
     (shop / "work.sh").write_text("touch ran; until [ -e go ]; do sleep 0.1; done\n")
@@ -48,8 +53,12 @@ def test_next_11_an_enter_on_its_way_does_not_answer_the_real_dialog_and_a_seen_
     window.type(b"sh start\r", lambda: re.search("for shortcuts| mode on|\u00b7 \\S*codex", window.screen()))
     laptop.run("type", terminal, f"HOLD {agent}\n{'DO' if agent == 'claude' else 'ESCALATE'} sh work.sh\nSAY over", "--enter")
     window.until("the model has the prompt", lambda: agents.models.heard(f"HOLD {agent}"))
+    if agent == "codex":  # Its dialog appears only after its hook has waited for 2 s.
+        agents.models.release(agent)
+        until("the prompt is reported", lambda: any(item["project"] == agent for item in ask(tower, "inbox")))
     os.kill(between.process.pid, signal.SIGSTOP)
     try:
+        time.sleep(1.5 if agent == "codex" else 0)  # So that the Enter is not simply too old.
         window.send(b"\r")
         agents.models.release(agent)
         until("the dialog stands", lambda: DIALOG[agent] in "".join(ask(tower, "terminal.screen", terminal=terminal)["lines"]))
@@ -58,10 +67,10 @@ def test_next_11_an_enter_on_its_way_does_not_answer_the_real_dialog_and_a_seen_
     window.until("the user is told", lambda: (told := re.search(b"keys dropped: [a-z ]*|keys are not sent", window.raw())) and not print(told[0]))
     window.wait(DIALOG[agent])
     window.until("the notice has gone", lambda: "keys" not in window.screen().partition("\n")[0])
-    assert (row_of(tower, terminal)["status"], (shop / "ran").exists()) == ("needs_you", False)
+    assert (status(tower), (shop / "ran").exists()) == ("needs_you", False)
     window.type(b"\r", (shop / "ran").exists)
-    window.until("the typed answer ends needs_you", lambda: row_of(laptop, terminal)["status"] == "working")
+    window.until("the typed answer ends needs_you", lambda: status(laptop) == "working")
     (shop / "go").touch()
-    window.until("the turn ends", lambda: row_of(laptop, terminal)["status"] == "your_turn")
+    window.until("the turn ends", lambda: status(laptop) == "your_turn")
     window.leave()
     ask(tower, "terminal.kill", terminal=terminal)

@@ -87,10 +87,13 @@ async def _pass_input(call: Call, wire: Wire) -> None:
 
 def _find_tty(parts: TerminalParts, event: HookEvent) -> tuple[str, bool] | None:
     """Return the terminal device of an event's agent, and whether it is in a terminal of this node."""
+    own = next((one for one in parts.terminals.local() if one.alive and one.session == event.session), None)
+    if own is not None and (known := parts.host.server.known_tty(own.id)):
+        return known, True
     running = parts.node.watcher.process_of(event.agent, event.session)
     pids = (running.terminal_pid if running else None, event.process.pid if event.process else None)
     tty = next(filter(None, (tty_of(pid) for pid in pids if pid)), None)
-    return (tty, any(one.alive and one.session == event.session for one in parts.terminals.local())) if tty else None
+    return (tty, own is not None) if tty else None
 
 
 def start_attach(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbHandler]:

@@ -21,7 +21,7 @@ from node.terminals.attach.wire import Wire, closed_by, words
 from node.terminals.key_guard import KeyGuard
 from node.terminals.panes import Panes
 from node.terminals.rights import SEE, TYPE
-from node.terminals.terminal import Terminal
+from node.terminals.terminal import NoSuchTerminal, Terminal
 from node.terminals.tmux import TmuxFailed
 
 SERVED_MAX = 128
@@ -63,7 +63,10 @@ class _Rights:
         """Tell the viewer of changes; raises a MeshError when it has to leave."""
         while True:
             changed, attempt = self._panes.terminals.changed(), self.terminal.attempt
-            self.terminal = self._check()
+            try:
+                self.terminal = self._check()
+            except NoSuchTerminal as gone:
+                raise Refused(gone.message, reason="ended") from None
             if not self.terminal.alive or self.terminal.attempt != attempt:
                 await trio.sleep(LAST_WORDS_S)
                 code = "" if self.terminal.exit_code is None else f" with exit code {self.terminal.exit_code}"

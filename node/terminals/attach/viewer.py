@@ -140,7 +140,8 @@ class Viewer:
     async def _write(self, keys: bytes, typed_ms: int) -> None:
         self._unread_ms = self._unread_ms or typed_ms
         self._written.set()
-        await self._client.write(keys)
+        with trio.move_on_after(max(0, self._unread_ms + LATE_MS - steady_ms()) / 1000 + EXPIRY_S / 2):
+            await self._client.write(keys)
 
     async def _run_expiry(self) -> None:
         """Take back the keys that tmux does not read in time."""
