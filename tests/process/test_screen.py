@@ -8,8 +8,9 @@ import os
 import re
 import signal
 import subprocess
+import termios
 from collections.abc import Callable, Iterator
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -74,14 +75,19 @@ def viewing(node: Node, terminal: str, size: tuple[int, int] = (60, 10)) -> Abst
 
 
 async def doing(host: Host, act: Callable[[], Any], text: str) -> None:
-    """Act until a text is shown; again after a pause if the input was refused, as on a busy machine."""
-    while True:
+    """Act until a text is shown or told; again after a pause if the input was refused, as on a busy machine."""
+    stream = host.pane.stream
+    for _ in range(20):
+        await host.until("it is connected", lambda: not stream.obstacle())
         host.notices.clear()
         await act()
-        await host.until(f"the screen has {text!r}", lambda: text in host.picture or host.notices)
-        if text in host.picture:
+        await host.until(f"the screen has {text!r}", lambda: text in host.picture or host.notices or stream.lost)
+        if text in host.picture + "".join(host.notices):
             return
         await asyncio.sleep(PAUSE_MS / 1000)
+        if text in host.picture:
+            return
+    raise AssertionError(f"{text!r} never came:\n{host.picture}\n{host.notices}")
 
 
 def posting(host: Host, *messages: Callable[[], Any]) -> Callable[[], Any]:
@@ -170,8 +176,7 @@ async def test_terminals_a18_keys_and_pastes_reach_the_program_and_rights_follow
         await doing(host, lambda: host.press("ctrl+c"), "^C")
         await doing(host, lambda: host.press("shift+tab"), "^[[Z")
         await doing(host, posting(host, lambda: events.Paste("a\x1b[201~\nb")), "^[[200~a^Mb^[[201~")
-        await host.press("y", late_s=-3)
-        await host.told("more than 2 s")
+        await doing(host, lambda: host.press("y", late_s=-3), "more than 2 s")
         try:
             ask(mini, "config.set", key="terminals.allow", value="off")
             await host.sees("no connection since", "closed to other machines")
@@ -180,7 +185,8 @@ async def test_terminals_a18_keys_and_pastes_reach_the_program_and_rights_follow
         finally:
             ask(mini, "config.set", key="terminals.allow", value="mine")
         await host.until("it is back", lambda: "no connection" not in host.picture)
-        await doing(host, lambda: host.press("z"), "^[[201~z")
+        await doing(host, lambda: host.press("z"), "z")
+        assert not re.search("[ny]", host.picture.partition("ready")[2])
     until("nobody watches", lambda: not tmux(mini, "list-clients", "-t", f"={terminal}"))
 
 
@@ -196,6 +202,37 @@ async def test_an_ended_terminal_keeps_its_last_picture_and_the_widget_follows_a
         assert ask(laptop, "terminal.screen", terminal=terminal)["ended"]
         ask(mini, "terminal.restart", terminal=terminal)
         await host.until("it runs again", lambda: not re.search("ended|last2|connection", host.picture))
+
+
+@pytest.mark.soak
+@in_asyncio
+async def test_attach_and_the_widget_take_the_size_from_each_other_by_typing(fleet):
+    laptop, mini = fleet
+    terminal = opened(fleet, RAW)
+    master, device = os.openpty()
+    termios.tcsetwinsize(device, (30, 100))
+    os.set_blocking(master, False)
+
+    def attach_has_it() -> bool:
+        with suppress(BlockingIOError):
+            os.read(master, 1 << 16)
+        return host.pane.stream.state.cols == 100
+
+    async with viewing(laptop, terminal) as host:
+        await host.sees("ready")
+        with subprocess.Popen(mini.words("attach", terminal), stdin=device, stdout=device, env=mini.environ | {"TERM": "xterm"}) as attach:  # noqa: ASYNC220
+            try:
+                for _ in range(20):
+                    if not attach_has_it():
+                        await asyncio.sleep(1.2 * PAUSE_MS / 1000)
+                        os.write(master, b"a")
+                await host.sees("part of 100x30")
+                await doing(host, lambda: host.press("w"), "aw")
+                await host.until("the widget has it again", lambda: host.pane.stream.state.cols == 60)
+            finally:
+                attach.kill()
+                os.close(master)
+                os.close(device)
 
 
 @pytest.mark.soak

@@ -118,7 +118,7 @@ def in_messages(lines: Iterable[tuple[int, str]]) -> Iterator[Lines]:
 
 def client_failure(last_words: bytes) -> TmuxFailed:
     """Return the error for a client that has ended without an answer."""
-    if b"version" in last_words:
+    if b"protocol version" in last_words:
         return TmuxFailed("tmux was updated while its server runs", hint="end its terminals and start them again")
     return TmuxFailed(GONE)
 

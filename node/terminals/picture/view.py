@@ -122,7 +122,7 @@ class View:
         while True:
             await self._wait_for_room()
             await self._take_size(typed=False)
-            self._changed, started_s, drawn_ms = trio.Event(), trio.current_time(), steady_ms()
+            self._changed, drawn_ms, started_s = trio.Event(), steady_ms(), trio.current_time()
             capture = self._last = await self._control.capture()
             captured_s = trio.current_time()
             lines = await converter.convert(capture.lines, coloured=sum(map(len, capture.lines)) <= COLOURED_BYTES_MAX)
@@ -174,7 +174,7 @@ class View:
         stamp = Stamp(message.typed_ms, message.seen_ms, message.drops)
         if reason := await self._keyboard.admit(stamp, message.data[:KEYS_BYTES_MAX], typed=isinstance(message, ViewPaste) or message.typed):
             self._notified(reason)
-        return not reason
+        return not (reason or self._read_only)
 
     async def _write(self, command: str, *, typed: bool) -> None:
         """Run a command that writes to the program. Copy mode, which a picture does not show, would take the keys instead."""

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from mesh.base.errors import MeshError, NotRunning
-from node.cli.client import NodeGone
+from node.cli.client import NodeError, NodeGone
 from node.cli.tui.client import RETRY_S, Exchange, NodeClient
 from node.messages.screen import (
     PASTE_PIECE_BYTES_MAX,
@@ -27,6 +27,8 @@ SILENT_S = 3.0
 """Time without a frame after which the connection counts as lost; a frame comes every second."""
 RENEW_S = 20.0
 """Time without a frame after which the stream is opened again."""
+REFUSED_RETRY_S = 5.0
+"""Pause after the same refusal has come twice."""
 WAITING_MAX = 1024
 """Messages that wait for the node to read them; further keys are refused."""
 
@@ -60,16 +62,20 @@ class TerminalStream:
     async def run(self) -> None:
         """Follow the terminal until cancelled."""
         while True:
+            pause_s = RETRY_S
             try:
                 await self._follow()
-                continue
+                pause_s /= 10
             except (NotRunning, NodeGone):
                 self._lose("the node is not running")
             except MeshError as error:
-                self._lose(f"{error.message}; {error.hint}" if error.hint else error.message)
-            except TimeoutError:
+                why = f"{error.message}; {error.hint}" if error.hint else error.message
+                if why == self.lost and isinstance(error, NodeError) and error.reason not in ("", "starting"):
+                    pause_s = REFUSED_RETRY_S
+                self._lose(why)
+            except OSError:
                 self._lose("no answer")
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(pause_s)
 
     def resize(self, cols: int, rows: int) -> None:
         """Tell the size of the viewer."""
@@ -152,7 +158,6 @@ class TerminalStream:
                 writer.cancel()
             self._outbox, self._live = None, False
             self._keys.disconnected()
-        await asyncio.sleep(RETRY_S / 10)
 
     def _take(self, frame: dict[str, Any], lines: list[str], outbox: asyncio.Queue[ViewerMessage]) -> None:
         state = ScreenState(**frame["state"])

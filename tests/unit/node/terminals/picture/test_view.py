@@ -290,6 +290,7 @@ async def test_the_users_own_server_keeps_options_environment_and_layout(machine
 async def test_a_flood_gives_twenty_frames_a_second_at_most_and_ctrl_c_ends_it(machine: Machine):
     machine.start("trap 'echo; echo stopped; exec cat' INT; seq 1000000000")
     async with machine.view() as viewer:
+        await viewer.until(lambda: viewer.text)
         times = [(await viewer.next()).drawn_ms for _ in range(8)]
         assert times[-1] - times[0] >= 7 * 49
         await viewer.type(b"\x03", lambda: "stopped" in viewer.text)
