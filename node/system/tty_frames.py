@@ -49,7 +49,8 @@ class TtyFrame(NamedTuple):
 
 def split_frames_untrusted(data: bytes) -> tuple[list[TtyFrame], bytes]:
     """Return the frames at the start of some bytes, and the start of an incomplete one; after an invalid one nothing counts."""
-    frames, at = [], 0
+    frames: list[TtyFrame] = []
+    at = 0
     while len(data) - at >= _HEAD.size:
         typed_ms, shown, drops, cols, rows, size = _HEAD.unpack_from(data, at)
         if size > KEYS_BYTES_MAX or not (0 < cols <= CELLS_MAX and 0 < rows <= CELLS_MAX):

@@ -45,9 +45,9 @@ def test_a_shell_has_job_control_size_and_its_exit_code(either: Fleet):
     with either.run("echo $TERM $(stty size </dev/tty); PS1='ready> ' exec bash --norc") as window:
         window.wait("xterm-256color 24 80")
         window.wait("ready> ")
-        window.type_until("\x15sh -c 'echo up$((1+1)); exec cat'\r", "up2")
+        window.type_until("\x15bash -c 'trap \"echo on$((1+2))\" CONT; echo up$((1+1)); while :; do read -t 0.1; done'\r", "up2")
         window.type_until("\x1a", "Stopped")
-        window.type_until("\x15fg; echo back$?\r", "\rsh -c 'echo up$((1+1)); exec cat'\r\n")
+        window.type_until("\x15fg\r", "on3")
         window.shown = b""
         window.type_until("\x03", "ready> ")
         window.resize(100, 30)
@@ -114,7 +114,7 @@ def test_next_11_an_enter_typed_into_a_busy_program_answers_nothing(fleet: Fleet
 
 @pytest.mark.soak
 def test_the_command_outlives_both_nodes_and_the_escape_leaves_it(fleet: Fleet):
-    with fleet.run("n=0; while read -r line; do echo \"$line $$\"; done") as window:
+    with fleet.run("while read -r line; do echo \"$line $$\"; done") as window:
         window.type_until("\x15one\r", "one ")
         for node in (fleet.mini, fleet.laptop):
             address = node.ask("status")["listen"][0]

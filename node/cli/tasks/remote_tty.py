@@ -87,11 +87,11 @@ class _Viewer:
         return self._keys is not None and self._keys.escaped
 
     def read(self, conversation: Conversation) -> object:
-        event: Mapping[str, Any]
         for event, data in conversation.events():
             kind = event.get("kind")
             if kind == "task":
-                self.known = {name: str(event["task"][name]) for name in ("task", "name")}
+                task: Any = event["task"]
+                self.known = {name: str(task[name]) for name in ("task", "name")}
             if self._keys is None:
                 self._line.clear()
                 if event.get("stream") == "stdout" or (kind, event.get("state")) == ("state", "running"):
@@ -123,6 +123,9 @@ class _Viewer:
     def close(self) -> None:
         self._line.clear()
         self._stack.close()
+        if self._keys is not None:
+            with suppress(OSError):  # A row of spaces wraps only if the last line is unfinished.
+                os.write(1, b" " * os.get_terminal_size(1).columns + b"\r\x1b[K")
 
 
 class _Keys(threading.Thread):

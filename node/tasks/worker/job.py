@@ -96,7 +96,7 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
         masked=(*variables.values(), *agent_setup.secrets),
         stdin=agent_setup.stdin + (f"\n\n{lessons}".encode() if lessons else b""),
         takes_input=task.spec.kind == KIND_INPUT,
-        tty_size=tty and (tty.cols, tty.rows),
+        tty_size=(tty.cols, tty.rows) if tty else None,
         before=None if setup is None or setup.ready else build_setup_step(context, task, setup, env),
         after=after,
         after_s=COLLECT_S_MAX,

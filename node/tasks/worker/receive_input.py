@@ -13,7 +13,16 @@ import trio
 from mesh.base.errors import MeshError, PeerFault
 from mesh.base.names import TaskId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
-from node.messages.tasks import INPUT_KINDS, KIND_TTY, PURPOSE_INPUT, TASK_MESSAGES, Input, InputChunk, InputTaken, TtyState
+from node.messages.tasks import (
+    INPUT_KINDS,
+    KIND_TTY,
+    PURPOSE_INPUT,
+    TASK_MESSAGES,
+    Input,
+    InputChunk,
+    InputTaken,
+    TtyState,
+)
 from node.system.key_frames import BEAT_S, steady_ms
 from node.system.open_at import open_fifo
 from node.system.tty_frames import split_frames_untrusted

@@ -65,12 +65,12 @@ def declined(error: MeshError) -> Declined:
 
 @asynccontextmanager
 async def open_plain_nursery() -> AsyncIterator[trio.Nursery]:
-    """Open a nursery whose first error of ours is raised alone, outside a group."""
+    """Open a nursery whose first error of ours is raised alone, outside a group; a cancellation goes before it."""
     try:
         async with trio.open_nursery() as nursery:
             yield nursery
-    except ExceptionGroup as group:
-        raise mesh_error_in(group) or group from None
+    except BaseExceptionGroup as group:
+        raise mesh_error_in(group) or group.split(MeshError)[1] or group from None
 
 
 class LocalChannel:

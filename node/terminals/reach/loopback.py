@@ -151,7 +151,7 @@ def listen(port: int, *, or_any: bool) -> list[trio.SocketListener]:
 
 
 def _bind(port: int) -> list[trio.SocketListener]:
-    bound = []
+    bound: list[socket.socket] = []
     with ExitStack() as failed:
         for family, address in ADDRESSES.items():
             try:

@@ -114,7 +114,7 @@ class Upload:
         with ExitStack() as stack:
             store = stack.enter_context(_opened(parent, FOLDER))
             os.mkdir(slot, 0o700, dir_fd=store)
-            stack.callback(lambda: self._kept or _remove(store, slot))
+            stack.callback(lambda: None if self._kept else _remove(store, slot))
             self._folders = (stack.enter_context(_opened(store, slot)), store, parent)
             self._file = open_file(self._folders[0], _PARTIAL, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
             stack.callback(os.close, self._file)
@@ -128,6 +128,7 @@ class Upload:
 
     def commit(self, name: str) -> str:
         """Make the file durable under a name from :func:`file_name_untrusted`, and return its path."""
+        name = os.fsdecode(name.encode())  # The node's locale may lack its characters.
         os.fsync(self._file)
         os.rename(_PARTIAL, name, src_dir_fd=self._folders[0], dst_dir_fd=self._folders[0])
         for folder in self._folders:

@@ -36,7 +36,7 @@ class Rig:
 
     def turn(self) -> bool:
         self.terminal.prepare(self.poll)
-        return any([self.terminal.handle(fd) for fd, _ in self.poll.poll(0)])  # noqa: C419 - all are handled
+        return any([self.terminal.handle(fd) for fd, _ in self.poll.poll(0)])
 
     def send(self, keys: bytes, *, age_ms: int = 0, drops: int = 0, shown: int | None = None, size: tuple[int, int] = (80, 24)) -> None:
         os.write(self.fifo, TtyFrame(self.now_ms - age_ms, len(self.log) if shown is None else shown, drops, *size, keys).encode())

@@ -12,7 +12,14 @@ import pytest
 
 from mesh.base.errors import Refused
 from node.terminals.reach import uploads
-from node.terminals.reach.uploads import KEEP_D, PARTIAL_S, STORE_BYTES_MAX, Upload, file_name_untrusted, sweep
+from node.terminals.reach.uploads import (
+    KEEP_D,
+    PARTIAL_S,
+    STORE_BYTES_MAX,
+    Upload,
+    file_name_untrusted,
+    sweep,
+)
 
 
 @pytest.fixture
