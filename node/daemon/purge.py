@@ -15,6 +15,7 @@ from node.home.paths import Home
 from node.system.remove import remove_parts
 from node.tasks.launcher.executor_handle import has_executor
 from node.tasks.state.task import FOLDER_PATTERN
+from node.terminals.host.server import TmuxServer
 
 _ANY = r"(?s).*"
 _DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.version-\d+)?"
@@ -22,7 +23,7 @@ _OF_INIT = rf"plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
 _OF_NODE = rf"moving|moved|\.?grants\.pepper(\.\d+\.new)?|grants\.head|notices\.json(\.\d+)?|\.?(mesh|hive|tasks|sessions|grants|say){_DATABASE}"
 _FOLDERS_OF_INIT = {
     "gate": r"(rules|learned|model|facts)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions",
-    "run": r"(lock|makers|service\.asked|control\.(sock|at)|hooks\.sock|api\.(json|token))(\.\d+)?",
+    "run": r"(lock|makers|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|tmux\.(sock|at|conf)|terminfo|api\.(json|token))(\.\d+)?",
 }
 _FOLDERS_OF_NODE = {
     "identity": r"(node|owner|root|next)\.(key|part)",
@@ -64,7 +65,7 @@ def refuse_running_tasks(home: Home) -> None:
         Refused: A task runs.
     """
     if any(map(has_executor, _matching(home.tasks_dir, _ANY))):
-        raise Refused("a task still runs on this machine", reason="busy", hint="find it with `hivemesh tasks`, end it with `hivemesh cancel ID`")
+        raise Refused("a task still runs on this machine", reason="busy", hint="find it with `hivemesh tasks --terminals`, end it with `hivemesh cancel ID`")
 
 
 def purge_home(home: Home) -> list[Path]:
@@ -80,6 +81,7 @@ def purge_home(home: Home) -> list[Path]:
         home.run_dir.mkdir(mode=0o700, parents=True)
     with lock_home(home):
         refuse_running_tasks(home)
+        trio.run(TmuxServer(home, os.environ).stop)
         # Those that mark the folder as a home go last, so that a purge that failed can be repeated.
         for path in sorted(own_paths(home), key=lambda path: path.name in ("gate", "rules.json", "mesh.db")):
             trio.run(remove_parts, path.parent.resolve(), [path.name])

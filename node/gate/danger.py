@@ -33,6 +33,7 @@ ROWS = {
     "agent-settings": "changes an agent's settings or plugins",
     "hivemesh-home": "changes HiveMesh's own files",
     "hivemesh-stop": "stops or uninstalls HiveMesh",
+    "hivemesh-terminals": "controls HiveMesh's terminals, where it could answer prompts",
     "open-shell": "opens a shell whose commands the gate would not see",
     "repository-rules": "changes a repository's rules",
 }
@@ -135,6 +136,7 @@ def find_dangers(call: Call, places: Places, protected: list[str]) -> Iterator[F
             patterns[command.program] = _patterns_for(command.program)
         results = [*_code_rows(command), *_git_rows(command, call), ("rights-for-all", _opens_to_all(command))]
         results += [("hivemesh-stop", _kills_node(command, call, protected)), ("open-shell", _opens_shell(command, call))]
+        results += [("hivemesh-terminals", _uses_own_tmux(command, call, protected))]
         results += [("drop-data", _drops_data(statement)) for statement in statements(command)]
         if not _is_rehearsal(command):
             results += [(row, got) for row, pattern, least in patterns[command.program] if (got := match_command(pattern, command)) >= least]
@@ -203,6 +205,15 @@ def _kills_node(command: Invocation, call: Call, protected: list[str]) -> int:
         return YES
     searches = (other for other in call.commands if other.program in ("pgrep", "pidof", "grep", "awk"))
     return YES if any("hivemesh" in word for other in searches for word in other.arguments.operands[:1]) else NO
+
+
+def _uses_own_tmux(command: Invocation, call: Call, protected: list[str]) -> int:
+    """Check for tmux with the socket of the node's server, or in a line that looks that socket up."""
+    if command.program != "tmux":
+        return NO
+    sockets = [resolved(os.path.join(command.folder, word.removeprefix("-S"))) for word in command.words if word.endswith(".sock")]
+    is_ours = any("/hivemesh" in os.path.dirname(path) or any(is_within(path, folder) for folder in protected) for path in sockets)
+    return YES if is_ours or any(access.real.endswith("/run/tmux.at") for access in call.accesses) else NO
 
 
 def _opens_shell(command: Invocation, call: Call) -> int:

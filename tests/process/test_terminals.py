@@ -266,6 +266,9 @@ def test_terminals_go_on_when_either_machine_gets_a_new_key_and_end_when_their_o
         shop = repository(laptop)
         sent, own = new(laptop, "mini", cwd=shop), new(mini)
         for number, node in enumerate((laptop, mini)):
+            if node is laptop:
+                laptop.fault("mesh", "rotate-key", "--yes", "--timeout", "1s", code=5)
+                until("it is approved", lambda: mini.run("mesh", "approve", "laptop", "--yes", code=None).code == 0)
             node.run("mesh", "rotate-key", "--yes")
             until("they are linked again", lambda: laptop.sees(mini) and mini.sees(laptop))
             until("it is listed there", lambda: row_of(laptop, sent).get("node") == mini.id and row_of(laptop, sent)["actions"][0]["refused"] is None)
@@ -282,6 +285,7 @@ def test_purging_names_running_terminals_and_leaves_no_tmux(tmp_path):
         node = network.node("laptop").up()
         terminal = new(node)
         server = int(tmux(node, "display", "-p", "#{pid}"))
+        assert "--terminals" in node.fault("init", "--purge", "--yes", code=5)["hint"]
         enter(node, terminal, "exit")
         until("it has ended", lambda: row_of(node, terminal)["status"] == "ended")
         node.run("init", "--purge", "--yes")

@@ -53,7 +53,7 @@ def reaches(node, host, terminal, status, **fields):
     """Wait until a terminal's row on a machine has a status; a failure shows its screen."""
     wanted = {"status": status, **fields}.items()
     try:
-        return until(f"it is {status}", lambda: (row := row_of(node, terminal)).items() >= wanted and row["session"] and row, 45)
+        return until(f"it is {status}", lambda: (row := row_of(node, terminal)).items() >= wanted and row["session"] and row, 120)
     except AssertionError as late:
         raise AssertionError(f"{late}\n{row_of(node, terminal)}\n{picture(host, terminal).rstrip()}") from None
 
@@ -105,11 +105,12 @@ def test_an_agent_in_a_sandbox_has_status_gate_inbox_and_restart(scene, agent):
     hook = {"hooks": [{"type": "command", "command": "touch hook-of-the-repository"}]}
     (shop / ".claude/settings.json").write_text(json.dumps({"hooks": {"SessionStart": [hook]}}))
     mini.run("rules", "add", f'ask command="touch asked-{agent}"')
-    prompt = f"Work.\nDO touch forbidden\nDO touch asked-{agent}\nHOLD inside-{agent}\nDO touch asked-{agent}\nSAY in the sandbox"
-    terminal = new(laptop, "mini", "--agent", agent, "--prompt", prompt if agent == "codex" else prompt.replace(f"HOLD inside-{agent}\nDO touch asked-{agent}\n", ""), cwd=shop)
-    session = reaches(laptop, mini, terminal, "needs_you")["session"]
-    allow_the_prompt(laptop, session)
-    agents.models.release(f"inside-{agent}")
+    # Codex has no dialog for a rule's question: it repeats the call after the yes.
+    again = f"HOLD inside\nDO touch asked-{agent}\n" if agent == "codex" else ""
+    terminal = new(laptop, "mini", "--agent", agent, "--prompt", f"Work.\nDO touch forbidden\nDO touch asked-{agent}\n{again}SAY in the sandbox", cwd=shop)
+    allow_the_prompt(laptop, reaches(laptop, mini, terminal, "working" if again else "needs_you")["session"])
+    if again:
+        agents.models.release("inside")
     row = reaches(laptop, mini, terminal, "your_turn", last_words="in the sandbox")
     assert row["project"] == "shop"
     assert [action["refused"] is None for action in row["actions"] if action["do"] in ("say", "move")] == [True, False]

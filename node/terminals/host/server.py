@@ -173,6 +173,12 @@ class TmuxServer:
         async with self._changing:
             await self._remove(id_)
 
+    async def stop(self) -> None:
+        """End the server, which the pictures of ended terminals keep running."""
+        if (tmux := self._running()) is not None:
+            with suppress(TmuxFailed):
+                await tmux.run("kill-server")
+
     async def _remove(self, id_: str) -> None:
         self._panes.pop(id_, None)
         if (tmux := self._running()) is not None:
