@@ -104,7 +104,7 @@ async def receive_picture(port: Port, machine: str, *, timeout_s: float = math.i
         raise _error_of(message)
     if not isinstance(message, Frame | None):
         raise PeerFault(f"{machine} sent an invalid picture")
-    return message and (lines, message)
+    return None if message is None else (lines, message)
 
 
 async def _receive(port: Port, machine: str, timeout_s: float) -> object:

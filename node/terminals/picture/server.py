@@ -116,7 +116,8 @@ class PictureServer:
             capture = await capture_once(await self._pane(terminal), request.history)
             lines = await LineConverter().convert(capture.lines)
             state = capture.state if terminal.alive else replace(capture.state, ended=True, cursor_visible=False)
-            for message in (*in_messages(enumerate(lines)), Frame(state)):
+            messages: list[Struct] = [*in_messages(enumerate(lines)), Frame(state)]
+            for message in messages:
                 with trio.move_on_after(TAKE_S) as waiting:
                     await port.send(message)
                 if waiting.cancelled_caught:
