@@ -50,6 +50,7 @@ class Hooks:
         self._clock = clock
         self._table = process_table()
         self._observers: list[Callable[[HookEvent], None]] = [partial(record_decision, journal)]
+        self._unanswered: list[Callable[[HookEvent], None]] = []
         self._responders: dict[str, Responder] = {}
         self._reading: list[trio.CancelScope] = []
         self._waiting: dict[str, dict[trio.CancelScope, HookEvent]] = {}
@@ -57,6 +58,10 @@ class Hooks:
     def observe(self, observer: Callable[[HookEvent], None]) -> None:
         """Call a function with every event except ``Idle``, before the event's responder."""
         self._observers.append(observer)
+
+    def observe_unanswered(self, observer: Callable[[HookEvent], None]) -> None:
+        """Call a function with every event whose hook has waited, when that leaves the decision to the agent."""
+        self._unanswered.append(observer)
 
     def respond(self, name: str, responder: Responder) -> None:
         """Set the function that answers the hooks which wait at an event; it is cancelled when its hook stops waiting."""
@@ -83,7 +88,11 @@ class Hooks:
                 with _logged_errors():
                     observer(event)
             if report.waits and event.name in self._responders:
-                await _send_reply(stream, await self._wait_reply(stream, event))
+                reply = await self._wait_reply(stream, event)
+                for observer in self._unanswered if reply.verdict not in ("allow", "deny") else ():
+                    with _logged_errors():
+                        observer(event)
+                await _send_reply(stream, reply)
 
     async def _read_line(self, stream: trio.SocketStream) -> bytes:
         """Read a report, or as much of it as arrives within the limits."""

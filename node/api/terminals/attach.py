@@ -103,5 +103,6 @@ def start_attach(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbH
     nursery.start_soon(server.run, node.channels.incoming(range(PURPOSE_ATTACH, PURPOSE_ATTACH + 1)))
     prompts = PromptWatch(parts.guard, partial(_find_tty, parts))
     node.hooks.observe(prompts.observe)
+    node.hooks.observe_unanswered(prompts.unanswered)
     handlers = _Handlers(parts, Connector(parts.terminals, node.channels, server.serve))
     return {"terminal.attach": handlers.attach, "terminal.type": handlers.type_text}

@@ -67,7 +67,7 @@ class TerminalSessions:
         # An agent that another one started in the same terminal has the younger process.
         alive = [(one, state) for state in self.watcher.listed() if running and (one := self.watcher.process_of(state.body.agent, state.body.session))]
         for process, state in sorted(alive, key=lambda pair: (pair[0].life.started_ms, -pair[1].body.last_active_ms)):
-            by_leader.setdefault(_leader_of(process.pid), state)
+            by_leader.setdefault(_leader_of(process.terminal_pid or process.pid), state)
         for terminal in running:
             found = self._in_sandbox(terminal) if terminal.sandboxed else by_leader.get(self._leader(terminal))
             session, working = (found.body.session, found.body.status == "working") if found else ("", False)
