@@ -170,28 +170,41 @@ class PseudoTerminal:
             frame = self._queued.popleft()
             if not self._passes(frame, now_ms):
                 continue
-            if not self._type(frame.keys):
-                self._drop("unread")
-            elif _LINE_END.search(frame.keys) or not self._reads_lines():  # A line that is being edited cannot be read yet.
+            count = self._type(frame.keys)
+            if count and (_LINE_END.search(frame.keys) or not self._reads_lines()):  # A line that is being edited cannot be read yet.
                 self._unread.append((frame.typed_ms, self._written))
+            if count < len(frame.keys):
+                self._queued.appendleft(frame._replace(keys=frame.keys[count:]))
+                break
         if self._queued and now_ms - self._queued[0].typed_ms > LATE_MS:
             self._drop("unread")
 
     def _flush_unread(self, now_ms: int) -> None:
-        """Discard the terminal's input if the program has left keys unread until they are late."""
-        while self._unread and now_ms - self._unread[0][0] > LATE_MS:
-            if self._waiting() > self._written - self._unread.popleft()[1] or (self._waiting() and not self._unread and self._reads_lines()):
-                termios.tcflush(self.device, termios.TCIFLUSH)
-                self._unread.clear()
-                self._drop("unread")
+        """Discard the terminal's input if the program has left keys unread until they are late.
 
-    def _type(self, data: bytes) -> bool:
+        The kernel counts input only some time after it was written. So late keys stay suspect until nothing is unread.
+        """
+        unread = self._unread
+        while len(unread) > 1 and now_ms - unread[1][0] > LATE_MS:
+            unread.popleft()
+        if not unread or now_ms - unread[0][0] <= LATE_MS:
+            return
+        select.select([self.device], [], [], 0)  # If nothing is counted, this waits until the count is right.
+        waiting = self._waiting()
+        if not waiting:
+            unread.clear()
+        elif waiting > self._written - unread[0][1] or (len(unread) == 1 and self._reads_lines()):
+            termios.tcflush(self.device, termios.TCIFLUSH)
+            unread.clear()
+            self._drop("unread")
+
+    def _type(self, data: bytes) -> int:
         try:
             count = os.write(self._master, data)
         except OSError:
             count = 0
         self._written += count
-        return count == len(data)
+        return count
 
     def _waiting(self) -> int:
         """Return the number of bytes that the program could read."""

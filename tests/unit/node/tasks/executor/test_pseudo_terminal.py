@@ -44,7 +44,10 @@ class Rig:
         select.select([self.device], [], [], 0)  # This waits until the kernel has passed the input on.
 
     def read(self) -> bytes:
-        return os.read(self.device, 1 << 16) if select.select([self.device], [], [], 0)[0] else b""
+        got = b""
+        while select.select([self.device], [], [], 0)[0]:
+            got += os.read(self.device, 1 << 16)
+        return got
 
     def prints(self, output: bytes) -> None:
         os.write(self.device, output)
@@ -78,7 +81,7 @@ def test_next_11_an_enter_that_the_program_does_not_read_answers_no_later_prompt
     rig.now_ms += 1000
     rig.send(b"more keys")
     rig.now_ms += 1001
-    rig.turn()
+    until("the loss is counted", lambda: (rig.turn(), read_losses(rig.at))[1] != (0, ""))
     assert (rig.read(), read_losses(rig.at)) == (b"", (1, "unread"))
 
 
