@@ -10,7 +10,7 @@ from mesh.base.codec import Range, Registry, Size
 PURPOSE_REACH = 190
 PIECE_BYTES_MAX = 56 * 1024
 """Bytes of a connection or file in one message."""
-FILE_BYTES_MAX = 100 * 1000 * 1000
+FILE_BYTES_MAX = 100 << 20
 """Bytes of a file for ``put``; a larger one is refused."""
 FILE_NAME_BYTES_MAX = 255
 """Bytes of the name of a file; the sender cuts off the rest."""

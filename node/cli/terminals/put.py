@@ -47,4 +47,4 @@ def _read(path: str) -> bytes:
         raise Usage(f"{path} is a folder", hint="pack it first, for example with tar") from None
     except OSError as error:
         raise Usage(f"{path} cannot be read: {error.strerror}") from None
-    raise Refused(f"the file is larger than {FILE_BYTES_MAX // 1_000_000} MB", reason="limit", hint="use scp or rsync for it")
+    raise Refused(f"the file is larger than {FILE_BYTES_MAX >> 20} MiB", reason="limit", hint="use scp or rsync for it")

@@ -19,7 +19,7 @@ from node.system.free_space import DISK_FREE_BYTES_MIN
 from node.system.open_at import open_file, open_inner
 
 FOLDER = "put"
-STORE_BYTES_MAX = 1000 * 1000 * 1000
+STORE_BYTES_MAX = 1 << 30
 """Bytes of all files in one store; a further file is refused."""
 FILES_MAX = 1000
 """Files in one store; a further one is refused."""
