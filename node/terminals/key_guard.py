@@ -13,6 +13,7 @@ import termios
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from weakref import WeakValueDictionary
 
 import trio
 
@@ -54,10 +55,10 @@ class Keyboard:
         notify: Called when a prompt appears, with an empty text, and with a reason when admitted keys were discarded unread.
     """
 
-    def __init__(self, state: _Input, fd: int, on_typed: Callable[[], None], *, viewer: bool) -> None:
+    def __init__(self, state: _Input, fd: int, *, viewer: bool) -> None:
         self.viewer = viewer
         self.notify: Callable[[str], None] = lambda reason: None
-        self._state, self._fd, self._on_typed = state, fd, on_typed
+        self._state, self._fd = state, fd
         self._judge = KeyJudge()
         self._has_typed = False
 
@@ -103,9 +104,7 @@ class Keyboard:
                 break
             await trio.sleep(LOOK_S)
         state.device = os.fstat(self._fd).st_ctime_ns
-        if typed:
-            self._has_typed = True
-            self._on_typed()
+        self._has_typed = self._has_typed or typed
         return ""
 
     async def flush(self) -> None:
@@ -135,14 +134,17 @@ class KeyGuard:
 
     Attributes:
         on_change: Called when a viewer has come or gone.
-        on_typed: Called with the tty that typed keys were admitted to.
     """
 
     def __init__(self) -> None:
         self.on_change: Callable[[], None] = lambda: None
-        self.on_typed: Callable[[str], None] = lambda tty: None
+        self._turns = WeakValueDictionary[str, trio.Lock]()
         self._inputs: dict[str, _Input] = {}
         self._post, self._flushes = trio.open_memory_channel[tuple[_Input, int]](TERMINALS_MAX)
+
+    def turn(self, server: str) -> trio.Lock:
+        """Return the lock to hold while a viewer's client joins or leaves a tmux server, which can crash if two do so at once."""
+        return self._turns.setdefault(server, trio.Lock())
 
     def viewers(self, tty: str) -> int:
         """Count the viewers of a terminal."""
@@ -161,7 +163,7 @@ class KeyGuard:
         if fd is None:
             raise Refused("the program in this terminal has ended", reason="ended")
         state = self._input(tty)
-        keyboard = Keyboard(state, fd, lambda: self.on_typed(tty), viewer=viewer)
+        keyboard = Keyboard(state, fd, viewer=viewer)
         state.keyboards.append(keyboard)
         try:
             self.on_change()

@@ -1,4 +1,8 @@
-"""Tests of ``attach`` and ``type``: ``laptop`` enters the terminals of ``tower`` through a relay, in the windows of a private tmux."""
+"""Tests of ``attach`` and ``type``: ``laptop`` enters the terminals of ``tower`` through a relay, in the windows of a private tmux.
+
+They drive node.cli.terminals.attach_view, node.cli.terminals.attach_picture, node.cli.terminals.node_link, node.cli.terminals.local_terminal
+and node.cli.terminals.type_text against node.terminals.attach.server, node.terminals.attach.viewer and node.terminals.attach.tmux_client.
+"""
 
 from __future__ import annotations
 
@@ -15,16 +19,21 @@ from pathlib import Path
 
 import psutil
 import pytest
+import trio
 
 from node.cli.client import NodeError
 from node.home.paths import find_home
 from node.hooks.command import hook_argv
+from node.messages.attach import Enter
 from node.system.key_frames import LATE_MS, PASTE_END, PASTE_START, without_paste_markers
+from node.terminals.attach import terminfo
+from node.terminals.attach.tmux_client import open_tmux_client
+from node.terminals.tmux import Pane, Tmux
 from tests.fakes.agents import needs
 from tests.fakes.sequences import FORBIDDEN
 from tests.process.nodes import ROOT, Node, until
 from tests.process.prompts import NOWHERE, name_answerers, relayed
-from tests.process.terminals import ask, open_terminal_network
+from tests.process.terminals import ask, open_terminal_network, tmux
 from tests.process.windows import Window, Windows, open_windows
 
 pytestmark = needs("tmux")
@@ -125,7 +134,7 @@ def test_terminals_a2_a7_a_check_3_attach_through_a_relay_type_and_leave(desk: D
     window.type(b"echo $((40+2))\r", "42")
     assert b"tower:api - Ctrl-b d leaves" in window.raw()
     assert (desk.laptop.peer(desk.tower)["link"], shell.size()) == ("circuit", (100, 30))
-    assert ask(desk.laptop, "terminal.screen", terminal="api")["lines"] == ask(desk.tower, "terminal.screen", terminal="api")["lines"]
+    until("screen is equal on both", lambda: [line.rstrip() for line in ask(desk.laptop, "terminal.screen", terminal="api")["lines"]] == shell.lines())
     keys = shell.record()
     window.type(sent := "\x02\x02\u00e4\x1b[A\x1b[3~\x1bOP\x1b[1;5C\x1bx\x03\x7f.".encode(), lambda: keys() == sent[1:])
     window.leave()
@@ -231,7 +240,7 @@ def test_next_1_only_a_named_machine_types_to_an_agent_and_a_viewer_loses_its_ri
     try:
         ask(desk.tower, "config.set", key="terminals.allow", value="mine")
         name_answerers(desk.tower)
-        window.wait("read-only: laptop may not")
+        window.until("the viewer is told", lambda: b"read-only: laptop may not" in window.raw())
         window.send(b"x")
         refused = desk.laptop.fault("type", shell.id, "x", code=5)
         assert (refused["reason"], "sessions.answer_from" in refused["message"]) == ("not_named", True)
@@ -257,7 +266,7 @@ def test_next_11_an_enter_that_a_busy_program_has_not_read_answers_no_dialog(des
     assert answer(window, shell.folder) == b"n"
 
 
-@pytest.mark.parametrize("delay_s", [pytest.param(0.0, marks=soak), pytest.param(0.1, marks=soak), pytest.param(0.5, marks=soak)])
+@pytest.mark.parametrize("delay_s", [0.0, pytest.param(0.1, marks=soak), pytest.param(0.5, marks=soak)])
 def test_next_11_an_enter_on_its_way_answers_no_dialog(desk: Desk, shell: Shell, delay_s: float) -> None:
     window = desk.attach(shell)
     start_agent(desk, shell.run, shell.folder)
@@ -395,6 +404,20 @@ def test_a_session_in_the_users_own_tmux_is_entered_without_its_keys_other_windo
         window.wait("exit=")
         own.tmux("select-pane", "-t", "work:0.0")
         until("nothing of ours stays", lambda: own.tmux(*state).partition("%")[0] == before.partition("%")[0])
+
+
+@soak
+def test_without_the_own_description_of_the_terminal_tmux_draws_as_for_xterm(desk: Desk, shell: Shell) -> None:
+    pane = Pane(Tmux("tmux", tmux(desk.tower, "display", "-p", "#{socket_path}").strip()), *tmux(desk.tower, "list-panes", "-t", f"={shell.id}:", "-F", "#{session_id} #D").split(), "", own=True)
+
+    async def attach() -> bool:
+        async with open_tmux_client(pane, Enter("a", "attach", 80, 24, False), shell.folder, trio.Lock(), types=True) as client:
+            return client.in_place
+
+    assert trio.run(attach)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(terminfo, "compiled", bytes)
+        assert not trio.run(attach)
 
 
 @soak

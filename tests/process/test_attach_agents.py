@@ -64,7 +64,7 @@ def test_next_11_an_enter_on_its_way_does_not_answer_the_real_dialog_and_a_seen_
         until("the dialog stands", lambda: DIALOG[agent] in "".join(ask(tower, "terminal.screen", terminal=terminal)["lines"]))
     finally:
         os.kill(between.process.pid, signal.SIGCONT)
-    window.until("the user is told", lambda: (told := re.search(b"keys dropped: [a-z ]*|keys are not sent", window.raw())) and not print(told[0]))
+    window.until("the user is told", lambda: re.search(b"keys dropped|keys are not sent", window.raw()))
     window.wait(DIALOG[agent])
     window.until("the notice has gone", lambda: "keys" not in window.screen().partition("\n")[0])
     assert (status(tower), (shop / "ran").exists()) == ("needs_you", False)

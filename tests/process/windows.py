@@ -96,14 +96,18 @@ class Window:
         seen = len(self.raw())
         self.send(keys)
 
+        def has_worked() -> bool:
+            return bool(worked in self.screen("-J") if isinstance(worked, str) else worked())
+
         def look() -> bool:
             nonlocal seen
-            if worked in self.screen("-J") if isinstance(worked, str) else worked():
+            if has_worked():
                 return True
             if b"keys dropped" in (new := self.raw()[seen:]) or b"keys are not sent" in new:
-                self.until("the notice has gone", lambda: not any(text in self.screen() for text in ("keys dropped", "keys are not sent")))
+                self.until("the notice has gone", lambda: has_worked() or not any(text in self.screen() for text in ("keys dropped", "keys are not sent")))
                 seen = len(self.raw())
-                self.send(keys)
+                if not has_worked():
+                    self.send(keys)
             return False
 
         self.until(f"{keys[:40]!r} has worked", look)

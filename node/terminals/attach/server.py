@@ -30,6 +30,8 @@ CHECK_S = 1.0
 """Longest time between two checks of a viewer's rights; a change of the settings or of a terminal causes one at once."""
 LAST_WORDS_S = 0.2
 """Time that a viewer stays after the program has ended, so that it gets the last output."""
+START_S = 20.0
+"""Longest wait for a terminal that is starting."""
 CLOSE_S = 10.0
 """Longest wait to send the last message."""
 
@@ -120,6 +122,10 @@ class AttachServer:
 
     async def _serve(self, wire: Wire, request: Enter, peer: NodeId) -> None:
         rights = _Rights(self.panes, request, peer)
+        with trio.move_on_after(START_S):
+            while rights.terminal.state == "starting":
+                await self.panes.terminals.changed().wait()
+                rights = _Rights(self.panes, request, peer)
         pane, told = await self.panes.pane(rights.terminal), rights.entered()
         with self.guard.open_keyboard(pane.tty, viewer=request.mode != "type") as keyboard:
             async with trio.open_nursery() as nursery:
@@ -129,7 +135,7 @@ class AttachServer:
                     await serve_text(wire, pane, keyboard)
                     nursery.cancel_scope.cancel()
                     return
-                async with open_tmux_client(pane, request, self.terminfo_dir, types=not rights.read_only) as client:
+                async with open_tmux_client(pane, request, self.terminfo_dir, self.guard.turn(pane.tmux.socket), types=not rights.read_only) as client:
                     await wire.send(told)
                     nursery.start_soon(rights.run, wire, told)
                     await Viewer(wire, request, pane, client, keyboard, lambda: not rights.read_only).run()

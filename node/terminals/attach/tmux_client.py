@@ -10,7 +10,7 @@ import subprocess
 import termios
 import tty
 from collections.abc import AsyncIterator
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
 import trio
@@ -20,6 +20,8 @@ from node.terminals.attach import terminfo
 from node.terminals.tmux import CLIENT_ENVIRON, COMMAND_S, Pane, TmuxFailed
 
 FEATURES = "256,bpaste,focus,cstyle,strikethrough,extkeys"
+TURN_S = 2.0
+"""Longest wait for other clients before this one ends."""
 FALLBACK_TERM = "xterm-256color"
 """Used where ncurses ignores ``TERMINFO``, as some builds do for root; such a viewer has no scrollback."""
 
@@ -105,42 +107,55 @@ class TmuxClient:
 
 
 @asynccontextmanager
-async def open_tmux_client(pane: Pane, request: Enter, terminfo_dir: Path, *, types: bool) -> AsyncIterator[TmuxClient]:
-    """Attach to a pane during the block, which begins when the first output is there.
+async def open_tmux_client(pane: Pane, request: Enter, terminfo_dir: Path, turn: trio.Lock, *, types: bool) -> AsyncIterator[TmuxClient]:
+    """Attach to a pane during the block, which begins when the first output is there; ``turn`` is held to join and to leave.
 
     Raises:
         TmuxFailed: tmux cannot attach.
     """
     words = pane.tmux.words("-T", FEATURES + (",RGB" if request.truecolor else ""), *attach_words(pane, types=types))
     for term in (terminfo.NAME, FALLBACK_TERM):
-        with ExitStack() as stack:
-            try:
-                terminfo.install(terminfo_dir)
-                master, slave = os.openpty()
-                stack.callback(os.close, master)
-                with ExitStack() as starting:
-                    starting.callback(os.close, slave)
-                    device = os.ttyname(slave)
-                    tty.setraw(slave)
-                    termios.tcsetwinsize(master, (request.rows, request.cols))
-                    os.set_blocking(master, False)
-                    environ = {**CLIENT_ENVIRON, "TERM": term, "TERMINFO": str(terminfo_dir)}
-                    process = await trio.lowlevel.open_process(words, stdin=slave, stdout=slave, stderr=subprocess.PIPE, env=environ, cwd="/", start_new_session=True)
-            except (OSError, termios.error) as error:
-                raise TmuxFailed(f"tmux cannot be started on a terminal: {error.args[-1]}") from None
-            assert process.stderr is not None
-            try:
-                if not (complaint := await _wait_start(process.stderr, master)):
-                    yield TmuxClient(pane, process, master, device, in_place=term == terminfo.NAME)
-                    return
-            finally:
-                process.kill()
-                with trio.CancelScope(shield=True):
-                    await process.stderr.aclose()
-                    await process.wait()
+        async with AsyncExitStack() as stack:
+            async with turn:
+                try:
+                    terminfo.install(terminfo_dir)
+                    master, slave = os.openpty()
+                    stack.callback(os.close, master)
+                    process, device = await _start(words, slave, request, {**CLIENT_ENVIRON, "TERM": term, "TERMINFO": str(terminfo_dir)})
+                except (OSError, termios.error) as error:
+                    raise TmuxFailed(f"tmux cannot be started on a terminal: {error.args[-1]}") from None
+                assert process.stderr is not None
+                stack.push_async_callback(process.stderr.aclose)
+                stack.push_async_callback(_end, process, turn)
+                os.set_blocking(master, False)
+                complaint = await _wait_start(process.stderr, master)
+            if not complaint:
+                yield TmuxClient(pane, process, master, device, in_place=term == terminfo.NAME)
+                return
         if "terminal" not in complaint and "terminfo" not in complaint:
             break
     raise TmuxFailed(f"tmux cannot attach: {complaint}")
+
+
+async def _start(words: list[str], slave: int, request: Enter, environ: dict[str, str]) -> tuple[trio.Process, str]:
+    """Start the client on a terminal, which is closed here; returns it with the terminal's path."""
+    try:
+        device = os.ttyname(slave)
+        tty.setraw(slave)
+        termios.tcsetwinsize(slave, (request.rows, request.cols))
+        return await trio.lowlevel.open_process(words, stdin=slave, stdout=slave, stderr=subprocess.PIPE, env=environ, cwd="/", start_new_session=True), device
+    finally:
+        os.close(slave)
+
+
+async def _end(process: trio.Process, turn: trio.Lock) -> None:
+    with trio.CancelScope(shield=True):
+        with trio.move_on_after(TURN_S):
+            async with turn:
+                process.kill()
+                await process.wait()
+        process.kill()
+        await process.wait()
 
 
 async def _wait_start(errors: trio.abc.ReceiveStream, master: int) -> str:

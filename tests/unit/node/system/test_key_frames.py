@@ -5,7 +5,18 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.system.key_frames import DRAW_MS, INTERRUPT, LATE_MS, PASTE_END, PASTE_START, PAUSE_MS, KeyJudge, KeySender, Stamp, without_paste_markers
+from node.system.key_frames import (
+    DRAW_MS,
+    INTERRUPT,
+    LATE_MS,
+    PASTE_END,
+    PASTE_START,
+    PAUSE_MS,
+    KeyJudge,
+    KeySender,
+    Stamp,
+    without_paste_markers,
+)
 
 
 @given(st.integers(0, 500), st.integers(0, 500), st.integers(-(10**9), 10**9), st.integers(0, 3000))

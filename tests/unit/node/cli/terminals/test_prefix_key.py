@@ -5,7 +5,15 @@ from __future__ import annotations
 import pytest
 
 from mesh.base.errors import Usage
-from node.cli.terminals.prefix_key import PASTE_QUIET_MS, QUIET_MS, KeyReader, PasteReader, Prefix, is_report, parse_prefix
+from node.cli.terminals.prefix_key import (
+    PASTE_QUIET_MS,
+    QUIET_MS,
+    KeyReader,
+    PasteReader,
+    Prefix,
+    is_report,
+    parse_prefix,
+)
 from node.system.key_frames import PASTE_END, PASTE_START, TEXT_BYTES_MAX
 
 
