@@ -323,7 +323,7 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
         return 0
     if name not in COMMANDS:
         raise Usage(f"{name[:40]!r} is not a command of hivemesh", hint=_nearest(name))
-    found = _parse(name, rest, given)
+    found = _parse("tui" if name == "attach" and not rest and not given.tail else name, rest, given)
     act: Callable[[argparse.Namespace, Console], int] = found.act
     return act(found, console)
 
