@@ -25,13 +25,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _attach(arguments: argparse.Namespace, console: Console) -> int:
-    if arguments.id is not None:
-        return attach(console, arguments.id, watch=arguments.watch)
-    if arguments.watch:
+    if arguments.id is None:  # The entry point turns a bare ``attach`` into ``tui``.
         raise Usage("attach --watch needs a terminal to watch", hint="hivemesh attach ID --watch")
-    from node.cli.tui.command import run_tui
-
-    return run_tui(console)
+    return attach(console, arguments.id, watch=arguments.watch)
 
 
 def attach(console: Console, terminal: str, *, watch: bool = False) -> int:
