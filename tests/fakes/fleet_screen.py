@@ -96,7 +96,7 @@ class Exchange:
         self.result: Any = None
 
     async def events(self) -> AsyncIterator[tuple[dict[str, Any], bytes]]:
-        if self._args.get("watch") or self._verb in ("terminal.view", "logs"):
+        if self._args.get("watch") or self._verb in self._client.endless:
             queue: asyncio.Queue[Any] = asyncio.Queue()
             self._client.streams.append((self._verb, queue))
             while (found := await queue.get()) is not None:
@@ -115,6 +115,7 @@ class RecordingClient(NodeClient):
     def __init__(self, state: FleetState) -> None:
         self.calls: list[tuple[str, dict[str, Any]]] = []
         self.streams: list[tuple[str, asyncio.Queue[Any]]] = []
+        self.endless = {"terminal.view", "logs", "move"}
         self.answers: dict[str, Any] = {"tasks": lambda _: state.tasks, "peers": lambda _: state.peers}
 
     @asynccontextmanager

@@ -19,7 +19,7 @@ from tests.fakes import fleet_screen
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.fleet_screen import on_asyncio, press, shows, text_of
 from tests.fakes.screens import Terminal
-from tests.process.nodes import Node, free_port, repository, until
+from tests.process.nodes import Node, free_port, git, repository, until
 from tests.process.prompts import Session, name_answerers, reply
 from tests.process.terminals import ask, enter, needs_tmux, open_terminal_network, row_of
 from tests.process.tui import open_window
@@ -41,8 +41,9 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     with open_terminal_network(tmp_path_factory.mktemp("tui")) as network:
         laptop, mini, listen = network.node("laptop"), network.node("mini"), f"127.0.0.1:{free_port()}"
         mini.settings += '[terminals]\nallow = "mine"\n'
-        with open_agents(mini) as agents:
-            mini.environ |= {key: value for key, value in agents.environ.items() if key.startswith(("ANTHROPIC_", "DISABLE_", "CLAUDE_CODE_DISABLE"))}
+        with open_agents(mini) as agents, open_agents(laptop) as others:
+            for node, own in ((mini, agents), (laptop, others)):
+                node.environ |= {key: value for key, value in own.environ.items() if key.startswith(("ANTHROPIC_", "DISABLE_", "CLAUDE_CODE_DISABLE"))}
             for node in (laptop.up(listen=listen, wait=False), mini.up(wait=False)):
                 node.facts = node.first_line()
             network.pair(laptop, mini)
@@ -114,7 +115,7 @@ async def test_agents_e_check_9_each_key_works_on_a_remote_session(fleet: Fleet,
     monkeypatch.setattr(app_module, "DRAW_S", 0.1)
     monkeypatch.setattr(app_module, "READ_S", 0)
     laptop, mini, heard = fleet.laptop, fleet.mini, fleet.agents.models.heard
-    fleet.agents.install_hooks("claude", {"permissions": {"defaultMode": "default"}})
+    fleet.agents.install_hooks("claude", {"permissions": {"disableAutoMode": "disable"}})
     fleet.agents._trust_folder("claude", fleet.shop)
     terminal = ask(mini, "terminal.new", agent="claude", name="api", cwd=str(fleet.shop), prompt="DO touch allowed\nDO touch denied\nSAY finished")["terminal"]
     app = real_app(laptop)
@@ -173,3 +174,25 @@ async def test_terminals_a5_a6_restart_and_end_all_by_their_keys(fleet: Fleet):
         await press(app, "y")
         await shows(app, "ended 1 terminal")
     assert (row_of(laptop, here)["status"], row_of(mini, there)["terminal_state"]) == ("ended", "running")
+
+
+@pytest.mark.soak
+@needs("claude")
+@on_asyncio
+async def test_terminals_a15_an_agent_in_a_work_tree_there_is_moved_here_by_the_menu(fleet: Fleet):
+    laptop, mini = fleet.laptop, fleet.mini
+    name_answerers(laptop, mini)
+    ask(laptop, "config.set", key="terminals.allow", value="mine")
+    git(laptop, laptop.user, "clone", "-q", str(fleet.shop), "shop")
+    ask(laptop, "terminal.new", agent="shell", name="known", cwd=str(laptop.user / "shop"))
+    ask(mini, "terminal.new", agent="shell", name="known", cwd=str(fleet.shop))
+    for folder in (fleet.shop, Path(f"{mini.home}-worktrees/shop/fix")):
+        fleet.agents._trust_folder("claude", folder)
+    app = real_app(laptop)
+    async with app.run_test(size=(120, 40)):
+        await press(app, "n", "c", "tab", "m", "tab", *"/shop", "tab", "t", "tab", "y", "tab", *"fix", "tab", *"fixer", "tab", "tab", *"SAY ready", "enter")
+        await shows(app, " fixer   fix clean  mini", "● ready")
+        await press(app, "ctrl+b", "t")
+        await choose(app, "fixer", "your_turn")
+        await press(app, ".", *"jjjj", "enter", "enter")
+        await shows(app, "moved fixer to laptop")

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 AGENTS = ("shell", "claude", "codex")
 _QUESTIONS = {"untracked": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
 """By the reason of a refusal: the argument that confirms it, and the question to the user."""
+_LONG = {"move": "moving", "terminal.new": "opening"}
+"""Operations that may wait for a turn or a person, with their word in the bottom line."""
 _MOVE_QUESTIONS = {"untracked": ("untracked", "Send them?"), "needs_yes": ("merge", "Merge them?")}
 
 
@@ -71,10 +73,7 @@ class Actions:
 
         async def work() -> None:
             try:
-                async with app.client.open(verb, args) as exchange:
-                    async for event, _ in exchange.events():
-                        if event.get("kind") in ("note", "warning"):
-                            app.tell(str(event.get("text")))
+                result = await self._exchange(verb, args)
             except (MeshError, OSError) as error:
                 question = questions.get(error.reason) if isinstance(error, NodeError) else None
                 # A question must not appear under the fingers of someone who has gone on typing.
@@ -83,9 +82,26 @@ class Actions:
                 else:
                     app.tell("; ".join(part for part in (str(error), getattr(error, "hint", "")) if part), error=True)
                 return
-            app.tell(then) if isinstance(then, str) else then(exchange.result, inputs)
+            app.tell(then) if isinstance(then, str) else then(result, inputs)
 
         app.start(work)
+
+    async def _exchange(self, verb: str, args: Mapping[str, object]) -> Any:
+        under_way = self._state.under_way if verb in _LONG else []
+        under_way.append(word := _LONG.get(verb, verb))
+        try:
+            async with self._app.client.open(verb, args) as exchange:
+                async for event, _ in exchange.events():
+                    if event.get("kind") in ("note", "warning"):
+                        self._app.tell(str(event.get("text")))
+            return exchange.result
+        finally:
+            under_way.remove(word)
+
+    async def leave(self) -> None:
+        """Ask before leaving, which stops the wait for operations that are under way."""
+        text = f"The screen is still {' and '.join(sorted(set(self._state.under_way)))} a session; leaving interrupts that as Ctrl-C would. Leave?"
+        await self._app.ask(Confirmation("Leave", text), lambda _: self._app.exit())
 
     async def _do_open(self, entry: Entry) -> None:
         if entry.row.get("terminal"):

@@ -481,7 +481,10 @@ class FleetApp(App[None], inherit_bindings=False):
         await self.ask(Help(lambda columns: keys.help_lines(self.options.prefix.name, pane, columns)))
 
     async def _press_quit(self, _: str) -> None:
-        self.exit()
+        if self.state.under_way:
+            await self.actions.leave()
+        else:
+            self.exit()
 
     async def on_sidebar_clicked(self, click: Sidebar.Clicked) -> None:
         """Enter what was clicked, or show its actions."""

@@ -29,6 +29,7 @@ def bar_line(state: FleetState, title: str, row: Mapping[str, Any], prefix: str,
     right = [waits, _GAP, (prefix, "bold"), (" ? help ", "dim")]
     if state.gone_s is not None:
         return spread([(f" no node for {age(now_s - state.gone_s)}; reconnecting ", "bold red reverse")], right[2:], columns)
+    right[:0] = [(f"{state.under_way[0]}…", "yellow"), _GAP] if state.under_way else []
     place = [_GAP, *_machine(state, row)]
     room = columns - width_of_line([*place, *right]) - 1
     branch = git_branch(row["git"]) if row.get("git") else row.get("branch")

@@ -30,7 +30,7 @@ def request_lines(item: Mapping[str, Any], columns: int) -> list[Line]:
     for text in item["command"].expandtabs(4).split("\n") if item["command"] else ():
         for at, part in enumerate(folded(escaped_exactly(text), columns - 2)):
             lines.append((("> " if at else "$ " if item.get("form") in ("command", None) else "| ", "red"), (part, "")))
-    notes = [item.get("cwd") and f"in {item['cwd']}", item.get("why") and f"gate: {item['why']}"]
+    notes = [item.get("cwd") and item["cwd"] not in item["what"] and f"in {item['cwd']}", item.get("why") and f"gate: {item['why']}"]
     if advice := item.get("advice"):
         notes.append(f"advice: {advice['advice']}; " + "; ".join(reason["text"] for reason in advice["because"][:3]))
     return lines + [((part, "dim"),) for note in notes if note for part in folded(note.replace("\n", " "), columns)]
@@ -59,9 +59,7 @@ def inspector_lines(entry: Entry, state: FleetState, recent: Sequence[Row], size
         return lines + _table([one for one in fields[: len(fields) - len(row["transitions"])] if one[0] != "state"], columns)
     lines += _table(_of_session(row, state, now_s), columns)
     events = [[(f"{_ago(event['at'], now_s):>3} {event['kind']:<{LABEL_COLUMNS - 5}} ", "dim"), (event["text"], "")] for event in recent if event["kind"] != "ended"]
-    if events:
-        return [*lines, (), *(clipped(event, columns) for event in events[-max(3, rows - len(lines) - 1) :])]
-    return lines + _table([("last said", row.get("last_words"))], columns)
+    return [*lines, (), *(clipped(event, columns) for event in events[-max(3, rows - len(lines) - 1) :])]
 
 
 def overview_lines(group: Entry | None, listed: Sequence[Entry], view: View, columns: int) -> list[Line]:
@@ -99,6 +97,7 @@ def _of_session(row: Mapping[str, Any], state: FleetState, now_s: float) -> Iter
     yield "stale", f"{state.machine_name(row)} was last heard {age(row['age_s'])} ago" if row["stale"] else None
     yield "title", row.get("title") if row.get("terminal_name") else None
     yield "doing", row.get("doing")
+    yield "last said", row.get("last_words") if row["status"] != "needs_you" else None
     yield "health", ", ".join(row["health"])
     resets_s = seconds((row["limit"] or {}).get("resets_at"))
     yield "quota", f"is reset in {age(resets_s - now_s)}" if row["status"] == "limited" and resets_s and resets_s > now_s else None
@@ -114,7 +113,7 @@ def _of_session(row: Mapping[str, Any], state: FleetState, now_s: float) -> Iter
         yield "tokens", f"{tokens_used(row['tokens'])}, context {context_text(row['context_pct'])}"
         yield "cost", cost_text(row["cost_usd"])
     yield "sub-agents", f"{row['subagents_omitted']} more than are listed" if row.get("subagents_omitted") else None
-    yield "session", row["session"]
+    yield "session", (row["session"] or "")[:18]
     if row.get("terminal"):
         yield "terminal", row["terminal"][:12] + (f", {counted(row['attached'], 'viewer')}" if row.get("attached") else "")
 

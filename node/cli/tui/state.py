@@ -28,6 +28,7 @@ class FleetState:
     Attributes:
         me: The field ``node`` of ``status``.
         gone_s: Time at which the node was lost; None while it answers.
+        under_way: A word for each long operation that this screen waits for.
     """
 
     me: Row
@@ -36,6 +37,7 @@ class FleetState:
     tasks: list[Row] = field(default_factory=list)
     peers: list[Row] = field(default_factory=list)
     gone_s: float | None = None
+    under_way: list[str] = field(default_factory=list)
 
     def items_of(self, row: Mapping[str, Any]) -> list[Row]:
         """List the inbox items for which a session or task waits, the oldest first."""

@@ -182,6 +182,8 @@ async def test_the_menu_has_the_actions_of_the_row_and_says_why_one_is_refused()
         assert not app.client.asked("terminal.type")
         await press(app, "end", "x", "x")
         assert await asked(app, "cancel") == {"task": "task-pytest"}
+        await press(app, "q")
+        await shows(app, "moving…", "is still moving a session")
 
 
 @on_asyncio
