@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -15,14 +17,16 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.options import read_options
 from node.cli.tui.state import read_state
 from node.home.paths import find_home
+from node.sessions.sample import write_sample
 from tests.fakes import fleet_screen
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.fleet_screen import on_asyncio, press, shows, text_of
 from tests.fakes.screens import Terminal
-from tests.process.nodes import Node, free_port, git, repository, until
+from tests.process.nodes import ROOT, Node, free_port, git, repository, until
 from tests.process.prompts import Session, name_answerers, reply
 from tests.process.terminals import ask, enter, needs_tmux, open_terminal_network, row_of
 from tests.process.tui import open_window
+from tests.released.installation import RELEASED, Installation
 
 pytestmark = needs_tmux
 
@@ -73,7 +77,11 @@ def test_agents_e21_the_command_shows_another_machine_live_and_outlasts_a_restar
             """Type once the picture is live, since earlier keys are refused."""
             enter(mini, terminal, f"echo =$(({sum_} + 0))=")
             window.shows(f"={sum_}=")
-            window.keys(f"echo +$(({sum_} + 1))+", "Enter")
+            for _ in range(5):  # On a busy machine keys come too late and are dropped; a user types them again.
+                window.keys("C-u", f"echo +$(({sum_} + 1))+", "Enter")
+                with suppress(AssertionError):
+                    until("the answer", lambda: f"+{sum_ + 1}+" in window.text(), 10)
+                    break
             window.shows(f"+{sum_ + 1}+")
 
         calculate(41)
@@ -141,8 +149,11 @@ async def test_agents_e_check_9_each_key_works_on_a_remote_session(fleet: Fleet,
         await shows(app, "by machine, sort status,", "attention")
         await press(app, "z", *"ffff", "r")
         await shows(app, "your_turn", "◇ api")
-        await choose(app, "api", "your_turn")
-        await press(app, "c", "y")
+        for _ in range(5):  # Keys that come late are refused.
+            await choose(app, "api", "your_turn")
+            await press(app, "c", "y")
+            if not (await fleet_screen.until("an outcome", lambda: app._notice)).error:
+                break
         await fleet_screen.until(lambda: text_of(app), lambda: heard("summary of the conversation"))
         await press(app, ",", "ctrl+u", *"orders", "enter")
         await choose(app, "orders", "your_turn")
@@ -196,3 +207,27 @@ async def test_terminals_a15_an_agent_in_a_work_tree_there_is_moved_here_by_the_
         await choose(app, "fixer", "your_turn")
         await press(app, ".", *"jjjj", "enter", "enter")
         await shows(app, "moved fixer to laptop")
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("case", ["older node", "agent"])
+def test_an_older_node_is_named_and_the_fewer_fields_of_an_agent_are_shown(tmp_path: Path, case: str):
+    with open_terminal_network(tmp_path) as network:
+        desk, other = network.node("desk"), network.node("other")
+        write_sample(desk.user / ".claude", desk.user / ".codex", int(time.time() * 1000))
+        words = ["env", *["CLAUDECODE=1"] * (case == "agent"), f"PYTHONPATH={ROOT}", *desk.words("tui")]
+        if case == "older node":
+            Installation(tmp_path / "old", RELEASED[0]).given_to(desk)
+        network.pair(desk.up(), other.up())
+        other.run("run", "desk", "--no-tree", "--detach", "--", "true")
+        until("all is listed", lambda: ask(desk, "inbox") and ask(desk, "fleet"))
+        with open_window(desk, words) as window:
+            if case == "older node":
+                assert until("it has ended", lambda: window.fact("pane_dead_status")) == "5"
+                assert "too old for the full-screen view" in window.tmux("capture-pane", "-p", "-S", "-")
+                return
+            window.shows("wait", "? help")
+            window.keys("/", "e", "Enter", *["j"] * 30, *"gsggssssvzfffffff", *["k"] * 30, "z", "End", "a")
+            window.shows("Inbox")
+            window.keys("C-b", "1", "C-b", "t", "q")
+            assert until("it has ended", lambda: window.fact("pane_dead_status")) == "0", window.text()

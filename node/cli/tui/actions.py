@@ -12,7 +12,7 @@ from mesh.base.errors import MeshError
 from node.cli.client import NodeError
 from node.cli.console import counted
 from node.cli.table import machine
-from node.cli.tui.dialogs import Confirmation, Field, Form, Menu, MenuItem
+from node.cli.tui.dialogs import Confirmation, Field, Form, Menu, MenuItem, Refusal
 from node.cli.tui.keys import first_key
 from node.cli.tui.state import Row
 from node.cli.tui.tree import Entry, actions_of
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 AGENTS = ("shell", "claude", "codex")
 _QUESTIONS = {"untracked": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
 """By the reason of a refusal: the argument that confirms it, and the question to the user."""
+_WITH_TEXT = ("say", "deny", "rename")
 _LONG = {"move": "moving", "terminal.new": "opening"}
 """Operations that may wait for a turn or a person, with their word in the bottom line."""
 _MOVE_QUESTIONS = {"untracked": ("untracked", "Send them?"), "needs_yes": ("merge", "Merge them?")}
@@ -56,13 +57,22 @@ class Actions:
         else:
             self._app.tell(f"nothing can be done with {entry.name} from here")
 
-    async def perform(self, do: str, entry: Entry) -> None:
+    async def perform(self, do: str, entry: Entry | None) -> None:
         """Begin an action, or say why the node refuses it."""
+        if entry is None or entry.kind == "group":
+            await self._refuse(do, "choose a session first")
+            return
         action = next((action for action in actions_of(entry, self._state) if action["do"] == do), None)
         if action is None or action["refused"]:
-            self._app.tell(action["refused"] if action else _why_not(do, entry), error=True)
+            await self._refuse(do, action["refused"] if action else _why_not(do, entry))
         else:
             await getattr(self, f"_do_{do}")(entry)
+
+    async def _refuse(self, do: str, reason: str) -> None:
+        if do in _WITH_TEXT:
+            await self._app.ask(Refusal(reason))
+        else:
+            self._app.tell(reason, error=True)
 
     def _named(self, entry: Entry) -> str:
         return f"{entry.name} on {self._state.machine_name(entry.row)}"
@@ -152,7 +162,7 @@ class Actions:
     async def _do_deny(self, entry: Entry) -> None:
         items = self._state.items_of(entry.row)
         if not items:
-            self._app.tell(f"no request of {entry.name} is in the inbox", error=True)
+            await self._refuse("deny", f"no request of {entry.name} is in the inbox")
             return
         about = ": ".join(part for part in (items[0]["what"], " ".join(items[0]["command"][:400].split())) if part)
         form = Form(f"Deny {self._named(entry)}", "deny", [Field("reason", "reason", placeholder="optional; the agent reads it")], about)

@@ -402,9 +402,7 @@ class FleetApp(App[None], inherit_bindings=False):
         entry = self.sidebar.chosen
         if kind == "page":
             await self.open_pane(word)
-        elif kind in ("do", "menu") and (entry is None or entry.kind == "group"):
-            self.tell("choose a session first")
-        elif kind == "do" and entry is not None:
+        elif kind == "do" or (kind == "menu" and (entry is None or entry.kind == "group")):
             await self.actions.perform(word, entry)
         elif kind in self._navigation.TARGETS:
             await self._go(self._navigation.target(kind, key), kind)

@@ -118,6 +118,23 @@ class Confirmation(Dialog):
             self.close(key in self._yes or None)
 
 
+class Refusal(Dialog):
+    """Stands in for a form that cannot be opened, and swallows the text that was typed ahead for it, up to its Enter."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__("Not now", "Enter or Esc close")
+        self._text = text
+
+    def lines(self, columns: int) -> list[Line]:
+        """Show the reason."""
+        return _paragraph(self._text, columns)
+
+    def press(self, key: str) -> None:
+        """Close at Enter."""
+        if key == "enter":
+            self.close(None)
+
+
 @dataclass(slots=True)
 class Field:
     """A line of a form: a text, or one of ``choices``.

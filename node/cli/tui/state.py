@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from mesh.base.errors import MeshError
-from node.cli.client import call
+from mesh.base.errors import MeshError, Refused
+from node.cli.client import NodeError, call
 from node.cli.table import machine
 from node.cli.tui.client import RETRY_S, NodeClient
 from node.home.paths import Home
@@ -61,7 +61,13 @@ def read_state(home: Home) -> FleetState:
 
     Raises:
         NotRunning: No node runs on this home.
+        Refused: The node is of a version without terminals.
     """
+    try:
+        call(home, "terminal.screen")  # Without arguments it only shows whether the node knows it.
+    except NodeError as refusal:
+        if refusal.reason == "version":
+            raise Refused("the running node is too old for the full-screen view", reason="version", hint="restart the node: hivemesh down, then hivemesh up -d") from None
     status: Any = call(home, "status")
     found: list[Any] = [call(home, "fleet", {"all": True, "own": True}), call(home, "inbox", INBOX_ARGS), call(home, "tasks"), call(home, "peers")]
     return FleetState(status["node"], *found)

@@ -216,15 +216,15 @@ def _task(state: FleetState, task: Row) -> Entry:
 
 def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
     """Return the actions of an entry. Those of a session come from the node; a sub-agent can only be read."""
-    listed = entry.row.get("actions")
-    if entry.kind == "session" and listed is not None:
-        return list(listed)
-    labels = {"show": "read it"} if entry.kind != "group" else {}
+    listed = entry.row["actions"] if entry.kind == "session" else []
+    labels = {"show": "Show it"} if entry.kind in ("subagent", "task") else {}
+    # A request can be in the inbox before its session's status says so.
+    if entry.kind in ("session", "task") and state.items_of(entry.row) and all(one["do"] != "deny" for one in listed):
+        labels |= {"allow": "Allow", "deny": "Deny"}
     if entry.kind == "task":
-        labels |= {"allow": "allow", "deny": "deny"} if state.items_of(entry.row) else {}
-        labels |= {"diff": "read the diff"} if entry.row["result"] else {}
-        labels |= {} if entry.row["ended_at"] else {"kill": "cancel"}
-    return [{"do": do, "label": label, "refused": None} for do, label in labels.items()]
+        labels |= {"diff": "Show the changes"} if entry.row["result"] else {}
+        labels |= {} if entry.row["ended_at"] else {"kill": "Cancel"}
+    return [*listed, *({"do": do, "label": label, "refused": None} for do, label in labels.items())]
 
 
 def find_entry(state: FleetState, subject: Mapping[str, Any]) -> Entry | None:

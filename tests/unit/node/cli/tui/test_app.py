@@ -182,8 +182,22 @@ async def test_the_menu_has_the_actions_of_the_row_and_says_why_one_is_refused()
         assert not app.client.asked("terminal.type")
         await press(app, "end", "x", "x")
         assert await asked(app, "cancel") == {"task": "task-pytest"}
+        await shows(app, "moving…")
         await press(app, "q")
-        await shows(app, "moving…", "is still moving a session")
+        await shows(app, "is still moving a session")
+
+
+@on_asyncio
+async def test_text_for_a_form_that_is_refused_never_becomes_commands():
+    early = row("b")
+    async with screen(state_of(row("a", refused={"say": "mini is away"}), early, inbox=(item(early, "ls"),))) as app:
+        for key, reason in (("i", "mini is away"), ("N", "a asks for nothing")):
+            await press(app, key, *"xxq")
+            await shows(app, reason)
+            await press(app, "enter")
+        assert not app.client.asked("terminal.kill")
+        await press(app, "j", "N", *"no", "enter")
+        assert await asked(app, "answer") == {"id": "item-ls", "digest": "digest-ls", "answer": "deny", "reason": "no"}
 
 
 @on_asyncio
