@@ -10,6 +10,11 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
 
+from textual import events
+from textual._context import visible_screen_stack
+from textual.keys import _character_to_key
+from textual.pilot import Pilot
+
 from mesh.base.clock import rfc3339
 from node.cli.client import NodeGone
 from node.cli.terminals.prefix_key import parse_prefix
@@ -138,6 +143,7 @@ def app_of(state: FleetState, **options: Any) -> Any:
 
 def text_of(app: FleetApp) -> str:
     """Return what is on the screen."""
+    visible_screen_stack.set(app._background_screens)  # Else a blank would be cached for what lies behind a dialog.
     return "\n".join(strip.text.rstrip() for strip in app.screen._compositor.render_strips())
 
 
@@ -157,10 +163,6 @@ async def shows(app: FleetApp, *texts: str) -> None:
 
 async def press(app: FleetApp, *keys: str) -> None:
     """Send keys as a terminal does, all at once, and wait until every widget has handled them."""
-    from textual import events
-    from textual.keys import _character_to_key
-    from textual.pilot import Pilot
-
     for key in keys:
         app.post_message(events.Key(_character_to_key(key), key) if len(key) == 1 else events.Key(key, {"space": " ", "enter": "\r"}.get(key)))
     for _ in range(3):
