@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from mesh.base.errors import MeshError
 from node.cli.client import NodeError
 from node.cli.console import counted
 from node.cli.table import machine
-from node.cli.tui.dialogs import Confirmation, Field, Form, Menu, MenuItem, Refusal
+from node.cli.tui.client import NodeClient
+from node.cli.tui.dialogs import Confirmation, Dialog, Field, Form, Menu, MenuItem, Refusal
 from node.cli.tui.keys import first_key
-from node.cli.tui.state import Row
+from node.cli.tui.options import Options
+from node.cli.tui.state import FleetState, Row
 from node.cli.tui.tree import Entry, actions_of
-
-if TYPE_CHECKING:
-    from node.cli.tui.app import FleetApp
 
 AGENTS = ("shell", "claude", "codex")
 _QUESTIONS = {"untracked": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
@@ -27,6 +26,38 @@ _WITH_TEXT = ("say", "deny", "rename")
 _LONG = {"move": "moving", "terminal.new": "opening"}
 """Operations that may wait for a turn or a person, with their word in the bottom line."""
 _MOVE_QUESTIONS = {"untracked": ("untracked", "Send them?"), "needs_yes": ("merge", "Merge them?")}
+
+
+class Host(Protocol):
+    """The parts of the app that actions use; they are described there."""
+
+    client: NodeClient
+    state: FleetState
+    options: Options
+    folder: str
+    inputs: int
+
+    @property
+    def pane_size(self) -> tuple[int, int]:
+        """Columns and rows of the main pane."""
+
+    def tell(self, text: str, *, error: bool = False) -> None:
+        """Show a notice."""
+
+    async def ask(self, dialog: Dialog, then: Callable[[Any], object] | None = None) -> None:
+        """Show a dialog."""
+
+    async def open_pane(self, kind: str, entry: Entry | None = None) -> None:
+        """Fill the main pane."""
+
+    def start(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Run something in the background."""
+
+    def expect(self, key: str, inputs: int) -> None:
+        """Enter a terminal or session, unless the user has gone on."""
+
+    def shown_request(self, entry: Entry) -> tuple[Row, bool] | None:
+        """Return the request that the inspector shows in full, and whether there was time to read it."""
 
 
 def _id(row: Mapping[str, Any]) -> str:
@@ -45,7 +76,7 @@ def _why_not(do: str, entry: Entry) -> str:
 class Actions:
     """The actions. Each is bound to the row as it was when its key was pressed, whatever the list does meanwhile."""
 
-    def __init__(self, app: FleetApp) -> None:
+    def __init__(self, app: Host) -> None:
         self._app, self._state = app, app.state
 
     async def menu(self, entry: Entry) -> None:
@@ -108,11 +139,6 @@ class Actions:
         finally:
             under_way.remove(word)
 
-    async def leave(self) -> None:
-        """Ask before leaving, which stops the wait for operations that are under way."""
-        text = f"The screen is still {' and '.join(sorted(set(self._state.under_way)))} a session; leaving interrupts that as Ctrl-C would. Leave?"
-        await self._app.ask(Confirmation("Leave", text), lambda _: self._app.exit())
-
     async def _do_open(self, entry: Entry) -> None:
         if entry.row.get("terminal"):
             await self._app.open_pane("terminal", entry)
@@ -132,8 +158,8 @@ class Actions:
                 return
         if not way["enter"]:
             self._app.tell(": ".join(part for part in (way["why"], way["words"] and command_text(way["words"])) if part), error=not way["words"])
-        elif self._app.inputs == inputs:
-            self._app.call_later(self._app.open_pane, "terminal", entry)
+        else:
+            self._app.expect(entry.key, inputs)
 
     async def _do_show(self, entry: Entry) -> None:
         await self._app.open_pane("task" if entry.row.get("task") and not entry.row.get("terminal") else "conversation", entry)
@@ -151,10 +177,10 @@ class Actions:
         await self._app.ask(form, lambda values: self._call("session.say", args | values, said))
 
     async def _do_allow(self, entry: Entry) -> None:
-        item = self._app.shown_request(entry)
+        item, was_read = self._app.shown_request(entry) or (None, False)
         if item is None or item["kind"] == "question":
             await self._app.open_pane("inbox", entry)
-        elif not self._app.has_been_read:
+        elif not was_read:
             self._app.tell("this request has only just appeared: read it, then press y again")
         else:
             self._answer(item, {"answer": "allow"}, f"allowed on {item['name']}: {item['command'] or item['what']}")
@@ -265,12 +291,16 @@ class Actions:
             Field("prompt", "prompt", placeholder="optional", shown_if=agent),
         ]
 
+        def created(found: Row, inputs: int) -> None:
+            self._app.tell(f"opened {found['title']} on {found['name']}")
+            self._app.expect(found["terminal"], inputs)
+
         def create(values: dict[str, str]) -> None:
             cols, rows = self._app.pane_size
             args: dict[str, object] = {name: values[name] or None for name in ("agent", "name", "worktree", "model", "prompt")}
             args |= {"node": None if values["node"] == here else machine(machines[values["node"]]), "there": values["there"].startswith("that")}
             args |= {"cwd": os.path.normpath(os.path.join(self._app.folder, os.path.expanduser(values["cwd"]))), "cols": cols, "rows": rows}
             self._app.tell(f"opening a terminal on {values['node']}")
-            self._call("terminal.new", args, self._app.expect)
+            self._call("terminal.new", args, created)
 
         await self._app.ask(Form("New terminal", "open", fields), create)

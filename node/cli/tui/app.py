@@ -307,30 +307,28 @@ class FleetApp(App[None], inherit_bindings=False):
             self.sidebar.cursor = entry.key
             await self.on_close_pane()
 
-    def expect(self, created: Row, inputs: int) -> None:
-        """Enter a new terminal as soon as it is listed, unless the user has gone on to something else since ``inputs``."""
-        self.tell(f"opened {created['title']} on {created['name']}")
-        self._expected = created["terminal"], inputs
+    def expect(self, key: str, inputs: int) -> None:
+        """Show the terminal of a row as soon as it is listed, unless the user has gone on to something else since ``inputs``."""
+        self._expected = key, inputs
         self.call_later(self._enter_expected)
 
     async def _enter_expected(self) -> None:
         if self._expected is None or self._expected[1] != self.inputs:
             self._expected = None
-        elif any(row.get("terminal") == self._expected[0] for row in self.state.rows):
-            self.sidebar.cursor, self._expected, self._notice = self._expected[0], None, None
-            self._navigation.show_all()
+        elif (key := self._expected[0]) in map(key_of, self.state.rows):
             self.draw()
-            await self.enter(self.sidebar.chosen)
+            if all(entry.key != key for entry in self.sidebar.entries):
+                self._navigation.show_all()
+            self.sidebar.cursor, self._expected, self._notice = key, None, None
+            self.draw()
+            if (entry := self.sidebar.chosen) is not None and entry.key == key:
+                await self.open_pane("terminal", entry)
 
-    def shown_request(self, entry: Entry) -> Row | None:
-        """Return the inbox item of an entry if the inspector shows all of it now."""
-        visible = self._request and entry.key == self.sidebar.cursor and not self.inspector.scroll_offset.y
-        return self._request[0] if self._request and visible else None
-
-    @property
-    def has_been_read(self) -> bool:
-        """True if the request in the inspector has been there for READ_S."""
-        return self._request is not None and time.monotonic() - self._request[1] >= READ_S
+    def shown_request(self, entry: Entry) -> tuple[Row, bool] | None:
+        """Return the inbox item of an entry if the inspector shows all of it now, and whether it has been there for READ_S."""
+        if self._request is None or entry.key != self.sidebar.cursor or self.inspector.scroll_offset.y:
+            return None
+        return self._request[0], time.monotonic() - self._request[1] >= READ_S
 
     # Keys and mouse
 
@@ -479,10 +477,13 @@ class FleetApp(App[None], inherit_bindings=False):
         await self.ask(Help(lambda columns: keys.help_lines(self.options.prefix.name, pane, columns)))
 
     async def _press_quit(self, _: str) -> None:
-        if self.state.under_way:
-            await self.actions.leave()
-        else:
+        if not self.state.under_way:
             self.exit()
+            return
+        from node.cli.tui.dialogs import Confirmation
+
+        text = f"The screen is still {' and '.join(sorted(set(self.state.under_way)))} a session; leaving interrupts that as Ctrl-C would. Leave?"
+        await self.ask(Confirmation("Leave", text), lambda _: self.exit())
 
     async def on_sidebar_clicked(self, click: Sidebar.Clicked) -> None:
         """Enter what was clicked, or show its actions."""

@@ -120,6 +120,10 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
     current = {key for key, row in rows.items() if row["status"] != "ended" or key == row.get("terminal") or is_recent(row["since"])}
     listed = [(key, row) for key, row in rows.items() if (key in current or view.filtered) and _selects(view, key, row, row["status"])]
     groups = _grouped(state, view, listed)
+    for key, row in rows.items():
+        # A new session can be listed for a moment beside its terminal, which then takes the lower of their numbers.
+        if (alone := key_of({**row, "terminal": None})) not in rows and alone in view.numbers:
+            view.numbers[key] = min(view.numbers[alone], view.numbers.get(key, NUMBERS[-1]))
     _number(view.numbers, current, [key for members in groups.values() for key, row in members if key in current and "shared_by" not in row])
     found: list[Entry] = []
     for (_, title, aside), members in groups.items():

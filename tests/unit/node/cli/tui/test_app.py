@@ -273,6 +273,17 @@ async def test_terminals_a15_the_form_opens_a_terminal_on_a_machine_in_a_work_tr
 
 
 @on_asyncio
+async def test_tab_follows_the_way_that_open_finds_to_a_session_outside_our_terminals():
+    async with screen(state_of(row("a", machine="mini", terminal=False))) as app:
+        app.client.answers["open"] = {"pids": [], "enter": None, "why": "it is in no tmux", "words": ["ssh", "mini", "a b"]}
+        await press(app, "tab")
+        await shows(app, "it is in no tmux: ssh mini 'a b'")
+        app.client.answers["open"]["enter"] = "session/session-a"
+        await press(app, "tab")
+        await until("its pane is shown", lambda: opened(app) == ("TerminalPane", "a"))
+
+
+@on_asyncio
 async def test_a_late_result_never_takes_the_keys():
     async with screen(state_of(row("a"))) as app:
         app.client.answers["terminal.new"] = {"terminal": "terminal-b", "node": "laptop-id", "name": "laptop", "title": "b"}

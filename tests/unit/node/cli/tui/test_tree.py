@@ -62,6 +62,8 @@ def test_a_session_keeps_its_number_wherever_it_moves_and_a_free_one_is_given_ag
     assert numbers(row("b"), row("c")) == {"b": 1, "c": 2}
     assert numbers(row("a"), row("b"), row("c", "needs_you", session="another")) == {"c": 2, "a": 3, "b": 1}
     assert numbers(row("a"), row("c"), row("d")) == {"a": 3, "c": 2, "d": 1}
+    assert numbers(row("e", terminal=False), row("f", session=None)) == {"e": 1, "f": 2}
+    assert numbers(row("f", session="session-e")) == {"f": 1}
     assert sorted(filter(None, numbers(*(row(str(n)) for n in range(50))).values())) == list(range(1, 10))
 
 
