@@ -97,8 +97,8 @@ def test_agents_e21_the_command_shows_another_machine_live_and_outlasts_a_restar
         window.keys("N", "not today", "Enter")
         assert "not today" in reply(hook)["message"]
         window.keys("C-b", "d")
-        until("it has ended", lambda: window.fact("pane_dead_status"))
-        assert [window.fact(name) for name in ("pane_dead_status", "alternate_on", "mouse_any_flag")] == ["0", "0", "0"]
+        window.ends(0)
+        assert (window.fact("alternate_on"), window.fact("mouse_any_flag")) == ("0", "0")
         assert "hivemesh" not in window.fact("pane_title")
     assert row_of(mini, terminal)["terminal_state"] == "running"
     ask(mini, "terminal.rm", terminal=terminal)
@@ -223,11 +223,11 @@ def test_an_older_node_is_named_and_the_fewer_fields_of_an_agent_are_shown(tmp_p
         until("all is listed", lambda: ask(desk, "inbox") and ask(desk, "fleet"))
         with open_window(desk, words) as window:
             if case == "older node":
-                assert until("it has ended", lambda: window.fact("pane_dead_status")) == "5"
-                assert "too old for the full-screen view" in window.tmux("capture-pane", "-p", "-S", "-")
+                window.ends(5)
+                assert "too old for the full-screen view" in window.text()
                 return
             window.shows("wait", "? help")
             window.keys("/", "e", "Enter", *["j"] * 30, *"gsggssssvzfffffff", *["k"] * 30, "z", "End", "a")
             window.shows("Inbox")
             window.keys("C-b", "1", "C-b", "t", "q")
-            assert until("it has ended", lambda: window.fact("pane_dead_status")) == "0", window.text()
+            window.ends(0)

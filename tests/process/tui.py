@@ -33,6 +33,10 @@ class Window:
     def text(self) -> str:
         return self.tmux("capture-pane", "-p")
 
+    def ends(self, code: int) -> None:
+        """Wait for an exit code. The shell prints it, because tmux 3.3 sometimes misses the end of a pane's process."""
+        self.shows(f"exit={code}=")
+
     def shows(self, *texts: str) -> None:
         """Wait until all texts are on the screen; a failure shows it."""
         try:
@@ -46,8 +50,8 @@ def open_window(node: Node, words: Sequence[str], size: tuple[int, int] = (80, 2
     """Run a command line as a machine's user; the program does not know that it is in a tmux."""
     with tempfile.TemporaryDirectory(prefix="tui-") as folder:
         window = Window(Path(folder, "socket"), node.environ | {"LANG": "C.UTF-8", "SHELL": "/bin/sh"})
-        options = ("set", "-g", "status", "off", ";", "set", "-g", "remain-on-exit", "on", ";")
-        command = f"exec env -u TMUX {shlex.join(words)}"
+        options = ("set", "-g", "status", "off", ";")
+        command = f"env -u TMUX {shlex.join(words)}; echo exit=$?=; exec cat"
         window.tmux(*options, "new-session", "-d", "-x", str(size[0]), "-y", str(size[1]), "-c", str(cwd or node.user), command)
         try:
             yield window
