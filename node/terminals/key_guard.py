@@ -13,7 +13,6 @@ import termios
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from weakref import WeakValueDictionary
 
 import trio
 
@@ -138,13 +137,8 @@ class KeyGuard:
 
     def __init__(self) -> None:
         self.on_change: Callable[[], None] = lambda: None
-        self._turns = WeakValueDictionary[str, trio.Lock]()
         self._inputs: dict[str, _Input] = {}
         self._post, self._flushes = trio.open_memory_channel[tuple[_Input, int]](TERMINALS_MAX)
-
-    def turn(self, server: str) -> trio.Lock:
-        """Return the lock to hold while a viewer's client joins or leaves a tmux server, which can crash if two do so at once."""
-        return self._turns.setdefault(server, trio.Lock())
 
     def viewers(self, tty: str) -> int:
         """Count the viewers of a terminal."""

@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 import trio
 
 from mesh.base.errors import OurFault
+from node.system.key_frames import LATE_MS
 
 COMMAND_S = 20.0
 """Longest wait for a tmux command; then it fails."""
@@ -76,3 +78,18 @@ class Pane:
     id: str
     tty: str
     own: bool
+
+    async def write(self, commands: str) -> str:
+        """Run commands that write to the program, which hold no single quote; returns ``late`` or ``ended`` if tmux has left them out.
+
+        They go through stdin, since every user can read arguments. tmux itself checks that it gets to them in time, in whole
+        seconds, and that the program still runs: version 3.3a crashes at a paste into a pane whose program has ended.
+
+        Raises:
+            TmuxFailed: The pane is gone.
+        """
+        in_time = f"#{{e|<=:#{{T:#{{l:%s}}}},{int(time.time() + LATE_MS / 1000)}}}"
+        otherwise = f'display-message -p -t {self.id} "#{{?pane_dead,ended,late}}"'
+        script = f"if-shell -F -t {self.id} '#{{?pane_dead,0,{in_time}}}' '{commands}' '{otherwise}'\n"
+        answer = (await self.tmux.run("source-file", "-", stdin=script.encode())).split()
+        return next((reason for reason in ("ended", "late") if reason.encode() in answer), "")

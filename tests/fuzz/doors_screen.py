@@ -7,7 +7,6 @@ from contextlib import suppress
 
 from node.messages.screen import SCREEN_MESSAGES, Frame
 from node.terminals.picture.capture import capture_untrusted
-from node.terminals.picture.control_mode import ControlReader, split_reply_untrusted
 from node.terminals.picture.styles import Pen, harmless_untrusted, runs_untrusted, standalone_untrusted
 from node.terminals.picture.view import pasted_untrusted
 from node.terminals.tmux import TmuxFailed
@@ -29,11 +28,6 @@ def _capture(data: bytes) -> None:
         SCREEN_MESSAGES.encode(Frame(capture_untrusted("%1", data.split(b"\n")).state))
 
 
-def _stream(data: bytes) -> None:
-    for reply in ControlReader(b"secret").take_untrusted(data)[0]:
-        split_reply_untrusted(reply, 1)
-
-
 def _paste(data: bytes) -> None:
     assert not re.search(r"[\x1b\x9b]", pasted_untrusted(data).decode())
 
@@ -41,11 +35,6 @@ def _paste(data: bytes) -> None:
 _STYLES = "node.terminals.picture.styles."
 SCREEN: dict[str, Door] = {
     _STYLES + "standalone_untrusted": Door(_line, (_LINE,), through=(_STYLES + "harmless_untrusted", _STYLES + "runs_untrusted")),
-    "node.terminals.picture.capture.capture_untrusted": Door(_capture, (b"%1,80,2,0,1,7,1,0,0,1,0,1,0,0,,0,1\na\nb",)),
-    "node.terminals.picture.control_mode.ControlReader.take_untrusted": Door(
-        _stream,
-        (b"%output %1 a\n%begin 1 2 1\nx\n%end 1 2 1\n%begin 1 3 1\nsecret\n%end 1 3 1\n",),
-        through=("node.terminals.picture.control_mode.split_reply_untrusted",),
-    ),
+    "node.terminals.picture.capture.capture_untrusted": Door(_capture, (b"%1,80,2,0,1,7,1,0,0,1,0,1,0,0,,0,1,0,,0\na\nb",)),
     "node.terminals.picture.view.pasted_untrusted": Door(_paste, (b"a\x1b[20\x1b[201~1~\xc2\x9b200~\r\n",)),
 }

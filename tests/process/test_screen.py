@@ -187,7 +187,7 @@ async def test_terminals_a18_keys_and_pastes_reach_the_program_and_rights_follow
         await host.until("it is back", lambda: "no connection" not in host.picture)
         await doing(host, lambda: host.press("z"), "z")
         assert not re.search("[ny]", host.picture.partition("ready")[2])
-    until("nobody watches", lambda: not tmux(mini, "list-clients", "-t", f"={terminal}"))
+    until("nobody watches", lambda: not row_of(mini, terminal)["attached"])
 
 
 @in_asyncio
@@ -273,23 +273,19 @@ async def test_the_widget_keeps_its_picture_says_since_when_and_sends_no_key_lat
 
 @pytest.mark.soak
 @in_asyncio
-async def test_a_flood_goes_on_when_the_node_is_killed_while_somebody_watches(fleet):
+async def test_a_flood_goes_on_when_the_node_is_suspended_while_somebody_watches(fleet):
     laptop, mini = fleet
     terminal = opened(fleet, "echo ready; read x; seq 100000000000")
     async with viewing(mini, terminal) as host:
         await host.sees("ready")
         os.kill(mini.process.pid, signal.SIGSTOP)
-        enter(mini, terminal, "")
-        until("tmux holds output for the node", lambda: re.search(r"\d{5}", picture(mini, terminal)))
-        mini.kill()
-    try:
-        until("its connection is gone", lambda: not tmux(mini, "list-clients", "-t", f"={terminal}"))
-        before = picture(mini, terminal)
-        until("it counts on", lambda: picture(mini, terminal) != before)
-    finally:
-        mini.up(listen=f"127.0.0.1:{mini.facts['listen'][0].rpartition(':')[2]}")
-        ask(mini, "terminal.kill", terminal=terminal)
-        until("they are linked", lambda: laptop.sees(mini), 90)
+        try:
+            enter(mini, terminal, "")
+            until("it has printed more than any buffer holds", lambda: re.search(r"\d{7}", picture(mini, terminal)), 90)
+        finally:
+            os.kill(mini.process.pid, signal.SIGCONT)
+    ask(mini, "terminal.kill", terminal=terminal)
+    until("they are linked", lambda: laptop.sees(mini), 90)
 
 
 @pytest.mark.soak

@@ -135,7 +135,7 @@ class AttachServer:
                     await serve_text(wire, pane, keyboard)
                     nursery.cancel_scope.cancel()
                     return
-                async with open_tmux_client(pane, request, self.terminfo_dir, self.guard.turn(pane.tmux.socket), types=not rights.read_only) as client:
+                async with open_tmux_client(pane, request, self.terminfo_dir, types=not rights.read_only) as client:
                     await wire.send(told)
                     nursery.start_soon(rights.run, wire, told)
                     await Viewer(wire, request, pane, client, keyboard, lambda: not rights.read_only).run()

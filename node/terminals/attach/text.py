@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 
@@ -15,7 +14,6 @@ from node.system.key_frames import (
     DRAW_MS,
     DROPS,
     KEYS_BYTES_MAX,
-    LATE_MS,
     TEXT_BYTES_MAX,
     KeySender,
     Stamp,
@@ -128,10 +126,8 @@ async def _paste(pane: Pane, text: bytes) -> None:
 
 
 async def _run_in_time(pane: Pane, commands: str) -> None:
-    """Run commands unless tmux gets to them late, which it decides itself, in whole seconds."""
-    in_time = f"#{{e|<=:#{{T:#{{l:%s}}}},{int(time.time() + LATE_MS / 1000)}}}"
-    if await pane.tmux.run("if-shell", "-F", in_time, commands, "display-message -p late"):
-        raise Refused("typing stopped: tmux took more than 2 s", reason="late", hint=_LOOK)
+    if reason := await pane.write(commands):
+        raise Refused(f"typing stopped: {'tmux took more than 2 s' if reason == 'late' else DROPS[reason]}", reason=reason, hint=_LOOK)
 
 
 async def _wait_read(keyboard: Keyboard) -> None:

@@ -20,8 +20,6 @@ from node.terminals.attach import terminfo
 from node.terminals.tmux import CLIENT_ENVIRON, COMMAND_S, Pane, TmuxFailed
 
 FEATURES = "256,bpaste,focus,cstyle,strikethrough,extkeys"
-TURN_S = 2.0
-"""Longest wait for other clients before this one ends."""
 FALLBACK_TERM = "xterm-256color"
 """Used where ncurses ignores ``TERMINFO``, as some builds do for root; such a viewer has no scrollback."""
 
@@ -107,8 +105,8 @@ class TmuxClient:
 
 
 @asynccontextmanager
-async def open_tmux_client(pane: Pane, request: Enter, terminfo_dir: Path, turn: trio.Lock, *, types: bool) -> AsyncIterator[TmuxClient]:
-    """Attach to a pane during the block, which begins when the first output is there; ``turn`` is held to join and to leave.
+async def open_tmux_client(pane: Pane, request: Enter, terminfo_dir: Path, *, types: bool) -> AsyncIterator[TmuxClient]:
+    """Attach to a pane during the block, which begins when the first output is there.
 
     Raises:
         TmuxFailed: tmux cannot attach.
@@ -116,19 +114,18 @@ async def open_tmux_client(pane: Pane, request: Enter, terminfo_dir: Path, turn:
     words = pane.tmux.words("-T", FEATURES + (",RGB" if request.truecolor else ""), *attach_words(pane, types=types))
     for term in (terminfo.NAME, FALLBACK_TERM):
         async with AsyncExitStack() as stack:
-            async with turn:
-                try:
-                    terminfo.install(terminfo_dir)
-                    master, slave = os.openpty()
-                    stack.callback(os.close, master)
-                    process, device = await _start(words, slave, request, {**CLIENT_ENVIRON, "TERM": term, "TERMINFO": str(terminfo_dir)})
-                except (OSError, termios.error) as error:
-                    raise TmuxFailed(f"tmux cannot be started on a terminal: {error.args[-1]}") from None
-                assert process.stderr is not None
-                stack.push_async_callback(process.stderr.aclose)
-                stack.push_async_callback(_end, process, turn)
-                os.set_blocking(master, False)
-                complaint = await _wait_start(process.stderr, master)
+            try:
+                terminfo.install(terminfo_dir)
+                master, slave = os.openpty()
+                stack.callback(os.close, master)
+                process, device = await _start(words, slave, request, {**CLIENT_ENVIRON, "TERM": term, "TERMINFO": str(terminfo_dir)})
+            except (OSError, termios.error) as error:
+                raise TmuxFailed(f"tmux cannot be started on a terminal: {error.args[-1]}") from None
+            assert process.stderr is not None
+            stack.push_async_callback(process.stderr.aclose)
+            stack.push_async_callback(_end, process)
+            os.set_blocking(master, False)
+            complaint = await _wait_start(process.stderr, master)
             if not complaint:
                 yield TmuxClient(pane, process, master, device, in_place=term == terminfo.NAME)
                 return
@@ -148,12 +145,8 @@ async def _start(words: list[str], slave: int, request: Enter, environ: dict[str
         os.close(slave)
 
 
-async def _end(process: trio.Process, turn: trio.Lock) -> None:
+async def _end(process: trio.Process) -> None:
     with trio.CancelScope(shield=True):
-        with trio.move_on_after(TURN_S):
-            async with turn:
-                process.kill()
-                await process.wait()
         process.kill()
         await process.wait()
 

@@ -30,25 +30,21 @@ GONE = "the terminal is no longer open in tmux"
 _NUMBERS = (
     "pane_width", "pane_height", "cursor_x", "cursor_y", "history_size", "cursor_flag", "alternate_on", "mouse_standard_flag", "mouse_button_flag",
     "mouse_all_flag", "mouse_sgr_flag", "mouse_utf8_flag", "keypad_cursor_flag", "bracket_paste_flag", "pane_dead", "window_panes",
+    "session_attached", "session_group_attached", "window_active_clients",
 )  # fmt: skip
 _FORMAT = ",".join(f"#{{{name}}}" for name in ("pane_id", *_NUMBERS))
 
 
 class Capture(NamedTuple):
-    """A picture as tmux wrote it; ``alone`` is true if the pane fills its window."""
+    """A picture as tmux wrote it; ``alone`` is true if the pane fills its window and no client sets that window's size."""
 
     state: ScreenState
     alone: bool
     lines: Sequence[bytes]
 
 
-def capture_commands(pane: Pane, history: int = 0) -> list[list[str]]:
-    """Return the commands whose output :func:`capture_untrusted` reads; tmux takes no output of the program between them."""
-    return [["display-message", "-p", "-t", pane.id, _FORMAT], ["capture-pane", "-p", "-e", "-N", "-t", pane.id, "-S", str(-history)]]
-
-
 def capture_untrusted(pane_id: str, output: Sequence[bytes]) -> Capture:
-    """Parse the output of :func:`capture_commands`, line by line.
+    """Parse the line with a pane's state, and the lines of ``capture-pane`` after it.
 
     Raises:
         TmuxFailed: It is not that of this pane.
@@ -71,7 +67,7 @@ def capture_untrusted(pane_id: str, output: Sequence[bytes]) -> Capture:
         paste="bracket_paste_flag" in on if "bracket_paste_flag" in known else None,
         ended="pane_dead" in on,
     )  # fmt: skip
-    return Capture(state, known.get("window_panes") == 1, output[1:])
+    return Capture(state, known.get("window_panes") == 1 and on.isdisjoint(_NUMBERS[-3:]), output[1:])
 
 
 class LineConverter:
@@ -116,7 +112,7 @@ def in_messages(lines: Iterable[tuple[int, str]]) -> Iterator[Lines]:
         yield Lines(tuple(batch))
 
 
-def client_failure(last_words: bytes) -> TmuxFailed:
+def _client_failure(last_words: bytes) -> TmuxFailed:
     """Return the error for a client that has ended without an answer."""
     if b"protocol version" in last_words:
         return TmuxFailed("tmux was updated while its server runs", hint="end its terminals and start them again")
@@ -130,7 +126,8 @@ async def capture_once(pane: Pane, history: int) -> Capture:
         TmuxFailed: The pane is gone, or tmux does not answer.
         Refused: The picture has more than PICTURE_BYTES_MAX.
     """
-    state, lines = capture_commands(pane, history)
+    state = "display-message", "-p", "-t", pane.id, _FORMAT  # tmux takes no output of the program between the two commands.
+    lines = "capture-pane", "-p", "-e", "-N", "-t", pane.id, "-S", str(-history)
     try:
         client = await trio.lowlevel.open_process(
             pane.tmux.words(*state, ";", *lines), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=CLIENT_ENVIRON, cwd="/"
@@ -144,7 +141,7 @@ async def capture_once(pane: Pane, history: int) -> Capture:
             async for piece in client.stdout:
                 output += piece
                 if len(output) > PICTURE_BYTES_MAX:
-                    raise Refused(f"these lines have more than {PICTURE_BYTES_MAX >> 20} MiB", reason="limit", hint="ask for fewer")
+                    raise Refused(f"these lines have more than {PICTURE_BYTES_MAX >> 20} MiB", reason="limit", hint="ask for fewer" if history else "make the terminal smaller")
     finally:
         client.kill()
         with trio.CancelScope(shield=True):
@@ -153,5 +150,5 @@ async def capture_once(pane: Pane, history: int) -> Capture:
     if waiting.cancelled_caught:
         raise TmuxFailed("tmux does not answer")
     if not output.startswith(b"%"):
-        raise client_failure(bytes(output[:200]))
+        raise _client_failure(bytes(output[:200]))
     return capture_untrusted(pane.id, bytes(output).split(b"\n")[:-1])

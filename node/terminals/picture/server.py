@@ -6,7 +6,6 @@ import logging
 from collections.abc import AsyncIterable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
-from weakref import WeakValueDictionary
 
 import trio
 
@@ -19,7 +18,7 @@ from node.system.key_frames import BEAT_S
 from node.terminals.key_guard import KeyGuard
 from node.terminals.panes import SESSION_PREFIX, Panes
 from node.terminals.picture.capture import LineConverter, capture_once, in_messages
-from node.terminals.picture.control_mode import open_control
+from node.terminals.picture.output_watch import open_output_watch
 from node.terminals.picture.view import TAKE_S, Port, View
 from node.terminals.rights import SEE, TYPE
 from node.terminals.terminal import NoSuchTerminal, Terminal
@@ -60,7 +59,6 @@ class PictureServer:
         self._panes, self._guard = panes, guard
         self._readers = trio.CapacityLimiter(READERS_MAX)
         self._views = 0
-        self._turns = WeakValueDictionary[str, trio.Lock]()
 
     async def run(self, incoming: AsyncIterable[Incoming]) -> None:
         """Answer other machines, until cancelled."""
@@ -124,7 +122,7 @@ class PictureServer:
                     raise Unreachable("the viewer takes no pictures")
 
     async def _started(self, id_: str, peer: NodeId) -> Terminal:
-        """Wait briefly for a terminal whose session is being made, since a control client must not connect at that moment."""
+        """Wait briefly for a terminal whose session is being made."""
         with trio.move_on_after(START_S):
             while (terminal := self._panes.check(SEE, id_, peer)).state == "starting":
                 await self._panes.terminals.changed().wait()
@@ -134,7 +132,6 @@ class PictureServer:
     async def _serve_view(self, request: AskView, peer: NodeId, port: Port) -> None:
         terminal = await self._started(request.terminal, peer)
         pane = await self._pane(terminal)
-        turn = self._turns.setdefault(pane.tmux.socket, trio.Lock())
 
         def read_only() -> str:
             try:
@@ -145,8 +142,9 @@ class PictureServer:
 
         with ExitStack() as stack:
             keyboard = stack.enter_context(self._guard.open_keyboard(pane.tty)) if terminal.alive else None
-            async with open_control(pane, turn) as control, trio.open_nursery() as nursery:
-                view = View(control, port, keyboard, (request.cols, request.rows), read_only)
+            output = stack.enter_context(open_output_watch(pane.tty))
+            async with trio.open_nursery() as nursery:
+                view = View(pane, output, port, keyboard, (request.cols, request.rows), read_only)
                 nursery.start_soon(self._follow, terminal, peer, view, nursery.cancel_scope)
                 await view.run()
                 nursery.cancel_scope.cancel()

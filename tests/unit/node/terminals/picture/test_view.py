@@ -22,12 +22,13 @@ import trio.testing
 from mesh.base.errors import MeshError, OurFault, Refused
 from node.messages.screen import AskPicture, AskView, Frame, Taken, ViewKeys, ViewPaste, ViewSize
 from node.system.key_frames import LATE_MS, steady_ms
-from node.terminals.key_guard import KeyGuard
+from node.terminals.key_guard import Keyboard, KeyGuard
 from node.terminals.picture import view as view_module
 from node.terminals.picture.client import open_local, receive_picture
+from node.terminals.picture.output_watch import open_output_watch
 from node.terminals.picture.server import PictureServer
 from node.terminals.picture.styles import plain
-from node.terminals.picture.view import UNTAKEN_MAX, Port
+from node.terminals.picture.view import UNTAKEN_MAX, Port, joined
 from node.terminals.rights import SEE, TYPE
 from node.terminals.terminal import Terminal
 from node.terminals.tmux import Pane, Tmux
@@ -157,15 +158,14 @@ async def test_only_changed_lines_travel_and_modes_come_along(machine: Machine):
         assert (state.alternate, state.mouse, state.mouse_encoding, state.cursor_keys, state.cursor_visible) == (True, "drag", "sgr", True, False)
 
 
-async def test_a_terminal_that_nobody_watches_has_no_control_connection(machine: Machine):
+async def test_neither_a_picture_nor_a_view_attaches_to_tmux(machine: Machine):
     machine.start("exec cat")
     async with open_local(machine.server, ME, AskPicture("t", 0)) as port:
         assert await receive_picture(port, "there")
         assert not machine.tmux("list-clients")
     async with machine.view() as viewer:
         await viewer.next()
-        assert machine.tmux("list-clients", "-F", "#{client_control_mode}") == "1"
-    await wait_until(lambda: not machine.tmux("list-clients"))
+        assert not machine.tmux("list-clients")
     assert machine.guard.viewers(machine.the_pane.tty) == 0
 
 
@@ -264,12 +264,12 @@ async def test_the_size_in_the_users_own_tmux_goes_back_to_the_users_client(mach
     async with machine.view(50, 10) as viewer:
         await viewer.shows("ready")
         assert machine.size() == "40x8"
+        await viewer.type(b"u", lambda: viewer.frame.state.cols == 50)
         attach = f"TMUX= exec {shlex.join(machine.client.words('attach', '-t', machine.the_pane.session))}"
         machine.tmux("new", "-d", "-s", "outer", "-x", "70", "-y", "20", attach, ";", "resize-window", "-t", "outer:", "-x", "70", "-y", "20")
         await viewer.until(lambda: viewer.frame.state.cols == 70)
-        await viewer.type(b"v", lambda: viewer.frame.state.cols == 50)
-        machine.tmux("send-keys", "-t", "outer", "a")
-        await viewer.until(lambda: viewer.frame.state.cols == 70)
+        await viewer.type(b"v", lambda: "uv" in viewer.text)
+        assert machine.size() == "70x20"
     assert not machine.tmux("show-options", "-w", "-t", machine.the_pane.id)
 
 
@@ -304,27 +304,93 @@ async def test_a_viewer_that_never_takes_gets_a_few_frames_and_is_closed(machine
             await viewer.next(take=False)
         with pytest.raises(MeshError, match="takes no pictures"):
             await viewer.next()
-        await wait_until(lambda: not machine.tmux("list-clients"))
+        assert machine.guard.viewers(machine.the_pane.tty) == 0
 
 
-@pytest.mark.soak
-async def test_viewers_that_come_and_go_at_any_moment_do_not_crash_tmux(machine: Machine):
-    """Without the care of ``node.terminals.picture.control_process`` about one early end in thirty does."""
-    machine.start("seq 100000000000")
+@pytest.mark.parametrize("rounds", [25, pytest.param(600, marks=pytest.mark.soak)])
+async def test_tmux_survives_views_that_come_and_go_among_sessions_and_clients(machine: Machine, rounds: int):
+    """tmux crashes with all its panes if it has something to report while a client in control mode connects."""
+    machine.start("stty -icanon; while echo $((n += 1)); do sleep .02; done", own=False)
     server = machine.tmux("display", "-p", "#{pid}")
+    attach = f"TMUX= exec {shlex.join(machine.client.words('attach', '-t', machine.the_pane.session))}"
 
-    async def come_and_go(seed: int) -> None:
-        chance = random.Random(seed)
-        for _ in range(150):
-            with trio.move_on_after(chance.uniform(0, chance.choice([0.008, 0.06]))):
+    async def watch(chance: random.Random) -> None:
+        for _ in range(rounds):
+            with trio.move_on_after(chance.uniform(0, chance.choice([0.008, 0.1]))):
                 async with machine.view() as viewer:
-                    await viewer.until(lambda: False)
+                    while frame := await viewer.next():
+                        await viewer.port.send(chance.choice([ViewKeys, ViewPaste])(steady_ms(), frame.drawn_ms, frame.drops, b"x", True))
 
-    async with trio.open_nursery() as nursery:
-        for seed in range(3):
-            nursery.start_soon(come_and_go, seed)
+    async def disturb(chance: random.Random) -> None:
+        while True:
+            await machine.client.run(*["new", "-d", "-s", "brief", "cat", "-", ";", "kill-session", "-t", "brief", ";"] * 10, "new", "-d", "-s", "outer", attach)
+            await trio.sleep(chance.uniform(0, 0.02))
+            await machine.client.run("kill-session", "-t", "outer")
+
+    async with trio.open_nursery() as others:
+        others.start_soon(disturb, random.Random(0))
+        async with trio.open_nursery() as viewers:
+            for seed in range(1, 4):
+                viewers.start_soon(watch, random.Random(seed))
+        others.cancel_scope.cancel()
     assert machine.tmux("display", "-p", "#{pid}") == server
-    await wait_until(lambda: not machine.tmux("list-clients"))
+    await wait_until(lambda: not machine.tmux("list-buffers"))
+
+
+async def test_a_paste_at_the_end_of_the_program_does_not_crash_tmux(machine: Machine, monkeypatch: pytest.MonkeyPatch):
+    machine.start("read x")
+    machine.tmux("set", "-g", "remain-on-exit", "on")
+
+    async def admit_and_end(*_: object, **__: object) -> str:
+        machine.tmux("send-keys", "Enter")
+        await wait_until(lambda: machine.tmux("display", "-p", "#{pane_dead}") == "1")
+        return ""
+
+    monkeypatch.setattr(Keyboard, "admit", admit_and_end)
+    async with machine.view() as viewer:
+        await viewer.next()
+        await viewer.type(b"x", lambda: viewer.frame.dropped == "ended", ViewPaste)
+        await wait_until(lambda: not machine.tmux("list-buffers"))
+    assert machine.tmux("display", "-p", "#{pane_dead}") == "1"
+
+
+async def test_keys_are_in_no_argument_and_tmux_leaves_out_late_ones(machine: Machine, monkeypatch: pytest.MonkeyPatch):
+    machine.start(RAW)
+    arguments, words = list[str](), Tmux.words
+    monkeypatch.setattr(Tmux, "words", lambda tmux, *given: arguments.extend(given) or words(tmux, *given))
+    async with machine.view() as viewer:
+        await viewer.shows("ready")
+        with monkeypatch.context() as patch:
+            patch.setattr("node.terminals.tmux.LATE_MS", -LATE_MS)
+            await viewer.type(b"late", lambda: viewer.frame.dropped == "late")
+        await viewer.type(b"secret", lambda: "secret" in viewer.text)
+        assert viewer.text == "ready\nsecret"
+    assert not [one for one in arguments if "secret" in one or b"secret".hex(" ") in one]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
+@pytest.mark.parametrize("device", ["/dev/stdout", "/dev/tty"])
+async def test_output_is_noticed_without_tmux(machine: Machine, device: str):
+    machine.start(f"read x; echo a >{device}; exec cat")
+    with open_output_watch(machine.the_pane.tty) as output, trio.fail_after(PATIENCE_S):
+        machine.tmux("send-keys", "Enter")
+        await output.wait()
+
+
+async def test_a_view_follows_output_that_cannot_be_watched(machine: Machine, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("node.terminals.picture.server.open_output_watch", lambda _: open_output_watch("/nowhere"))
+    machine.start(RAW)
+    async with machine.view() as viewer:
+        await viewer.shows("ready")
+        await viewer.type(b"x", lambda: viewer.text == "ready\nx")
+
+
+def test_waiting_keys_are_joined_under_the_oldest_stamp_but_never_with_ctrl_c_or_across_a_loss():
+    def keys(at_ms: int, data: bytes, drops: int = 0) -> ViewKeys:
+        return ViewKeys(at_ms, at_ms, drops, data, typed=True)
+
+    apart = [keys(3, b"\x03"), keys(4, b"c"), keys(5, b"d", 1), keys(6, b"e" * 512, 1), ViewSize(1, 1), keys(7, b"f", 1)]
+    assert joined([keys(1, b"a"), keys(2, b"b"), *apart]) == [keys(1, b"ab"), *apart]
 
 
 async def test_a_killed_server_ends_the_view_with_a_reason(machine: Machine):
