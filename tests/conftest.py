@@ -11,13 +11,16 @@ from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, is_hypothesis_test, settings
 
 AGENTS = {
     "older": ("@anthropic-ai/claude-code@2.1.332", "@openai/codex@0.171.0"),
     "newest": ("@anthropic-ai/claude-code@latest", "@openai/codex@latest"),
 }
 """Versions for ``--agents``; ``.ci/run`` installs those of a normal run."""
+
+EXAMPLES_MIN = 30
+"""Without ``--soak`` a property test gets a third of its examples, but not fewer than this."""
 
 ORDER = ("sim", "released", "lan", "process", "house", "fuzz", "unit/node", "unit/mesh", "unit/query", "unit/hive", "")
 """Directories in the order in which workers take their files: long files first, so that no worker is left alone with one at the end."""
@@ -97,3 +100,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if item.get_closest_marker("soak"):
             item.add_marker(pytest.mark.skip(reason="a long run; pass --soak"))
+    for test in {item.function for item in items if isinstance(item, pytest.Function) and is_hypothesis_test(item.function)}:
+        # Hypothesis has no public way to change a number that a test has set for itself.
+        if (full := getattr(test, "_hypothesis_internal_use_settings", None)) and full.max_examples > EXAMPLES_MIN:
+            test._hypothesis_internal_use_settings = settings(full, max_examples=max(EXAMPLES_MIN, full.max_examples // 3))

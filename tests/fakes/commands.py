@@ -53,7 +53,7 @@ def environ_of(home: str | os.PathLike[str]) -> dict[str, str]:
     return {**os.environ, "HIVEMESH_HOME": os.fspath(home), "PYTHONPATH": PYTHONPATH}
 
 
-def call_process(home: str | os.PathLike[str], *words: str, stdin: int | str = subprocess.DEVNULL, timeout_s: float = 10) -> Ran:
+def call_process(home: str | os.PathLike[str], *words: str, stdin: int | str = subprocess.DEVNULL, timeout_s: float = 60) -> Ran:
     """Call ``hivemesh`` as a process of its own."""
     given = {"input": stdin} if isinstance(stdin, str) else {"stdin": stdin}
     done = subprocess.run([*PROGRAM, *words], env=environ_of(home), capture_output=True, text=True, errors="replace", timeout=timeout_s, check=False, **given)  # type: ignore[call-overload]

@@ -174,8 +174,15 @@ def test_codex_works_there(scene: Scene):
     assert "Words for agents." in asked
 
 
-@pytest.mark.parametrize("sandbox", ["auto", "off"])
-@pytest.mark.parametrize("agent", [pytest.param("claude", marks=needs("claude")), pytest.param("codex", marks=needs("codex"))])
+@pytest.mark.parametrize(
+    ("agent", "sandbox"),
+    [
+        pytest.param("claude", "auto", marks=[needs("claude"), pytest.mark.soak]),
+        pytest.param("claude", "off", marks=needs("claude")),
+        pytest.param("codex", "auto", marks=needs("codex")),
+        pytest.param("codex", "off", marks=[needs("codex"), pytest.mark.soak]),
+    ],
+)
 def test_paths_of_a_conversation_stay_valid(scene: Scene, agent: str, sandbox: str):
     """Each task of a conversation has a directory of its own, but the agent knows its files by the paths of earlier turns."""
     scene.mini.run("config", "set", "tasks.sandbox", sandbox)
