@@ -22,7 +22,7 @@ _DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.ver
 _OF_INIT = rf"plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
 _OF_NODE = rf"moving|moved|\.?grants\.pepper(\.\d+\.new)?|grants\.head|notices\.json(\.\d+)?|\.?(mesh|hive|tasks|sessions|grants|say){_DATABASE}"
 _FOLDERS_OF_INIT = {
-    "gate": r"(rules|learned|model|facts)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions",
+    "gate": r"(rules|learned|model|facts)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions|moves",
     "run": r"(lock|makers|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|tmux\.(sock|at|conf)|terminfo|api\.(json|token))(\.\d+)?",
 }
 _FOLDERS_OF_NODE = {
@@ -30,6 +30,9 @@ _FOLDERS_OF_NODE = {
     "tasks": FOLDER_PATTERN,
     "serve": r"(address\.json|(certificate|key)\.pem)(\.\d+)?",
     "repos": r"[a-z2-7]{26}",
+    "checkouts": r"tree-[0-9a-f]{32}|git-[0-9a-f]{16}",
+    "moves": r"tmp\w{8}",
+    "put": r"[0-9a-f]{8}",
     "claude-changes": r"[0-9a-f-]+\.(export|offer|backup)|\.hivemesh-\w+\.tmp",
     "index": rf".+({_DATABASE}|\.(head|vectors)(\.\d+\.new)?)",
     "index-models": r"\.?(tokenizer\.json|(model_quantized|cross_encoder)\.onnx)(\.\d+\.new)?",

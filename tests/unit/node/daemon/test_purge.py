@@ -9,9 +9,12 @@ import pytest
 
 from mesh.base.errors import Refused
 from node.daemon.purge import purge_home
+from node.gate.storage import digest
 from node.home.lock import lock_home, make_home
 from node.home.paths import Home, find_home
+from node.hooks import moved
 from node.hooks.spool import SPOOL
+from node.terminals.reach import uploads
 from tests.fakes.commands import ROOT
 
 
@@ -29,6 +32,7 @@ def make(top: Path, *names: str) -> None:
         (["mesh.db", "log/stderr.log", "config.toml.12.part", ".hive.db.12.copy", "hivemesh.mark.12"], ["mesh.db.backup", "config.toml.1"]),
         (["mesh.db", "mesh.db-wal", "log/node.log.1", "index/x.db"], ["my.db", "log/mine", "carry/shop/.env", "index/a.html"]),
         (["mesh.db", "serve/key.pem", "serve/certificate.pem", "serve/address.json", "grants.head", "hivemesh.revoked"], ["serve/app.py"]),
+        (["mesh.db", "gate/moves/claude-a.json", "moves/tmpab_d1234/pack", "put/0123abcd/a.png"], ["moves/e4.pgn", "put/options.csv", "checkouts/shop/a"]),
         (["identity/node.key", f"tasks/{'a' * 16}-2/b", f"repos/{'a' * 26}/b"], ["identity/logo.svg", "tasks/todo/a", "repos/shop/a", "run2"]),
     ],
 )
@@ -66,4 +70,20 @@ def test_every_file_that_the_source_names_in_the_home_is_deleted(tmp_path: Path)
         assert names
         make(tmp_path / folder, *names)
     make(tmp_path, "mesh.db", f"gate/{SPOOL}")
+    assert purge_home(find_home(str(tmp_path), {})) == []
+
+
+def test_the_list_of_work_trees_goes_and_the_work_trees_stay(tmp_path: Path):
+    make(tmp_path, "home/mesh.db", f"home/checkouts/git-{'a' * 16}/HEAD", "home-worktrees/shop/fix/a.txt")
+    (tmp_path / "home/checkouts" / f"tree-{digest(b'fix')}").symlink_to(tmp_path / "home-worktrees/shop/fix")
+    assert purge_home(find_home(str(tmp_path / "home"), {})) == []
+    assert [path.name for path in tmp_path.iterdir()] == ["home-worktrees"]
+    assert (tmp_path / "home-worktrees/shop/fix/a.txt").exists()
+
+
+def test_every_folder_that_the_source_names_in_the_home_is_deleted(tmp_path: Path):
+    source = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "node").rglob("*.py"))
+    for name in {*re.findall(r'data_dir, "([\w-]+)"', source), uploads.FOLDER, f"gate/{moved.FOLDER}"}:
+        (tmp_path / name).mkdir(parents=True, exist_ok=True)
+    make(tmp_path, "mesh.db")
     assert purge_home(find_home(str(tmp_path), {})) == []
