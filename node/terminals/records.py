@@ -81,7 +81,7 @@ class TerminalRecords:
     records: Records
     sealer: Sealer
     redact: Callable[[str], str]
-    _decoded: dict[bytes, TerminalBody | AccessBody | None] = field(default_factory=dict)
+    _decoded: dict[tuple[NodeId, bytes], TerminalBody | AccessBody | None] = field(default_factory=dict)
 
     def _read(self, kind: int, shape: type[_Body], author: NodeId | None = None) -> list[tuple[NodeId, bytes, _Body, int]]:
         """List author, key, body and time of arrival of the readable records of a kind."""
@@ -89,15 +89,16 @@ class TerminalRecords:
         if len(self._decoded) > 4096:
             self._decoded.clear()
         for entry in self.records.entries(kind, author):
-            if entry.body not in self._decoded:
+            # With the author, so that a body which another machine copied is not taken for its own.
+            if (sealed := (entry.author, entry.body)) not in self._decoded:
                 try:
                     plain = self.sealer.unseal(entry.body, entry.author)
                     if plain is None:
                         continue
-                    self._decoded[entry.body] = decode_untrusted(shape, plain, bytes_max=2 * BODY_BYTES_MAX)
+                    self._decoded[sealed] = decode_untrusted(shape, plain, bytes_max=2 * BODY_BYTES_MAX)
                 except Malformed:
-                    self._decoded[entry.body] = None
-            if isinstance(body := self._decoded[entry.body], shape):
+                    self._decoded[sealed] = None
+            if isinstance(body := self._decoded[sealed], shape):
                 found.append((entry.author, entry.key, body, entry.received_ms))
         return found
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -18,7 +19,7 @@ from mesh.records.sealing import FleetSealer
 from node.messages.tasks import KIND_RUN, KIND_TERMINAL, TaskSpec
 from node.messages.terminals import ANSWERERS_MAX, AccessBody, TerminalSpec
 from node.tasks.state.terminal_spec import check_name, is_valid_terminal
-from node.terminals.records import assign_keys, body_of, terminal_from
+from node.terminals.records import TerminalRecords, assign_keys, body_of, terminal_from
 from node.terminals.rights import END, SEE, TYPE, Access, refusal
 from node.terminals.rows import Fleet, with_terminals
 from node.terminals.terminal import Terminal, free_name, matching
@@ -127,3 +128,13 @@ def test_actions_are_refused_as_their_operations_would_be():
     assert refused(waiting, [], {})["open"] == "mini has no terminals; update hivemesh there"
     assert refused({**waiting, "stale": True}, [agent], {MINI.node: Access("mine")})["deny"] == "mini is not connected now"
     assert rows_of([{**waiting, "shared_by": "ben"}], [], {})[0]["actions"] == []
+
+
+def test_a_record_that_another_persons_machine_copied_is_no_terminal():
+    keys, stranger = {1: bytes(32)}, machine("stranger", mine=False)
+    body = FleetSealer(MINI.node, keys, bool, entropy=bytes).seal(encode(body_of(terminal(1), str)))
+    entries = [SimpleNamespace(author=one.node, key=b"\0", body=body, received_ms=0) for one in (MINI, stranger)]
+    directory = SimpleNamespace(me=LAPTOP, member={MINI.node: MINI, stranger.node: stranger}.get)
+    sealer = FleetSealer(LAPTOP.node, keys, lambda node: node == MINI.node, entropy=bytes)
+    records = TerminalRecords(SimpleNamespace(context=SimpleNamespace(directory=directory)), SimpleNamespace(entries=lambda *_: entries), sealer, str)
+    assert records.remote() == [terminal(1)]
