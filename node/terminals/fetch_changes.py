@@ -24,7 +24,7 @@ from node.terminals.orders import open_order, order_for, receive_reply
 from node.terminals.service import Terminals
 
 
-async def fetch_changes(terminals: Terminals, results: Results, task: Task) -> Task:
+async def fetch_changes(terminals: Terminals, results: Results, task: Task) -> None:
     """Make a terminal's present changes the result of the task that opened it.
 
     Changes that were applied become the base of the next ``apply``, and cannot be undone any more once newer ones are here.
@@ -37,7 +37,7 @@ async def fetch_changes(terminals: Terminals, results: Results, task: Task) -> T
     async with results.lock, open_order(terminals, terminals.present_key(task.worker), order_for(task.text_id, "collect")) as channel:
         task = context.store.get(task.key) or task
         if task.terminal is None or (results.applied_in(task) is None and (context.folder_of(task.key) / NOTE).exists()):
-            return task  # An interrupted ``apply`` is finished first.
+            return  # An interrupted ``apply`` is finished first.
         file = context.folder_of(task.key) / "result"
         try:
             head = read_result_head_untrusted(await _receive(context, channel, file), id_chars=len(task.spec.tree or ""))
@@ -46,11 +46,10 @@ async def fetch_changes(terminals: Terminals, results: Results, task: Task) -> T
         if head.fault:
             raise OurFault(note_of(head, ()))
         if task.result is None or version_of(head) != task.terminal.fetched:
-            task = await _import(context, await _give_up_result(context, results, task), version_of(head))
+            await _import(context, await _give_up_result(context, results, task), version_of(head))
         file.unlink(missing_ok=True)
         await channel.send(TERMINAL_MESSAGES.encode(ResultTaken()))
         await receive_reply(channel)
-    return task
 
 
 async def _receive(context: TaskContext, channel: Channel, path: Path) -> bytes:
@@ -81,11 +80,10 @@ async def _give_up_result(context: TaskContext, results: Results, task: Task) ->
     return task
 
 
-async def _import(context: TaskContext, task: Task, version: str) -> Task:
+async def _import(context: TaskContext, task: Task, version: str) -> None:
     assert task.terminal is not None
     imported = await import_result(context, task)
     if imported.result is None or (imported.result.tip and not imported.result.ref):
         raise OurFault(f"the terminal's changes were not imported: {imported.note}")
     task = replace(task, result=imported.result, detail=truncate(imported.note, DETAIL_BYTES_MAX), terminal=replace(task.terminal, fetched=version))
     await context.store.put(task)
-    return task

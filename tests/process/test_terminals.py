@@ -313,3 +313,66 @@ def test_a_tmux_that_was_replaced_under_its_server_still_serves_its_terminals(tm
         second = ask(node, "terminal.new")["terminal"]
         assert said(node, second, "$((40+2))") == "42"
         assert ask(node, "terminal.screen", terminal=first)["cols"] == 80
+
+
+def test_next_9_an_id_with_dashes_ends_a_terminal_for_its_user_and_not_for_an_agent(fleet):
+    laptop, mini = fleet
+    terminal = ask(laptop, "terminal.new", node="mini")["terminal"]
+    typed = f"{terminal[:3]}-{terminal[3:8]}"
+    assert "terminals that it opened" in mini.fault("kill", typed, code=5, CLAUDECODE="1")["message"]
+    assert ask(laptop, "cancel", task=typed)["state"] == "cancelled"
+    ask(laptop, "terminal.rm", terminal=terminal)
+
+
+def test_work_that_a_program_saves_while_it_is_ended_is_not_removed_with_its_tree(fleet):
+    laptop, mini = fleet
+    terminal = ask(laptop, "terminal.new", node="mini", cwd=str(repository(laptop, "saved")))["terminal"]
+    enter(mini, terminal, """sh -c 'trap "echo late >c.txt; exit" HUP; echo armed$((1+1)); while :; do sleep 0.05; done'""")
+    wait_for(mini, terminal, "armed2")
+    with pytest.raises(NodeError, match="stored nowhere else"):
+        ask(mini, "terminal.rm", terminal=terminal)
+    kept = ask(laptop, "terminal.rm", terminal=terminal)["kept"]
+    assert git(laptop, laptop.user / "saved", "show", f"{kept}:c.txt") == "late\n"
+
+
+def test_a_request_for_a_terminal_is_withdrawn_when_its_command_is_interrupted(fleet):
+    laptop, mini = fleet
+    asking = mini.begin("new", "laptop")
+    until("it is in the inbox", lambda: ask(laptop, "inbox"))
+    asking.send_signal(signal.SIGINT)
+    asking.communicate()
+    until("it is withdrawn", lambda: not ask(laptop, "inbox"))
+
+
+@pytest.mark.soak
+def test_a_first_start_that_fails_leaves_no_work_tree(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        node = network.node("laptop")
+        broken = node.user / "tmux"
+        broken.write_text(f'#!/bin/sh\n[ "$1" = -V ] && exec {shutil.which("tmux")} -V\necho broken >&2; exit 1\n')
+        broken.chmod(0o755)
+        node.environ["PATH"] = f"{node.user}:{node.environ['PATH']}"
+        shop = repository(node.up())
+        with pytest.raises(NodeError, match="broken"):
+            ask(node, "terminal.new", cwd=str(shop), worktree="fix")
+        assert ask(node, "worktrees") == []
+        broken.unlink()
+        ask(node, "terminal.new", cwd=str(shop), worktree="fix")
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("order", ["rm", "restart"])
+def test_the_node_stops_while_an_order_of_another_machine_waits_for_a_terminals_end(fleet, order):
+    laptop, mini = fleet
+    terminal = ask(laptop, "terminal.new", node="mini")["terminal"]
+    enter(mini, terminal, """exec sh -c 'trap "echo asked$((1+1))" HUP TERM; echo armed$((1+1)); while :; do sleep 0.05; done'""")
+    wait_for(mini, terminal, "armed2")
+    waiting = laptop.begin(order, terminal)
+    wait_for(mini, terminal, "asked2")
+    assert mini.end(signal.SIGTERM) == 0
+    waiting.communicate()
+    mini.up()
+    until("the machines are linked again", lambda: laptop.sees(mini))
+    until("it is settled", lambda: row_of(mini, terminal).get("terminal_state") != "running" or ask(mini, "task", task=terminal)["attempt"] == 2)
+    if row_of(mini, terminal):
+        ask(mini, "terminal.rm", terminal=terminal)

@@ -145,3 +145,25 @@ def test_next_9_a_terminal_that_an_agent_opened_stays_in_its_sandbox_and_stays_a
         mini.run("config", "set", "tasks.sandbox", "auto")
     assert next(mini.home.glob(f"tasks/{terminal[:8]}*/tree/a.txt")).exists()
     ask(laptop, "terminal.rm", terminal=terminal)
+
+
+@pytest.mark.soak
+def test_a_restart_that_goes_back_to_the_resumed_session_is_no_second_writer(scene):
+    _, mini, agents, _ = scene
+    folder = mini.user / "twice"
+    folder.mkdir()
+    agents._trust_folder("claude", folder)
+    first = new(mini, "--agent", "claude", "--prompt", "Begin.\nSAY first turn", cwd=folder)
+    session = reaches(mini, mini, first, "your_turn", last_words="first turn")["session"]
+    ask(mini, "terminal.rm", terminal=first)
+    cleared = new(mini, "--resume", session)
+    wait_for(mini, cleared, "first turn")
+    enter(mini, cleared, "/clear")
+    until("it has another session", lambda: ask(mini, "task", task=cleared)["session"] != session)
+    later = ask(mini, "terminal.kill", terminal=cleared)["session"]
+    for transcript in mini.user.glob(f".claude/projects/*/{later}.jsonl"):
+        transcript.unlink()
+    other = new(mini, "--resume", session)
+    assert mini.fault("restart", cleared, code=5)["reason"] == "in_use"
+    for one in (cleared, other):
+        ask(mini, "terminal.rm", terminal=one)

@@ -33,6 +33,8 @@ from node.terminals.terminal import PREFIX_CHARS_MIN, Terminal
 
 LISTED_S = 10.0
 """Longest wait until a terminal that another machine has opened is listed here, so that the next command finds it."""
+WITHDRAW_S = 2.0
+"""Longest wait until the request of a caller that has gone is withdrawn; the machine learns of it later otherwise."""
 _TEXT_BYTES_MAX = 8192
 
 
@@ -115,10 +117,16 @@ class NewHandler:
         untracked = [f"sending the untracked file {one.path}" for one in begun.untracked[:UNTRACKED_SHOWN_MAX]]
         for note in (*untracked, *begun.notes):
             await call.event({"kind": "note", "text": note})
-        async with aclosing(self.runs.watch(begun.task.key)) as states:
-            async for task in states:
-                if task.state == "asking":
-                    await call.event({"kind": "note", "text": f"waiting for approval on {machine}, or on a third machine of yours; there: hivemesh inbox"})
+        task = begun.task
+        try:
+            async with aclosing(self.runs.watch(task.key)) as states:
+                async for task in states:
+                    if task.state == "asking":
+                        await call.event({"kind": "note", "text": f"waiting for approval on {machine}, or on a third machine of yours; there: hivemesh inbox"})
+        finally:
+            if not task.final:  # The caller has gone, so a later yes would open a terminal that nobody expects.
+                with trio.move_on_after(WITHDRAW_S, shield=True):
+                    await self.runs.cancel(task.key)
         if task.terminal is not None:
             return task
         raise (task.reason == "unreachable" and fault_of(task)) or error_of(task.reason, task.detail or f"the terminal was {task.state}")

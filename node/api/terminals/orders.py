@@ -91,7 +91,7 @@ class OrderHandlers:
             call.args = {"task": call.text("terminal", bytes_max=4096)}
             if len(call.text("task", bytes_max=4096)) < 4 or not self.runs.context.store.find(call.text("task", bytes_max=4096)):
                 raise unknown from None
-            return await self.of_tasks["cancel"](call)
+            return await self.cancel(call)
         return await self._kill(terminal)
 
     async def _kill(self, terminal: Terminal) -> dict[str, object]:
@@ -122,7 +122,8 @@ class OrderHandlers:
             return None
         await self.orders.send(terminal.node, order_for(terminal.id, "kill"))
         with suppress(*((MeshError,) if force else ())):
-            task = await fetch_changes(self.terminals, self.runs.results, task)
+            await fetch_changes(self.terminals, self.runs.results, task)
+        task = self._opened(terminal.id) or task
         return task.result.ref or None if task.result and self.runs.results.applied_in(task) is None else None
 
     def _opened(self, id_: str) -> Task | None:
@@ -170,14 +171,16 @@ class OrderHandlers:
 
     def _named(self, call: Call) -> Terminal | None:
         """Return the terminal that the ID of a command for tasks names; a run's id goes first."""
-        text = call.text("task", bytes_max=128)
+        texts = [call.text("task", bytes_max=128)]
         with suppress(Usage):
-            if self.runs.task(text).spec.terminal is None:
+            if (task := self.runs.task(texts[0])).spec.terminal is None:
                 return None
-        with suppress(NoSuchTerminal):
-            terminal = self.terminals.find(text)
-            call.args = {**call.args, "task": terminal.id}
-            return terminal
+            texts.append(task.text_id)  # The id of a task may be cut shorter than that of a terminal, and have dashes.
+        for text in texts:
+            with suppress(NoSuchTerminal):
+                terminal = self.terminals.find(text)
+                call.args = {**call.args, "task": terminal.id}
+                return terminal
         return None
 
     async def cancel(self, call: Call) -> object:

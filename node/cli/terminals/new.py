@@ -52,7 +52,7 @@ def _new(arguments: argparse.Namespace, console: Console) -> int:
         return 0
     console.line(shown(found["terminal"]))
     console.flush()
-    console.note(f"{shown(found['title'])} runs on {shown(found['name'])}; to enter it: hivemesh attach {shown(found['terminal'][:8])}")
+    console.note(f"{shown(found['title'] or 'the terminal')} runs on {shown(found['name'])}; to enter it: hivemesh attach {shown(found['terminal'][:8])}")
     return 0
 
 

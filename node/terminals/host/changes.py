@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
-
-import trio
 
 from mesh.base.crypto import digest
 from mesh.base.errors import OurFault, Refused
@@ -18,12 +16,12 @@ from node.tasks.executor.limits import count_threads
 from node.tasks.launcher.executor_handle import launch, prepare_folder
 from node.tasks.policy.environment import task_environment
 from node.tasks.state.context import TaskContext
-from node.tasks.state.result import HEAD_BYTES_MAX, ResultHeader, read_result_head_untrusted
+from node.tasks.state.result import HEAD_BYTES_MAX, ResultHeader, note_of, read_result_head_untrusted
 from node.tasks.state.task import Task
 from node.tasks.worker.collect_script import COLLECT_S_MAX
 from node.tasks.worker.job import build_collect_step, kernel_limits
 
-FOLDER = "collect"
+COLLECT_FOLDER = "collect"
 """Folder of the executor that collects, in the terminal's own."""
 
 
@@ -38,19 +36,20 @@ async def open_changes(context: TaskContext, task: Task) -> AsyncIterator[tuple[
 
     Raises:
         Refused, OurFault, BadResult: They cannot be collected.
+
+    If cancelled: the executor ends by itself.
     """
     assert task.spec.tree is not None
     own = context.folder_of(task.key)
     async with context.locks.hold(replace(task.key, attempt=0)):
-        await remove_parts(own, [FOLDER], task.inode)
-        prepare_folder(own / FOLDER)
-        executor = await launch(own / FOLDER, _job(context, task))
-        with trio.CancelScope(shield=True):
+        await remove_parts(own, [COLLECT_FOLDER], task.inode)
+        prepare_folder(own / COLLECT_FOLDER)
+        executor = await launch(own / COLLECT_FOLDER, _job(context, task))
+        async with aclosing(executor):
             while await executor.wait_notification() is not None:
                 continue
-            await executor.aclose()
-            await executor.reap()
-        at = open_folder(own / FOLDER, 0)
+        await executor.reap()
+        at = open_folder(own / COLLECT_FOLDER, 0)
         try:
             result = open_file(at, "result")
         except OSError:
@@ -61,12 +60,12 @@ async def open_changes(context: TaskContext, task: Task) -> AsyncIterator[tuple[
             yield result, read_result_head_untrusted(os.pread(result, HEAD_BYTES_MAX, 0), id_chars=len(task.spec.tree))
         finally:
             os.close(result)
-            await remove_parts(own, [FOLDER], task.inode)
+            await remove_parts(own, [COLLECT_FOLDER], task.inode)
 
 
 def _job(context: TaskContext, task: Task) -> JobSpec:
     folder, times = context.folder_of(task.key), context.times
-    env = task_environment(context.environment, task=f"{task.text_id}-{FOLDER}", home=str(folder / "home"), temporary=str(folder / "tmp"), user=context.user)
+    env = task_environment(context.environment, task=f"{task.text_id}-{COLLECT_FOLDER}", home=str(folder / "home"), temporary=str(folder / "tmp"), user=context.user)
     # With a fixed date the same files give the same commit.
     dates = dict.fromkeys(("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"), f"{task.created_ms // 1000} +0000")
     step = build_collect_step(context, task, env | dates, str(folder / "tree"))
@@ -79,6 +78,9 @@ async def check_fetched(context: TaskContext, task: Task) -> None:
     """Refuse to delete a terminal's own tree while it has changes that the machine which sent it has not stored."""
     assert task.terminal is not None
     async with open_changes(context, task) as (_, head):
-        if head.fault or head.left or version_of(head) not in ("", task.terminal.fetched):
+        if head.fault or head.left:
+            hint = f"save what you need from {context.folder_of(task.key) / 'tree'} on {context.directory.me.name}, then add --force"
+            raise Refused(f"the tree of {task.terminal.name} has work that cannot be fetched: {note_of(head, ())}", reason="uncommitted", hint=hint)
+        if version_of(head) not in ("", task.terminal.fetched):
             hint = f"fetch them on the machine that opened it (hivemesh diff {task.text_id[:12]}), or give them up with --force"
             raise Refused(f"the tree of {task.terminal.name} has changes that are stored nowhere else", reason="uncommitted", hint=hint)

@@ -9,10 +9,11 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 import trio
 
@@ -21,7 +22,7 @@ from mesh.base.names import NodeId, TaskId
 from node.checkouts.worktrees import Worktrees
 from node.journal.journal import Journal
 from node.messages.tasks import KIND_TERMINAL, STATES, Hop, TaskSpec, TtySpec
-from node.messages.terminals import NAME_BYTES_MAX, PATH_BYTES_MAX, SHELL, TerminalSpec
+from node.messages.terminals import NAME_BYTES_MAX, PATH_BYTES_MAX, TerminalSpec
 from node.sessions.transcripts.workspace import read_place
 from node.system.open_at import inode_of
 from node.system.processes import start_time
@@ -47,7 +48,7 @@ from node.tasks.worker.job import start_folder
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.runner import LOCK_POLL_S, exited_event
 from node.tasks.worker.setup_cache import SetupState, restore_setup, save_setup
-from node.terminals.host.changes import check_fetched
+from node.terminals.host.changes import COLLECT_FOLDER, check_fetched
 from node.terminals.host.job import TerminalJobs
 from node.terminals.host.place import Places
 from node.terminals.host.sandboxed_agent import HOOKS_FOLDER
@@ -62,6 +63,7 @@ END_S = 15.0
 """Time that an executor has to end its processes; then it is killed with them."""
 _OF_ONE_ATTEMPT = ("exit", "exit.new", "birth", "trouble")
 _LOST = "its machine, its tmux server or the process that ran it was stopped"
+_Result = TypeVar("_Result")
 
 _log = logging.getLogger(__name__)
 
@@ -96,7 +98,8 @@ class TerminalHost:
         """Find the terminals of earlier runs of the node, and from now on open those that the queue accepts."""
         self.queue.check_terminal = self._check_offer
         for terminal in self.terminals.local():
-            self.nursery.start_soon(self._find_again, terminal.id, resume_lost and not terminal.by_agent)
+            may_resume = not terminal.by_agent and not self.terminals.context.is_expelled(terminal.opener)
+            self.nursery.start_soon(self._find_again, terminal.id, resume_lost and may_resume)
         self.nursery.start_soon(self._open_accepted)
 
     async def _find_again(self, id_: str, resume_lost: bool) -> None:
@@ -176,18 +179,21 @@ class TerminalHost:
         context = self.terminals.context
         check_terminal(spec)
         await self._check(spec, sandboxed=False)
-        key, now_ms = Key(WORKED, opener or context.me, TaskId(context.entropy(16)), 1), context.now_ms()
+        key = Key(WORKED, opener or context.me, TaskId(context.entropy(16)), 1)
+        return await self._alone(key, partial(self._open_own, key, spec, size))
+
+    async def _open_own(self, key: Key, spec: TerminalSpec, size: TtySpec | None) -> Terminal:
+        context = self.terminals.context
         folder = context.folder_of(key)
-        with trio.CancelScope(shield=True):
-            prepare_folder(folder)
-            wanted = TaskSpec(KIND_TERMINAL, (spec.agent.encode(),), "", None, None, context.settings.timeout_s, tty=size, terminal=spec)
-            task = Task(key, context.me, wanted, "accepted", now_ms, inode=inode_of(folder))
-            try:
-                await self._open(task)
-            except MeshError:
-                if context.store.get(key) is None:
-                    await remove_folder(folder)
-                raise
+        prepare_folder(folder)
+        wanted = TaskSpec(KIND_TERMINAL, (spec.agent.encode(),), "", None, None, context.settings.timeout_s, tty=size, terminal=spec)
+        task = Task(key, context.me, wanted, "accepted", context.now_ms(), inode=inode_of(folder))
+        try:
+            await self._open(task)
+        except MeshError:
+            if context.store.get(key) is None:
+                await remove_folder(folder)
+            raise
         terminal = self.terminals.get(task.text_id)
         assert terminal is not None
         return terminal
@@ -201,30 +207,44 @@ class TerminalHost:
         self._busy.discard(task.key)
 
     async def _open(self, task: Task) -> None:
-        """Make the folder of an accepted terminal ready, record it, and start it; one that does not start is not listed."""
-        context = self.terminals.context
+        """Make the folder of an accepted terminal ready, record it, and start it; one that does not start leaves nothing but a branch."""
         try:
             state, setup = await self._prepare(task)
         except OSError as error:
             raise OurFault(f"the terminal's folder cannot be made ready: {error.strerror}") from error
+        try:
+            task = await self._list(task, state)
+            if task.final:
+                await self._discard(task, state)
+                return
+            await self._launch(task, setup)
+        except MeshError:
+            await self._discard(task, state)
+            raise
+        self._record("terminal.opened", task)
+
+    async def _list(self, task: Task, state: TerminalState) -> Task:
+        """Name a terminal and record it as starting, unless it was cancelled meanwhile."""
+        context, spec = self.terminals.context, task.spec.terminal
+        assert spec is not None
         async with self._naming, context.locks.hold(task.key):
             task = context.store.get(task.key) or task
             if task.final:
-                return
-            spec = task.spec.terminal
-            assert spec is not None
+                return task
             self._check_room(spec.name)
             if state.session and self._is_held(state.session):
                 raise _in_use(state.session)
             name = spec.name or free_name(spec.worktree or spec.agent, [one.name for one in self.terminals.local()])
-            task = replace(with_state(task, "starting", context.now_ms()), terminal=replace(state, name=name))
+            task = replace(with_state(task, "starting", context.now_ms()), terminal=replace(state, name=name), caps=replace(task.caps, sandbox=state.sandboxed))
             await context.store.put(task)
-        try:
-            await self._launch(task, setup)
-        except MeshError:
-            await self._forget(task)
-            raise
-        self._record("terminal.opened", task)
+        return task
+
+    async def _discard(self, task: Task, state: TerminalState) -> None:
+        """Remove what was made for a terminal that never ran; its work tree would block the next try."""
+        if state.worktree:
+            with suppress(MeshError, OSError):
+                await self.worktrees.remove(Path(os.fsdecode(state.worktree)), force=False)
+        await (self.queue.runner.clean_up(task.key) if task.terminal is None else self._forget(task))
 
     async def _prepare(self, task: Task) -> tuple[TerminalState, SetupState | None]:
         context, spec = self.terminals.context, task.spec.terminal
@@ -330,17 +350,31 @@ class TerminalHost:
             shown = {"terminal": terminal.id, "title": terminal.name, "agent": terminal.agent}
             self.journal.record(event, project=terminal.project or None, session=terminal.session or None, **shown, **fields)
 
-    @contextmanager
-    def _alone(self, task: Task) -> Iterator[None]:
-        """Keep a restart and a removal of one terminal apart."""
-        if task.key in self._busy:
+    async def _alone(self, key: Key, work: Callable[[], Awaitable[_Result]]) -> _Result:
+        """Open, restart or remove a terminal, one at a time.
+
+        If cancelled: the work goes on until it is done or the node stops. A shield would keep the node from stopping, because the
+        work waits for tasks that end with the node.
+        """
+        if key in self._busy:
             raise Refused("that terminal is being started or removed just now", reason="busy", hint="try again in a moment")
-        self._busy.add(task.key)
-        try:
-            with trio.CancelScope(shield=True):
-                yield
-        finally:
-            self._busy.discard(task.key)
+        post, outcome = trio.open_memory_channel[_Result | Exception](1)
+
+        async def run() -> None:
+            try:
+                post.send_nowait(await work())
+            except OSError as error:
+                post.send_nowait(OurFault(f"the terminal's files cannot be used: {error.strerror}"))
+            except Exception as fault:
+                post.send_nowait(fault)
+            finally:
+                self._busy.discard(key)
+
+        self._busy.add(key)
+        self.nursery.start_soon(run)
+        if isinstance(result := await outcome.receive(), Exception):
+            raise result
+        return result
 
     async def kill(self, id_: str) -> None:
         """End a terminal's processes with SIGHUP, SIGTERM and SIGKILL, and wait until they are gone; it stays listed."""
@@ -353,26 +387,27 @@ class TerminalHost:
         Raises:
             Refused: Its agent still runs and ``force`` is not given, or another process has its conversation.
         """
-        context, task = self.terminals.context, self.terminals.task(id_)
-        with self._alone(task):
-            terminal = self.terminals.get(id_)
-            assert terminal is not None
-            assert task.terminal is not None
-            if terminal.has_session and not force:
-                raise Refused(f"the agent in {terminal.name} still runs and has its conversation", reason="running", hint="to end it first, add --yes")
-            self.server.check(context.directory.me.name)
-            await self.kill(id_)
-            if terminal.agent != SHELL and terminal.session and not terminal.sandboxed:
-                await self._check_free(terminal.agent, terminal.session)
-            await remove_parts(self.terminals.folder(id_), _OF_ONE_ATTEMPT, task.inode)
-            async with self._naming, context.locks.hold(task.key):
-                if terminal.agent != SHELL and terminal.session and self._is_held(terminal.session):
-                    raise _in_use(terminal.session)
-                task = _next_attempt(self.terminals.task(id_), context.now_ms())
-                await context.store.put(task)
-            context.signals.wake(task.key)
-            await self._launch(task, None)
-            self._record("terminal.restarted", task)
+        await self._alone(self.terminals.task(id_).key, partial(self._restart, id_, force))
+
+    async def _restart(self, id_: str, force: bool) -> None:
+        context, terminal = self.terminals.context, self.terminals.get(id_)
+        assert terminal is not None
+        if terminal.has_session and not force:
+            raise Refused(f"the agent in {terminal.name} still runs and has its conversation", reason="running", hint="to end it first, add --yes")
+        self.server.check(context.directory.me.name)
+        await self.kill(id_)
+        task = self.terminals.task(id_)
+        if session := self.jobs.session_to_write(task):
+            await self._check_free(terminal.agent, session)
+        await remove_parts(self.terminals.folder(id_), _OF_ONE_ATTEMPT, task.inode)
+        async with self._naming, context.locks.hold(task.key):
+            if session and self._is_held(session):
+                raise _in_use(session)
+            task = _next_attempt(self.terminals.task(id_), session, context.now_ms())
+            await context.store.put(task)
+        context.signals.wake(task.key)
+        await self._launch(task, None)
+        self._record("terminal.restarted", task)
 
     async def rename(self, id_: str, name: str) -> None:
         """Give a terminal a name that no other one here has."""
@@ -394,17 +429,20 @@ class TerminalHost:
             The ref with the uncommitted work of the work tree, or empty.
         """
         task = self.terminals.task(id_)
-        assert task.terminal is not None
-        with self._alone(task):
-            path = self._worktree_of(task) if worktree else None
-            if path is not None:
-                await self.worktrees.check_removal(path, force=force)
-            if task.spec.tree is not None and not force:
-                await check_fetched(self.terminals.context, task)
-            await self.kill(id_)
-            kept = await self.worktrees.remove(path, force=force) if path is not None else None
-            self._record("terminal.removed", task)
-            await self._forget(task)
+        return await self._alone(task.key, partial(self._remove, task, worktree, force))
+
+    async def _remove(self, task: Task, worktree: bool, force: bool) -> str:
+        path, guards_tree = self._worktree_of(task) if worktree else None, task.spec.tree is not None and not force
+        if path is not None:
+            await self.worktrees.check_removal(path, force=force)
+        if guards_tree and not task.final:
+            await check_fetched(self.terminals.context, task)
+        await self.kill(task.text_id)
+        if guards_tree:  # The program may have written until its end.
+            await check_fetched(self.terminals.context, self.terminals.task(task.text_id))
+        kept = await self.worktrees.remove(path, force=force) if path is not None else None
+        self._record("terminal.removed", task)
+        await self._forget(task)
         return kept or ""
 
     def _worktree_of(self, task: Task) -> Path | None:
@@ -424,14 +462,14 @@ class TerminalHost:
         await self.server.remove(task.text_id)
         await self.terminals.forget(task.text_id)
         await self.queue.runner.clean_up(task.key)
-        await remove_parts(self.terminals.context.folder_of(task.key), [HOOKS_FOLDER], task.inode)
+        await remove_parts(self.terminals.context.folder_of(task.key), [HOOKS_FOLDER, COLLECT_FOLDER], task.inode)
 
 
-def _next_attempt(task: Task, now_ms: int) -> Task:
+def _next_attempt(task: Task, session: str, now_ms: int) -> Task:
     assert task.terminal is not None
     return replace(
         task, state="starting", hops=(Hop(STATES.index("starting"), now_ms),), cancel_asked=False, exit_code=None, reason="", detail="",
-        started_ms=None, ended_ms=None, terminal=replace(task.terminal, attempt=task.terminal.attempt + 1),
+        started_ms=None, ended_ms=None, terminal=replace(task.terminal, attempt=task.terminal.attempt + 1, session=session or task.terminal.session),
     )  # fmt: skip
 
 

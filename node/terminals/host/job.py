@@ -65,6 +65,14 @@ class TerminalJobs:
         folder = self.context.folder_of(task.key) / "home" / KNOWN[spec.agent].folder if state.sandboxed else self.agent_folder(spec.agent)
         return state.session if state.session and find_transcript(spec.agent, folder, state.session) else spec.resume
 
+    def session_to_write(self, task: Task) -> str:
+        """Return the session of the user that the next start of a terminal appends to, or an empty text."""
+        spec, state = task.spec.terminal, task.terminal
+        assert spec is not None
+        assert state is not None
+        session = "" if state.sandboxed else self.session_to_resume(task)
+        return "" if spec.fork and session == spec.resume else session
+
     def build(self, task: Task, setup: SetupState | None, prefix: Sequence[str], resume_options: ResumeOptions) -> JobSpec:
         """Build the job of a terminal that is about to start.
 

@@ -3,23 +3,41 @@
 from __future__ import annotations
 
 import json
+import os
 import re
+from collections.abc import Iterator
 from contextlib import suppress
+from fnmatch import fnmatchcase
+from itertools import islice
 from pathlib import Path
 
 from node.agents.catalog import CLAUDE
 
 HEAD_BYTES = 1 << 20
 """Bytes at the start of a transcript in which its folder is looked for."""
+NAMES_MAX = 100_000
+"""Names in an agent's folder among which a transcript is looked for."""
 _FOLDER = re.compile(rb'"cwd": ?("(?:[^"\\\n]|\\.){1,4096}")')
 
 
 def find_transcript(agent: str, folder: Path, session: str) -> Path | None:
-    """Return the newest transcript of a valid session id below an agent's folder."""
-    pattern = f"projects/*/{session}.jsonl" if agent == CLAUDE else f"sessions/*/*/*/rollout-*-{session}.jsonl*"
+    """Return the newest transcript of a valid session id below an agent's folder, which may be that of a sandbox."""
+    if agent == CLAUDE:
+        found = [path for project in islice(_walk(f"{folder}/projects", 0), NAMES_MAX) if os.path.lexists(path := f"{project}/{session}.jsonl")]
+    else:
+        found = [path for path in islice(_walk(f"{folder}/sessions", 3), NAMES_MAX) if fnmatchcase(os.path.basename(path), f"rollout-*-{session}.jsonl*")]
     with suppress(OSError):
-        return max(folder.glob(pattern), key=lambda path: path.lstat().st_mtime_ns, default=None)
+        return max(map(Path, found), key=lambda path: path.lstat().st_mtime_ns, default=None)
     return None
+
+
+def _walk(folder: str, depth: int) -> Iterator[str]:
+    """Yield the paths in a folder and in some levels below it, one by one: with links, a few names make endless paths."""
+    with suppress(OSError), os.scandir(folder) as entries:
+        for entry in entries:
+            yield entry.path
+            if depth:
+                yield from _walk(entry.path, depth - 1)
 
 
 def folder_of_transcript(path: Path) -> Path | None:

@@ -51,3 +51,14 @@ def test_the_folder_of_a_session_is_read_from_its_transcript(tmp_path):
     folder.mkdir()
     assert folder_of_transcript(path) == folder
     assert find_transcript("codex", tmp_path, "s1") is None
+
+
+def test_links_in_a_sandboxs_home_do_not_make_the_search_for_a_transcript_endless(tmp_path, monkeypatch):
+    monkeypatch.setattr("node.terminals.host.transcripts.NAMES_MAX", 1000)
+    day = tmp_path / "sessions/2027/01/31"
+    day.mkdir(parents=True)
+    (day / "rollout-1-s1.jsonl").touch()
+    assert find_transcript("codex", tmp_path, "s1") == day / "rollout-1-s1.jsonl"
+    for number in range(500):
+        (tmp_path / f"sessions/{number}").symlink_to(".")
+    assert find_transcript("codex", tmp_path, "s2") is None
