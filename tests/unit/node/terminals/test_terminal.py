@@ -88,7 +88,7 @@ def test_the_largest_records_fit_those_that_released_machines_pass_on():
     longest = terminal(1, "n" * 64, project="p" * 64, cwd="/" + "ä" * 2000, branch="ü" * 128, session="s" * 64, agent="claude", state="cancelled")
     body = body_of(replace(longest, attempt=1 << 32, exit_code=255, created_ms=1 << 46, since_ms=1 << 46), str)
     access = AccessBody("mine", (bytes(16),) * ANSWERERS_MAX, True)
-    sealer = FleetSealer(MINI.node, {1 << 20: bytes(32)}, bool, entropy=bytes)
+    sealer = FleetSealer(MINI.node, {65535: bytes(32)}, bool, entropy=bytes)
     assert max(len(sealer.seal(encode(one))) for one in (body, access)) <= UNKNOWN_BODY_BYTES_MAX
     assert terminal_from(body_of(terminal(1, cwd="/a"), str), MINI.node) == terminal(1, cwd="/a")
 
