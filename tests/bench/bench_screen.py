@@ -63,17 +63,17 @@ async def key_ms(node: Node, terminal: str) -> float:
 
 
 async def cost(host: Node, viewer: Node | None, terminal: str, command: str) -> tuple[float, float]:
-    """Run a command in a terminal; returns its seconds, and the percent of a core that the terminal's node used."""
+    """Run a command in a terminal; returns its seconds, and the percent of a core that the terminal's node and its tmux clients used."""
     assert host.process is not None
     node, mark = psutil.Process(host.process.pid), host.user / "done"
     async with watching(viewer, terminal) if viewer else nullcontext():
-        cpu_s, start_s = sum(node.cpu_times()[:2]), time.perf_counter()
+        cpu_s, start_s = sum(node.cpu_times()[:4]), time.perf_counter()
         enter(host, terminal, f"{command}; touch {mark}")
         while not mark.exists():  # noqa: ASYNC110 - another process
             await asyncio.sleep(0.02)
         took_s = time.perf_counter() - start_s
         mark.unlink()
-        return took_s, 100 * (sum(node.cpu_times()[:2]) - cpu_s) / took_s
+        return took_s, 100 * (sum(node.cpu_times()[:4]) - cpu_s) / took_s
 
 
 async def measure(laptop: Node, mini: Node, terminal: str) -> None:
@@ -88,7 +88,7 @@ async def measure(laptop: Node, mini: Node, terminal: str) -> None:
     flood = f"seq 1000000000 | head -c {FLOOD_BYTES}"
     for what, command in (("flood", flood), ("idle", f"sleep {IDLE_S}")):
         (alone_s, alone), (watched_s, watched) = await cost(mini, None, terminal, command), await cost(mini, laptop, terminal, command)
-        print(f"{what}: watched runs at {alone_s / watched_s:.2f}x the speed; the node uses {watched:.1f} % of a core, unwatched {alone:.1f} %")
+        print(f"{what}: watched runs at {alone_s / watched_s:.2f}x the speed; the node with its clients uses {watched:.1f} % of a core, unwatched {alone:.1f} %")
 
 
 def main() -> None:

@@ -411,7 +411,7 @@ def test_without_the_own_description_of_the_terminal_tmux_draws_as_for_xterm(des
     pane = Pane(Tmux("tmux", tmux(desk.tower, "display", "-p", "#{socket_path}").strip()), *tmux(desk.tower, "list-panes", "-t", f"={shell.id}:", "-F", "#{session_id} #D").split(), "", own=True)
 
     async def attach() -> bool:
-        async with open_tmux_client(pane, Enter("a", "attach", 80, 24, False), shell.folder, trio.Lock(), types=True) as client:
+        async with open_tmux_client(pane, Enter("a", "attach", 80, 24, False), shell.folder, types=True) as client:
             return client.in_place
 
     assert trio.run(attach)

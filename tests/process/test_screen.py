@@ -20,7 +20,7 @@ from textual import events
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.terminal import TerminalPane
 from node.home.paths import find_home
-from node.system.key_frames import PAUSE_MS
+from node.system.key_frames import PAUSE_MS, steady_ms
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.commands import call_here
 from tests.fakes.pane_host import Host, hosting, in_asyncio
@@ -188,6 +188,23 @@ async def test_terminals_a18_keys_and_pastes_reach_the_program_and_rights_follow
         await doing(host, lambda: host.press("z"), "z")
         assert not re.search("[ny]", host.picture.partition("ready")[2])
     until("nobody watches", lambda: not row_of(mini, terminal)["attached"])
+
+
+@in_asyncio
+async def test_next_11_a_picture_behind_the_scrollback_does_not_count_as_seen(fleet):
+    laptop, mini = fleet
+    terminal = opened(fleet, "seq 50; " + RAW)
+    async with viewing(laptop, terminal) as host:
+        stream = host.pane.stream
+        await host.sees("ready")
+        await doing(host, posting(host, mouse(events.MouseScrollUp)), "3 of ")
+        hidden_ms = steady_ms()
+        for word in ("prompt", "later", "last"):
+            enter(mini, terminal, word)
+            await host.until("it arrives", lambda word=word: word in "".join(stream.lines))
+        assert stream._keys.seen_ms <= hidden_ms
+        await host.press("escape")
+        await host.until("it counts again", lambda: stream._keys.seen_ms > hidden_ms)
 
 
 @in_asyncio

@@ -111,6 +111,8 @@ async def open_tmux_client(pane: Pane, request: Enter, terminfo_dir: Path, *, ty
     Raises:
         TmuxFailed: tmux cannot attach.
     """
+    if not pane.own and (await pane.tmux.run("show-options", "-gwv", "window-size")).strip() == b"manual":
+        raise TmuxFailed("that tmux has window-size manual, with which a new session crashes it", hint="there: tmux set -g window-size latest")
     words = pane.tmux.words("-T", FEATURES + (",RGB" if request.truecolor else ""), *attach_words(pane, types=types))
     for term in (terminfo.NAME, FALLBACK_TERM):
         async with AsyncExitStack() as stack:

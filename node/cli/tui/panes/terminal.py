@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, ClassVar
 
 from rich.cells import cell_len
@@ -79,7 +79,7 @@ class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
         self.stream.resize(*self.size)
         if not self._following:
             self._following = True
-            self.run_worker(self.stream.run())
+            self.run_worker(self.stream.run)  # type: ignore[arg-type]  # a function, since a worker may be cancelled before it begins
         self._arrange()
 
     def on_focus(self) -> None:
@@ -169,7 +169,7 @@ class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
             self._scrollback = None
         elif not self._fetching and (copy is None or (copy.above and self._back + 3 * self.size.height > len(copy.lines))):
             self._fetching = True
-            self.run_worker(self._fetch(min(HISTORY_MAX, 8 * len(copy.lines) if copy else HISTORY_FIRST)))
+            self.run_worker(partial(self._fetch, min(HISTORY_MAX, 8 * len(copy.lines) if copy else HISTORY_FIRST)))  # type: ignore[arg-type]  # a function, since a worker may be cancelled before it begins
         self._arrange()
 
     async def _fetch(self, history: int) -> None:
@@ -210,6 +210,7 @@ class TerminalPane(Widget, can_focus=True, inherit_bindings=False):
             self._back = self._back if self._fetching else min(self._back, max(0, len(lines) - height))
             self._origin = Offset(0, max(0, len(lines) - height - self._back))
             self._scrollback = self._scrollback if self._back else None
+        self.stream.hidden = self._scrollback is not None
         if self._scrollback is None and state is not None:
             lines = self.stream.lines
             last = next((y for y in reversed(range(len(lines))) if lines[y]), 0)

@@ -41,6 +41,7 @@ class TerminalStream:
         state: Its size, cursor and modes; None before the first.
         read_only: Reason why keys are not taken, or empty.
         lost: Explanation of a lost connection, or empty.
+        hidden: The viewer shows something else, so keys must not answer a prompt that appears meanwhile.
         heard_s: Wall time of the last frame.
         on_change: Called after a frame or a loss, with a function to call once that is drawn.
         on_refusal: Called with a sentence when keys were not delivered.
@@ -50,6 +51,7 @@ class TerminalStream:
         self.lines: list[str] = []
         self.state: ScreenState | None = None
         self.read_only = self.lost = ""
+        self.hidden = False
         self.heard_s = time.time()
         self.on_change: Callable[[Callable[[], None]], None] = lambda drawn: drawn()
         self.on_refusal: Callable[[str], None] = lambda text: None
@@ -170,7 +172,8 @@ class TerminalStream:
 
         def drawn() -> None:
             if outbox is self._outbox:
-                self._keys.seen_ms = max(self._keys.seen_ms, frame["drawn_ms"])
+                if not self.hidden:
+                    self._keys.seen_ms = max(self._keys.seen_ms, frame["drawn_ms"])
                 outbox.put_nowait(Taken())
 
         self.on_change(drawn)

@@ -20,8 +20,10 @@ import trio
 import trio.testing
 
 from mesh.base.errors import MeshError, OurFault, Refused
+from node.messages.attach import Enter
 from node.messages.screen import AskPicture, AskView, Frame, Taken, ViewKeys, ViewPaste, ViewSize
 from node.system.key_frames import LATE_MS, steady_ms
+from node.terminals.attach.tmux_client import open_tmux_client
 from node.terminals.key_guard import Keyboard, KeyGuard
 from node.terminals.picture import view as view_module
 from node.terminals.picture.client import open_local, receive_picture
@@ -31,7 +33,7 @@ from node.terminals.picture.styles import plain
 from node.terminals.picture.view import UNTAKEN_MAX, Port, joined
 from node.terminals.rights import SEE, TYPE
 from node.terminals.terminal import Terminal
-from node.terminals.tmux import Pane, Tmux
+from node.terminals.tmux import Pane, Tmux, TmuxFailed
 
 PATIENCE_S = 60
 ME: Any = SimpleNamespace(node=bytes(32))
@@ -352,6 +354,15 @@ async def test_a_paste_at_the_end_of_the_program_does_not_crash_tmux(machine: Ma
         await viewer.type(b"x", lambda: viewer.frame.dropped == "ended", ViewPaste)
         await wait_until(lambda: not machine.tmux("list-buffers"))
     assert machine.tmux("display", "-p", "#{pane_dead}") == "1"
+
+
+async def test_attach_does_not_crash_a_server_whose_windows_are_sized_by_hand(machine: Machine):
+    machine.start("exec cat", own=False)
+    machine.tmux("set", "-g", "window-size", "manual")
+    with pytest.raises(TmuxFailed, match="window-size"):
+        async with open_tmux_client(machine.the_pane, Enter("a", "attach", 80, 24, False), machine.folder, types=True):
+            pass
+    assert machine.size() == "40x8"
 
 
 async def test_keys_are_in_no_argument_and_tmux_leaves_out_late_ones(machine: Machine, monkeypatch: pytest.MonkeyPatch):
