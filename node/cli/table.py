@@ -142,11 +142,11 @@ def _cell(head: str, cell: object) -> str:
 
 
 def local_time(text: object) -> str:
-    """Format a time from JSON, which is UTC, in the time zone of this machine; anything else is returned as text."""
+    """Format a time from JSON, which is UTC, in this machine's time zone and with its name; anything else is returned as text."""
     from datetime import datetime
 
     try:
-        return f"{datetime.fromisoformat(str(text)).astimezone():%Y-%m-%d %H:%M}"
+        return f"{datetime.fromisoformat(str(text)).astimezone():%Y-%m-%d %H:%M %Z}"
     except (ValueError, OverflowError):
         return "-" if text is None else shown(text)
 

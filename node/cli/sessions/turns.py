@@ -29,11 +29,12 @@ def turn_lines(turns: Sequence[Mapping[str, Any]], *, brief: bool, unfolded: boo
     width, day = columns and max(20, columns - len(_MARGIN)), ""
     parts = [(turn["role"], part) for turn in turns for part in turn["parts"]]
     for at, (role, part) in enumerate(parts):
-        date, _, clock = local_time(part["at"]).partition(" ")
+        date, clock, zone = (*local_time(part["at"]).split(" "), "", "")[:3]
         if at and role == "user":
             yield ""
         if clock and date != day:
-            yield painted(day := date, _DIM, colour)
+            day = date
+            yield painted(f"{date} {zone}", _DIM, colour)
         if part["tool"] is None:
             label = "prompt" if role == "user" else "reply" if part["kind"] == "text" else shown(part["kind"])
             prose = [piece for line in _lines(part["text"]) for piece in (wrapped(line, width, _indent(line)) if width else [line])]

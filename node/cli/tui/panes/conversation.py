@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Container, Iterator, Mapping, Sequence
-from datetime import datetime
 from typing import Any, ClassVar
 
 from textual import events
@@ -43,8 +42,7 @@ def conversation_lines(parts: Mapping[Key, Part], unfolded: Container[Key]) -> I
     for at, (key, part) in enumerate(parts.items()):
         if part["role"] == "user":
             yield from [Line(item=key)] * bool(at)
-            zone = f" {datetime.fromisoformat(part['at']).astimezone():%Z}" if part["at"] else ""
-            yield Line(f"prompt  {local_time(part['at'])}{zone}", CYAN, item=key)
+            yield Line(f"prompt  {local_time(part['at'])}", CYAN, item=key)
         if part["tool"] is not None:
             yield from _call_lines(key, part, unfolded=key in unfolded)
             continue

@@ -55,6 +55,7 @@ def test_numbers_are_fixed():
         71: "PackChunk", 72: "PackEnd", 73: "Output", 74: "OutputGap", 75: "Answered",
         76: "ResultChunk", 77: "ResultTaken",
         92: "AskCapacity", 93: "Capacity", 94: "Lend", 95: "Lent", 96: "Values", 97: "Input", 98: "InputChunk", 99: "InputTaken",
+        198: "TtyState",
     }  # fmt: skip
     assert all(purpose in TASK_TAGS for purpose in TASK_PURPOSES)
     assert STATES.index("done") == 6
