@@ -77,6 +77,11 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
 
 def confirm_terminals(console: Console, question: str) -> bool:
     """Name this machine's running terminals and ask a question; True if there are none, or the user agrees."""
-    running: Any = call(console.home, "terminal.close_all", {"plan": True})
+    try:
+        running: Any = call(console.home, "terminal.close_all", {"plan": True})
+    except NodeError as error:
+        if error.reason != "version":
+            raise
+        running = []  # A node of an earlier version has none.
     names = ", ".join(shown(one["title"]) for one in running)
     return not running or console.ask(f"Terminals run here: {names}. {question}")

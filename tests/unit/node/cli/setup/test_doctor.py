@@ -35,7 +35,7 @@ def test_with_the_node_down_everything_local_is_checked(tmp_path):
     environ = {"CLAUDE_CONFIG_DIR": str(tmp_path), "CODEX_HOME": str(tmp_path / "none")}
     ran = call_here(tmp_path / "h", "doctor", "--json", environ=environ)
     found = checks_of(ran)
-    assert set(found) == {"python", "git", "home", "disk", "clock", "config", "kept", "claude", "codex", "plugin", "node", "port", "sandbox", "service"}
+    assert set(found) == {"python", "git", "tmux", "home", "disk", "clock", "config", "kept", "claude", "codex", "plugin", "node", "port", "sandbox", "service"}
     assert (found["node"]["state"], found["node"]["mend"]) == ("warn", "hivemesh up -d")
     assert (found["claude"]["state"], found["codex"]["state"]) == ("ok", "warn")
     assert not (tmp_path / "h").exists(), "looking makes nothing"

@@ -13,9 +13,9 @@ from node.agents.catalog import command_of, home_files
 from node.agents.credentials import Login
 from node.messages.agents import AgentSpec
 from node.tasks.agent.setup import (
-    _instruction_files,
     build_agent_setup,
     find_program,
+    instruction_files,
     login_of,
     why_unavailable,
 )
@@ -143,8 +143,8 @@ def test_instruction_files_are_found_from_the_top_down(tmp_path: Path):
     put(tree / "CLAUDE.md")
     put(tree / "a b/AGENTS.md")
     (tree / "a b/CLAUDE.md").symlink_to("/etc/passwd")
-    assert _instruction_files(tree, tree / "a b", Path("/tree/shop")) == ["/tree/shop/CLAUDE.md", "/tree/shop/a b/AGENTS.md"]
-    assert _instruction_files(tree, tree, Path("/tree/shop")) == ["/tree/shop/CLAUDE.md"]
+    assert instruction_files(tree, tree / "a b", Path("/tree/shop")) == ["/tree/shop/CLAUDE.md", "/tree/shop/a b/AGENTS.md"]
+    assert instruction_files(tree, tree, Path("/tree/shop")) == ["/tree/shop/CLAUDE.md"]
 
 
 def test_codex_uses_its_own_sandbox_only_outside_of_ours():
