@@ -27,7 +27,7 @@ CASES = [
     ("task a", {"task": {**TASK, "continues": "ddddeeeeffff"}}, "ddddeeeeffff"),
     ("apply a", {"apply": {**MANY["apply"], "not_deleted": ["q/c"]}}, "not deleted here: q/c\na branch has these deletions too: hivemesh apply aaaabbbbcccc --branch"),
     ("apply a --branch b", {"apply": {"branch": "b", "command": "git", "runs_later": ["CLAUDE.md"]}}, "run them later without asking: CLAUDE.md"),
-    ("invite", {}, f"until {datetime.fromisoformat(INVITE['expires_at']).astimezone():%Y-%m-%d %H:%M}\n"),
+    ("invite", {}, f"until {datetime.fromisoformat(INVITE['expires_at']).astimezone():%Y-%m-%d %H:%M %Z}\n"),
 ]
 
 
