@@ -57,6 +57,8 @@ from node.api.inbox import open_inbox
 from node.api.invites import InviteHandlers
 from node.api.key_rotation import KeyRotationHandlers
 from node.api.learning import NodeParts, open_learning
+from node.api.limits.compose import open_limits
+from node.api.limits.parts import LimitParts
 from node.api.machines import MachineHandlers
 from node.api.members import MemberHandlers
 from node.api.move import MeshMove
@@ -510,9 +512,13 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
         parts = NodeParts(base.home, base.live, replica, overlay, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers)
-        async with open_learning(curator, parts) as learning, open_terminals(parts, fleet, verbs) as terminals:
-            warnings = _joined(rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings)
-            yield _Sessions(watcher, callers, {**verbs, **learning.verbs, **terminals}, warnings)
+        async with (
+            open_learning(curator, parts) as learning,
+            open_terminals(parts, fleet, verbs) as (terminals, of_terminals),
+            open_limits(LimitParts(parts, fleet, terminals, sender, say.delivery)) as limits,
+        ):
+            warnings = _joined(rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings, *limits.warnings)
+            yield _Sessions(watcher, callers, {**verbs, **learning.verbs, **of_terminals, **limits.verbs}, warnings)
         nursery.cancel_scope.cancel()
 
 

@@ -118,6 +118,9 @@ TERMINAL = 52
 CHECKOUT = 53
 TERMINAL_ACCESS = 54
 AUDIT_HEAD = 56
+HOLD = 57
+SPEND = 58
+QUOTA = 59
 
 _TABLE = (
     KindRule(CERTIFICATE, "certificate", Category.CONTROL, {Role.ADMIN: _ANYONE}, True, None, 4096, 1024),
@@ -154,6 +157,9 @@ _TABLE = (
     KindRule(CHECKOUT, "checkout", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
     KindRule(TERMINAL_ACCESS, "terminal access", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
     KindRule(AUDIT_HEAD, "audit head", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
+    KindRule(HOLD, "hold", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
+    KindRule(SPEND, "spend", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
+    KindRule(QUOTA, "quota", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
 )
 
 KINDS: dict[int, KindRule] = {rule.number: rule for rule in _TABLE}

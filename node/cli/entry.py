@@ -69,6 +69,9 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "answer": ("tasks.inbox", "answer an inbox item with allow, deny or a text"),
     "allow": ("tasks.inbox", "allow what an inbox item asks for"),
     "deny": ("tasks.inbox", "deny what an inbox item asks for"),
+    "spend": ("limits.spend", "show what agents have cost on all machines, and how far the limits are"),
+    "hold": ("limits.hold", "keep all machines from starting new work, or let them again"),
+    "report": ("limits.report", "show what happened while you were away"),
     "rules": ("agents.rules", "list and change the rules for what agents may do, and for notices"),
     "gate": ("gate.command", "get advice or automatic answers at agents' permission prompts"),
     "stats": ("gate.stats", "count what the gate answered and stopped, and how often it was right"),
@@ -96,7 +99,7 @@ SHORT = frozenset("vqdfh")
 """Letters of all short options, which can be combined, as in ``-vq``."""
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
 PAGES = (
-    "cli", "sessions", "terminals", "tui", "move", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "sharing",
+    "cli", "sessions", "terminals", "tui", "move", "spend", "hold", "health", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "sharing",
     "index", "search", "server", "access", "migrating", "limits", "threats", "glossary",
 )  # fmt: skip
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""

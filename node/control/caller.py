@@ -80,6 +80,7 @@ PRIVILEGED = frozenset(
         "down",
         *("terminal.restart", "terminal.rename", "terminal.attach", "terminal.type", "terminal.view", "terminal.close_all"),
         *("open", "open.port", "put", "move", "move.fork"),
+        *("hold.off", "report"),
     }
 )
 """Operations of the control socket that grant access, remove caution, change what the hive believes, or speak for the user."""

@@ -47,6 +47,9 @@ PURPOSES = {
     190: Purpose("way to a session", role="member"),
     200: Purpose("session move", role="member"),
     215: Purpose("look at the fleet"),
+    220: Purpose("spending"),
+    230: Purpose("hold"),
+    240: Purpose("report"),
 }
 
 

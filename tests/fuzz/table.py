@@ -9,11 +9,14 @@ from __future__ import annotations
 from tests.fuzz.doors import EVERYBODY, Door, corpus_of
 from tests.fuzz.doors_access import ACCESS
 from tests.fuzz.doors_attach import ATTACH
+from tests.fuzz.doors_budgets import BUDGETS
 from tests.fuzz.doors_checkouts import CHECKOUTS
+from tests.fuzz.doors_checkpoints import CHECKPOINTS
 from tests.fuzz.doors_code import CODE
 from tests.fuzz.doors_documents import DOCUMENT_DOORS
 from tests.fuzz.doors_gate import GATE
 from tests.fuzz.doors_hive import HIVE
+from tests.fuzz.doors_hold import HOLD
 from tests.fuzz.doors_hooks import HOOKS
 from tests.fuzz.doors_inbox import INBOX
 from tests.fuzz.doors_index import INDEX
@@ -27,6 +30,7 @@ from tests.fuzz.doors_observation import OBSERVATION
 from tests.fuzz.doors_pair import PAIR
 from tests.fuzz.doors_plugins import PLUGINS
 from tests.fuzz.doors_query import QUERY
+from tests.fuzz.doors_quota import QUOTA
 from tests.fuzz.doors_reach import REACH
 from tests.fuzz.doors_rotation import ROTATION
 from tests.fuzz.doors_screen import SCREEN
@@ -35,12 +39,14 @@ from tests.fuzz.doors_server import SERVER
 from tests.fuzz.doors_sessions import SESSIONS
 from tests.fuzz.doors_share import SHARE
 from tests.fuzz.doors_sharing import SHARING
+from tests.fuzz.doors_spend import SPEND
 from tests.fuzz.doors_sync import SYNC
 from tests.fuzz.doors_tasks import TASKS
 from tests.fuzz.doors_terminals import TERMINALS
 
 DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **MODEL, **NOTICES, **OBSERVATION, **QUERY, **SEARCH, **SERVER, **SESSIONS, **SHARE, **SHARING, **SYNC, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS, **INDEX}
 DOORS |= {**ATTACH, **CHECKOUTS, **MOVE, **REACH, **SCREEN, **TERMINALS}
+DOORS |= {**BUDGETS, **CHECKPOINTS, **HOLD, **QUOTA, **SPEND}
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])

@@ -52,8 +52,8 @@ from node.terminals.user_tmux import find_user_pane
 
 
 @asynccontextmanager
-async def open_terminals(node: NodeParts, fleet: FleetHandlers, of_tasks: Mapping[str, VerbHandler]) -> AsyncIterator[dict[str, VerbHandler]]:
-    """Serve this machine's terminals during the block, and yield the handlers of their operations.
+async def open_terminals(node: NodeParts, fleet: FleetHandlers, of_tasks: Mapping[str, VerbHandler]) -> AsyncIterator[tuple[TerminalParts, dict[str, VerbHandler]]]:
+    """Serve this machine's terminals during the block, and yield their parts and the handlers of their operations.
 
     Args:
         node: The other parts.
@@ -80,7 +80,7 @@ async def open_terminals(node: NodeParts, fleet: FleetHandlers, of_tasks: Mappin
         host.start(resume_lost=node.live.current.terminals_after_boot == "resume")
         for run in (records.run, guard.run, orders.run, handlers.run, partial(_wake_watchers, node, terminals)):
             nursery.start_soon(run)
-        yield verbs
+        yield parts, verbs
         nursery.cancel_scope.cancel()
 
 

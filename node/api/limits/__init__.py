@@ -1,0 +1,1 @@
+"""Operations on money, quota, holds and the life of sessions."""

@@ -1,0 +1,31 @@
+"""The parts from which the brakes are composed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from node.api.fleet import FleetHandlers
+from node.api.learning import NodeParts
+from node.api.terminals.parts import TerminalParts
+from node.control.server import VerbHandler
+from node.notices.notices import Notices
+from node.say.delivery import Delivery
+
+
+@dataclass(frozen=True, slots=True)
+class LimitParts:
+    """Only the modules of this package get it; they hand on the few parts that each service uses.
+
+    Attributes:
+        verbs: Receives the handlers, by the name of their operation.
+        warnings: Receives the sources of warnings in ``status``.
+    """
+
+    node: NodeParts
+    fleet: FleetHandlers
+    terminals: TerminalParts
+    notices: Notices
+    say: Delivery
+    verbs: dict[str, VerbHandler] = field(default_factory=dict)
+    warnings: list[Callable[[], tuple[str, ...]]] = field(default_factory=list)

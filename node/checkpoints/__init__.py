@@ -1,0 +1,1 @@
+"""Checkpoints of sessions, which return after a compaction."""

@@ -1,0 +1,1 @@
+"""Commands for spending, holds and reports."""

@@ -1,0 +1,1 @@
+"""Brakes: spending, limits on it, quota and holds."""

@@ -1,0 +1,7 @@
+"""The doors of budgets."""
+
+from __future__ import annotations
+
+from tests.fuzz.doors import Door
+
+BUDGETS: dict[str, Door] = {}

@@ -1,0 +1,7 @@
+"""The doors of checkpoints."""
+
+from __future__ import annotations
+
+from tests.fuzz.doors import Door
+
+CHECKPOINTS: dict[str, Door] = {}

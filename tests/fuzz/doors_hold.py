@@ -1,0 +1,7 @@
+"""The doors of hold."""
+
+from __future__ import annotations
+
+from tests.fuzz.doors import Door
+
+HOLD: dict[str, Door] = {}
