@@ -143,6 +143,14 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("tui.keep_finished_s", "number", 300, "Seconds for which hivemesh tui lists a finished sub-agent, session or task.", 0, 86_400),
     Setting("git.enabled", "switch", True, "Read and show the branch and uncommitted work of the checkouts of sessions and terminals."),
     Setting("git.poll_s", "number", 30, "Seconds between two readings of a checkout while somebody watches the fleet.", 1, 3_600),
+    Setting("limits.quota_brake", "switch", True, "Let tasks of an agent wait here while the quota of its login is nearly used up."),
+    Setting("limits.quota_pause_5h_percent", "number", 90, "Used percentage of the 5-hour quota from which tasks wait.", 1, 100),
+    Setting("limits.quota_pause_7d_percent", "number", 95, "Used percentage of the 7-day quota from which tasks wait.", 1, 100),
+    Setting("limits.quota_fresh_s", "number", 1_800, "Seconds for which a reading of a quota counts if it names no time of reset.", 1, 604_800),
+    Setting(
+        "limits.resume", "choice", "ask", "A session that stopped at its quota, at the reset: ask (the inbox offers to go on), auto (it goes on) or off.",
+        choices=("ask", "auto", "off"),
+    ),
     Setting("query.allowed_hosts", "places", [], "Further host names that requests to query serve may be for, such as that of a TLS proxy in front of it."),
     Setting("log.level", "choice", "info", "Lowest level of messages that are logged.", choices=("debug", "info", "warning", "error")),
     Setting("log.bytes_max", "number", 32 << 20, "Total size of all log files, in bytes.", 1 << 20, _GIB),
@@ -219,6 +227,11 @@ class Settings:
     tui_keep_finished_s: int
     git_enabled: bool
     git_poll_s: int
+    limits_quota_brake: bool
+    limits_quota_pause_5h_percent: int
+    limits_quota_pause_7d_percent: int
+    limits_quota_fresh_s: int
+    limits_resume: str
     query_allowed_hosts: tuple[str, ...]
     log_level: str
     log_bytes_max: int

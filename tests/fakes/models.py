@@ -38,6 +38,8 @@ class Models(ThreadingHTTPServer):
         seen: Every request: path, headers and body.
         error: HTTP status with which every request for a reply fails; 0 for none.
         failed: Number of requests that failed so.
+        quota: Used percentage and time of the reset in seconds, by window (``5h``, ``7d``), which the headers of replies state.
+            From 100 on, requests are refused.
         holding: Names of the ``HOLD`` steps that a request has reached.
     """
 
@@ -48,6 +50,7 @@ class Models(ThreadingHTTPServer):
         self.seen: list[tuple[str, Mapping[str, str], Any]] = []
         self.error = 0
         self.failed = 0
+        self.quota: dict[str, tuple[int, int]] = {}
         self.holding: set[str] = set()
         self._released: set[str] = set()
         self._closing = False
@@ -160,12 +163,20 @@ class _Talk(BaseHTTPRequestHandler):
         elif status := self.server.error:
             self.server.failed += 1
             self._answer({"type": "error", "error": {"type": "api_error", "message": "the service is down"}}, status)
+        elif resets := [reset_s for used, reset_s in self.server.quota.values() if used >= 100]:
+            kind = "rate_limit_error" if path.endswith("/messages") else "usage_limit_reached"
+            self._answer({"type": "error", "error": {"type": kind, "message": "the quota is used up", "resets_at": max(resets)}}, 429)
         elif path.endswith("/messages"):
             self._stream(_messages(body, self.server.hold))
         elif path.endswith("/responses"):
             self._stream(_responses(body, self.server.hold))
         else:
             self._answer({"error": {"type": "not_found_error", "message": path}}, 404)
+
+    def end_headers(self) -> None:
+        for name, value in _quota_headers(dict(self.server.quota)).items():
+            self.send_header(name, str(value))
+        super().end_headers()
 
     def _answer(self, found: object, code: int = 200) -> None:
         data = b"" if self.command == "HEAD" else json.dumps(found).encode()
@@ -182,6 +193,19 @@ class _Talk(BaseHTTPRequestHandler):
         self.send_header("content-length", str(len(data)))
         self.end_headers()
         self.wfile.write(data)
+
+
+def _quota_headers(quota: Mapping[str, tuple[int, int]]) -> dict[str, object]:
+    """State a quota as both services do."""
+    found: dict[str, object] = {}
+    for window, (used, reset_s) in sorted(quota.items(), key=lambda item: item[1]):
+        claim, rank, minutes = ("five_hour", "primary", 300) if window == "5h" else ("seven_day", "secondary", 10_080)
+        claude: dict[str, object] = {f"{window}-utilization": used / 100, f"{window}-reset": reset_s, "reset": reset_s, "representative-claim": claim}
+        claude["status"] = "rejected" if used >= 100 else "allowed"
+        codex = {"used-percent": used, "window-minutes": minutes, "reset-at": reset_s}
+        found |= {f"anthropic-ratelimit-unified-{name}": value for name, value in claude.items()}
+        found |= {f"x-codex-{rank}-{name}": value for name, value in codex.items()}
+    return found
 
 
 def _question(text: str) -> dict[str, Any]:
