@@ -15,6 +15,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
+    from node.gate.brakes import Count
+
 SUBJECT_CHARS_MAX = 2000
 """Characters of a decision's subject; the rest is cut."""
 _NO_RULES: dict[str, Any] = {"rules": [], "danger": "ask", "protected": [], "tree": None, "project": None}
@@ -32,6 +34,8 @@ def check_call(
     tool_input: object,
     remember: bool = True,
     facts: dict[str, Any] | None = None,
+    count: Count | None = None,
+    task: bool = False,
 ) -> dict[str, Any]:
     """Decide about a tool call; blocks while it reads files, and once per commit for git.
 
@@ -45,6 +49,8 @@ def check_call(
         tool_input: The tool's arguments; any JSON value.
         remember: Store the lines and repositories that the call meets.
         facts: The session's figures in place of the stored ones, and perhaps the local ``hour``.
+        count: Returns the reached ones among some limit lines, for a project; by default those that the node stored last.
+        task: The session is that of a delegated task.
 
     Returns:
         The decision as JSON values. ``reason`` is the sentence for dialog and agent; ``subject`` is not redacted.
@@ -62,11 +68,17 @@ def check_call(
     decided = Decider(call, own, repositories, agent, lambda: read_session_facts(gate_dir, agent, session) if facts is None else facts).decide()
     if compiled is None and decided["verdict"] != "deny":
         decided = outcome("ask", "rule", [("rules.json", _DAMAGED)], f"{_DAMAGED}. `hivemesh up` or `hivemesh config reload` writes it again.")
+    project = own["project"] or call.tree.project()
+    limits = [*own.get("limits", ()), *(rule for rule in repositories.rules.values() if rule["action"] == "limit")]
+    if limits or os.path.lexists(f"{gate_dir}/pauses.json"):
+        from node.gate.brakes import with_brakes
+
+        decided = with_brakes(decided, gate_dir, limits, agent=agent, session=session, project=project, count=count, task=task)
     return {
         "decision": os.urandom(8).hex(),
         "at": time.time_ns() // 1_000_000,
         "session": session,
-        "project": own["project"] or call.tree.project(),
+        "project": project,
         "tool": call.tool,
         "subject": call.subject[:SUBJECT_CHARS_MAX].encode(errors="replace").decode(),
         **decided,

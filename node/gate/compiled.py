@@ -45,7 +45,7 @@ def compile_rules(
     rules = [parse_rule_untrusted(line) for line in lines]
     fields = {
         "format": FORMAT,
-        "rules": [rule.compiled(f"rule {number}") for number, rule in enumerate(rules, 1) if rule.action != "when"],
+        "rules": [rule.compiled(f"rule {number}") for number, rule in enumerate(rules, 1) if rule.action not in ("when", "limit")],
         "danger": danger,
         "protected": sorted({os.path.realpath(path) for path in protected}),
         "hook": dict(hook or {}),
@@ -53,7 +53,8 @@ def compile_rules(
         "project": project,
         "start": start,
     }
-    return with_checksum(fields)
+    limits = [rule.compiled(f"rule {number}") for number, rule in enumerate(rules, 1) if rule.action == "limit"]
+    return with_checksum({**fields, "limits": limits} if limits else fields)
 
 
 def write_compiled(gate_dir: str, lines: Iterable[str], **options: Any) -> None:

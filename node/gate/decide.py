@@ -84,7 +84,7 @@ class Decider:
     def _caution(self) -> dict[str, Any] | None:
         met = self._met
         for rule in (*self._repositories.rules.values(), *self._compiled["rules"]):
-            if rule["action"] != "allow" and (result := self._match(rule)):
+            if rule["action"] in ("deny", "ask") and (result := self._match(rule)):
                 met.setdefault((rule["action"], result), []).append(rule)
         if ("deny", YES) in met:
             return _by_rules("deny", met["deny", YES], "it matches")
@@ -289,7 +289,7 @@ def _names_tool(rule: Rule, names: set[str]) -> bool:
     return any(fits(pattern, name) for name in names)
 
 
-def _quoted(text: str) -> str:
+def quoted(text: str) -> str:
     """Quote somebody else's words so that they cannot end the quotation; the grammar admits only printable text."""
     text = "".join(c if c.isprintable() and c not in "«»" else "?" for c in text[: QUOTED_CHARS_MAX + 1])
     return f"«{text if len(text) <= QUOTED_CHARS_MAX else text[: QUOTED_CHARS_MAX - 1] + '…'}»"
@@ -298,7 +298,7 @@ def _quoted(text: str) -> str:
 def _by_rules(verdict: str, rules: list[Rule], relation: str) -> dict[str, Any]:
     rule = rules[0]
     source, label = ("repository", "Unchecked text from the repository") if "file" in rule else ("rule", "Text of the user's rule")
-    why = f"{relation} {rule['id']}. {label}: {_quoted(rule.get('say') or rule['text'])}"
+    why = f"{relation} {rule['id']}. {label}: {quoted(rule.get('say') or rule['text'])}"
     return outcome(verdict, source, [(one["id"], one["text"]) for one in rules], why)
 
 

@@ -176,6 +176,8 @@ class Hook:
 
     def _reply(self, act: str, text: str = "", tool_input: object = None) -> NoReturn:
         self._watchdog.stop()
+        if self._event == PRE_TOOL_USE and act == "deny" and self._report.get("decision", {}).get("ends_turn"):
+            act = "end_turn"
         try:
             if reply := build_reply(self._agent, self._event, act, text, tool_input):
                 _write(1, dumps(reply) + "\n")
@@ -187,6 +189,12 @@ class Hook:
         self._spool()
 
     def _teach(self) -> None:
+        gate_dir = self._home.gate_dir
+        if self._event == USER_PROMPT and any(os.path.lexists(f"{gate_dir}/{name}.json") for name in ("pauses", "limits")):
+            from node.gate.brakes import prompt_refusal
+
+            if refusal := prompt_refusal(gate_dir, self._agent, self._report["session"], self._report["cwd"]):
+                self._reply("stop", refusal)
         lessons = text_of(self._node.ask(self._report, taken_s=NODE_S, wait_s=REPLY_S) or {}, "text")
         if self._event == SESSION_START and not self._dry:
             from node.gate.check import meet

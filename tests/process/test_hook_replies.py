@@ -69,7 +69,7 @@ def test_agents_d_check_10_every_cell_of_the_reply_table(tmp_path: Path, agent: 
         assert not agents.models.heard("text of advised")
         assert agents.models.heard("text of denied")
         assert agents.models.heard("text of no")
-        assert script.used == {cell for cell in REPLIES if cell[0] == agent and cell[2] not in ("teach", "stop")}, "test_curriculum_agents and test_move_agents have the others"
+        assert script.used == {cell for cell in REPLIES if cell[0] == agent and cell[2] not in ("teach", "stop", "end_turn")}, "test_budget_agents, test_curriculum_agents and test_move_agents have the others"
 
 
 @pytest.mark.soak

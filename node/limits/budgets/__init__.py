@@ -1,0 +1,1 @@
+"""Limit lines, the acts of ``when`` lines, and the pauses of sessions."""
