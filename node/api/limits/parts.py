@@ -9,17 +9,19 @@ from node.api.fleet import FleetHandlers
 from node.api.learning import NodeParts
 from node.api.terminals.parts import TerminalParts
 from node.control.server import VerbHandler
+from node.limits.spend.use import Ledger
 from node.notices.notices import Notices
 from node.say.delivery import Delivery
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class LimitParts:
     """Only the modules of this package get it; they hand on the few parts that each service uses.
 
     Attributes:
         verbs: Receives the handlers, by the name of their operation.
         warnings: Receives the sources of warnings in ``status``.
+        ledger: Set by ``start_spend``.
     """
 
     node: NodeParts
@@ -29,3 +31,4 @@ class LimitParts:
     say: Delivery
     verbs: dict[str, VerbHandler] = field(default_factory=dict)
     warnings: list[Callable[[], tuple[str, ...]]] = field(default_factory=list)
+    ledger: Ledger | None = None

@@ -1,0 +1,1 @@
+"""Counting of what agents use, on this machine and over the fleet."""
