@@ -116,6 +116,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("sessions.listed_h", "number", 24, "Hours after its last activity during which a session is listed.", 1, 720),
     Setting("sessions.answer_from", "machines", [], "Machines that may allow the prompts of sessions here and speak to them; empty means none.", stops=True),
     Setting("sessions.codex_wait_s", "number", 2, "Seconds that Codex waits for an answer from another machine before it shows its own dialog.", 0, 600),
+    Setting("sessions.checkpoints", "switch", True, "Keep the prompts, file names and open points of a session at compaction, and give them back after it."),
     Setting(
         "gate.mode", "choice", "advise", "Use of lessons at permission prompts: off, advise, or auto (lines that you accepted answer).",
         choices=("off", "advise", "auto"),
@@ -206,6 +207,7 @@ class Settings:
     sessions_listed_h: int
     sessions_answer_from: tuple[str, ...]
     sessions_codex_wait_s: int
+    sessions_checkpoints: bool
     gate_mode: str
     gate_insights: bool
     hive_lessons: bool
