@@ -14,6 +14,8 @@ SESSION_START, USER_PROMPT = "SessionStart", "UserPromptSubmit"
 PRE_TOOL_USE, PERMISSION_REQUEST, STOP = "PreToolUse", "PermissionRequest", "Stop"
 IDLE = "Idle"
 """Name of the second hook at Claude Code's Stop and SessionStart, which waits in the background to wake the session."""
+COUNT = "Count"
+"""Name of the report by which a hook under a limit has the node count before a call; no agent has such an event."""
 _OF_BOTH = (
     SESSION_START, USER_PROMPT, PRE_TOOL_USE, PERMISSION_REQUEST, "PostToolUse", "SubagentStart", "SubagentStop",
     "PreCompact", "PostCompact", STOP, "SessionEnd",
