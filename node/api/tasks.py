@@ -225,13 +225,15 @@ class TaskHandlers:
         return self.runs.json(task)
 
     async def _tell_approval(self, call: Call, key: Key) -> None:
-        """Wait shortly for the worker's reply to a detached task, and send an event if the task needs approval there."""
+        """Wait shortly for the worker's reply to a detached task, and send an event if the task needs approval there or a brake keeps it waiting."""
         with trio.move_on_after(REPLY_S):
             async with aclosing(self.runs.watch(key)) as states:
                 async for task in states:
                     if task.state == "asking":
                         await call.event({"kind": "state", "state": task.state})
-                    if task.state not in ("queued", "offered"):
+                    elif task.detail and not task.final:
+                        await call.event({"kind": "state", "state": task.state, "reason": task.reason, "detail": task.detail})
+                    if task.state not in ("queued", "offered") or task.detail:
                         return
 
     async def _take_signals(self, call: Call, key: Key) -> None:
@@ -244,7 +246,7 @@ class TaskHandlers:
             member = self.replica.member(task.worker)
             linked = member is not None and member.linked
             shown = self.runs.json(task)
-            event = {"kind": "state", "state": task.state, "reason": task.reason, "linked": linked, "ahead": shown["ahead"]}
+            event = {"kind": "state", "state": task.state, "reason": task.reason, "detail": task.detail, "linked": linked, "ahead": shown["ahead"]}
             await call.event(event | ({"waiting": self.runs.waiting_on(task.worker)} if shown["ahead"] else {}))
 
     async def _tell_silence(self, call: Call, key: Key) -> None:

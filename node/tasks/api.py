@@ -50,6 +50,7 @@ from node.tasks.requester.send_input import InputSender
 from node.tasks.requester.submit import RunRequest, SubmittedTask, TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.requester.validate import checked_digest, checked_seconds
+from node.tasks.state.brakes import Brakes
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import CancelAsked
 from node.tasks.state.output_reader import READ_BYTES, LogReader, Piece, log_end
@@ -172,13 +173,17 @@ class Tasks:
             stored = log_end(at)
         return dataclasses.replace(task, output_bytes=max(task.output_bytes, stored))
 
+    def with_wait(self, task: Task) -> Task:
+        """Return a task with the reason and detail for which a brake of this machine keeps it waiting."""
+        return (self._tracker if task.key.side == REQUESTED else self._queue).with_wait(task)
+
     def json(self, task: Task) -> dict[str, object]:
         """Convert a task to the JSON object that scripts rely on, including values that are not stored, such as its queue position."""
         ours = task.key.side == REQUESTED
         waits = task.state == "accepted"
         artifacts = self._context.folder_of(task.key) / "artifacts"
         found = list_files(artifacts) if task.result and task.result.artifacts else []
-        return task_json(task, self._name) | {
+        return task_json(self.with_wait(task), self._name) | {
             "result": result_json(task.result, found),
             "ahead": (self._tracker if ours else self._queue).ahead(task.key) if waits else None,
             "artifacts_in": str(artifacts) if found else None,
@@ -204,7 +209,7 @@ class Tasks:
         shown, ours = self.json(task), key.side == REQUESTED
         since_ms = task.started_ms or task.created_ms
         sent_bytes, pack_bytes = self._tracker.sent_bytes(key)
-        return {name: shown[name] for name in ("state", "cost_usd", "ahead", "unheard_s", "asks")} | {
+        return {name: shown[name] for name in ("state", "reason", "cost_usd", "ahead", "unheard_s", "asks")} | {
             "elapsed_s": max(0, (task.ended_ms or self._context.now_ms()) - since_ms) // 1000,
             "sent_bytes": sent_bytes,
             "pack_bytes": pack_bytes,
@@ -254,14 +259,15 @@ class Tasks:
         """Follow a task's state.
 
         Yields:
-            The task now and after each change of its state or queue position; the last one is final.
+            The task now and after each change of its state, queue position or reason to wait; the last one is final.
         """
-        last: tuple[str, int] = ("", 0)
+        last: tuple[str, int, str] = ("", 0, "")
         while last[0] not in FINAL:
             news = self._context.signals.next(key)
             task = self._context.store.get(key)
             assert task is not None, "only recorded tasks are followed"
-            now = (task.state, self._tracker.ahead(key) if task.state == "accepted" else 0)
+            task = self.with_wait(task)
+            now = (task.state, self._tracker.ahead(key) if task.state == "accepted" else 0, task.detail)
             if now != last:
                 last = now
                 yield task
@@ -437,6 +443,7 @@ async def open_tasks(
     ended: Callable[[Task], None] = lambda _: None,
     entered: Callable[[Task, str], None] = lambda task, state: None,
     add_line: Callable[[str, int], object],
+    brakes: Brakes | None = None,
 ) -> AsyncIterator[Tasks]:
     """Create the task code, resume the tasks of earlier runs of the node, and serve new ones during the block.
 
@@ -463,6 +470,7 @@ async def open_tasks(
         ended: Called for each requested task that has ended.
         entered: Called for each state that a task has entered.
         add_line: Inserts a line into this machine's policy, at an index from 0, and applies it.
+        brakes: Reasons for which tasks wait; with None every task waits until those of the context are set ready.
 
     Yields:
         The tasks.
@@ -495,6 +503,7 @@ async def open_tasks(
         add_line=add_line,
         sleep_inhibitor=SleepInhibitor(holder_of(environment, sys.platform) if holder is None else holder, environment),
         mirrors=Mirrors(repositories),
+        brakes=brakes or Brakes(ready=False),
     )
     await context.probe.look()
     inbox = Inbox(context, journal)

@@ -19,6 +19,7 @@ from node.tasks.api import Tasks, open_tasks
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.policy.rules import read_line
 from node.tasks.policy.settings import RunSettings
+from node.tasks.state.brakes import Brakes
 from node.tasks.state.run_times import RunTimes
 from node.tasks.state.store import SCHEMA
 from node.tasks.state.task import Task
@@ -75,6 +76,7 @@ class Machine(FakeNode):
         channels = self.fleet.network.join(self.node)
         try:
             async with open_tasks(
+                brakes=Brakes(),
                 read_settings=lambda: self.settings,
                 database=database,
                 journal=self.journal,

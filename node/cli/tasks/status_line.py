@@ -23,6 +23,8 @@ def status_text(event: Mapping[str, object], name: str) -> str:
         parts = [shown(name), f"sending the tree: {size(_number(event, 'sent_bytes'))}B of {size(total)}B" if total else "packing the tree"]
     if state == "accepted" and (ahead := _number(event, "ahead")):
         parts = [shown(name), f"queued behind {ahead}"]
+    if state in ("queued", "offered", "accepted") and event.get("reason"):
+        parts = [shown(name), f"waiting: {shown(event['reason'])}"]
     if event.get("asks"):
         parts = [shown(name), "the agent waits for an answer"]
     seconds = _number(event, "elapsed_s")

@@ -7,6 +7,7 @@ node.
 
 from __future__ import annotations
 
+import dataclasses
 import errno
 import logging
 import os
@@ -45,6 +46,7 @@ from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
 from node.tasks.requester.send_env import send_env
 from node.tasks.requester.send_pack import PackSender
 from node.tasks.requester.tree_refs import stored_tree_refs
+from node.tasks.state.brakes import NODE_STARTING, Wait
 from node.tasks.state.channels import closing, receive_message
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.events import (
@@ -95,6 +97,8 @@ class TaskTracker:
         self._last_seen: LastSeen[Key] = LastSeen()
         self._open_channels: set[Key] = set()
         self._ahead: dict[Key, int] = {}
+        self._waits: dict[Key, Wait] = {}
+        self._waited_until_ms: dict[Key, int] = {}
         self._pack_sender = PackSender(context)
 
     async def run(self) -> None:
@@ -106,6 +110,7 @@ class TaskTracker:
             for task in self._context.store.live(REQUESTED):
                 nursery.start_soon(self._track, task.key)
             nursery.start_soon(self._end_expelled_workers)
+            nursery.start_soon(self._follow_brakes)
             async for key in self._new_keys:
                 nursery.start_soon(self._track, key)
 
@@ -139,6 +144,11 @@ class TaskTracker:
         """Return how many tasks run or wait before a queued task, as last reported by its worker."""
         return self._ahead.get(key, 0)
 
+    def with_wait(self, task: Task) -> Task:
+        """Return a task with the reason and detail of the brake that keeps it from being offered; they are not stored."""
+        wait = self._waits.get(task.key) if task.state in ("queued", "offered") else None
+        return task if wait is None else dataclasses.replace(task, reason=wait.reason, detail=wait.detail)
+
     def sent_bytes(self, key: Key) -> tuple[int | None, int | None]:
         """Return the sent and the total bytes of a tree that is being sent; None for both if none is."""
         return self._pack_sender.progress(key) or (None, None)
@@ -161,6 +171,14 @@ class TaskTracker:
                     await self._send_cancel(step.task)
                 except (Unreachable, PeerFault) as fault:
                     _log.info("the cancellation of task %s could not be sent yet: %s", step.task.text_id, fault)
+
+    async def _follow_brakes(self) -> None:
+        changed = self._context.brakes.changed()
+        while True:
+            await changed.wait()
+            changed = self._context.brakes.changed()
+            for key in self._waits:
+                self.wake(key)
 
     async def _end_expelled_workers(self) -> None:
         """End the tasks of expelled workers, at the start and whenever membership changes."""
@@ -241,6 +259,8 @@ class TaskTracker:
         self._unsent.discard(key)
         self._context.env_values.forget(key)
         self._ahead.pop(key, None)
+        self._waits.pop(key, None)
+        self._waited_until_ms.pop(key, None)
         self._last_seen.forget(key)
         self._logs.pop(key).close()
         if (download := self._downloads.pop(key, None)) is not None:
@@ -263,7 +283,8 @@ class TaskTracker:
         assert task is not None
         if isinstance(fault, PeerFault):
             _log.warning("task %s: %s", task.text_id, fault)
-        if self._context.now_ms() >= task.until_ms:
+        # The time for reaching the worker begins again after a brake.
+        if self._context.now_ms() >= task.until_ms + self._waited_until_ms.get(key, task.created_ms) - task.created_ms:
             await self._context.advance_requested(key, GaveUp())
         if (lost := self._lost_event(task)) is not None:
             await self._context.advance_requested(key, lost)
@@ -289,11 +310,30 @@ class TaskTracker:
             task = self._context.store.get(task.key) or task
         if task.final:
             return
-        if task.state in ("queued", "offered"):
+        if task.state not in ("queued", "offered"):
+            await self._watch(task)
+        elif not await self._wait_for_brakes(task):
             self._check_link(task)
             await send_env(self._context, task, self._send_offer)
-        else:
-            await self._watch(task)
+
+    async def _wait_for_brakes(self, task: Task) -> bool:
+        """If a brake keeps a task from being offered, wait until that may have changed and return True."""
+        context, key = self._context, task.key
+        wait, before = context.brakes.ask(context.brakes.at_offer, task), self._waits.pop(key, None)
+        if wait != before:
+            context.signals.wake(key)
+        if wait is None:
+            if before is not None and before != NODE_STARTING:
+                self._waited_until_ms[key] = context.now_ms()
+            return False
+        self._waits[key] = wait
+        if key in self._unsent:
+            await context.advance_requested(key, OfferUnsent())
+        with trio.move_on_after(LONG_WAIT_MS / 1000) as waited:
+            await self._wake_events[key].wait()
+        if waited.cancelled_caught:
+            await self._pack_sender.detach_tree(task)
+        return True
 
     def _check_link(self, task: Task) -> None:
         """Fail early if there is no link, which saves two writes to the database."""

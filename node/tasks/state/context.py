@@ -24,6 +24,7 @@ from node.tasks.launcher.bwrap import sandbox_label
 from node.tasks.launcher.probe import SandboxProbe
 from node.tasks.policy.rules import NO_CAPS, TaskCaps
 from node.tasks.policy.settings import RunSettings
+from node.tasks.state.brakes import Brakes, Wait, wait_for_hold
 from node.tasks.state.env_values import EnvValues
 from node.tasks.state.events import RequesterEvent, WorkerEvent
 from node.tasks.state.run_times import RunTimes
@@ -100,6 +101,7 @@ class TaskContext:
         add_line: Inserts a line into this machine's policy, at an index from 0.
         mirrors: Repositories that cache received trees.
         env_values: Environment values of tasks that have not started.
+        brakes: Reasons for which tasks wait.
     """
 
     read_settings: Callable[[], RunSettings]
@@ -126,6 +128,7 @@ class TaskContext:
     add_line: Callable[[str, int], object]
     mirrors: Mirrors
     env_values: EnvValues = field(default_factory=EnvValues)
+    brakes: Brakes = field(default_factory=Brakes)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)
 
@@ -189,6 +192,25 @@ class TaskContext:
         finally:
             if at >= 0:
                 os.close(at)
+
+    def wait_of(self, task: Task) -> Wait | None:
+        """Return the reason for which a task that this machine accepted must not start now, or None."""
+        return self.brakes.ask([self._held, *self.brakes.at_start], task)
+
+    def _held(self, task: Task) -> Wait | None:
+        hold = self.store.hold_on(task.spec.project)
+        return hold and wait_for_hold(hold, mine=self.is_mine(task.key.requester))
+
+    async def put_starting(self, task: Task) -> Wait | None:
+        """Record a task as ``starting``, unless a brake has a reason, which is returned. Every start but a person's restart of a terminal passes here.
+
+        Raises:
+            StorageFull, Damaged, OurFault: Nothing was written.
+        """
+        if (wait := self.wait_of(task)) is not None:
+            return wait
+        hold = await self.store.put_starting(task)
+        return hold and wait_for_hold(hold, mine=self.is_mine(task.key.requester))
 
     async def advance_requested(self, key: Key, event: RequesterEvent) -> Transition:
         """Apply an event to a task that this machine requested; the new state is on disk when this returns.

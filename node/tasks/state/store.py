@@ -6,7 +6,7 @@ transaction, so a state always has its time.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Any
@@ -15,8 +15,12 @@ from mesh.base.codec import decode_untrusted, encode
 from mesh.base.db import Connection, Database
 from mesh.base.names import NodeId, TaskId
 from node.messages.agents import AgentReport
+from node.messages.hold import Hold, HoldEnd
 from node.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskSpec
 from node.tasks.policy.rules import NO_CAPS, TaskCaps
+from node.tasks.state.brakes import is_braked
+from node.tasks.state.holds import SCHEMA as HOLD_SCHEMA
+from node.tasks.state.holds import StoredHolds, hold_on, put_holds, read_holds
 from node.tasks.state.result import TaskResult
 from node.tasks.state.task import WORKED, Key, Task, TerminalState, spec_digest
 
@@ -65,6 +69,7 @@ SCHEMA = (
     ALTER TABLE task ADD COLUMN terminal BLOB NOT NULL DEFAULT x'';
     CREATE INDEX task_terminal ON task (side, created_ms) WHERE terminal <> x'';
     """,
+    HOLD_SCHEMA,
 )
 SPEC_BYTES_MAX = 60 * 1024
 """Upper bound for a stored task specification; a longer one cannot be read back."""
@@ -145,6 +150,12 @@ def put_task(connection: Connection, task: Task) -> list[str]:
 def put_tasks(connection: Connection, tasks: Iterable[Task]) -> list[tuple[Task, str]]:
     """Write several tasks; returns each new state with its task."""
     return [(task, state) for task in tasks for state in put_task(connection, task)]
+
+
+def put_starting(connection: Connection, task: Task) -> Hold | list[tuple[Task, str]]:
+    """Write a task that moves to ``starting``, as :func:`put_tasks` does; under a hold, write nothing and return that."""
+    hold = hold_on(connection, task.spec.project) if is_braked(task) else None
+    return hold or put_tasks(connection, [task])
 
 
 def put_agreed_setup(connection: Connection, setup: bytes) -> None:
@@ -387,7 +398,34 @@ class TaskStore:
         Raises:
             StorageFull, OurFault: Nothing was written.
         """
-        for task, state in await self._database.write(lambda connection: put_tasks(connection, tasks)):
+        self._announce(tasks, await self._database.write(lambda connection: put_tasks(connection, tasks)))
+
+    async def put_starting(self, task: Task) -> Hold | None:
+        """Write a task that moves to ``starting``, unless the same transaction finds a hold, which is returned.
+
+        Raises:
+            StorageFull, Damaged, OurFault: Nothing was written.
+        """
+        found = await self._database.write(lambda connection: put_starting(connection, task))
+        if isinstance(found, Hold):
+            return found
+        self._announce([task], found)
+        return None
+
+    def hold_on(self, project: str) -> Hold | None:
+        """Read the widest hold that keeps the tasks of a project from starting here; raises Damaged or OurFault."""
+        return self._database.read(lambda connection: hold_on(connection, project))
+
+    def holds(self) -> StoredHolds:
+        """Read all holds; raises Damaged or OurFault."""
+        return self._database.read(read_holds)
+
+    async def put_holds(self, new: Sequence[Hold], ends: Sequence[HoldEnd], now_ms: int, *, own: bool = False) -> None:
+        """Write holds and ends of holds in one transaction; returns once they are on disk."""
+        await self._database.write(lambda connection: put_holds(connection, new, ends, now_ms, own=own))
+
+    def _announce(self, tasks: Sequence[Task], entered: list[tuple[Task, str]]) -> None:
+        for task, state in entered:
             if task.spec.terminal is None:
                 self._entered(task, state)
         for task in tasks:

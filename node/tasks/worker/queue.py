@@ -9,17 +9,23 @@ from contextlib import closing
 
 import trio
 
+from mesh.base.db import StorageFull
+from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
+from node.messages.tasks import TaskReport
 from node.system.open_at import inode_of
 from node.tasks.inbox.inbox import Decision, Inbox
-from node.tasks.state.context import TaskContext
+from node.tasks.state.brakes import UNREADABLE, Wait, unreadable
+from node.tasks.state.context import FULL_DISK_PAUSE_S, TaskContext
 from node.tasks.state.events import Action, AskExpired, CancelAsked, PolicyDecided, SlotFree, WorkerEvent
 from node.tasks.state.state_machine import Transition, apply_worker_event
-from node.tasks.state.task import WORKED, Key, Task
+from node.tasks.state.task import WORKED, Key, Task, report_of
 from node.tasks.worker.runner import TaskRunner
 
 POSITIONS_SENT_MAX = 8
 """Tasks at the front of the queue whose requesters are notified at once when their position changes."""
+UNREADABLE_PAUSE_S = 5.0
+"""Pause before a brake that could not be read is asked again."""
 
 
 class TaskQueue:
@@ -44,6 +50,8 @@ class TaskQueue:
         self.terminal_accepted = trio.Event()
         self._slots = trio.Lock()
         self._ahead: dict[Key, int] = {}
+        self._waits: dict[Key, Wait] = {}
+        self._unreadable = trio.Event()
         self._turns: dict[NodeId, int] = {}
         self._launch_send, self._launches = trio.open_memory_channel[Key](64)
 
@@ -61,10 +69,24 @@ class TaskQueue:
                 if task.state in ("starting", "running"):
                     nursery.start_soon(self.runner.resume, task.key)
             nursery.start_soon(self._end_older)
-            nursery.start_soon(self._fill_slots)
+            nursery.start_soon(self._follow_brakes)
+            nursery.start_soon(self._retry_unreadable)
             nursery.start_soon(self._keep_asking)
             async for key in self._launches:
                 nursery.start_soon(self.runner.run, key)
+
+    async def _follow_brakes(self) -> None:
+        while True:
+            changed = self._context.brakes.changed()
+            await self._fill_slots()
+            await changed.wait()
+
+    async def _retry_unreadable(self) -> None:
+        while True:
+            await self._unreadable.wait()
+            await trio.sleep(UNREADABLE_PAUSE_S)
+            self._unreadable = trio.Event()
+            self._context.brakes.look_again()
 
     async def _keep_asking(self) -> None:
         """Publish open approval requests regularly, and refuse tasks whose request nobody answered in time."""
@@ -93,11 +115,16 @@ class TaskQueue:
         async with self._slots:
             step = apply_worker_event(task, judged, self._context.now_ms())
             live = self._context.store.live(WORKED)
-            if Action.QUEUE in step.actions and not task.spec.terminal and self._has_slot(task, live) and not has_older(task.key, live):
-                step = apply_worker_event(step.task, SlotFree(), self._context.now_ms())
-                self._record_turn(task, live)
+            accepted = Action.QUEUE in step.actions
+            at_once = accepted and not task.spec.terminal and self._has_slot(task, live) and not has_older(task.key, live)
             with trio.CancelScope(shield=True):
-                await self._context.store.put(step.task)
+                start = apply_worker_event(step.task, SlotFree(), self._context.now_ms())
+                if at_once and await self._context.put_starting(start.task) is None:
+                    step = start
+                    self._record_turn(task, live)
+                else:
+                    await self._context.store.put(step.task)
+                    self._note_wait(task.key, self._context.wait_of(step.task) if accepted else None)
                 await self._perform(step)
             self._number_queue([*live, step.task])
         if task.key.attempt > 1:
@@ -121,6 +148,27 @@ class TaskQueue:
         """Return how many other tasks run or wait before a waiting task."""
         return self._ahead.get(key, 0)
 
+    def wait_of(self, key: Key) -> Wait | None:
+        """Return the reason for which a brake keeps an accepted task waiting, or None."""
+        return self._waits.get(key)
+
+    def with_wait(self, task: Task) -> Task:
+        """Return a task with the reason and detail of the brake that keeps it waiting; they are not stored."""
+        wait = self._waits.get(task.key) if task.state == "accepted" else None
+        return task if wait is None else dataclasses.replace(task, reason=wait.reason, detail=wait.detail)
+
+    def report(self, task: Task) -> TaskReport:
+        """Build the report for a task's requester, with its place in the queue or the reason for which it waits."""
+        return report_of(self.with_wait(task), self.ahead(task.key))
+
+    def _note_wait(self, key: Key, wait: Wait | None) -> None:
+        if wait is not None and wait.reason == UNREADABLE:
+            self._unreadable.set()
+        if self._waits.pop(key, None) != wait:
+            self._context.signals.wake(key)
+        if wait is not None:
+            self._waits[key] = wait
+
     def _record_turn(self, task: Task, live: Sequence[Task]) -> None:
         """Record that a requester had a turn, and forget requesters without tasks here; a restart of the node clears the record."""
         here = {one.key.requester for one in live}
@@ -129,11 +177,14 @@ class TaskQueue:
 
     def _number_queue(self, live: Sequence[Task]) -> None:
         """Number the queue again, and notify followers of tasks near its front; followers of later tasks see the change in their next report."""
-        order = waiting_order(live, self._turns)
+        order = self._unbraked_order(live)
         before, self._ahead = self._ahead, {task.key: place for place, task in enumerate(order, busy_slots(live))}
         for task in order[:POSITIONS_SENT_MAX]:
             if before.get(task.key) != self._ahead[task.key]:
                 self._context.signals.wake(task.key)
+
+    def _unbraked_order(self, live: Sequence[Task]) -> list[Task]:
+        return [task for task in waiting_order(live, self._turns) if task.key not in self._waits]
 
     async def advance(self, key: Key, event: WorkerEvent) -> Transition:
         """Advance a task's state by an event, and carry out the actions that follow."""
@@ -171,13 +222,33 @@ class TaskQueue:
         """Give free slots to the tasks that are next in the queue."""
         async with self._slots:
             live = self._context.store.live(WORKED)
-            for task in waiting_order(live, self._turns):
-                if self._has_slot(task, live):
-                    step = await self._context.advance_worked(task.key, SlotFree())
+            waits = {task.key: self._context.wait_of(task) for task in live if task.state == "accepted"}
+            for key in {*waits, *self._waits}:
+                self._note_wait(key, waits.get(key))
+            for task in self._unbraked_order(live):
+                if self._has_slot(task, live) and (step := await self._start(task.key)) is not None:
                     live = [step.task if one.key == task.key else one for one in live]
                     self._record_turn(task, live)
                     await self._perform(step)
             self._number_queue(live)
+
+    async def _start(self, key: Key) -> Transition | None:
+        """Move a task to ``starting``; returns None if it was cancelled meanwhile or has to wait after all."""
+        context = self._context
+        async with context.locks.hold(key):
+            while (task := context.store.get(key)) is not None and task.state == "accepted":
+                step = apply_worker_event(task, SlotFree(), context.now_ms())
+                try:
+                    wait = await context.put_starting(step.task)
+                except StorageFull:
+                    await trio.sleep(FULL_DISK_PAUSE_S)
+                    continue
+                except MeshError as fault:
+                    wait = unreadable(fault)
+                self._note_wait(key, wait)
+                context.signals.wake(key)
+                return step if wait is None else None
+        return None
 
     def _has_slot(self, task: Task, live: Sequence[Task]) -> bool:
         return has_slot(task.key.requester, live, self._context.settings.slots, self._context.is_mine)

@@ -240,7 +240,7 @@ class TaskServer:
             until_ms = context.now_ms() + int(context.times.ask_s * 1000)
             try:
                 admitted = await self._queue.admit(fresh, PolicyDecided(verdict, request, until_ms))
-                return report_of(admitted, self._queue.ahead(fresh.key))
+                return self._queue.report(admitted)
             except StorageFull as full:
                 refused = "disk_full", full.message
         await self._queue.discard(fresh.key)
@@ -334,7 +334,7 @@ class TaskServer:
                     await channel.send(TASK_MESSAGES.encode(_as_message(piece)))
                 if not task.final and any(isinstance(piece, Gap) for piece in pieces):
                     await self._pause_after_gap(key)
-                report = report_of(task, self._queue.ahead(key))
+                report = self._queue.report(task)
                 if task.final and not pieces:
                     await send_result(context, channel, at, follow.result_offset, report)
                     return

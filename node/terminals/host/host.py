@@ -201,10 +201,17 @@ class TerminalHost:
     async def _open_offered(self, task: Task) -> None:
         with _logged(task):
             try:
-                await self._open(task)
+                if not (task := await self._wait_for_brakes(task)).final:
+                    await self._open(task)
             except MeshError as fault:
                 await self.queue.advance(task.key, CannotStart(_reason(fault), _sentence(fault)))
         self._busy.discard(task.key)
+
+    async def _wait_for_brakes(self, task: Task) -> Task:
+        """Wait until no brake keeps an accepted terminal from starting, or it has ended."""
+        context = self.terminals.context
+        # The queue notes each change of a task's reason, and wakes those who wait for the task.
+        return await self._wait(task, lambda now: now.final or (self.queue.wait_of(now.key) or context.wait_of(now)) is None)
 
     async def _open(self, task: Task) -> None:
         """Make the folder of an accepted terminal ready, record it, and start it; one that does not start leaves nothing but a branch."""
@@ -236,7 +243,8 @@ class TerminalHost:
                 raise _in_use(state.session)
             name = spec.name or free_name(spec.worktree or spec.agent, [one.name for one in self.terminals.local()])
             task = replace(with_state(task, "starting", context.now_ms()), terminal=replace(state, name=name), caps=replace(task.caps, sandbox=state.sandboxed))
-            await context.store.put(task)
+            if (wait := await context.put_starting(task)) is not None:
+                raise Refused(wait.detail, reason=wait.reason)
         return task
 
     async def _discard(self, task: Task, state: TerminalState) -> None:

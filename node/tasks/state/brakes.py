@@ -1,0 +1,101 @@
+"""Brakes: reasons for which a task waits although it could start, such as a hold or a used-up quota. A brake that fails holds."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+import trio
+
+from mesh.base.errors import MeshError
+from node.messages.hold import MACHINE, PROJECT, Hold
+from node.tasks.state.task import DETAIL_BYTES_MAX, REASON_BYTES_MAX, Task, truncate
+
+UNREADABLE = "unreadable"
+"""Reason of a task that waits because a brake cannot be read."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    """Reason for which a task does not start yet; its requester, who may be another person, sees both fields.
+
+    Attributes:
+        reason: Fixed code for scripts, such as ``hold``, ``quota`` or ``limit``.
+        detail: Sentence for people that continues "waiting for MACHINE: ".
+    """
+
+    reason: str
+    detail: str
+
+
+Brake = Callable[[Task], Wait | None]
+"""Returns the reason for which a task must wait, or None. It is called at each change of the queue, so it must be fast."""
+NODE_STARTING = Wait("starting", "the node is starting")
+
+
+class Brakes:
+    """The brakes of this machine. Terminals that a person opens pass them all.
+
+    Args:
+        ready: False makes every task wait until :meth:`set_ready`, so that none starts before the brakes are added.
+
+    Attributes:
+        at_start: Asked before a task that this machine accepted moves to ``starting``.
+        at_offer: Asked before a task that this machine requested is offered to its worker.
+    """
+
+    def __init__(self, *, ready: bool = True) -> None:
+        self.at_start: list[Brake] = []
+        self.at_offer: list[Brake] = []
+        self._ready = ready
+        self._changed = trio.Event()
+
+    def set_ready(self) -> None:
+        """Declare that all brakes are added."""
+        self._ready = True
+        self.look_again()
+
+    def look_again(self) -> None:
+        """Have the waiting tasks judged again, because the answer of a brake may have changed."""
+        self._changed.set()
+        self._changed = trio.Event()
+
+    def changed(self) -> trio.Event:
+        """Return the event that the next :meth:`look_again` sets. Ask the brakes after this call, so that no change is missed."""
+        return self._changed
+
+    def ask(self, brakes: Sequence[Brake], task: Task) -> Wait | None:
+        """Return the first reason that some brakes have for a task."""
+        if not is_braked(task):
+            return None
+        if not self._ready:
+            return NODE_STARTING
+        try:
+            wait = next((wait for brake in brakes if (wait := brake(task)) is not None), None)
+        except (MeshError, OSError) as fault:
+            wait = unreadable(fault)
+        return wait and Wait(truncate(wait.reason, REASON_BYTES_MAX), truncate(wait.detail, DETAIL_BYTES_MAX))
+
+
+def is_braked(task: Task) -> bool:
+    """Return whether brakes apply to a task: to all but the terminals that a person opens."""
+    return task.spec.terminal is None or task.agent_depth > 0
+
+
+def unreadable(fault: MeshError | OSError) -> Wait:
+    """Log the failure of a brake and return the reason for it, which names no path of this machine."""
+    _log.warning("a task waits because a brake failed: %s", fault)
+    return Wait(UNREADABLE, "its holds or limits cannot be read, so nothing starts; there: hivemesh doctor")
+
+
+def wait_for_hold(hold: Hold, *, mine: bool) -> Wait:
+    """Return the reason for a task under a hold; only the owner's own machines learn who set it and why."""
+    if not mine:
+        return Wait("hold", "its owner has put new work on hold")
+    what, option = {MACHINE: ("that machine", " --here"), PROJECT: ("this project", " --project NAME")}.get(hold.scope, ("the fleet", ""))
+    by = f"an agent on {hold.by}" if hold.by_agent else hold.by
+    reason = f' (its reason: "{hold.reason}")' if hold.reason else ""
+    return Wait("hold", f"{what} is on hold, set by {by}{reason}; to end it{', there' * (hold.scope == MACHINE)}: hivemesh hold off{option}")
