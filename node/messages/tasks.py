@@ -272,6 +272,7 @@ class TaskReport:
     """State of a task at its worker.
 
     Attributes:
+        reason: Code for the end of the task; while it is accepted, for the brake that keeps it waiting. ``detail`` is the sentence.
         ahead: Number of tasks before this one in the queue.
         agent: Report of an agent that has finished, else None.
         result_bytes: Size of the result of a finished task; the requester considers the task finished only when it has
@@ -408,6 +409,13 @@ class Capacity:
         slots: Number of tasks that can run at the same time.
         busy: Number of running tasks.
         waiting: Number of tasks in the queue.
+        braked: Reason why the task would wait whatever the slots: a hold, or a quota; else empty.
+        processors: Number of processors; 0 if the machine tells neither them nor the following.
+        idle_pct: Idle processors, in hundredths.
+        free_mb: Available memory, in MB; None if unknown.
+        quota_pct: Used percentage of the fullest quota of the agent's login; None without a reading.
+        has_mirror: The machine has received the repository before.
+        has_setup: It has a setup cache for the repository.
     """
 
     verdict: Word
@@ -418,6 +426,13 @@ class Capacity:
     slots: Annotated[int, Range(0, 10_000)] = 0
     busy: Annotated[int, Range(0, 10_000)] = 0
     waiting: Annotated[int, Range(0, QUEUE_MAX)] = 0
+    braked: Sentence = field(default="", metadata=LATER)
+    processors: Annotated[int, Range(0, 65_535)] = field(default=0, metadata=LATER)
+    idle_pct: Annotated[int, Range(0, 6_553_500)] = field(default=0, metadata=LATER)
+    free_mb: Annotated[int, Range(0, 1 << 32)] | None = field(default=None, metadata=LATER)
+    quota_pct: Annotated[int, Range(0, 100)] | None = field(default=None, metadata=LATER)
+    has_mirror: bool = field(default=False, metadata=LATER)
+    has_setup: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

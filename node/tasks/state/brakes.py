@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 import trio
@@ -45,11 +45,15 @@ class Brakes:
     Attributes:
         at_start: Asked before a task that this machine accepted moves to ``starting``.
         at_offer: Asked before a task that this machine requested is offered to its worker.
+        quota_pct: Returns the used percentage of the fullest quota of an agent's login; None without a reading.
+        status: Each returns further fields of ``hold status``.
     """
 
     def __init__(self, *, ready: bool = True) -> None:
         self.at_start: list[Brake] = []
         self.at_offer: list[Brake] = []
+        self.quota_pct: Callable[[str], int | None] = lambda agent: None
+        self.status: list[Callable[[], Mapping[str, object]]] = []
         self._ready = ready
         self._changed = trio.Event()
 

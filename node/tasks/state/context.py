@@ -13,8 +13,9 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.crypto import Entropy, SigningKey
 from mesh.base.db import StorageFull
-from mesh.base.names import MeshId, NodeId
+from mesh.base.names import MeshId, NodeId, TaskId
 from mesh.base.ports import AddressedSealer, Channels, Directory, Records
+from node.messages.tasks import TaskSpec
 from node.system.free_space import FreeBytes
 from node.system.inhibit_sleep import SleepInhibitor
 from node.system.open_at import open_folder
@@ -196,6 +197,10 @@ class TaskContext:
     def wait_of(self, task: Task) -> Wait | None:
         """Return the reason for which a task that this machine accepted must not start now, or None."""
         return self.brakes.ask([self._held, *self.brakes.at_start], task)
+
+    def wait_of_planned(self, spec: TaskSpec, requester: NodeId) -> Wait | None:
+        """Return the reason for which a task would wait here if a machine sent it now, or None."""
+        return self.wait_of(Task(Key(WORKED, requester, TaskId(bytes(16)), 1), self.me, spec, "accepted", self.now_ms()))
 
     def _held(self, task: Task) -> Wait | None:
         hold = self.store.hold_on(task.spec.project)
