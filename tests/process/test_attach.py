@@ -363,7 +363,7 @@ def test_next_11_keys_that_wait_for_two_seconds_anywhere_are_dropped(desk: Desk,
     with stopped({"link": desk.between.process.pid, "viewer": window.pid(), "tmux": server.pid}[frozen]):
         window.send(b"late\r")
         command = desk.tower.begin("type", shell.id, "late") if frozen == "tmux" else None
-        until("its keys wait", lambda: command is None or any("if-shell" in child.cmdline() for child in psutil.Process(desk.tower.process.pid).children()))
+        until("its keys wait", lambda: command is None or any("source-file" in child.cmdline() for child in psutil.Process(desk.tower.process.pid).children()))
         time.sleep(1.5 + LATE_MS / 1000)
     if command:
         desk.tower.finish(command, code=5)
