@@ -220,6 +220,7 @@ def test_next_9_an_agent_gets_no_terminal_without_a_sandbox(fleet, words):
         ({"node": "mini", "dir": "nowhere"}, "mini has no folder"),
         ({"start": "HEAD"}, "--from needs"),
         ({"node": "maxi"}, "maxi"),
+        ({"resume": "ab"}, "at least 4 characters"),
     ],
 )
 def test_a_mistake_opens_nothing(fleet, args, words):
@@ -320,6 +321,9 @@ def test_next_9_an_id_with_dashes_ends_a_terminal_for_its_user_and_not_for_an_ag
     terminal = ask(laptop, "terminal.new", node="mini")["terminal"]
     typed = f"{terminal[:3]}-{terminal[3:8]}"
     assert "terminals that it opened" in mini.fault("kill", typed, code=5, CLAUDECODE="1")["message"]
+    for verb, words in (("wait", "only mini can wait"), ("logs", "has no log"), ("diff", "directly in a folder of mini")):
+        with pytest.raises(NodeError, match=words):
+            ask(laptop, verb, task=terminal)
     assert ask(laptop, "cancel", task=typed)["state"] == "cancelled"
     ask(laptop, "terminal.rm", terminal=terminal)
 

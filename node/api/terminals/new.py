@@ -77,8 +77,10 @@ class NewHandler:
 
     def _with_session(self, spec: TerminalSpec, node: NodeId | None, agent: str) -> tuple[TerminalSpec, NodeId | None]:
         """Complete the id of the session to resume, and take its agent and machine from the fleet."""
-        if len(spec.resume) < PREFIX_CHARS_MIN:
+        if not spec.resume:
             return spec, node
+        if len(spec.resume) < PREFIX_CHARS_MIN:
+            raise Usage(f"--resume needs at least {PREFIX_CHARS_MIN} characters of a session's id", hint="see hivemesh fleet --all")
         rows = [row for row in self.sessions() if row["session"].startswith(spec.resume) and (node is None or row["node"] == base32(node))]
         if len({row["session"] for row in rows}) > 1:
             raise Usage(f"{spec.resume[:40]!r} matches several sessions", hint="type more characters of the id")

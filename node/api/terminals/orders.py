@@ -51,7 +51,7 @@ class OrderHandlers:
         """Return the handlers by the name of their operation."""
         own = {"terminal.rename": self.rename, "terminal.restart": self.restart, "terminal.kill": self.kill, "terminal.rm": self.remove}
         shared = {"cancel": self.cancel, "diff": self.with_changes, "apply": self.with_changes, "tasks": self.tasks, "task": self.task}
-        return {**own, "terminal.close_all": self.close_all, **shared}
+        return {**own, "terminal.close_all": self.close_all, **shared, "logs": self.follow, "wait": self.follow}
 
     def _find(self, call: Call) -> Terminal:
         return self.terminals.find(call.text("terminal", bytes_max=4096), call.agent)
@@ -194,8 +194,9 @@ class OrderHandlers:
         terminal = self._named(call)
         task = None if terminal is None else self._opened(terminal.id)
         if terminal is not None and (task is None or task.spec.tree is None):
-            where = f"its tree came from {self.terminals.machine_name(terminal.opener)}" if terminal.own_tree else "it works in a checkout of its own machine"
-            raise Usage(f"this machine has no changes of that terminal: {where}", hint="use that machine, or git in the terminal")
+            if terminal.own_tree:
+                raise Usage(f"the tree of {terminal.name} came from {self.terminals.machine_name(terminal.opener)}", hint="run the command there")
+            raise Usage(f"{terminal.name} works directly in a folder of {self.terminals.machine_name(terminal.node)}", hint="use git in the terminal")
         if task is not None and not call.flag("undo") and may_read_task(call, self.runs, task):
             try:
                 await fetch_changes(self.terminals, self.runs.results, task)
@@ -203,6 +204,15 @@ class OrderHandlers:
                 if task.result is None:
                     raise
                 await call.event({"kind": "note", "text": f"{away.message}; these are the changes that were fetched last"})
+        return await self.of_tasks[call.verb](call)
+
+    async def follow(self, call: Call) -> object:
+        """Handle ``logs`` or ``wait``; a terminal has no log, and only its own machine follows it to its end."""
+        if (terminal := self._named(call)) is not None:
+            if call.verb == "logs":
+                raise Usage(f"{terminal.name} is a terminal, and has no log", hint=f"hivemesh screen {terminal.id[:12]}")
+            if not self.terminals.is_here(terminal):
+                raise Usage(f"only {self.terminals.machine_name(terminal.node)} can wait for that terminal", hint="to see its state: hivemesh fleet --watch")
         return await self.of_tasks[call.verb](call)
 
     def _task_json(self, task: Task) -> dict[str, Any]:

@@ -358,21 +358,21 @@ class TerminalHost:
         """
         if key in self._busy:
             raise Refused("that terminal is being started or removed just now", reason="busy", hint="try again in a moment")
-        post, outcome = trio.open_memory_channel[_Result | Exception](1)
+        post, outcome = trio.open_memory_channel[_Result | MeshError](1)
 
         async def run() -> None:
             try:
                 post.send_nowait(await work())
             except OSError as error:
                 post.send_nowait(OurFault(f"the terminal's files cannot be used: {error.strerror}"))
-            except Exception as fault:
+            except MeshError as fault:
                 post.send_nowait(fault)
             finally:
                 self._busy.discard(key)
 
         self._busy.add(key)
         self.nursery.start_soon(run)
-        if isinstance(result := await outcome.receive(), Exception):
+        if isinstance(result := await outcome.receive(), MeshError):
             raise result
         return result
 
