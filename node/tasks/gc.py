@@ -22,6 +22,7 @@ from node.tasks.apply.apply import Results
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import UNFETCHED_D_MAX
+from node.tasks.state.result import applied_ref_of
 from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, REQUESTED, WORKED, Task, folder_name
 from node.tasks.worker.setup_cache import HALF
 from node.tasks.worker.uncollected import WORK, is_kept, sweep_uncollected
@@ -68,6 +69,9 @@ async def sweep_old(context: TaskContext) -> None:
 
 async def _delete_applied_ref(context: TaskContext, task: Task) -> None:
     """Delete the ref with a task's result from the user's repository if the result was applied. Otherwise the ref may be the only copy, and it stays."""
+    if task.spec.terminal is not None and task.origin:
+        with suppress(MeshError):
+            await context.own_git.run(["update-ref", "--no-deref", "-d", applied_ref_of(task.text_id)], cwd=Path(os.fsdecode(task.origin)))
     if task.result is None or not task.result.ref or Results(context).applied_in(task) is None:
         return
     try:

@@ -17,7 +17,13 @@ from node.tasks.apply.apply import NOTE, Results
 from node.tasks.apply.originals import FOLDER
 from node.tasks.requester.import_result import import_result
 from node.tasks.state.context import TaskContext
-from node.tasks.state.result import HEAD_BYTES_MAX, note_of, read_result_head_untrusted, ref_of
+from node.tasks.state.result import (
+    HEAD_BYTES_MAX,
+    applied_ref_of,
+    note_of,
+    read_result_head_untrusted,
+    ref_of,
+)
 from node.tasks.state.task import DETAIL_BYTES_MAX, Task, truncate
 from node.terminals.host.changes import version_of
 from node.terminals.orders import open_order, order_for, receive_reply
@@ -67,11 +73,10 @@ async def _receive(context: TaskContext, channel: Channel, path: Path) -> bytes:
 
 async def _give_up_result(context: TaskContext, results: Results, task: Task) -> Task:
     assert task.terminal is not None
-    ref, top, applied = ref_of(task.text_id, 1), Path(os.fsdecode(task.origin)), task.terminal.applied
+    ref, top = ref_of(task.text_id, 1), Path(os.fsdecode(task.origin))
     if task.result is not None and results.applied_in(task) is not None:
-        applied = task.result.tip
-        await context.own_git.run(["update-ref", "--no-deref", f"{ref}-applied", applied], cwd=top)
-    task = replace(task, result=None, terminal=replace(task.terminal, applied=applied, fetched=""))
+        await context.own_git.run(["update-ref", "--no-deref", applied_ref_of(task.text_id), task.result.tip], cwd=top)
+    task = replace(task, result=None, terminal=replace(task.terminal, fetched=""))
     await context.store.put(task)
     await remove_parts(context.folder_of(task.key), (NOTE, FOLDER), task.inode)
     for name in (ref, f"{ref}-left"):

@@ -172,11 +172,13 @@ def test_a_tree_goes_along_and_its_changes_are_applied_while_the_terminal_runs(f
     said(mini, terminal, "$(sed -i s/first/second/ a.txt)")
     laptop.run("apply", "work", "--yes", cwd=shop)
     assert (shop / "a.txt").read_text() == "one\nmine\nsecond\n"
-    said(mini, terminal, "$(echo late >b.txt)")
+    said(mini, terminal, "$(echo late >b.txt; sed -i s/second/third/ a.txt)")
     assert mini.fault("rm", "work", code=5)["reason"] == "uncommitted"
     [removed] = laptop.ask("rm", "work")
     assert git(laptop, shop, "show", f"{removed['kept']}:b.txt") == "late\n"
     assert not list(mini.home.glob(f"tasks/{terminal[:8]}*/tree"))
+    laptop.run("apply", terminal, "--yes", cwd=shop)
+    assert (shop / "a.txt").read_text() == "one\nmine\nthird\n"
 
 
 def test_there_opens_the_other_machines_own_checkout(fleet):

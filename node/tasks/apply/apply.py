@@ -32,6 +32,7 @@ from node.tasks.git.command import GitFailed, last_line
 from node.tasks.git.repository import Repository, find_repository
 from node.tasks.requester.import_result import WAITS, import_result
 from node.tasks.state.context import TaskContext
+from node.tasks.state.result import applied_ref_of
 from node.tasks.state.task import REQUESTED, Key, Task
 
 NOTE = "applied"
@@ -201,8 +202,7 @@ class Results:
         assert task.spec.tree is not None
         merge = TreeMerge(self._context.own_git, self._context.isolated_git, self.repository_of(task), repository)
         if note is None:
-            # A terminal's changes are applied step by step while it runs.
-            base, theirs = await merge.tree_of((task.terminal and task.terminal.applied) or task.spec.tree), await merge.tree_of(task.result.tip)
+            base, theirs = await merge.tree_of(await self._applied_before(task, repository) or task.spec.tree), await merge.tree_of(task.result.tip)
         else:
             base, theirs = (note.after, note.before) if undo else (note.before, note.after)
         change = await plan_change(merge, repository, base, theirs, resumed=note is not None)
@@ -213,6 +213,13 @@ class Results:
         fresh = ApplyRecord(str(repository.top), change.plan.before, change.plan.after, "") if note is None else note
         change = dataclasses.replace(change, undo=undo, exact=exact, left_out=await merge.left_out() if undo else ())
         return ApplyJob(task, change, dataclasses.replace(fresh, state="undoing" if undo else "applying"))
+
+    async def _applied_before(self, task: Task, repository: Repository) -> str:
+        """Return the last of a terminal's earlier changes that were applied, or an empty text; they come step by step."""
+        if task.spec.terminal is None:
+            return ""
+        listed = await self._context.own_git.run(["for-each-ref", "--format=%(objectname)", applied_ref_of(task.text_id)], cwd=repository.top)
+        return listed.decode().partition("\n")[0]
 
     async def carry_out(self, job: ApplyJob) -> None:
         """Apply a planned change.

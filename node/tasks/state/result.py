@@ -159,6 +159,11 @@ def ref_of(text_id: str, attempt: int) -> str:
     return f"{REFS}{text_id}" if attempt == 1 else f"{REFS}{text_id}-{attempt}"
 
 
+def applied_ref_of(text_id: str) -> str:
+    """Return the ref for the changes of a terminal that were applied before its present ones were fetched."""
+    return f"{REFS}{text_id}-applied"
+
+
 def result_json(result: TaskResult | None, artifacts: Sequence[str] = ()) -> dict[str, object] | None:
     """Convert a result to the JSON object that scripts rely on (docs/CLI.md); ``ref`` is null if nothing changed.
 

@@ -60,7 +60,6 @@ class TerminalState:
         worktree: Path of the work tree that was made for it, or empty.
         sandboxed: It began in a sandbox, and so never runs without one.
         fetched: Hash of the last changes of its own tree that the requester has stored, or empty.
-        applied: Requester: the last of its changes that were applied before those, or empty.
     """
 
     name: Name = ""
@@ -71,7 +70,6 @@ class TerminalState:
     worktree: PathBytes = b""
     sandboxed: bool = False
     fetched: CommitId = ""
-    applied: CommitId = ""
 
 
 @dataclass(frozen=True, slots=True)
