@@ -12,11 +12,12 @@ def record_path(gate_dir: str, agent: str, session: str) -> str:
     return f"{gate_dir}/{FOLDER}/{agent}-{session.replace('/', '')}.json"
 
 
-def moved_refusal(gate_dir: str, agent: str, session: str) -> str:
-    """Return the sentence that stops a session which another machine has; empty if it may go on here."""
+def read_moved(gate_dir: str, agent: str, session: str) -> tuple[str, str]:
+    """Return the sentence that stops a session which another machine has, and the one that tells an arrived agent where it is; each may be empty."""
     path = record_path(gate_dir, agent, session)
     if not os.path.lexists(path):
-        return ""
+        return "", ""
     from node.gate.storage import read_object
 
-    return str((read_object(path) or {}).get("refusal", ""))
+    record = read_object(path) or {}
+    return str(record.get("refusal", "")), str(record.get("notice", ""))

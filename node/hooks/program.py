@@ -14,7 +14,7 @@ import time
 from node.home.paths import Home, control_address, find_home
 from node.hooks.client import NODE_S, NodeClient
 from node.hooks.heard import note_heard
-from node.hooks.moved import moved_refusal
+from node.hooks.moved import read_moved
 from node.hooks.protocol import (
     CLAUDE,
     CODEX,
@@ -125,6 +125,8 @@ class Hook:
 
     _dry = False
     """The hook writes nothing into its home."""
+    _notice = ""
+    """For the agent of a session that came from another machine."""
 
     def __init__(self, words: Sequence[str]) -> None:
         options = _parse_options(words)
@@ -159,8 +161,10 @@ class Hook:
         self._dry = self._dry or not os.path.isdir(self._home.data_dir)
         if not self._dry and self._event != IDLE:
             note_heard(self._home, self._agent, self._event)
-        if self._event in _STOPS and (refusal := moved_refusal(self._home.gate_dir, self._agent, self._report["session"])):
-            self._reply(_STOPS[self._event], refusal)
+        if self._event in _STOPS:
+            refusal, self._notice = read_moved(self._home.gate_dir, self._agent, self._report["session"])
+            if refusal:
+                self._refuse(refusal)
         handlers = {
             SESSION_START: self._teach, USER_PROMPT: self._teach, PRE_TOOL_USE: self._before_call,
             PERMISSION_REQUEST: self._at_prompt, STOP: self._at_stop, IDLE: self._while_idle,
@@ -182,6 +186,12 @@ class Hook:
         finally:
             os._exit(0)
 
+    def _refuse(self, refusal: str) -> NoReturn:
+        """Stop a session that another machine has; the node learns that its copy is open."""
+        if self._event == SESSION_START:
+            self._node.tell(self._report)
+        self._reply(_STOPS[self._event], refusal)
+
     def _tell(self) -> None:
         self._node.tell(self._report)
         self._spool()
@@ -192,6 +202,7 @@ class Hook:
             from node.gate.check import meet
 
             meet(self._home.gate_dir, self._agent, self._report["session"], self._report["cwd"])
+            lessons = f"{self._notice}\n\n{lessons}".strip()
         if lessons:
             self._reply("teach", lessons)
 

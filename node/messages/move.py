@@ -1,4 +1,4 @@
-"""Messages that move a session between machines: tags 200 to 214.
+"""Messages that move a session between machines: tags 200 to 213.
 
 The machine where the command is typed sends ``Locate`` and ``Release`` to the source, and ``Expect`` to the target. The source
 sends ``Offer`` with the files, then ``Marked``. Each request opens a channel; any of them can be answered by ``Failed``.

@@ -111,9 +111,13 @@ async def open_exchange(context: MoveContext, machine: NodeId, request: Struct, 
     """Send a request; at the end of the block the channel is closed, which cancels it.
 
     Raises:
-        Unreachable: There is no link to the machine.
+        Refused: The machine is another person's.
+        Unreachable: There is no link to it.
     """
     name = context.name(machine)
+    # Other machines name targets and homes, and only the receiver of a channel checks its purpose.
+    if not context.tasks.is_mine(machine):
+        raise Refused(f"{name} is none of your machines; sessions move only between those", reason="role")
     try:
         channel = await context.tasks.channels.open_channel(machine, PURPOSE_MOVE, MOVE_MESSAGES.encode(request), bulk=bulk)
     except Unreachable:

@@ -7,7 +7,6 @@ index follow the source only in a repository that a move has made.
 from __future__ import annotations
 
 import os
-import re
 import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -32,6 +31,9 @@ from node.tasks.git.tree_check import is_commit_id, refuse_clashes
 from node.tasks.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive
 from node.tasks.requester.received_objects import check_origin, copy_missing, read_chunks
 from node.tasks.worker.tree_refs import create_tree_refs
+
+HEAD_LISTED_BYTES_MAX = 256 << 20
+"""Size of the list of the files in an arriving HEAD; with a longer one the tree is refused."""
 
 
 def check_tree_untrusted(tree: Tree) -> None:
@@ -121,7 +123,7 @@ class TreeReceiver:
     def _new_place(self, record: Record) -> Path:
         """Choose a path that no folder has had, since an agent remembers its trust by the path."""
         name = f"{record.session[:8]}-{self.context.tasks.entropy(3).hex()}"
-        return self.context.checkouts().resolve() / "moved" / name / (re.sub(r"[^\w.-]", "-", project_from(self.offer.project)).lstrip(".") or "project")
+        return self.context.checkouts().resolve() / "moved" / name / project_from(self.offer.project)
 
     async def _run(self, *args: str) -> str:
         repo = self.folder / "repo"
@@ -141,7 +143,11 @@ class TreeReceiver:
         if tree.head not in ("", commit):
             if (await self._run("rev-list", "--parents", "--max-count=1", commit)).split()[1:] != [tree.head]:
                 raise PeerFault("the tree is not based on the commit that the offer names")
-            await count_tree(git, repo, tree.head)
+            # HEAD may have submodules, so it is not measured as a snapshot is; a listing with a bound finds one that would fill the index.
+            with (self.folder / "head").open("wb") as listing:
+                bounded = ("sh", "-c", f'ulimit -f {HEAD_LISTED_BYTES_MAX // 512}; exec "$@"', "sh")
+                async with git.open(["ls-tree", "-r", "-t", tree.head], cwd=repo, env={"GIT_DIR": str(repo)}, stdout=listing.fileno(), wrap=bounded):
+                    pass
         if tree.branch:
             await self._run("check-ref-format", f"refs/heads/{tree.branch}")
 

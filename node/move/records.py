@@ -73,6 +73,12 @@ def _refusal(record: Record, peer: str) -> str:
     return f"HiveMesh: this session {where}. To go there: hivemesh open {short}. To go on here instead: hivemesh move {short} --here"
 
 
+def _notice(record: Record) -> str:
+    folder = record.folder.decode(errors="replace")
+    text = f"HiveMesh has moved this session from another machine. It now works in {folder}; absolute paths in earlier messages may be those of the other machine."
+    return text if record.arrived_ms else ""
+
+
 class Records:
     """The records of this machine, kept in memory too.
 
@@ -126,7 +132,7 @@ class Records:
     def _write(self, record: Record, peer: str) -> None:
         path = record_path(self._gate_dir, *record.key)
         try:
-            write_object(path, {"refusal": _refusal(record, peer), "record": encode(record).hex()})
+            write_object(path, {"refusal": _refusal(record, peer), "notice": _notice(record), "record": encode(record).hex()})
             for folder in (Path(path).parent, Path(self._gate_dir)):
                 with opened_folder(folder) as at:
                     os.fsync(at)

@@ -43,6 +43,7 @@ _CODEX_META = _words(
     "id session_id parent_thread_id timestamp originator cli_version source thread_source agent_nickname agent_path history_mode "
     "multi_agent_version context_window git"
 )
+_CODEX_CONTEXT = ("<environment_context>", "<hook_prompt")
 _CODEX_COMPACTED = _words("message replacement_history window_number window_id first_window_id previous_window_id")
 
 
@@ -144,8 +145,8 @@ class ClaudeRows:
 class CodexRows:
     """Rows of one file of Codex, which are numbered without gaps; the first one names the thread."""
 
-    def __init__(self, session: str, folder: str, thread: str) -> None:
-        self._own = {"id": thread, "cwd": folder}
+    def __init__(self, session: str, folder: str, thread: str, provider: str) -> None:
+        self._own = {"id": thread, "cwd": folder, "model_provider": provider}
         self._session = session
         self._known: Counter[bytes] = Counter()
         self._next = 0
@@ -196,7 +197,9 @@ def _is_codex_item(item: Row) -> bool:
     """Tell the conversation from what Codex and its hooks put beside it."""
     sources = mapping(item.get("internal_chat_message_metadata_passthrough")).get("content_item_metadata")
     of_hook = isinstance(sources, list) and any(mapping(mapping(one).get("provenance")).get("hook") is True for one in sources)
-    return item.get("role") in (None, "user", "assistant") and item.get("type") != "additional_tools" and not of_hook
+    content = item.get("content")
+    of_machine = isinstance(content, list) and any(_word(mapping(part), "text").startswith(_CODEX_CONTEXT) for part in content)
+    return item.get("role") in (None, "user", "assistant") and item.get("type") != "additional_tools" and not (of_hook or of_machine)
 
 
 class RowFilter:
@@ -207,10 +210,11 @@ class RowFilter:
         session: Id of the session.
         folder: Its working folder here.
         thread: Id of the session or sub-agent to which a file of Codex belongs.
+        provider: The model provider that Codex uses here; it resumes no thread of an unknown one.
     """
 
-    def __init__(self, agent: str, session: str, folder: str, thread: str = "") -> None:
-        self._rows = ClaudeRows(session, folder) if agent == CLAUDE else CodexRows(session, folder, thread or session)
+    def __init__(self, agent: str, session: str, folder: str, thread: str = "", provider: str = "") -> None:
+        self._rows = ClaudeRows(session, folder) if agent == CLAUDE else CodexRows(session, folder, thread or session, provider)
 
     def have(self, line: bytes) -> None:
         """Note a line of this machine's file."""

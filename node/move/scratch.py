@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 
 import trio
@@ -36,5 +36,5 @@ async def open_scratch(parent: Path) -> AsyncIterator[Path]:
         try:
             yield folder
         finally:
-            with trio.CancelScope(shield=True), suppress(OSError):
+            with trio.CancelScope(shield=True):
                 await remove_folder(folder)

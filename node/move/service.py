@@ -43,8 +43,6 @@ KEPT_MS = 90 * 86_400_000
 RETRY_S = 1.0
 RETRY_S_MAX = 10.0
 """Longest pause between two attempts to tell another machine of a mark or a claim."""
-DEFAULT_MODE = {CLAUDE: ("--permission-mode", "default"), CODEX: ("--ask-for-approval", "on-request", "--sandbox", "workspace-write")}
-"""Options with which a session resumes that has rows of another machine."""
 
 Reply = TypeVar("Reply")
 
@@ -52,7 +50,7 @@ _log = logging.getLogger(__name__)
 
 
 def _check_session(agent: str, session: str) -> None:
-    if agent not in DEFAULT_MODE:
+    if agent not in (CLAUDE, CODEX):
         raise Refused("only sessions of Claude Code and Codex can move", reason="agent")
     if not is_uuid(session):
         raise Usage(f"{session!r} is not the id of a session", hint="see hivemesh fleet --all")
@@ -83,9 +81,9 @@ class Moves:
         return None if other is None else self.context.name(other)
 
     def resume_options(self, agent: str, session: str) -> tuple[str, ...]:
-        """Return the options that the agent needs to resume a session."""
+        """Return the options with which a session resumes: default mode, once it has rows of another machine."""
         record = self.context.records.get((agent, session))
-        return DEFAULT_MODE[agent] if record and record.arrived_ms else ()
+        return self.context.agent_folders(agent).default_mode() if record and record.arrived_ms else ()
 
     async def ask(self, machine: NodeId, request: Struct, kind: type[Reply], tell: Tell) -> Reply:
         """Have a machine, which may be this one, carry out a request of this machine's user."""
@@ -160,8 +158,7 @@ class Moves:
     async def _tidy(self) -> None:
         """Delete what a crash left of transfers, and old records of sessions whose transcript is gone."""
         context = self.context
-        with suppress(OSError):
-            await remove_folder(context.scratch)
+        await remove_folder(context.scratch)
         for record in context.records.all():
             if not record.custody.unsettled and context.tasks.now_ms() - record.changed_ms > KEPT_MS:
                 with suppress(OSError):

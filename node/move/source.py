@@ -10,7 +10,7 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import Refused, Unreachable
+from mesh.base.errors import MeshError, Refused, Unreachable
 from mesh.base.names import NodeId
 from node.agents.transcript import fit
 from node.messages.move import Arrived, Done, Marked, Offer, Part, Release, Tree, Want
@@ -22,7 +22,7 @@ from node.move.exchange import REPLY_S, WORK_S, Exchange, open_exchange
 from node.move.records import Key, Record
 from node.move.scratch import on_disk, open_scratch
 from node.move.snapshots import extended, keep
-from node.move.transcripts import FILES_MAX, Stamp, stamp
+from node.move.transcripts import FILES_MAX, TOOL_RESULTS, Stamp, stamp
 from node.sessions.transcripts import store
 from node.tasks.git.command import GitFailed
 from node.tasks.git.repository import NO_TREE, Repository, find_repository
@@ -69,10 +69,16 @@ class Source:
         self.leaving[key] = target
         try:
             await context.watcher.scan_once()
-            if context.is_running(key):
+            if was_running := context.is_running(key):
                 await self._rehearse(order, key)
                 await self._end_agent(key, tell)
-            record = await self._transfer(order, await self._describe(key), tell)
+            try:
+                record = await self._transfer(order, await self._describe(key), tell)
+            except MeshError:
+                if was_running and not context.is_running(key):
+                    here = context.name(context.me)
+                    await tell(f"the session stays on {here}, with its agent ended; to go on there: hivemesh new {here} --resume {key[1]}")
+                raise
             try:
                 return await self.finish(record, tell)
             except Unreachable:
@@ -119,9 +125,11 @@ class Source:
         position = store.main_position(context.watcher.database.reader, *key)
         seen = (position.state.folder or position.state.cwd or "", position.state.cwd or "") if position else ("", "")
         folder, last = await trio.to_thread.run_sync(lambda: (_existing(os.fsdecode(record.folder) or seen[0]), _existing(seen[1])))
+        if not (record.folder or seen[0]):
+            raise Refused("the session's transcript has no prompt yet, or is still being read", reason="transcript", hint="try again in a moment")
         if folder is None:
-            raise Refused("the session's folder no longer exists", reason="no_folder")
-        own, other = await self._repository(folder), await self._repository(last) if last not in (None, folder) and last else None
+            raise Refused(f"the session's folder {os.fsdecode(record.folder) or seen[0]} no longer exists", reason="no_folder")
+        own, other = await self._repository(folder), await self._repository(last) if last and last != folder else None
         # An agent that has changed to another work tree of its repository has its uncommitted work there.
         if own and other and own.objects == other.objects and own.top != other.top:
             folder, own = other.top, other
@@ -198,12 +206,17 @@ class Source:
             offer = await self._offer(order, record, snapshot, scratch)
             async with open_exchange(context, NodeId(order.target), offer, bulk=True) as exchange:
                 want = await exchange.reply(Want, WORK_S, tell)
-                if snapshot is not None:
-                    await self._send_pack(exchange, snapshot, scratch, want)
-                for name, path in files.items():
-                    await exchange.send(Part(name))
-                    await _send(exchange, context.agent_folders(key[0]).read(path) if path.suffix == ".jsonl" else _pieces(path))
-                await exchange.send(Done())
+                try:
+                    if snapshot is not None:
+                        await self._send_pack(exchange, snapshot, scratch, want)
+                    for name, path in files.items():
+                        await exchange.send(Part(name))
+                        await _send(exchange, _pieces(path) if name.startswith(TOOL_RESULTS) else context.agent_folders(key[0]).read(path))
+                    await exchange.send(Done())
+                except Unreachable:
+                    # A target that refuses a part closes the channel, and its reason is still there to read.
+                    await exchange.reply(Done, REPLY_S)
+                    raise
                 await exchange.reply(Done, WORK_S, tell)
             if order.fork:
                 return record

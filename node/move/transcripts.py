@@ -11,6 +11,7 @@ import os
 import re
 import shutil
 import time
+import tomllib
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -19,6 +20,7 @@ from itertools import islice
 from pathlib import Path
 from typing import BinaryIO
 
+from mesh.base.crypto import content_id
 from mesh.base.errors import PeerFault, Refused
 from node.agents.claude.transcript import SIDECAR_SUFFIX
 from node.agents.transcript import mapping
@@ -27,6 +29,7 @@ from node.move.rows import RowFilter, clean_sidecar_untrusted, parse_row_untrust
 from node.system.files import open_plain, opened_folder, read_plain
 
 MAIN = "main"
+TOOL_RESULTS = "tool-results/"
 CONVERSATION_BYTES_MAX = 1 << 30
 """Bytes of all files of a conversation; a larger one is not moved."""
 FILES_MAX = 4_000
@@ -36,6 +39,7 @@ LINE_BYTES_MAX = 32 << 20
 FORKS_MAX = 32
 """Forks of forks whose history is read from their parents' files (Codex); a deeper one is not moved."""
 _SIDECAR_BYTES_MAX = 64 << 10
+_SETTINGS_BYTES_MAX = 4 << 20
 _SLUG_CHARS_MAX = 200
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _PART = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}"
@@ -61,9 +65,8 @@ def check_name_untrusted(agent: str, name: str) -> None:
 
 
 def fork_id(move: bytes, old: str) -> str:
-    """Derive the id that a session or sub-agent has in a fork; the version of the id stays, and for Codex so does its time."""
-    fresh = str(uuid.uuid5(uuid.UUID(bytes=move), old))
-    return (old[:15] if old[14] == "7" else fresh[:14] + old[14]) + fresh[15:]
+    """Derive the id that a session or sub-agent has in a fork."""
+    return str(uuid.UUID(bytes=content_id(move + old.encode(), size=16), version=4))
 
 
 def _too_large(what: str) -> Refused:
@@ -167,10 +170,11 @@ class AgentFolders:
     def check_free(self, session: str, names: Iterable[str]) -> None:
         """Refuse sub-agents of Codex whose ids belong to another session here."""
         for name in names if self.agent != CLAUDE else ():
-            if name != MAIN and (path := self.find(name)) is not None:
-                meta = mapping((parse_row_untrusted(next(_lines(path), b"")) or {}).get("payload"))
-                if name == session or (meta and session not in (meta.get("session_id"), meta.get("parent_thread_id"))):
-                    raise Refused(f"the id {name} of a sub-agent is in use here, and is not replaced", reason="in_use")
+            path = None if name == MAIN else self.find(name)
+            first = next(_lines(path), b"") if path else b""
+            meta = mapping((parse_row_untrusted(first) or {}).get("payload"))
+            if name == session or (first and session not in (meta.get("session_id"), meta.get("parent_thread_id"))):
+                raise Refused(f"the id {name} of a sub-agent is in use here, and is not replaced", reason="in_use")
 
     def install(self, session: str, folder: Path, received: Mapping[str, Path], new_ids: Mapping[str, str]) -> None:
         """Add the rows that this machine lacks, durably; no row and no file is replaced. After a crash it can be done again.
@@ -181,16 +185,30 @@ class AgentFolders:
             received: The files by their checked names.
             new_ids: The ids that a fork replaces.
         """
-        main = self._place(session, folder)
+        main, provider = self._place(session, folder), self._codex_setting("model_provider", "openai")
         for name, source in received.items():
             thread = session if name == MAIN else new_ids.get(name, name)
             path = main if name == MAIN else main.with_suffix("") / name if self.agent == CLAUDE else self._place(thread, folder)
             _make_folder(path.parent)
-            if name.startswith("tool-results/") or name.endswith(SIDECAR_SUFFIX):
+            if name.startswith(TOOL_RESULTS) or name.endswith(SIDECAR_SUFFIX):
                 _create(path, source)
             else:
-                self._append(path, source, RowFilter(self.agent, session, str(folder), thread), new_ids)
+                self._append(path, source, RowFilter(self.agent, session, str(folder), thread, provider), new_ids)
             _sync(path.parent)
+
+    def _codex_setting(self, name: str, default: str) -> str:
+        with suppress(ValueError, RecursionError):
+            settings = tomllib.loads((read_plain(self.folders[0] / "config.toml", _SETTINGS_BYTES_MAX, follow=True) or b"").decode())
+            if isinstance(value := settings.get(name), str):
+                return value
+        return default
+
+    def default_mode(self) -> tuple[str, ...]:
+        """Return the options that resume a session in the agent's default mode; stricter settings of Codex stay."""
+        if self.agent == CLAUDE:
+            return "--permission-mode", "default"
+        approval = () if self._codex_setting("approval_policy", "") == "untrusted" else ("--ask-for-approval", "on-request")
+        return *approval, "--sandbox", "read-only" if self._codex_setting("sandbox_mode", "") == "read-only" else "workspace-write"
 
     def _place(self, session: str, folder: Path) -> Path:
         if self.find(session) is not None:

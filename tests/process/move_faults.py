@@ -2,6 +2,8 @@
 
 The file, which a test writes at any time, holds ``kill|cut before|after STEP``. A step is a transition of ``node.move.state``, or the
 class of a message that is sent. ``cut`` shuts all TCP connections of the node down; the machines then dial again by themselves.
+``touch before|after STEP PATH`` changes a file's time.
+``forge CLASS FIELD VALUE`` changes a text of the next message of a class, as a machine that was taken over would.
 """
 
 from __future__ import annotations
@@ -11,9 +13,12 @@ import signal
 import socket
 import sys
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
+from mesh.base.codec import Registry
 from node.cli.entry import main
+from node.messages.move import MOVE_MESSAGES
 from node.move.exchange import Exchange
 from node.move.records import Records
 
@@ -32,15 +37,18 @@ def _cut() -> None:
 
 def _pass(order: Path, moment: str, step: str) -> None:
     act, *place = order.read_text().split() if order.exists() else [""]
-    if place == [moment, step]:
+    if place[:2] == [moment, step]:
         order.unlink()
         if act == "kill":
             os.kill(os.getpid(), signal.SIGKILL)
-        _cut()
+        elif act == "touch":
+            os.utime(place[2])
+        else:
+            _cut()
 
 
 def _install(order: Path) -> None:
-    advance, send = Records.advance, Exchange.send
+    advance, send, encode = Records.advance, Exchange.send, Registry.encode
 
     async def advance_or_fail(self, record, step):
         name = getattr(step, "func", step).__name__
@@ -53,7 +61,14 @@ def _install(order: Path) -> None:
         _pass(order, "before", type(message).__name__)
         await send(self, message)
 
-    Records.advance, Exchange.send = advance_or_fail, send_or_fail
+    def encode_or_forge(self, message):
+        words = order.read_text().split() if self is MOVE_MESSAGES and order.exists() else []
+        if words[:2] == ["forge", type(message).__name__]:
+            order.unlink()
+            message = replace(message, **{words[2]: words[3]})
+        return encode(self, message)
+
+    Records.advance, Exchange.send, Registry.encode = advance_or_fail, send_or_fail, encode_or_forge
 
 
 if __name__ == "__main__":

@@ -45,7 +45,7 @@ class Machine:
         return record.custody.state if record else ""
 
     def running(self, session: str) -> list[str]:
-        """List the running terminals that were opened to resume a session."""
+        """List the command lines of the processes that resume a session."""
         return [words for words in self.agents.processes().values() if session in words and "resume" in words]
 
     def row(self, session: str) -> dict[str, Any]:

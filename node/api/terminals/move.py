@@ -25,7 +25,7 @@ from node.move.service import Moves
 from node.move.transcripts import AgentFolders
 from node.tasks.git.command import Git
 from node.tasks.state.terminal_spec import check_name
-from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal
+from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal, matching
 
 CHECKOUT_S = 1_800.0
 """Seconds for one git command that checks an arriving tree out."""
@@ -55,7 +55,7 @@ class MoveHandlers:
         if call.flag("here"):
             return await self._claim(call, text)
         context = self.moves.context
-        target = None if named is None else self._machine(named)
+        target = None if named is None else self.parts.terminals.find_machine(named).node
         place = await self._locate(call, text)
         target = target or context.present(place.home)
         if target == place.holder:
@@ -66,14 +66,8 @@ class MoveHandlers:
     async def fork(self, call: Call) -> object:
         """Open a copy of a session under a new id, here or on ``node``."""
         named = call.optional_text("node", bytes_max=256)
-        target = self.moves.context.me if named is None else self._machine(named)
+        target = self.moves.context.me if named is None else self.parts.terminals.find_machine(named).node
         return await self._send(call, await self._locate(call, call.text("session", bytes_max=256)), target, fork=True)
-
-    def _machine(self, text: str) -> NodeId:
-        member = self.parts.terminals.find_machine(text)
-        if member.node != self.moves.context.me and not member.mine:
-            raise Refused(f"{member.name} is another person's machine; sessions move only between your own", reason="role")
-        return member.node
 
     async def _send(self, call: Call, place: Location, target: NodeId, *, fork: bool) -> dict[str, object]:
         context, tell, source = self.moves.context, partial(_tell, call), NodeId(place.holder)
@@ -92,20 +86,19 @@ class MoveHandlers:
     def _guess(self, text: str) -> tuple[NodeId, str]:
         """Return a machine that has or had the session which a user names, and the start of its id."""
         terminals = self.parts.terminals
-        try:
-            terminal = terminals.find(text)
-        except NoSuchTerminal:
-            pass
-        else:
+        machine, _, prefix = encodable(text).strip().lower().rpartition(":")
+        node = terminals.find_machine(machine).node if machine else None
+        # A session that has moved has an ended terminal on each machine where it was.
+        found = matching(prefix, [one for one in terminals.all() if node in (None, one.node)], terminals.context.me)
+        if found:
+            terminal = min(found, key=lambda one: not one.alive) if len({one.session for one in found}) == 1 and found[0].session else terminals.find(text)
             if terminal.sandboxed:
                 raise sandboxed()
             if not terminal.session:
                 raise Usage(f"there is no agent's session in the terminal {terminal.name}", hint="see hivemesh fleet")
             return terminal.node, terminal.session
-        machine, _, prefix = encodable(text).strip().lower().rpartition(":")
         if not PREFIX_CHARS_MIN <= len(prefix.encode()) <= 64:
             raise NoSuchTerminal(f"there is no session or terminal {text[:80]!r}", hint="see hivemesh fleet --all")
-        node = self._machine(machine) if machine else None
         rows = [row for row in self.parts.fleet.rows() if row["session"].startswith(prefix) and (node is None or row["node"] == base32(node))]
         if len({row["session"] for row in rows}) > 1:
             raise Usage(f"{text[:80]!r} matches several sessions", hint="type more characters of the id")
