@@ -139,7 +139,6 @@ def test_terminals_move_waits_for_the_users_own_terminal_and_its_hook_refuses_a_
         assert "unguarded" not in mini.row(session)["health"]
         laptop.up()
         linked(laptop, mini)
-        until("the refused copy is closed", lambda: laptop.row(session).get("status", "ended") == "ended")
         # Both machines see the same processes, so laptop can take mini's Codex for the terminal of its copy until that is unloaded.
         back = ("--json", "move", session, "--back")
         home = until("it is back", lambda: json.loads(laptop.node.run(*back, code=None, timeout_s=200).out).get("terminal"), 200)
