@@ -172,11 +172,13 @@ def test_a_tree_goes_along_and_its_changes_are_applied_while_the_terminal_runs(f
     said(mini, terminal, "$(sed -i s/first/second/ a.txt)")
     laptop.run("apply", "work", "--yes", cwd=shop)
     assert (shop / "a.txt").read_text() == "one\nmine\nsecond\n"
-    said(mini, terminal, "$(echo late >b.txt)")
+    said(mini, terminal, "$(echo late >b.txt; sed -i s/second/third/ a.txt)")
     assert mini.fault("rm", "work", code=5)["reason"] == "uncommitted"
     [removed] = laptop.ask("rm", "work")
     assert git(laptop, shop, "show", f"{removed['kept']}:b.txt") == "late\n"
     assert not list(mini.home.glob(f"tasks/{terminal[:8]}*/tree"))
+    laptop.run("apply", terminal, "--yes", cwd=shop)
+    assert (shop / "a.txt").read_text() == "one\nmine\nthird\n"
 
 
 def test_there_opens_the_other_machines_own_checkout(fleet):
@@ -220,6 +222,7 @@ def test_next_9_an_agent_gets_no_terminal_without_a_sandbox(fleet, words):
         ({"node": "mini", "dir": "nowhere"}, "mini has no folder"),
         ({"start": "HEAD"}, "--from needs"),
         ({"node": "maxi"}, "maxi"),
+        ({"resume": "ab"}, "at least 4 characters"),
     ],
 )
 def test_a_mistake_opens_nothing(fleet, args, words):
@@ -320,6 +323,9 @@ def test_next_9_an_id_with_dashes_ends_a_terminal_for_its_user_and_not_for_an_ag
     terminal = ask(laptop, "terminal.new", node="mini")["terminal"]
     typed = f"{terminal[:3]}-{terminal[3:8]}"
     assert "terminals that it opened" in mini.fault("kill", typed, code=5, CLAUDECODE="1")["message"]
+    for verb, words in (("wait", "only mini can wait"), ("logs", "has no log"), ("diff", "directly in a folder of mini")):
+        with pytest.raises(NodeError, match=words):
+            ask(laptop, verb, task=terminal)
     assert ask(laptop, "cancel", task=typed)["state"] == "cancelled"
     ask(laptop, "terminal.rm", terminal=terminal)
 
