@@ -34,6 +34,7 @@ from node.agents.transcript import (
     count,
     instant_ms,
     load_object_untrusted,
+    instant_ms,
     mapping,
     text_of,
     word,
@@ -246,7 +247,8 @@ def _failure(record: Record, text: str) -> Row:
     reset = _LIMIT_RESET.search(text)
     lower = text.lower()
     window = "5h" if "5-hour" in lower or "session limit" in lower else "7d" if "weekly" in lower else None
-    limit = QuotaNote(window, 100, int(reset[1]) * 1000 if reset else None)
+    resets_ms = int(reset[1]) * 1000 if reset else instant_ms(mapping(record.quota_limits).get("resetsAt"), 1000)
+    limit = QuotaNote(window, 100, resets_ms)
     return replace(_row(Kind.LIMIT, record, text.partition("|")[0]), limit=limit)
 
 

@@ -50,6 +50,23 @@ async def save_conversation(context: TaskContext, task: Task, session: str) -> b
 
 
 def _save(context: TaskContext, task: Task, session: str) -> bool:
+    found = next(open_conversations(context, task, session), -1)
+    if found < 0:
+        return False
+    with os.fdopen(found, "rb") as source, context.opened(task) as at:
+        if os.fstat(found).st_size > CONVERSATION_BYTES_MAX:
+            return False
+        with os.fdopen(open_file(at, CONVERSATION_FILE, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as copy:
+            copy.write(source.read(CONVERSATION_BYTES_MAX))
+    return True
+
+
+def open_conversations(context: TaskContext, task: Task, session: str = "") -> Iterator[int]:
+    """Open the conversations in a task's home, or the one with an id; the caller closes each descriptor.
+
+    Raises:
+        OSError: The agent's directory cannot be opened.
+    """
     assert task.spec.agent is not None, "only agents have conversations"
     place, depth = _PLACES.get(task.spec.agent.agent, _PLACE)
     with ExitStack() as stack, context.opened(task) as at:
@@ -57,15 +74,7 @@ def _save(context: TaskContext, task: Task, session: str) -> bool:
         for name in ("home", KNOWN[task.spec.agent.agent].folder, place):
             here = open_inner(here, name)
             stack.callback(os.close, here)
-        found = next(_open_matching(here, f"{session}.jsonl", depth), -1)
-        if found < 0:
-            return False
-        with os.fdopen(found, "rb") as source:
-            if os.fstat(found).st_size > CONVERSATION_BYTES_MAX:
-                return False
-            with os.fdopen(open_file(at, CONVERSATION_FILE, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as copy:
-                copy.write(source.read(CONVERSATION_BYTES_MAX))
-    return True
+        yield from _open_matching(here, f"{session}.jsonl", depth)
 
 
 def _open_matching(at: int, ending: str, depth: int) -> Iterator[int]:

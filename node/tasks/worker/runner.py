@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
+from typing import Protocol
 
 import trio
 
@@ -69,6 +70,16 @@ LessonSource = Callable[[Task, Path], Awaitable[str]]
 _log = logging.getLogger(__name__)
 
 
+class Meter(Protocol):
+    """Reads from tasks what they use."""
+
+    async def follow(self, task: Task) -> None:
+        """Read from a running task until cancelled."""
+
+    async def finish(self, task: Task, exited: Exited) -> Exited:
+        """Read the rest while the task's home still exists, and return its end."""
+
+
 class TaskRunner:
     """Runs a task that has a slot, from its checkout to the end of its processes.
 
@@ -84,6 +95,7 @@ class TaskRunner:
         self._advance = advance
         self.fork_server = ForkServer()
         self.lessons: LessonSource | None = None
+        self.meter: Meter | None = None
         self._executors: dict[Key, ExecutorHandle] = {}
         self._cancels: dict[Key, trio.Event] = {}
         self._setups: dict[Key, SetupState | None] = {}
@@ -165,6 +177,8 @@ class TaskRunner:
                 nursery.start_soon(self._listen, key, executor, nursery)
                 nursery.start_soon(self._inbox.listen, task)
                 nursery.start_soon(enforce_budget, self._context, task, partial(self._advance, key, Overspent()))
+                if self.meter is not None:
+                    nursery.start_soon(self.meter.follow, task)
                 overdue = await self._wait_until_overdue(key, executor)
                 nursery.cancel_scope.cancel()
         finally:
@@ -265,7 +279,8 @@ class TaskRunner:
                 note = f"the agent was waiting for a person's answer. {note}"
             self._asking.discard(task.key)
             exited = dataclasses.replace(exited_event(exit_, note), result_bytes=collected_bytes)
-            await self._settle(task.key, await with_agent_report(self._context, task, exited))
+            exited = await with_agent_report(self._context, task, exited)
+            await self._settle(task.key, await self.meter.finish(task, exited) if self.meter else exited)
             return
         killed = await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode, pid)
         _log.warning("task %s: its executor is gone; %d processes that it left were killed", task.text_id, killed)

@@ -1,0 +1,100 @@
+"""Names of the agents' logins on this machine: a keyed hash of the account, which is the same on all machines of one owner."""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+from mesh.base.crypto import digest
+from node.agents.catalog import CLAUDE, KNOWN
+from node.agents.credentials import LOGIN_BYTES_MAX
+from node.agents.transcript import mapping, word
+from node.limits.quota.readings import LOGIN_BYTES
+from node.system.files import read_plain
+from node.tasks.agent.setup import login_of
+
+
+def account_untrusted(agent: str, data: bytes) -> str:
+    """Return the account in Claude Code's ``.claude.json`` or Codex's ``auth.json``, without the tokens that change; empty if none."""
+    try:
+        found = mapping(json.loads(data))
+    except (ValueError, RecursionError):
+        return ""
+    if agent == CLAUDE:
+        held = mapping(found.get("oauthAccount"))
+        user, group = word(held.get("accountUuid")), word(held.get("organizationUuid"))
+    else:
+        held = mapping(found.get("tokens"))
+        user, group = _subject(held.get("id_token")), word(held.get("account_id"))
+    return f"{user or ''} {group or ''}".strip()
+
+
+def _subject(token: object) -> str | None:
+    """Return the user of a JSON Web Token; the members of a team share an account, and each has a quota."""
+    try:
+        return word(mapping(json.loads(base64.urlsafe_b64decode(str(token).split(".")[1] + "=="))).get("sub"))
+    except (ValueError, IndexError, RecursionError):
+        return None
+
+
+class Logins:
+    """Finds the login that a task or a session uses; files are read again only after they have changed.
+
+    Args:
+        key: Key of the hash, the same on all machines of this owner.
+        me: This machine. A login that names no account counts for it alone.
+        environment: Environment of the node.
+        folders: Returns the folders of an agent's sessions.
+    """
+
+    def __init__(self, key: bytes, me: bytes, environment: Mapping[str, str], folders: Callable[[str], Sequence[Path]]) -> None:
+        self._key = key
+        self._me = me
+        self._environment = environment
+        self._folders = folders
+        self._found: dict[tuple[str, Path, bool], tuple[object, bytes]] = {}
+
+    def of_tasks(self, agent: str) -> bytes:
+        """Return the login with which tasks run here."""
+        return self._login(agent, self._own_folder(agent), task=True)
+
+    def of_session(self, agent: str, transcript: str) -> bytes:
+        """Return the login of the folder that holds a transcript."""
+        folders = (folder for folder in self._folders(agent) for path in (folder, os.path.realpath(folder)) if Path(transcript).is_relative_to(path))
+        return self._login(agent, next(folders, self._own_folder(agent)), task=False)
+
+    def here(self, agent: str) -> set[bytes]:
+        """Return all logins of an agent on this machine."""
+        return {self.of_tasks(agent), *(self._login(agent, folder, task=False) for folder in self._folders(agent))}
+
+    def _own_folder(self, agent: str) -> Path:
+        known = KNOWN[agent]
+        return Path(self._environment.get(known.folder_variable) or os.path.join(self._environment.get("HOME", "/"), known.folder))
+
+    def _login(self, agent: str, folder: Path, *, task: bool) -> bytes:
+        known = KNOWN[agent]
+        files = [folder / known.login]
+        if agent == CLAUDE:
+            beside = folder.name == known.folder and self._environment.get(known.folder_variable) != str(folder)
+            files = [(folder.parent if beside else folder) / ".claude.json", folder / "settings.json", *files]
+        stamp, before = [_stamp(path) for path in files], self._found.get((agent, folder, task))
+        if before is not None and before[0] == stamp:
+            return before[1]
+        own = self._environment if folder == self._own_folder(agent) else {known.folder_variable: str(folder)}
+        keys = " ".join(value for _, value in sorted(login_of(agent, own, 0).env.items()))
+        account = account_untrusted(agent, read_plain(files[0], LOGIN_BYTES_MAX, follow=True) or b"")
+        name = (keys or account if task else account or keys) or f"{self._me.hex()} {folder}"
+        login = digest(agent.encode(), name.encode(errors="replace"), size=LOGIN_BYTES, key=self._key, person=b"hivemesh-login")
+        self._found[agent, folder, task] = stamp, login
+        return login
+
+
+def _stamp(path: Path) -> tuple[int, int, int] | None:
+    try:
+        found = path.stat()
+    except OSError:
+        return None
+    return found.st_ino, found.st_size, found.st_mtime_ns
