@@ -6,6 +6,7 @@ import base64
 import hashlib
 import json
 import os
+import re
 import shlex
 import signal
 import subprocess
@@ -341,7 +342,7 @@ def test_any_is_the_machine_that_runs_it_at_once_and_says_why_not_the_others(fle
     """O-X30: and where none fits, each of them with its reason."""
     ran = sh(fleet.laptop, "any", "echo here", "--where", "os=linux")
     assert ran.out == "here\n"
-    assert "chose mini: 0 of 2 slots taken; not tower (0 of 2 slots taken, asks a person first), gone (" in ran.err
+    assert re.search(r"chose mini: 0 of 2 slots taken, [^;]*; not tower \(0 of 2 slots taken, asks a person first, [^)]*\), gone \(", ran.err)
     assert "bens" not in ran.err
     fault = fleet.laptop.fault("run", "any", "--where", "os=macos", "--", "true", code=125)
     assert fault["reason"] == "no_machine"

@@ -45,7 +45,7 @@ class Resumer:
         settings, due = self.tracker.settings(), set[bytes]()
         for state in self.watcher.listed() if settings.resume != "off" else ():
             body = state.body
-            if body.status != "your_turn" or body.limit is None or body.agent not in AGENTS or not (found := self._stop_of(body)):
+            if body.status != "your_turn" or not (body.limit and body.limit.used_pct == 100) or body.agent not in AGENTS or not (found := self._stop_of(body)):
                 continue
             stop, used = found
             if stop in self.tracker.file.state.settled or 100 in used.values():
@@ -68,7 +68,10 @@ class Resumer:
 
     def _stop_of(self, body: SessionBody) -> tuple[bytes, dict[str, int]] | None:
         """Return the digest of a session's stop and the quota of its login, if a refusal is the last that happened in it."""
-        position = main_position(self.watcher.database.reader, body.agent, body.session)
+        try:
+            position = self.watcher.database.read(lambda connection: main_position(connection, body.agent, body.session))
+        except MeshError:
+            return None
         if position is None or position.state.event != Kind.LIMIT.value:
             return None
         stop = digest(f"{body.agent} {body.session} {position.state.event_ms}".encode(), size=8, person=b"hivemesh-resume")

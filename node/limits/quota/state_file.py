@@ -11,7 +11,7 @@ import trio
 
 from mesh.base.codec import Count, Malformed, Size, decode_untrusted, encode
 from node.gate.storage import read_object, write_object
-from node.home.lock import read_note
+from node.home.paths import read_note
 from node.limits.quota.readings import KNOWN_MAX, Known
 
 SETTLED_MAX = 256

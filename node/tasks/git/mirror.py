@@ -137,7 +137,10 @@ class Mirrors:
             spec: Spec of a task with a tree. A repository with incomplete history has no id, so its project identifies it.
         """
         assert spec.tree is not None, "only a task with a tree has a mirror"
-        name = spec.repository or content_id(spec.project.encode() + b"\0%d" % len(spec.tree), size=16)
+        return self.named(owner, spec.repository or content_id(spec.project.encode() + b"\0%d" % len(spec.tree), size=16))
+
+    def named(self, owner: OwnerId, name: bytes) -> Mirror:
+        """Return an owner's mirror of the repository with an id, which may not exist yet."""
         return Mirror(self.folder / base32(owner) / f"{base32(name)}.git")
 
     @asynccontextmanager

@@ -1,21 +1,24 @@
-"""Placement of tasks that may run on any machine (`NODE any`): picks the least busy one that may run them and meets the requirements."""
+"""Placement of tasks that may run on any machine (`NODE any`): picks the one with the most room that may run them and meets the requirements."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import trio
 
 from mesh.base.errors import PeerFault, Refused, Unreachable, Usage
-from mesh.base.names import NodeId
+from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import Channel, Member
 from node.agents.catalog import AGENTS
-from node.messages.tasks import PURPOSE_CAPACITY, TASK_MESSAGES, AskCapacity, Capacity
+from node.messages.agents import AgentSpec
+from node.messages.tasks import PURPOSE_CAPACITY, TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
 from node.tasks.git.repository import find_repository
 from node.tasks.state.channels import closing, receive_message
 from node.tasks.state.context import TaskContext
+from node.tasks.state.task import REQUESTED, Key, Task
 
 ASKED_MAX = 64
 """Number of machines that are asked for their capacity; further ones are not considered."""
@@ -96,8 +99,8 @@ def _read_requirement(text: str) -> Requirement:
 def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement]) -> Choice:
     """Pick a machine.
 
-    Machines that run the task without asking a person come first, then those with a free slot, then those with the
-    fewest tasks per slot.
+    A machine on which the task would wait for a hold or a quota is picked only if there is no other. Those that run it without asking a
+    person come first, then those with a free slot. Among equals, free slots, processors, memory and quota count, and warm caches.
 
     Args:
         candidates: The user's other machines.
@@ -115,7 +118,7 @@ def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement])
         reasons = _listed([f"{candidate.name} ({unfit[candidate.node]})" for candidate in candidates])
         message = f"no machine fits: {'; '.join(reasons)}" if reasons else "there is no other machine of yours in this mesh"
         raise Refused(message, reason="no_machine", hint="drop a requirement of --where, or see hivemesh peers")
-    picked, *rest = sorted(fitting, key=_rank)
+    picked, *rest = sorted(fitting, key=partial(_rank, usual=_usual(fitting)))
     others = [f"{one.name} ({_state(one)})" for one in rest]
     others += [f"{one.name} ({unfit[one.node]})" for one in candidates if unfit[one.node]]
     return Choice(picked.node, f"{picked.name}: {_state(picked)}", tuple(_listed(others)))
@@ -126,11 +129,24 @@ def _listed(texts: list[str]) -> list[str]:
     return [*texts[:LISTED_MAX], f"and {more} more"] if more > 0 else texts
 
 
-def _rank(candidate: Candidate) -> tuple[bool, bool, float, str]:
+def _rank(candidate: Candidate, usual: tuple[float, float]) -> tuple[bool, bool, bool, float, str]:
     capacity = candidate.capacity
     assert capacity is not None, "only machines that answered are ranked"
     load = capacity.busy + capacity.waiting
-    return capacity.verdict != "allow", load >= capacity.slots, load / max(1, capacity.slots), candidate.name
+    idle = capacity.idle_pct / 100 if capacity.processors else usual[0]
+    free_mb = usual[1] if capacity.free_mb is None else capacity.free_mb
+    quota_left = 0.5 if capacity.quota_pct is None else 1 - capacity.quota_pct / 100
+    # Each share lies between 0 and 1. The first free processors and gigabytes count most.
+    shares = 3 * (1 - load / capacity.slots) + 3 * idle / (idle + 4) + 2 * free_mb / (free_mb + 4_000) + 3 * quota_left
+    score = shares + 0.5 * capacity.has_mirror + 0.75 * capacity.has_setup
+    return bool(capacity.braked), capacity.verdict != "allow", load >= capacity.slots, -score, candidate.name
+
+
+def _usual(candidates: Sequence[Candidate]) -> tuple[float, float]:
+    """Return the mean idle processors and free memory, which count for a machine that does not tell its own."""
+    told = [one.capacity for one in candidates if one.capacity is not None]
+    idle, free = [one.idle_pct / 100 for one in told if one.processors], [one.free_mb for one in told if one.free_mb is not None]
+    return sum(idle) / max(1, len(idle)), sum(free) / max(1, len(free))
 
 
 def _why_unfit(candidate: Candidate, requirements: Sequence[Requirement]) -> str:
@@ -161,9 +177,18 @@ def _missing(capacity: Capacity, requirement: Requirement) -> str:
 def _state(candidate: Candidate) -> str:
     capacity = candidate.capacity
     assert capacity is not None, "only machines that answered have a state"
-    queue = f", {capacity.waiting} wait" if capacity.waiting else ""
-    asks = ", asks a person first" if capacity.verdict == "ask" else ""
-    return f"{min(capacity.busy, capacity.slots)} of {capacity.slots} slots taken{queue}{asks}"
+    if capacity.braked:
+        return f"the task would wait: {capacity.braked}"
+    facts = (
+        f"{min(capacity.busy, capacity.slots)} of {capacity.slots} slots taken",
+        f"{capacity.waiting} wait" if capacity.waiting else "",
+        "asks a person first" if capacity.verdict == "ask" else "",
+        f"{round(capacity.idle_pct / 100, 1):g} of {capacity.processors} processors idle" if capacity.processors else "",
+        "" if capacity.free_mb is None else f"{round(capacity.free_mb / 1000, 1):g} GB free",
+        "" if capacity.quota_pct is None else f"{capacity.quota_pct}% of the quota used",
+        "has the repository and its setup" if capacity.has_setup else "has the repository" if capacity.has_mirror else "",
+    )
+    return ", ".join(filter(None, facts))
 
 
 class Placement:
@@ -219,7 +244,17 @@ class Placement:
                     capacity = await self._request_capacity(member, request)
                 except (Unreachable, PeerFault) as fault:
                     why_not = fault.message
+        if capacity is not None and not capacity.braked:
+            capacity = replace(capacity, braked=self._why_not_offered(member, request))
         found.append(Candidate(member.node, member.name, capacity, why_not))
+
+    def _why_not_offered(self, member: Member, request: AskCapacity) -> str:
+        """Return why this machine would keep the task back, as it does under a hold from a machine that is too old to hold."""
+        context, agent = self._context, AgentSpec(request.agent, "-") if request.agent else None
+        spec = TaskSpec(request.kind, (), request.project, request.repository, None, request.timeout_s, agent=agent)
+        planned = Task(Key(REQUESTED, context.me, TaskId(bytes(16)), 1), member.node, spec, "queued", context.now_ms())
+        wait = context.brakes.ask(context.brakes.at_offer, planned)
+        return wait.detail if wait else ""
 
     def _why_not_asked(self, member: Member) -> str:
         if "worker" not in member.roles:

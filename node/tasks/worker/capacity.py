@@ -6,12 +6,15 @@ import logging
 import os
 import sys
 from collections.abc import Sequence
+from dataclasses import replace
 
 from mesh.base.errors import MeshError, PeerFault
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming, Member
 from node.messages.agents import AgentSpec
 from node.messages.tasks import PURPOSE_CAPACITY, TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
+from node.system.load import available_bytes, idle_processors, processors
 from node.tasks.agent.setup import agents_of
+from node.tasks.git.mirror import Mirror
 from node.tasks.policy.decide import Allow, Deny, decide
 from node.tasks.state.channels import closing, serve_channels
 from node.tasks.state.context import TaskContext
@@ -69,8 +72,10 @@ class CapacityServer:
         verdict = decide(context.settings, context.directory.me, requester, spec, sandbox=context.sandbox != "none", by_agent=asked.by_agent)
         if isinstance(verdict, Deny):
             return Capacity("deny", truncate(verdict.detail, 400))
-        live = context.store.live(WORKED)
-        return Capacity(
+        assert requester is not None, "only members are allowed"
+        live, wait, free_bytes = context.store.live(WORKED), context.wait_of_planned(spec, requester.node), available_bytes()
+        has_mirror, has_setup = _caches(context.mirrors.named(requester.owner, asked.repository)) if asked.repository else (False, False)
+        capacity = Capacity(
             "allow" if isinstance(verdict, Allow) else "ask",
             "",
             "macos" if sys.platform == "darwin" else sys.platform[:32],
@@ -79,4 +84,24 @@ class CapacityServer:
             context.settings.slots,
             busy_slots(live),
             sum(task.state == "accepted" for task in live),
+            braked=wait.detail if wait else "",
         )
+        if not requester.mine:
+            return capacity
+        return replace(
+            capacity,
+            processors=processors(),
+            idle_pct=int(idle_processors() * 100),
+            free_mb=None if free_bytes is None else free_bytes // 1_000_000,
+            quota_pct=context.brakes.quota_pct(asked.agent) if asked.agent else None,
+            has_mirror=has_mirror,
+            has_setup=has_setup,
+        )
+
+
+def _caches(mirror: Mirror) -> tuple[bool, bool]:
+    """Return whether a repository has a tree in its mirror, and whether it has a setup cache."""
+    try:
+        return not mirror.damaged and any(mirror.marks.iterdir()), any(mirror.folder.parent.glob(f"{mirror.folder.stem}-*.env/files"))
+    except OSError:
+        return False, False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -40,9 +41,10 @@ async def test_any_picks_the_least_busy_allowed_machine_and_explains_why_not_the
             await until(lambda: asks.task(busy.text_id).state == "running")
             phone.state = "gone"
             choice = await asks.pick(None, None, [])
-            assert (choice.node, choice.why) == (mini.node, "mini: 0 of 2 slots taken")
+            assert choice.node == mini.node
+            assert re.fullmatch(r"mini: 0 of 2 slots taken, [0-9.]+ of [0-9]+ processors idle(, [0-9.]+ GB free)?", choice.why)
             assert [one.split(" (")[0] for one in choice.others] == ["tower", "off", "phone"], "another person's is not even asked"
-            assert "tower (1 of 2 slots taken)" in choice.others
+            assert choice.others[0].startswith("tower (1 of 2 slots taken, ")
             assert "phone (not a worker)" in choice.others
             approved = await asks.pick(None, None, [], by_agent=True)
             assert "asks a person" in approved.why, "these machines have no sandbox"
