@@ -8,7 +8,10 @@ from dataclasses import dataclass, field
 from node.api.fleet import FleetHandlers
 from node.api.learning import NodeParts
 from node.api.terminals.parts import TerminalParts
+from node.checkpoints.seam import SessionLife
 from node.control.server import VerbHandler
+from node.limits.budgets.pauses import Pauses
+from node.limits.quota.tracker import QuotaTracker
 from node.limits.spend.use import Ledger
 from node.notices.notices import Notices
 from node.say.delivery import Delivery
@@ -21,7 +24,10 @@ class LimitParts:
     Attributes:
         verbs: Receives the handlers, by the name of their operation.
         warnings: Receives the sources of warnings in ``status``.
+        life: Restarts a session from its checkpoint.
         ledger: Set by ``start_spend``.
+        quota: Set by ``start_quota``.
+        pauses: The sessions that are paused at the gate.
     """
 
     node: NodeParts
@@ -31,4 +37,10 @@ class LimitParts:
     say: Delivery
     verbs: dict[str, VerbHandler] = field(default_factory=dict)
     warnings: list[Callable[[], tuple[str, ...]]] = field(default_factory=list)
+    life: SessionLife = field(default_factory=SessionLife)
     ledger: Ledger | None = None
+    quota: QuotaTracker | None = None
+    pauses: Pauses = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.pauses = Pauses(self.node.home.gate_dir, self.node.journal)
