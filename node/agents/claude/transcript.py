@@ -34,7 +34,6 @@ from node.agents.transcript import (
     count,
     instant_ms,
     load_object_untrusted,
-    instant_ms,
     mapping,
     text_of,
     word,

@@ -20,7 +20,15 @@ from mesh.replica.replica import Replica
 from node.agents.catalog import AGENTS, CLAUDE, KNOWN
 from node.journal.journal import Journal
 from node.limits.quota.logins import Logins
-from node.limits.quota.readings import PUBLISHED_MAX, Known, QuotaBody, Reading, reading_of, standing, with_readings
+from node.limits.quota.readings import (
+    PUBLISHED_MAX,
+    Known,
+    QuotaBody,
+    Reading,
+    reading_of,
+    standing,
+    with_readings,
+)
 from node.limits.quota.reports import Report
 from node.limits.quota.state_file import StateFile
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from typing import Any
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -87,3 +90,39 @@ def test_requirements_are_parsed_or_refused():
             read_requirements([text])
     with pytest.raises(Usage):
         read_requirements(["gpu"] * (REQUIREMENTS_MAX + 1))
+
+
+ROOMY = Capacity("allow", "", "linux", ("claude",), False, 2, 0, 0, processors=8, idle_pct=400, free_mb=8_000, quota_pct=40)
+RELEASED = Capacity("allow", "", "linux", ("claude",), False, 2, 0, 0)
+
+
+@pytest.mark.parametrize(
+    ("better", "said"),
+    [
+        ({"idle_pct": 750}, "7.5 of 8 processors idle"),
+        ({"free_mb": 32_000}, "32 GB free"),
+        ({"quota_pct": 5}, "5% of the quota used"),
+        ({"has_mirror": True}, "has the repository"),
+        ({"has_setup": True}, "has the repository and its setup"),
+    ],
+)
+def test_processors_memory_quota_and_caches_each_count_and_are_named(better: dict[str, Any], said: str):
+    choice = choose(named([ROOMY, replace(ROOMY, **better)]), [])
+    assert choice.why.startswith("m1: 0 of 2 slots taken, ")
+    assert said in choice.why
+
+
+def test_a_warm_cache_does_not_outweigh_a_machine_without_room():
+    assert choose(named([replace(ROOMY, idle_pct=0, free_mb=500, has_mirror=True, has_setup=True), ROOMY]), []).why.startswith("m1")
+
+
+def test_a_braked_machine_is_chosen_only_if_there_is_no_other():
+    braked = replace(ROOMY, braked="the fleet is on hold")
+    choice = choose(named([braked, replace(ROOMY, verdict="ask", busy=2, waiting=5)]), [])
+    assert choice.others == ("m0 (the task would wait: the fleet is on hold)",)
+    assert choose(named([braked, None]), []).why == "m0: the task would wait: the fleet is on hold"
+
+
+def test_a_released_machine_counts_as_a_usual_one():
+    assert choose(named([replace(ROOMY, busy=1), RELEASED]), []).why == "m1: 0 of 2 slots taken"
+    assert choose(named([replace(RELEASED, busy=1), ROOMY]), []).why.startswith("m1")
