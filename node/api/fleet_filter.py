@@ -19,7 +19,7 @@ _PUBLIC = frozenset(
     {"node", "name", "session", "agent", "project", "status", "since", "age_s", "stale", "overdue", "shared_by", "see", "terminal", "terminal_name"}
 )
 _SEARCHED = ("name", "session", "agent", "project", "title", "cwd", "branch", "model", "waiting_for", "doing", "last_words", "terminal_name")
-_ALARMING = frozenset({"needs_you", "stuck", "limited", "died", "retrying", "api_error", "unguarded"})
+_ALARMING = frozenset({"needs_you", "stuck", "limited", "died", "retrying", "api_error", "unguarded", "loop", "no_edits"})
 """Words of status and health that ask for attention."""
 
 FleetRow = dict[str, Any]

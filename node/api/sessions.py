@@ -40,6 +40,7 @@ from node.say.delivery import Delivery
 from node.sessions.conversations import Conversations
 from node.sessions.show.detail import NoSuchSession
 from node.sessions.show.turns import turns_json
+from node.sessions.status.checks import total_score
 from node.sessions.status.summary import SessionBody, body_untrusted, encode_body, fleet_row
 
 MISSING_S = 5.0
@@ -65,6 +66,12 @@ class _Target:
     project: str | None
     machine: Member
     row: FleetRow | None
+
+
+def _health(row: FleetRow | None) -> dict[str, object]:
+    """Return the checks of a session that are on, and their sum; a share includes neither."""
+    findings = (row or {}).get("findings", [])
+    return {"health": findings, "health_score": None if row is None or "shared_by" in row else total_score(one["score"] for one in findings)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,15 +102,15 @@ class SessionHandlers:
             await self.fleet.on_look(False)
         if (row := terminal_row(self._rows(), call.text("session", bytes_max=256))) and row["session"] is None:
             call.check_read(row["project"], "this terminal")
-            return {"session": None, "agent": row["agent"], "state": row, "recent": None}
+            return {"session": None, "agent": row["agent"], "state": row, "recent": None, **_health(row)}
         try:
             target = self._readable(call)
         except NoSuchSession:
             if (row := await self._shared_row(call)) is None:
                 raise
-            return {"session": row["session"], "agent": row["agent"], "state": row, "recent": None}
+            return {"session": row["session"], "agent": row["agent"], "state": row, "recent": None, **_health(row)}
         found = await self.conversations.describe(target.agent, target.session) if self._is_here(target) else {}
-        return {**found, "session": target.session, "agent": target.agent, "state": target.row}
+        return {**found, "session": target.session, "agent": target.agent, "state": target.row, **_health(target.row)}
 
     async def recent(self, call: Call) -> object:
         """Return the latest events of a session, one line each."""

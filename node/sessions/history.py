@@ -1,4 +1,4 @@
-"""Journal rows about sessions: ``session.started``, ``session.status`` and ``session.ended``.
+"""Journal rows about sessions: ``session.started``, ``session.status``, ``session.ended``, ``health.on`` and ``health.off``.
 
 The rows are also the memory across a restart of the node. So no change is written twice, and a status keeps its time and reason.
 """
@@ -10,9 +10,10 @@ from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms, rfc3339
 from node.journal.journal import Journal
+from node.sessions.status.checks import SCORES, Finding
 from node.sessions.status.file_status import STATUSES, Status
 from node.sessions.status.session_list import Recalled
-from node.sessions.status.summary import NO_PROJECT, SessionState
+from node.sessions.status.summary import NO_PROJECT, SessionState, finding_row
 from node.sessions.transcripts.store import Key
 
 RECALLED_ROWS = 2_000
@@ -20,6 +21,7 @@ RECALLED_ROWS = 2_000
 RECALLED_MS = 14 * 86_400_000
 """Age of the rows that are read at the node's start."""
 _STARTED, _STATUS, _ENDED = "session.started", "session.status", "session.ended"
+_ON, _OFF = "health.on", "health.off"
 _HEALTH = ("died", "retrying", "api_error", "conflict", "unguarded", "stuck")
 
 
@@ -68,6 +70,35 @@ class SessionHistory:
             self._journal.record(_STARTED, **new)
         self._journal.record(event, **new)
         self._written[key] = new
+
+
+class HealthHistory:
+    """Writes to the journal when a health check of a session turns on or off; hints are left out."""
+
+    def __init__(self, journal: Journal, start_ms: int) -> None:
+        self._journal = journal
+        rows = [row for event in (_ON, _OFF) for row in journal.latest(event, since_ms=start_ms - RECALLED_MS, limit=RECALLED_ROWS)]
+        last = {(row.fields["agent"], row.fields["session"], row.fields["check"]): row for row in sorted(rows, key=lambda row: row.number)}
+        self._on: dict[tuple[str, str, str], Mapping[str, Any]] = {key: row.fields for key, row in last.items() if row.event == _ON}
+
+    def recalled(self) -> dict[Key, list[Finding]]:
+        """Return the checks that were last written as on."""
+        found: dict[Key, list[Finding]] = {}
+        for (agent, session, check), row in self._on.items():
+            if check in SCORES:
+                found.setdefault((agent, session), []).append(Finding(check, row["score"], parse_rfc3339_ms(row["since"]) or 0, row["text"]))
+        return found
+
+    def record(self, listed: Iterable[SessionState]) -> None:
+        """Write a row for each check that has changed since the last call."""
+        on = {(state.body.agent, state.body.session, one.check): (state.body, one) for state in listed for one in state.body.findings if not one.hint}
+        for key in sorted(self._on.keys() - on.keys()):
+            self._journal.record(_OFF, **self._on.pop(key))
+        for key, (body, finding) in on.items():
+            if key not in self._on:
+                project = None if body.project == NO_PROJECT else body.project
+                self._on[key] = {"agent": body.agent, "session": body.session, "project": project, **finding_row(finding)}
+                self._journal.record(_ON, **self._on[key])
 
 
 def _fields(state: SessionState) -> dict[str, Any]:

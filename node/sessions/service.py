@@ -15,8 +15,8 @@ from node.home.paths import Home
 from node.hooks.plugins.receipts import installed_since_ms
 from node.hooks.server import Hooks
 from node.journal.journal import Journal
-from node.sessions.history import SessionHistory
-from node.sessions.status.summary import SessionState, published
+from node.sessions.history import HealthHistory, SessionHistory
+from node.sessions.status.summary import SessionState, health_words, published
 from node.sessions.watcher import Watcher, run_watch
 
 FACTS_PAUSE_S = 0.1
@@ -30,7 +30,9 @@ _log = logging.getLogger(__name__)
 async def run_sessions(watcher: Watcher, hooks: Hooks, journal: Journal, home: Home, clock: Callable[[], Now]) -> None:
     """Watch the sessions and record their changes, until cancelled."""
     history = SessionHistory(journal, clock().wall_ms)
+    health = HealthHistory(journal, clock().wall_ms)
     watcher.recall(history.recalled())
+    watcher.recall_findings(health.recalled())
     hooks.observe(watcher.observe)
     watcher.expect_hooks(partial(installed_since_ms, home))
     async with trio.open_nursery() as nursery, watcher.changes() as changes:
@@ -38,6 +40,7 @@ async def run_sessions(watcher: Watcher, hooks: Hooks, journal: Journal, home: H
         nursery.start_soon(_run_facts, watcher, home.gate_dir)
         async for _ in changes:
             history.record(watcher.listed(), clock().wall_ms)
+            health.record(watcher.listed())
 
 
 async def _run_facts(watcher: Watcher, gate_dir: str) -> None:
@@ -58,7 +61,7 @@ def _facts(state: SessionState) -> dict[str, object]:
     body = state.body
     return {
         "status": body.status,
-        "health": list(body.health),
+        "health": health_words(body),
         "cost_usd": None if body.cost_micro is None else body.cost_micro / 1_000_000,
         "context_pct": body.context_pct,
         "errors": body.errors,

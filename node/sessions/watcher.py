@@ -25,6 +25,7 @@ from node.sessions.processes.codex_retries import latest_retries
 from node.sessions.processes.process_map import RunningSessions
 from node.sessions.processes.process_scan import BY_FOLDER, AgentProcess, AgentProcesses, ProcessLook
 from node.sessions.show import detail
+from node.sessions.status.checks import Finding
 from node.sessions.status.file_status import Life
 from node.sessions.status.session_list import KEPT_MAX, Listing, Recalled
 from node.sessions.status.summary import SessionBody, SessionState
@@ -180,6 +181,11 @@ class Watcher:
         for key, recalled in sessions.items():
             self._load_missing(key)
             self._listing.recall(key, recalled)
+
+    def recall_findings(self, findings: Mapping[Key, Iterable[Finding]]) -> None:
+        """Restore the health checks that were on before the node's start."""
+        for key, found in findings.items():
+            self._listing.recall_findings(key, found)
 
     def expect_hooks(self, installed_since_ms: Callable[[str], int | None]) -> None:
         """From now on mark sessions with a tool call that :meth:`observe` did not get.

@@ -13,6 +13,7 @@ from node.cli.console import Console, counted, shown
 from node.cli.sessions.fleet import answer_hints
 from node.cli.sessions.fleet_table import status_of, subagent_line, tokens_used
 from node.cli.sessions.git_text import git_branch, git_words
+from node.cli.sessions.health_text import health_fields
 from node.cli.sessions.turns import turn_lines
 from node.cli.table import local_time, machine
 
@@ -93,7 +94,7 @@ def _fields(found: Mapping[str, Any]) -> Iterator[tuple[str, str | None]]:
         yield "doing", state.get("doing")
         for at, subagent in enumerate(state.get("subagents") or ()):
             yield "" if at else "subagents", f"{subagent_line(subagent)} [{subagent['id']}]"
-        yield "health", ", ".join(state["health"])
+        yield from health_fields(state)
         used = "" if state["context_pct"] is None else f", {state['context_pct']}% of the context"
         cost = "" if state["cost_usd"] is None else f", ${state['cost_usd']:.2f}"
         yield "tokens", found["session"] and f"{tokens_used(state['tokens'])}{used}{cost}"

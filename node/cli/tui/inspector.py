@@ -10,6 +10,7 @@ from mesh.base.printable import escaped_exactly
 from node.cli.console import age, counted
 from node.cli.sessions.fleet_table import context_text, cost_text, status_of, tokens_used, totals_line
 from node.cli.sessions.git_text import git_branch, git_words
+from node.cli.sessions.health_text import health_fields
 from node.cli.tasks import task_report
 from node.cli.tui.lines import Line, clipped, folded, spread
 from node.cli.tui.sidebar import glyph_of
@@ -98,7 +99,7 @@ def _of_session(row: Mapping[str, Any], state: FleetState, now_s: float) -> Iter
     yield "title", row.get("title") if row.get("terminal_name") else None
     yield "doing", row.get("doing")
     yield "last said", row.get("last_words") if row["status"] != "needs_you" else None
-    yield "health", ", ".join(row["health"])
+    yield from health_fields(row)
     resets_s = seconds((row["limit"] or {}).get("resets_at"))
     yield "quota", f"is reset in {age(resets_s - now_s)}" if row["status"] == "limited" and resets_s and resets_s > now_s else None
     yield "agent", ", ".join(part for part in (row["agent"], row["model"]) if part)

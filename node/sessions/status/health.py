@@ -41,8 +41,8 @@ class FileEdit(NamedTuple):
     early: bool = False
 
 
-def conflicts(edits: Iterable[FileEdit], now_ms: int) -> set[Key]:
-    """Return the sessions that edited a file within CONFLICT_MS of another session."""
+def conflicts(edits: Iterable[FileEdit], now_ms: int) -> dict[Key, FileEdit]:
+    """Return the sessions that edited a file within CONFLICT_MS of another session, each with such an edit of the other."""
     by_path = defaultdict(list)
     known = list(edits)
     originals = {(edit.path, edit.at_ms) for edit in known if not edit.early}
@@ -53,7 +53,7 @@ def conflicts(edits: Iterable[FileEdit], now_ms: int) -> set[Key]:
     def collide(one: FileEdit, other: FileEdit) -> bool:
         return one.writer != other.writer and max(abs(one.at_ms - other.at_ms), now_ms - max(one.at_ms, other.at_ms)) <= CONFLICT_MS
 
-    return {one.session for same in by_path.values() for one in same if any(collide(one, other) for other in same)}
+    return {one.session: other for same in by_path.values() for one in same if (other := next((two for two in same if collide(one, two)), None))}
 
 
 class _Missed(NamedTuple):

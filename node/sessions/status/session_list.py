@@ -7,7 +7,7 @@ regularly. The published fields are built and redacted again only if their input
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain
 
@@ -15,11 +15,12 @@ from node.agents.pricing import PriceTable
 from node.agents.transcript import ProcessNote
 from node.control.caller import ProcessKey
 from node.hooks.event import HookEvent
+from node.sessions.status import checks
 from node.sessions.status.file_status import SETTLE_MS, UNKNOWN_MS, Life, Status
 from node.sessions.status.fold import Evidence, answered_at, fold
 from node.sessions.status.health import CONFLICT_MS, FileEdit, GuardCheck, conflicts
 from node.sessions.status.hook_state import HookLog, HookState
-from node.sessions.status.summary import SessionFacts, SessionState, newest_first, state_of
+from node.sessions.status.summary import SessionFacts, SessionState, context_pct, newest_first, state_of
 from node.sessions.transcripts.store import Key, StoredSession
 from node.sessions.transcripts.transcript_state import Redact, TranscriptState
 from node.sessions.transcripts.workspace import Workspace
@@ -68,6 +69,7 @@ class _Session:
         recalled: Its status before the node's start.
         used_before: Only the journal shows that it was used before the node's start.
         settled: It ended long ago, so that only new evidence can change its state.
+        symptoms: The results of the checks over its transcripts; None if those have changed.
     """
 
     stored: StoredSession
@@ -79,6 +81,8 @@ class _Session:
     built: tuple[SessionFacts, SessionState] | None = None
     settled: bool = False
     used_before: bool = False
+    symptoms: list[checks.Symptom] | None = None
+    debounce: checks.Debounce = field(default_factory=checks.Debounce)
 
     @property
     def alive(self) -> bool:
@@ -136,13 +140,13 @@ class Listing:
         self._listed_ms = listed_h * HOUR_MS
         self._sessions: dict[Key, _Session] = {}
         self._unchecked: set[Key] = set()
-        self._conflicts: set[Key] = set()
+        self._conflicts: dict[Key, FileEdit] = {}
         self._listed: list[SessionState] = []
 
     def keep(self, stored: StoredSession) -> None:
         """Add or update a session."""
         session = self._sessions.setdefault((stored.agent, stored.session), _Session(stored))
-        session.stored, session.settled = stored, False
+        session.stored, session.settled, session.symptoms = stored, False, None
 
     def recall(self, key: Key, recalled: Recalled) -> None:
         """Restore what was known of a session before the node's start; if its process is not found again, it has ended."""
@@ -157,6 +161,11 @@ class Listing:
             session.life = Life("gone", _GONE, gone_ms=session.ended_ms or None, pid=pid)
         if "unguarded" in status.health:
             self.guard.mark(key, session.active_ms)
+
+    def recall_findings(self, key: Key, findings: Iterable[checks.Finding]) -> None:
+        """Restore the checks that were on before the node's start."""
+        if key in self._sessions:
+            self._sessions[key].debounce = checks.Debounce(findings)
 
     def observe(self, event: HookEvent) -> None:
         """Add a hook event; its process counts as running until the next check."""
@@ -314,14 +323,27 @@ class Listing:
         if recalled and (status.word, status.since_ms) == ("ended", recalled.since_ms) and recalled.word == "ended":
             status = replace(recalled, subagents=status.subagents)
         session.status = status
-        session.settled = status.word == "ended" and now_ms - session.active_ms > UNKNOWN_MS + 2 * CONFLICT_MS
+        findings = session.debounce.look(self._symptoms(key, session, status, now_ms), now_ms)
+        session.settled = status.word == "ended" and not findings and now_ms - session.active_ms > UNKNOWN_MS + 2 * CONFLICT_MS
         if not (session.used or (status.word != "ended" and ((session.alive and session.note) or session.hooks.actors))):
             session.built = None
             return
         found = {"unguarded": self.guard.is_unguarded(key, evidence, now_ms), "conflict": key in self._conflicts}
         facts = _facts(session, replace(status, health=(*status.health, *(code for code in found if found[code]))), places, overdue=overdue)
+        facts = replace(facts, findings=findings) if findings else facts
         if session.built is None or session.built[0] != facts:
             session.built = facts, state_of(facts, self._prices, self._redact)
+
+    def _symptoms(self, key: Key, session: _Session, status: Status, now_ms: int) -> list[checks.Symptom]:
+        other = self._conflicts.get(key)
+        found = [checks.conflict(other.path, other.session[1])] if other else []
+        if status.word == "ended":
+            return found
+        if session.symptoms is None:
+            session.symptoms = checks.measure(session.stored, self._prices)
+        seen = session.stored.seen
+        found += checks.current(session.symptoms, seen.turn_ms if status.word in ("working", "stuck") else None, now_ms)
+        return found + checks.context(context_pct(seen, self._prices)) + [checks.STUCK] * (status.word == "stuck")
 
 
 def _facts(session: _Session, status: Status, places: Mapping[str, Workspace], *, overdue: bool) -> SessionFacts:

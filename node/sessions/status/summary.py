@@ -13,14 +13,17 @@ from typing import Annotated, Any
 from mesh.base.clock import rfc3339
 from mesh.base.codec import LATER, Count, Range, Size, decode_untrusted, encode
 from node.agents.pricing import ModelTotal, PriceTable, cost_of
-from node.agents.transcript import one_line
+from node.agents.transcript import fit, one_line
+from node.sessions.status.checks import TEXT_BYTES_MAX, Finding
 from node.sessions.status.file_status import STATUSES, Status, Subagent
 from node.sessions.transcripts.transcript_state import Quota, Redact, TranscriptState
 
 BODY_BYTES_MAX = 2_048
 """Bytes of an encoded session; a larger one from another machine is ignored. Sub-agents get the room that is left."""
 HEALTH_MAX = 8
-"""Health codes of one session; further ones are left out."""
+"""Health codes in a session's record, which is all that older versions read; those of further checks follow from its findings."""
+FINDINGS_MAX = 16
+"""Checks that are on in a session's record; a record with more is ignored."""
 ENDED_PUBLISHED_MAX = 50
 """Ended sessions that a machine publishes to the others; older ones are listed on that machine only."""
 PUBLISHED_MAX = 200
@@ -35,7 +38,7 @@ _TIME = Range(0, (1 << 47) - 1)
 _TOKENS = Range(0, 1 << 53)
 _BOUNDS = {
     "session": 64, "agent": 16, "project": 64, "cwd": 256, "branch": 128, "model": 64, "title": 120, "waiting": 240,
-    "doing": 120, "words": 240, "kind": 32, "brief": 60,
+    "doing": 120, "words": 240, "kind": 32, "brief": 60, "finding": TEXT_BYTES_MAX,
 }  # fmt: skip
 
 
@@ -79,6 +82,7 @@ class SessionBody:
         errors: Number of tool calls that failed.
         typing: Somebody has just typed in its terminal.
         overdue: It is older than ``sessions.listed_h``, and listed only because its user has not looked since.
+        findings: The health checks that are on.
     """
 
     session: Annotated[str, Size(1, 64)]
@@ -109,6 +113,7 @@ class SessionBody:
     errors: Annotated[int, _TOKENS] | None = field(default=None, metadata=LATER)
     typing: bool = field(default=False, metadata=LATER)
     overdue: bool = field(default=False, metadata=LATER)
+    findings: Annotated[tuple[Finding, ...], Count(FINDINGS_MAX)] = field(default=(), metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,6 +170,7 @@ class SessionFacts:
     started_ms: int = 0
     pid: int | None = None
     hooks_only: bool = False
+    findings: tuple[Finding, ...] = ()
 
 
 def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> SessionState:
@@ -212,6 +218,7 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         errors=facts.errors,
         typing=facts.typing,
         overdue=facts.overdue,
+        findings=tuple(replace(one, text=text(one.text, "finding") or "", since_ms=_time(one.since_ms) or 0) for one in facts.findings),
     )
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
         body = _with_subagents(body, subagents, SUBAGENTS_MAX)
@@ -243,9 +250,12 @@ def _with_subagents(body: SessionBody, subagents: Sequence[SubagentBody], count:
 
 
 def encode_body(body: SessionBody) -> bytes:
-    """Encode a session within BODY_BYTES_MAX, with as many of its sub-agents as fit."""
+    """Encode a session within BODY_BYTES_MAX, with as many of its sub-agents as fit; without any, its findings' sentences are cut."""
     while len(data := encode(body)) > BODY_BYTES_MAX and body.subagents:
         body = _with_subagents(body, body.subagents, len(body.subagents) - 1)
+    for bytes_max in (80, 40, 4, 0):
+        if len(data) > BODY_BYTES_MAX:
+            data = encode(replace(body, findings=tuple(replace(one, text=fit(one.text, bytes_max)) for one in body.findings if bytes_max)))
     return data
 
 
@@ -266,12 +276,26 @@ def context_pct(seen: TranscriptState, prices: PriceTable) -> int | None:
 
 
 def _health(facts: SessionFacts) -> tuple[str, ...]:
-    words = list(facts.status.health)
+    words = _with_checks(facts.status.health, facts.findings)
     if facts.deleted:
         words.append("transcript_deleted")
     if facts.bad_lines:
         words.append(f"unreadable_lines:{min(facts.bad_lines, 10**9)}")
     return tuple(words[:HEALTH_MAX])
+
+
+def _with_checks(words: Sequence[str], findings: Iterable[Finding]) -> list[str]:
+    return [*words, *(one.check for one in findings if not one.hint and one.check not in words)]
+
+
+def health_words(body: SessionBody) -> list[str]:
+    """Return all words of a session's health."""
+    return _with_checks(body.health, body.findings)
+
+
+def finding_row(finding: Finding) -> dict[str, Any]:
+    """Return a check that is on as JSON."""
+    return {"check": one_line(finding.check, 16), "score": finding.score, "since": rfc3339(finding.since_ms), "text": _shown(finding.text, "finding")}
 
 
 def body_untrusted(data: bytes) -> SessionBody:
@@ -352,10 +376,11 @@ def fleet_row(body: SessionBody, *, node: str, node_name: str, heard_ms: int | N
         "cost_usd": None if body.cost_micro is None else body.cost_micro / 1_000_000,
         "context_pct": body.context_pct,
         "limit": limit and {"window": limit.window, "used_pct": limit.used_pct, "resets_at": rfc3339(limit.resets_at_ms)},
-        "health": [one_line(word, 32) for word in body.health],
+        "health": [one_line(word, 32) for word in health_words(body)],
         "task": _shown(body.task, "session"),
         "age_s": None if heard_ms is None else max(0, (now_ms - heard_ms) // 1000),
         "stale": stale,
+        **({"findings": [finding_row(one) for one in body.findings]} if body.findings else {}),
         **({"overdue": True} if body.overdue else {}),
     }
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import re
 from collections.abc import Callable
 
 from hive.observation.text import without_split_secrets
@@ -11,6 +12,18 @@ from node.agents.transcript import TEXT_CHARS_MAX, fit, one_line
 SUBJECT_BYTES_MAX = 2_048
 """Bytes of the command, path or URL of an open tool call; the rest is cut off."""
 _SECRET_CHARS = 120
+_TAGGED = re.compile(r"(?:\s*<([a-z]+[_-][\w-]+)>.*?(?:</\1>|\Z))*+\s*", re.DOTALL)
+_PASTED = re.compile(r'</?pasted_content id="\w*">')
+
+
+def without_notes(prompt: str) -> str:
+    """Remove the notes that an agent or an editor puts before a prompt, such as ``<ide_opened_file>``."""
+    return _TAGGED.sub("", prompt, count=1)
+
+
+def title_of(prompt: str) -> str:
+    """Return a prompt as a title, not redacted."""
+    return _PASTED.sub("", without_notes(prompt))
 
 
 def redacted_line(text: str | None, stored: str | None, bytes_max: int, redact: Callable[[str], str]) -> str | None:

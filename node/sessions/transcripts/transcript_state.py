@@ -6,12 +6,12 @@ kept as they are while lines are read, and redacted when the state is stored.
 
 from __future__ import annotations
 
-import re
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Annotated
 
+from hive.observation.command_kinds import checksum
 from hive.observation.tracker import NEW, Checksum, TrackerState
 from mesh.base.codec import LATER, Count, Range, Size
 from node.agents.transcript import (
@@ -31,7 +31,10 @@ from node.sessions.transcripts.stored_text import (
     redacted_line,
     redacted_name,
     redacted_subject,
+    title_of,
+    without_notes,
 )
+from node.sessions.transcripts.vitals import NO_VITALS, Vitals
 
 Redact = Callable[[str], str]
 """Function that removes secrets and personal data from a text."""
@@ -65,6 +68,7 @@ class PendingCall:
         errors: Number of recent errors before it.
         old: Checksum of the text that it replaces.
         new: Checksum of the text that it writes.
+        mark: Checksum of its subject before redaction.
     """
 
     call_id: Annotated[str, Size(1, 800)]
@@ -79,6 +83,7 @@ class PendingCall:
     errors: Checksum = 0
     old: Checksum = 0
     new: Checksum = 0
+    mark: Checksum = field(default=0, metadata=LATER)
 
 
 @dataclass(slots=True)
@@ -191,6 +196,7 @@ class TranscriptState:
     named: bool = False
     version: Annotated[int, TOKENS] = 0
     tracker: TrackerState = field(default=NEW, metadata=LATER)
+    vitals: Vitals = field(default=NO_VITALS, metadata=LATER)
 
     @property
     def turn_over(self) -> bool:
@@ -232,9 +238,6 @@ class PromptOutcome:
 
 
 _EVENT_KINDS = frozenset({Kind.PROMPT, Kind.REPLY, Kind.RESULTS, Kind.ENDED, Kind.INTERRUPTED, Kind.RETRY, Kind.LIMIT})
-_TAGGED = re.compile(r"(?:\s*<([a-z]+[_-][\w-]+)>.*?(?:</\1>|\Z))*+\s*", re.DOTALL)
-"""Notes that an agent or an editor puts before a prompt, such as ``<ide_opened_file>``."""
-_PASTED = re.compile(r'</?pasted_content id="\w*">')
 
 
 class TranscriptReducer:
@@ -265,7 +268,7 @@ class TranscriptReducer:
         self._stored = state
         self.edits = {edit.path: edit.at_ms for edit in state.edits}
         self.planned = deque(state.planned, EDITS_MAX)
-        self.tracker = CallTracker(state.tracker)
+        self.tracker = CallTracker(state.tracker, state.vitals)
 
     def apply(self, row: Row) -> PromptOutcome | None:
         """Update the state with one line.
@@ -326,6 +329,8 @@ class TranscriptReducer:
             self.window_tokens = row.window_tokens
         if row.usage is not None and self.totals is None:
             self.totals = row.total
+        if row.usage is not None and own and row.total == self.totals:
+            self.tracker.vitals.usages.append((row.at_ms, row.usage, self.model, row.total))
         if row.limit is not None:
             self.quota = _quota(row.limit)
         elif self.quota and row.kind is Kind.REPLY and self.agent != "codex":
@@ -364,7 +369,7 @@ class TranscriptReducer:
             return
         if call is not None:
             self.finished[result.call_id] = FinishedCall(result.call_id, call.tool, call.at_ms, at_ms, result.ran)
-            self._track(call.tool, call.subject, result, at_ms)
+            self._track(call.tool, call.subject, result, at_ms, call.mark)
             if len(self.finished) > RECENT_CALLS_MAX:
                 del self.finished[next(iter(self.finished))]
         self.errors += result.failed and result.verdict != "deny"
@@ -375,8 +380,8 @@ class TranscriptReducer:
                     self._note_edit(edit.path, at_ms)
                     self.tracker.changed(result.call_id, at_ms, [edit.path], call.old if call else 0, call.new if call else 0)
 
-    def _track(self, tool: str, subject: str, result: ToolResult, at_ms: int) -> None:
-        self.tracker.finished(tool, subject, result, at_ms, self.cwd)
+    def _track(self, tool: str, subject: str, result: ToolResult, at_ms: int, mark: int = 0) -> None:
+        self.tracker.followed(tool, subject, mark, result, at_ms, self.cwd)
         if self.asks_person if self.agent == "codex" else self.person and not result.attributed:
             self.tracker.unattributed.add(result.call_id)
 
@@ -422,8 +427,9 @@ class TranscriptReducer:
         if call.call_id not in self.pending and len(self.pending) >= PENDING_MAX:
             self.pending.pop(next(iter(self.pending)))
         self.pending[call.call_id] = PendingCall(
-            call.call_id, call.tool, call.subject, at_ms, call.asks, call.question, False, None, False, self.tracker.recent_errors, *checksums(call)
-        )
+            call.call_id, call.tool, call.subject, at_ms, call.asks, call.question, False, None, False, self.tracker.recent_errors,
+            *checksums(call), checksum(call.subject),
+        )  # fmt: skip
 
     def _note_ran(self, row: Row) -> PromptOutcome | None:
         """Note that a command has run or was declined (Codex); a command in a script is answered by this line alone."""
@@ -492,8 +498,8 @@ class TranscriptReducer:
         if row.kind is Kind.PROMPT:
             self.turn_ms = row.at_ms
             if row.text and self.turns > 1 and self.person is not False and not (self.helper or self.parent):
-                self.tracker.said(_TAGGED.sub("", row.text, count=1), row.at_ms or 0)
-            self.title = self.title or _PASTED.sub("", _TAGGED.sub("", row.text, count=1)) or None
+                self.tracker.said(without_notes(row.text), row.at_ms or 0)
+            self.title = self.title or title_of(row.text) or None
         elif row.text:
             self.last_words = row.text
 
@@ -548,6 +554,7 @@ class TranscriptReducer:
             named=self.named,
             version=0 if brief else VERSION,
             tracker=NEW if brief else self.tracker.freeze(),
+            vitals=NO_VITALS if brief else self.tracker.vitals.freeze(redact),
         )
 
 
@@ -564,21 +571,8 @@ def _in_script(call: PendingCall) -> bool:
 
 
 def _frozen(call: PendingCall, redact: Redact) -> PendingCall:
-    subject = redacted_subject(call.subject, redact)
-    return PendingCall(
-        fit(call.call_id, 800) or "?",
-        redacted_name(call.tool, redact) or "?",
-        subject,
-        max(0, call.at_ms),
-        call.asks,
-        call.question,
-        call.ran,
-        _time(call.waited_ms),
-        call.detached,
-        call.errors,
-        call.old,
-        call.new,
-    )
+    call_id, tool, subject = fit(call.call_id, 800) or "?", redacted_name(call.tool, redact) or "?", redacted_subject(call.subject, redact)
+    return replace(call, call_id=call_id, tool=tool, subject=subject, at_ms=max(0, call.at_ms), waited_ms=_time(call.waited_ms))
 
 
 def _quota(limit: QuotaNote) -> Quota:
