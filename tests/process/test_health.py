@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,7 +14,7 @@ from node.home.paths import find_home
 from tests.fakes import models, symptoms
 from tests.fakes.agents import needs, open_agents
 from tests.process import shapes
-from tests.process.nodes import Node, repository, until
+from tests.process.nodes import Network, Node, open_network, repository, until
 
 FINDINGS = [{"check": shapes.text, "score": shapes.count, "since": shapes.moment, "text": shapes.text}]
 
@@ -23,6 +25,12 @@ def ask(node: Node, verb: str, **arguments: object) -> Any:
 
 def row_with(node: Node, word: str, project: str) -> Any:
     return until(f"{node.name} shows {word}", lambda: [row for row in ask(node, "fleet", project=project) if word in row["health"]])[0]
+
+
+@pytest.fixture
+def network(tmp_path: Path) -> Iterator[Network]:
+    with open_network(tmp_path) as network:
+        yield network
 
 
 def test_agents_e7_a_loop_is_seen_from_another_machine_and_fires_a_when_line(network):
@@ -86,7 +94,7 @@ def test_agents_e_check_3_with_the_real_agents(network, monkeypatch, agent):
         terminal.prompt("DO python3 gone.py", "SAY looped")
         terminal.wait_said("looped")
         assert sentence("loop") == "`python3 gone.py` failed 3 times with the same error"
-        until("the hook knows", lambda: any(b'"loop"' in path.read_bytes() for path in node.home.glob("**/sessions.json")))
+        until("the hook knows", lambda: any(b'"loop"' in path.read_bytes() for path in node.home.glob("**/facts.json")))
         terminal.prompt("DO touch after", "SAY denied")
         terminal.wait_said("denied")
         assert ((shop / "before").exists(), (shop / "after").exists()) == (True, False)

@@ -332,7 +332,9 @@ class TranscriptReducer:
         if row.usage is not None and own and row.total == self.totals:
             self.tracker.vitals.usages.append((row.at_ms, row.usage, self.model, row.total))
         if row.limit is not None:
-            self.quota = _quota(row.limit)
+            # Codex states the reset in the line before its refusal.
+            stated = self.quota and self.quota.used_pct == 100 and (self.quota.resets_at_ms or 0) > (row.at_ms or 0)
+            self.quota = self.quota if stated and row.limit.window is None and row.limit.resets_at_ms is None else _quota(row.limit)
         elif self.quota and row.kind is Kind.REPLY and self.agent != "codex":
             self.quota = None
 
