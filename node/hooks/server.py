@@ -68,6 +68,10 @@ class Hooks:
         assert name not in self._responders
         self._responders[name] = responder
 
+    def add_context(self, name: str, responder: Responder) -> None:
+        """Add a function whose text for the model goes before that of the event's responder so far."""
+        self._responders[name] = partial(_join_texts, responder, self._responders[name]) if name in self._responders else responder
+
     async def serve(self, stream: trio.SocketStream, confine: Callable[[Report], Report | None] = lambda report: report) -> None:
         """Serve one hook, whose report ``confine`` may change or drop; only a cancellation is passed on."""
         with _logged_errors(), stream.socket, suppress(Malformed, trio.BrokenResourceError):
@@ -129,6 +133,17 @@ class Hooks:
                 del waiting[nursery.cancel_scope]
             nursery.cancel_scope.cancel()
         return reply
+
+
+async def _join_texts(first: Responder, second: Responder, event: HookEvent) -> HookReply:
+    replies = await first(event), await second(event)
+
+    def on_taken(taken: bool) -> None:
+        for reply in replies:
+            if reply.on_taken:
+                reply.on_taken(taken)
+
+    return dataclasses.replace(replies[1], text="\n\n".join(reply.text for reply in replies if reply.text), on_taken=on_taken)
 
 
 @contextmanager

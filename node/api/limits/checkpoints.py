@@ -1,11 +1,26 @@
-"""Composition of checkpoints."""
+"""Connects checkpoints and restarts to the hooks, the sessions and the terminals."""
 
 from __future__ import annotations
+
+from pathlib import Path
 
 import trio
 
 from node.api.limits.parts import LimitParts
+from node.checkpoints.restart import Restarts
+from node.checkpoints.service import Checkpoints
+from node.checkpoints.store import CheckpointStore
 
 
 def start_checkpoints(parts: LimitParts, nursery: trio.Nursery) -> None:
-    """Start the services, and add their handlers."""
+    """Start to write checkpoints, and offer restarts to the rules."""
+    node, terminals = parts.node, parts.terminals.terminals
+
+    def of_agent(session: str) -> bool:
+        return any(one.by_agent and one.session == session for one in terminals.local())
+
+    store = CheckpointStore(Path(node.home.data_dir, "checkpoints"))
+    checkpoints = Checkpoints(store, node.watcher, node.journal, node.replica.now_ms, lambda: node.live.current.sessions_checkpoints, of_agent, nursery)
+    checkpoints.start(node.hooks)
+    node.live.on_reload(lambda: nursery.start_soon(checkpoints.prune))
+    parts.life.restart = Restarts(checkpoints, parts.terminals.host, parts.say.pending, parts.life.vetoes).order

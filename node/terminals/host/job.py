@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from mesh.base.errors import Refused
@@ -40,11 +40,13 @@ class TerminalJobs:
 
     Attributes:
         agent_folder: Returns the user's folder of an agent.
+        first_prompts: Prompt by terminal, for those whose next start begins a new session instead of resuming one.
     """
 
     context: TaskContext
     home: Home
     agent_folder: Callable[[str], Path]
+    first_prompts: dict[str, str] = field(default_factory=dict)
 
     def check_agent(self, agent: str, *, sandboxed: bool) -> None:
         """Refuse an agent that cannot start here; outside a sandbox its user can log it in."""
@@ -60,7 +62,7 @@ class TerminalJobs:
         spec, state = task.spec.terminal, task.terminal
         assert spec is not None
         assert state is not None
-        if spec.agent == SHELL:
+        if spec.agent == SHELL or task.text_id in self.first_prompts:
             return ""
         folder = self.context.folder_of(task.key) / "home" / KNOWN[spec.agent].folder if state.sandboxed else self.agent_folder(spec.agent)
         return state.session if state.session and find_transcript(spec.agent, folder, state.session) else spec.resume
@@ -85,8 +87,13 @@ class TerminalJobs:
         Raises:
             Refused: Its agent or its sandbox is no longer there.
         """
+        assert task.spec.terminal is not None
         assert task.terminal is not None
-        if task.terminal.sandboxed:
+        sandboxed = task.terminal.sandboxed
+        if prompt := self.first_prompts.get(task.text_id):
+            anew = replace(task.spec.terminal, prompt=prompt, resume="", fork=False)
+            task = replace(task, spec=replace(task.spec, terminal=anew), terminal=replace(task.terminal, attempt=1))
+        if sandboxed:
             job = build_job_spec(self.context, task, setup, prepare=self._in_sandbox)
         else:
             job = self._as_user(task, setup, prefix, resume_options)
