@@ -35,6 +35,7 @@ OPENING, CLOSING = "<hivemesh-checkpoint>", "</hivemesh-checkpoint>"
 _RESTARTED = re.compile(r"HiveMesh restarted this session \(checkpoint ([0-9a-f]{32})\)")
 _OF_PROGRAMS = ("<", "Stop hook", "HiveMesh", "This session is being continued", "Another language model", "# AGENTS.md")
 _APPENDED = re.compile(r"<(?:system-reminder|task-notification|teammate-message|hook_prompt|local-command-|bash-std|ide_|hivemesh-)")
+_PASTED = re.compile(r'<(/?)pasted_content id="\w*">')
 _SAY = "(hivemesh say):"
 _SCRIPT_STEP = re.compile(r"""\bstep["']?\s*:\s*(["'`])(.{1,400}?)\1\s*,\s*["']?status["']?\s*:\s*["'`](\w+)""")
 _TASK_NUMBER = re.compile(r"Task #(\d{1,9}) ")
@@ -88,7 +89,7 @@ def build_checkpoint(rows: Sequence[Row], earlier: Checkpoint, redact: Callable[
         return one_line(redact(encodable(text)), bytes_max)
 
     own = [row for row in rows if not row.helper]
-    prompts = [text for row in own if row.kind is Kind.PROMPT and (text := _persons_words(row.text))]
+    prompts = [text for row in own if row.kind is Kind.PROMPT and (text := persons_words(row.text))]
     goal = earlier.goal or (clean(prompts[0], GOAL_BYTES_MAX) if prompts else "")
     later = (clean(text, PROMPT_BYTES_MAX) for text in _latest(prompts, PROMPTS_MAX) if clean(text, GOAL_BYTES_MAX) != goal)
     files = (clean(path, LINE_BYTES_MAX) for path in _latest(_changed_files(own), FILES_MAX))
@@ -102,8 +103,9 @@ def _latest(texts: Iterable[str], count: int) -> tuple[str, ...]:
     return tuple(dict.fromkeys(filter(None, reversed(list(texts)))))[:count][::-1]
 
 
-def _persons_words(prompt: str) -> str:
-    text = prompt.strip()
+def persons_words(prompt: str) -> str:
+    """Return the part of a prompt that its user typed; empty if a program wrote it."""
+    text = _PASTED.sub(lambda tag: "[end of paste]" if tag[1] else "[pasted, perhaps from others:]", prompt).strip()
     return "" if text.startswith(_OF_PROGRAMS) or _SAY in text else _APPENDED.split(text, maxsplit=1)[0].strip()
 
 

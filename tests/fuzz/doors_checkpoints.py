@@ -1,7 +1,30 @@
-"""The doors of checkpoints."""
+"""The doors of checkpoints and reports."""
 
 from __future__ import annotations
 
+from mesh.base.codec import encode
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
+from node.checkpoints.checkpoint import (
+    CLOSING,
+    TEXT_CHARS_MAX,
+    Checkpoint,
+    checkpoint_text,
+    checkpoint_untrusted,
+)
+from node.messages.report import REPORT_MESSAGES, Attendance, ReportEnd, ReportItem, ReportRequest, Span
 from tests.fuzz.doors import Door
 
-CHECKPOINTS: dict[str, Door] = {}
+
+def read_checkpoint(data: bytes) -> None:
+    text = checkpoint_text(checkpoint_untrusted(data))
+    assert text.count(CLOSING) == 1
+    assert len(text) <= TEXT_CHARS_MAX
+
+
+CHECKPOINTS: dict[str, Door] = {
+    "node.checkpoints.checkpoint.checkpoint_untrusted": Door(read_checkpoint, (encode(Checkpoint(1, "goal", ("more",), ("a.py",), (CLOSING,))),)),
+    "mesh.base.codec.Registry.decode_untrusted report": Door(
+        lambda data: REPORT_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX),
+        tuple(map(REPORT_MESSAGES.encode, (ReportRequest(1), Attendance((Span(1, 2),), 2, 1), ReportItem(1, "make", "it failed"), ReportEnd(3)))),
+    ),
+}

@@ -19,8 +19,13 @@ def start_checkpoints(parts: LimitParts, nursery: trio.Nursery) -> None:
     def of_agent(session: str) -> bool:
         return any(one.by_agent and one.session == session for one in terminals.local())
 
+    def held(agent: str, session: str) -> str:
+        project = checkpoints.project_of((agent, session)) or ""
+        return "it is on hold" if terminals.context.store.hold_on(project) else ""
+
     store = CheckpointStore(Path(node.home.data_dir, "checkpoints"))
     checkpoints = Checkpoints(store, node.watcher, node.journal, node.replica.now_ms, lambda: node.live.current.sessions_checkpoints, of_agent, nursery)
     checkpoints.start(node.hooks)
     node.live.on_reload(lambda: nursery.start_soon(checkpoints.prune))
+    parts.life.vetoes.append(held)
     parts.life.restart = Restarts(checkpoints, parts.terminals.host, parts.say.pending, parts.life.vetoes).order

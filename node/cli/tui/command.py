@@ -11,6 +11,7 @@ from functools import partial
 
 from mesh.base.errors import Usage
 from node.cli.console import Console
+from node.cli.limits.report import show_on_return
 
 _SAVE_TITLE, _RESTORE_TITLE = b"\x1b[22;2t", b"\x1b[23;2t"
 
@@ -34,6 +35,10 @@ def run_tui(console: Console) -> int:
 
     options = partial(read_options, console.home.config_file, console.environ)
     options()
+    if show_on_return(console):
+        console.line("Press Enter for the full screen.")
+        console.flush()
+        sys.stdin.buffer.readline()
     state = read_state(console.home)
     # Collections during the imports find nothing and delay the first picture; later ones need not look at the modules.
     gc.disable()

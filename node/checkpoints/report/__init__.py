@@ -1,0 +1,1 @@
+"""Report of what happened on the owner's machines during an absence."""
