@@ -24,7 +24,7 @@ from node.home.paths import Home
 from node.hooks.agent_process import find_agent_process
 from node.hooks.decisions import record_decision, record_spooled
 from node.hooks.event import HookEvent, HookReply, Report, parse_report_untrusted
-from node.hooks.protocol import IDLE, LINE_BYTES_MAX, PERMISSION_REQUEST, hooks_address
+from node.hooks.protocol import COUNT, IDLE, LINE_BYTES_MAX, PERMISSION_REQUEST, hooks_address
 from node.journal.journal import Journal
 from node.system.fast_json import dumps
 from node.system.process_table import process_table
@@ -56,7 +56,7 @@ class Hooks:
         self._waiting: dict[str, dict[trio.CancelScope, HookEvent]] = {}
 
     def observe(self, observer: Callable[[HookEvent], None]) -> None:
-        """Call a function with every event except ``Idle``, before the event's responder."""
+        """Call a function with every event except ``Idle`` and ``Count``, before the event's responder."""
         self._observers.append(observer)
 
     def observe_unanswered(self, observer: Callable[[HookEvent], None]) -> None:
@@ -88,7 +88,7 @@ class Hooks:
             if report.waits:
                 with suppress(OSError):
                     os.write(stream.socket.fileno(), b"\n")  # Without a checkpoint, which would let later events pass this one.
-            for observer in self._observers if event.name != IDLE else ():
+            for observer in self._observers if event.name not in (IDLE, COUNT) else ():
                 with _logged_errors():
                     observer(event)
             if report.waits and event.name in self._responders:
