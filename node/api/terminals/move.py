@@ -13,8 +13,8 @@ from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import NodeId, base32
 from node.agents.transcript import encodable
 from node.api.fleet_filter import FleetRow
-from node.api.learning import NodeParts
 from node.api.terminals.parts import TerminalParts
+from node.api.terminals.worktrees import worktrees_root
 from node.control.call import Call
 from node.control.server import VerbHandler
 from node.hooks.protocol import CLAUDE
@@ -29,11 +29,6 @@ from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal, matching
 
 CHECKOUT_S = 1_800.0
 """Seconds for one git command that checks an arriving tree out."""
-
-
-def worktrees_root(node: NodeParts) -> Path:
-    """Return the folder for new work trees."""
-    return Path(node.live.current.terminals_worktrees or f"{node.home.data_dir}-worktrees").expanduser()
 
 
 async def _tell(call: Call, text: str) -> None:

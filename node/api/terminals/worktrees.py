@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable
+from functools import partial
 from pathlib import Path
 
 from mesh.base.clock import rfc3339
@@ -21,12 +22,14 @@ def checkouts_folder(node: NodeParts) -> Path:
     return Path(node.home.data_dir, "checkouts")
 
 
+def worktrees_root(node: NodeParts) -> Path:
+    """Return the folder for new work trees."""
+    return Path(node.live.current.terminals_worktrees or f"{node.home.data_dir}-worktrees").expanduser()
+
+
 def open_worktrees(node: NodeParts) -> Worktrees:
     """Return the node's work trees. By default they lie beside the data folder, since the gate asks before an agent writes in it."""
     home, live = node.home, node.live
-
-    def root() -> Path:
-        return Path(live.current.terminals_worktrees or f"{home.data_dir}-worktrees").expanduser()
 
     def session_in(path: Path) -> str | None:
         in_terminals = {task.terminal.session for task in node.runs.context.store.terminals(WORKED) if task.terminal}
@@ -34,7 +37,7 @@ def open_worktrees(node: NodeParts) -> Worktrees:
         return next((one.body.session for one in running if is_within(resolved(one.cwd), str(path)) and _exists(one.pid or 0)), None)
 
     caches = home.repos_dir / base32(node.replica.me.owner)
-    return Worktrees(checkouts_folder(node), caches, os.environ, root, live.run_settings, session_in)
+    return Worktrees(checkouts_folder(node), caches, os.environ, partial(worktrees_root, node), live.run_settings, session_in)
 
 
 def _exists(pid: int) -> bool:
