@@ -47,12 +47,14 @@ def _listen() -> trio.socket.SocketType:
     return trio.socket.from_stdlib_socket(plain)
 
 
-async def _next_query(wire: trio.socket.SocketType) -> DNSIncoming:
+async def _wait_for_query(wire: trio.socket.SocketType, wanted: Callable[[list[str]], bool]) -> None:
+    """Wait for a query by the names that it lists as known; the nodes of other tests ask on the same loopback."""
     with trio.fail_after(30):
         while True:
             message = DNSIncoming(await wire.recv(9000))
-            if message.is_query() and [question for question in message.questions if question.name == SERVICE_TYPE]:
-                return message
+            is_ours = message.is_query() and any(question.name == SERVICE_TYPE for question in message.questions)
+            if is_ours and wanted([getattr(answer, "alias", "") for answer in message.answers()]):
+                return
 
 
 async def test_an_announcement_is_received_changed_and_withdrawn() -> None:
@@ -97,10 +99,9 @@ async def test_a_question_names_those_that_need_not_answer() -> None:
             await one.announce(said)
             await _wait_for(inbox, said.name, lambda heard: heard is not None)
             await asker.ask(frozenset({said.name}))
-            known = [answer for answer in (await _next_query(wire)).answers() if answer.alias == said.name]
-            assert known
+            await _wait_for_query(wire, lambda known: said.name in known)
             await asker.ask(frozenset())
-            assert not (await _next_query(wire)).answers()
+            await _wait_for_query(wire, lambda known: not known)
             await _wait_for(inbox, said.name, lambda heard: heard is not None)
 
 
