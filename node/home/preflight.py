@@ -2,14 +2,33 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from pathlib import Path
 
-from mesh.base.db import Database
-from mesh.base.errors import MeshError
+import apsw
+
+from mesh.base.db import BUSY_TIMEOUT_MS, Database, fault_of
+from mesh.base.errors import Damaged, MeshError
 from mesh.replica import store
 from mesh.replica.join_credentials import is_fresh
 from mesh.replica.keystore import read_identity
 from node.home.paths import Home
+
+
+def task_store_fault(home: Home) -> MeshError | None:
+    """Return the error with which ``tasks.db`` cannot be read, or None; the node may be running, in another process."""
+    path = home.tasks_db
+    if not path.exists():
+        return None
+    try:
+        with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
+            connection.set_busy_timeout(BUSY_TIMEOUT_MS)
+            if connection.execute("PRAGMA quick_check(1)").get != "ok":
+                raise apsw.CorruptError("quick_check")
+    except apsw.Error as error:
+        fault = fault_of(error, path)
+        return fault if isinstance(fault, MeshError) else Damaged(f"{path} cannot be read: {error}", path=str(path), hint="restore a backup of it")
+    return None
 
 
 def faults_of(home: Home) -> list[MeshError]:

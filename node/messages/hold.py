@@ -5,9 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Size
+from mesh.base.codec import Count, Range, Registry, Size
 from node.messages.tasks import WallMs
 
+PURPOSE_HOLD = 230
+MESSAGE_BYTES_MAX = 8_192
 HOLD_REVISION = 3
 """Revision in the presence of machines that obey holds."""
 FLEET, MACHINE, PROJECT, SESSION = range(1, 5)
@@ -57,3 +59,33 @@ class HoldBody:
 
     holds: Annotated[tuple[Hold, ...], Count(16)] = ()
     ends: Annotated[tuple[HoldEnd, ...], Count(ENDS_MAX)] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class AskWaiting:
+    """Question how many tasks wait on a machine because of a hold.
+
+    Attributes:
+        ends: Ends that are about to be published; the question itself ends no hold.
+        resume: ``AGENT:SESSION`` of a session whose pauses by rules are to end, or empty.
+    """
+
+    ends: Annotated[tuple[HoldEnd, ...], Count(256)] = ()
+    resume: Annotated[str, Size(0, TARGET_BYTES_MAX)] = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Waiting:
+    """Reply to :class:`AskWaiting`.
+
+    Attributes:
+        freed: Those of the ``tasks`` that the ends would let go.
+        resumed: A pause by a rule was ended.
+    """
+
+    tasks: Annotated[int, Range(0, 1 << 32)]
+    freed: Annotated[int, Range(0, 1 << 32)]
+    resumed: bool = False
+
+
+HOLD_MESSAGES = Registry({230: AskWaiting, 231: Waiting})

@@ -125,6 +125,8 @@ class NewHandler:
                 async for task in states:
                     if task.state == "asking":
                         await call.event({"kind": "note", "text": f"waiting for approval on {machine}, or on a third machine of yours; there: hivemesh inbox"})
+                    elif task.detail and task.state in ("queued", "offered", "accepted"):
+                        await call.event({"kind": "note", "text": f"waiting for {machine}: {task.detail}"})
         finally:
             if not task.final:  # The caller has gone, so a later yes would open a terminal that nobody expects.
                 with trio.move_on_after(WITHDRAW_S, shield=True):

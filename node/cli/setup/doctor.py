@@ -66,7 +66,7 @@ def _doctor(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.accept_restore:
         return _accept(console)
     checks = [check_python(), check_git(), check_tmux(console.environ), check_home(console.home), check_disk(console.home), check_clock(console.home)]
-    checks += check_root(console.home)
+    checks += [*check_root(console.home), *check_task_store(console.home)]
     try:
         settings = load_settings(console.home, console.environ)
         checks += [check_settings(settings), check_kept(console.home, settings), *check_agents(settings)]
@@ -205,6 +205,14 @@ def check_root(home: Home) -> list[Check]:
     if not (home.identity_dir / "root.key").exists():
         return []
     return [Check("root", "warn", "the root key of this mesh is on this machine; a thief could expel all others with it", "keep it on paper: hivemesh mesh root export")]
+
+
+def check_task_store(home: Home) -> list[Check]:
+    """Report a task store that cannot be read, which counts as a hold."""
+    from node.home.preflight import task_store_fault
+
+    fault = task_store_fault(home)
+    return [] if fault is None else [Check("tasks", "fail", f"no task starts, because the holds cannot be read: {fault.message}", fault.hint)]
 
 
 def check_settings(settings: Settings) -> Check:

@@ -267,6 +267,20 @@ class Actions:
         question = Confirmation("End all", f"End {counted(len(names), 'terminal')} on {self._state.me['name']}: {', '.join(names)}?", "Q")
         await self._app.ask(question, lambda _: self._call("terminal.close_all", {}, f"ended {counted(len(names), 'terminal')}"))
 
+    async def hold(self) -> None:
+        """Put the fleet on hold, or end the hold that the bottom line shows; the answer applies to what was asked."""
+        if self._state.held() == "HELD":
+            verb, question = "hold.off", Confirmation("End the hold", "End the hold, so that the waiting tasks start?")
+        else:
+            verb, question = "hold.on", Confirmation("Hold", "Put the fleet on hold? Nothing new starts on any machine; what has begun finishes.")
+        await self._app.ask(question, lambda _: self._call(verb, {"wide": True}, self._tell_hold))
+
+    def _tell_hold(self, found: Any, _: int) -> None:
+        self._state.holds = found["holds"]
+        text = f"the hold has ended; tasks that start: {found['starting']}" if "starting" in found else "the fleet is on hold"
+        missing = [one["name"] + " (too old)" * one["too_old"] for one in found["machines"] if one["state"] == "unheard"]
+        self._app.tell(text + (f"; not heard of: {', '.join(missing)}" if missing else ""))
+
     def _machines(self) -> dict[str, Row]:
         """Return this machine and the user's live ones by their shown names."""
         state = self._state

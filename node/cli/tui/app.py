@@ -455,6 +455,9 @@ class FleetApp(App[None], inherit_bindings=False):
     async def _press_close_all(self, _: str) -> None:
         await self.actions.close_all()
 
+    async def _press_hold(self, _: str) -> None:
+        await self.actions.hold()
+
     async def _press_sidebar(self, _: str) -> None:
         self._list_hidden = not self._list_hidden
         if self.pane is None:

@@ -1,4 +1,4 @@
-"""The bottom line: checkout, machine and round trip of the chosen entry, how many wait, and the prefix key."""
+"""The bottom line: checkout, machine and round trip of the chosen entry, a hold, how many wait, and the prefix key."""
 
 from __future__ import annotations
 
@@ -30,6 +30,7 @@ def bar_line(state: FleetState, title: str, row: Mapping[str, Any], prefix: str,
     if state.gone_s is not None:
         return spread([(f" no node for {age(now_s - state.gone_s)}; reconnecting ", "bold red reverse")], right[2:], columns)
     right[:0] = [(f"{state.under_way[0]}…", "yellow"), _GAP] if state.under_way else []
+    right[:0] = [(f" {held} ", "bold yellow reverse"), _GAP] if (held := state.held()) else []
     place = [_GAP, *_machine(state, row)]
     room = columns - width_of_line([*place, *right]) - 1
     branch = git_branch(row["git"]) if row.get("git") else row.get("branch")

@@ -27,7 +27,7 @@ KEYS = (
     Key("up", "k up", "", "move up"),
     Key("jump", "pageup pagedown", "", "move by a page"),
     Key("jump", "home end", "", "move to an end"),
-    Key("parent", "h left", "", "go to the parent"),
+    Key("parent", "left", "", "go to the parent"),
     Key("child", "l right", "", "go to the first child"),
     Key("fold", "space", "", "fold or unfold"),
     Key("enter", "enter", "", "enter the terminal, else the conversation or task"),
@@ -51,6 +51,7 @@ KEYS = (
     Key("do:kill", "x", "x", "end it; x again confirms"),
     Key("do:rm", "X", "X", "remove it"),
     Key("close_all", "", "Q", "end all terminals of this machine"),
+    Key("hold", "h", "H", "put the fleet on hold, or end the hold; y confirms"),
     Key("search", "/", "", "search"),
     Key("group", "g", "", "group by project, machine or status"),
     Key("sort", "s", "", "sort by name, status, activity, cost or context"),
@@ -81,6 +82,7 @@ MEANINGS = (
     ("cost", "estimate from list prices, in US dollars"),
     ("12 ms", "round trip to the session's machine"),
     ("2 wait", "inbox items, and sessions that need you without one"),
+    ("HELD", "nothing new starts here, or of the named project"),
 )
 STATUS_MEANINGS = {
     "needs_you": "a permission or a question waits", "stuck": "busy by its own word, but nothing happens", "limited": "its quota is used up",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -17,16 +18,18 @@ POLL_S = 3.0
 """Time between two questions for tasks and round trips, which have no stream."""
 INBOX_ARGS = {"whole_bytes": 0}
 """Long items stay cut, so that only the inbox pane, which shows them in full, can allow them."""
+HOLD_ARGS = {"brief": True}
 
 Row = dict[str, Any]
 
 
 @dataclass(slots=True)
 class FleetState:
-    """Results of ``fleet --all``, ``inbox``, ``tasks``, ``peers`` and ``status``.
+    """Results of ``fleet --all``, ``inbox``, ``tasks``, ``peers``, ``status`` and ``hold status``.
 
     Attributes:
         me: The field ``node`` of ``status``.
+        holds: The holds that are in force on this machine.
         gone_s: Time at which the node was lost; None while it answers.
         under_way: A word for each long operation that this screen waits for.
     """
@@ -38,6 +41,7 @@ class FleetState:
     peers: list[Row] = field(default_factory=list)
     gone_s: float | None = None
     under_way: list[str] = field(default_factory=list)
+    holds: list[Row] = field(default_factory=list)
 
     def items_of(self, row: Mapping[str, Any]) -> list[Row]:
         """List the inbox items for which a session or task waits, the oldest first."""
@@ -49,6 +53,13 @@ class FleetState:
         """Count the inbox items, and the user's sessions that wait without one."""
         rows = (row for row in self.rows if row["status"] == "needs_you" and "shared_by" not in row and not row["stale"])
         return len(self.inbox) + sum(not self.items_of(row) for row in rows)
+
+    def held(self) -> str:
+        """Return the word for the bottom line: ``HELD``, with the project if only some are; empty if tasks start."""
+        if any(one["scope"] in ("fleet", "machine") for one in self.holds):
+            return "HELD"
+        projects = sorted({one["project"] for one in self.holds if one["scope"] == "project"})
+        return "" if not projects else f"HELD {projects[0][:12]}" + f" +{len(projects) - 1}" * (len(projects) > 1)
 
     def machine_name(self, row: Mapping[str, Any]) -> str:
         """Return the name of a row's machine, with its suffix only if another machine has the same name."""
@@ -70,7 +81,11 @@ def read_state(home: Home) -> FleetState:
             raise Refused("the running node is too old for the full-screen view", reason="version", hint="restart the node: hivemesh down, then hivemesh up -d") from None
     status: Any = call(home, "status")
     found: list[Any] = [call(home, "fleet", {"all": True, "own": True}), call(home, "inbox", INBOX_ARGS), call(home, "tasks"), call(home, "peers")]
-    return FleetState(status["node"], *found)
+    state = FleetState(status["node"], *found)
+    with suppress(NodeError):
+        brief: Any = call(home, "hold.status", HOLD_ARGS)
+        state.holds = brief["holds"]
+    return state
 
 
 async def run_watch(client: NodeClient, verb: str, args: Mapping[str, object], take: Callable[[list[Row] | None], None]) -> None:
@@ -88,11 +103,13 @@ async def run_watch(client: NodeClient, verb: str, args: Mapping[str, object], t
 
 
 async def run_poll(client: NodeClient, state: FleetState, polled: Callable[[], None]) -> None:
-    """Keep tasks and machines current; while the node is away, the last answers stay."""
+    """Keep tasks, machines and holds current; while the node is away, the last answers stay."""
     while True:
         await asyncio.sleep(POLL_S)
         try:
             state.tasks, state.peers = await client.call("tasks"), await client.call("peers")
         except (MeshError, OSError):
             continue
+        with suppress(MeshError, OSError):
+            state.holds = (await client.call("hold.status", HOLD_ARGS))["holds"]
         polled()

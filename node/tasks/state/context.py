@@ -204,7 +204,7 @@ class TaskContext:
 
     def _held(self, task: Task) -> Wait | None:
         hold = self.store.hold_on(task.spec.project)
-        return hold and wait_for_hold(hold, mine=self.is_mine(task.key.requester))
+        return None if hold is None else wait_for_hold(hold, mine=self.is_mine(task.key.requester))
 
     async def put_starting(self, task: Task) -> Wait | None:
         """Record a task as ``starting``, unless a brake has a reason, which is returned. Every start but a person's restart of a terminal passes here.
@@ -215,7 +215,7 @@ class TaskContext:
         if (wait := self.wait_of(task)) is not None:
             return wait
         hold = await self.store.put_starting(task)
-        return hold and wait_for_hold(hold, mine=self.is_mine(task.key.requester))
+        return None if hold is None else wait_for_hold(hold, mine=self.is_mine(task.key.requester))
 
     async def advance_requested(self, key: Key, event: RequesterEvent) -> Transition:
         """Apply an event to a task that this machine requested; the new state is on disk when this returns.

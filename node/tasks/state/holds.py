@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from typing import Any
 
 from mesh.base.db import Connection
 from node.messages.hold import FLEET, MACHINE, PROJECT, Hold, HoldEnd
@@ -41,7 +42,7 @@ class StoredHolds:
 
 def read_holds(connection: Connection) -> StoredHolds:
     """Read the whole table."""
-    rows = connection.execute(f"{_IN_FORCE} ORDER BY scope, since_ms, id").fetchall()
+    rows: list[tuple[Any, ...]] = connection.execute(f"{_IN_FORCE} ORDER BY scope, since_ms, id").fetchall()
     ended = connection.execute("SELECT id, ended, ended_ms FROM hold WHERE ended > 0 ORDER BY ended_ms DESC, id")
     return StoredHolds(tuple(map(_hold, rows)), frozenset(row[0] for row in rows if row[8]), {id_: (last, at_ms) for id_, last, at_ms in ended})
 
@@ -69,5 +70,6 @@ def put_holds(connection: Connection, holds: Iterable[Hold], ends: Iterable[Hold
     connection.execute("DELETE FROM hold WHERE id IN (SELECT id FROM hold WHERE round <= ended ORDER BY ended_ms DESC LIMIT -1 OFFSET ?)", (ENDED_MAX,))
 
 
-def _hold(row: tuple[bytes, int, int, str, str, str, int, int, int]) -> Hold:
-    return Hold(*row[:7], by_agent=bool(row[7]))
+def _hold(row: tuple[Any, ...]) -> Hold:
+    id_, round_, scope, target, reason, author, since_ms, by_agent, _ = row
+    return Hold(id_, round_, scope, target, reason, author, since_ms, bool(by_agent))

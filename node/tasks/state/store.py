@@ -9,10 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
-from typing import Any
+from typing import Any, TypeVar
+
+import apsw
 
 from mesh.base.codec import decode_untrusted, encode
 from mesh.base.db import Connection, Database
+from mesh.base.errors import Damaged
 from mesh.base.names import NodeId, TaskId
 from node.messages.agents import AgentReport
 from node.messages.hold import Hold, HoldEnd
@@ -88,6 +91,7 @@ LISTED_MAX = 1_000
 
 EARLY_CANCEL_SPEC = TaskSpec(KIND_RUN, (), "", None, None, 1)
 """Placeholder specification of a task that was cancelled before its offer arrived."""
+_Found = TypeVar("_Found")
 _EARLY_CANCEL = spec_digest(EARLY_CANCEL_SPEC)
 
 
@@ -154,6 +158,7 @@ def put_tasks(connection: Connection, tasks: Iterable[Task]) -> list[tuple[Task,
 
 def put_starting(connection: Connection, task: Task) -> Hold | list[tuple[Task, str]]:
     """Write a task that moves to ``starting``, as :func:`put_tasks` does; under a hold, write nothing and return that."""
+    connection.release_memory()  # Cached pages would hide a file that was damaged since.
     hold = hold_on(connection, task.spec.project) if is_braked(task) else None
     return hold or put_tasks(connection, [task])
 
@@ -414,11 +419,18 @@ class TaskStore:
 
     def hold_on(self, project: str) -> Hold | None:
         """Read the widest hold that keeps the tasks of a project from starting here; raises Damaged or OurFault."""
-        return self._database.read(lambda connection: hold_on(connection, project))
+        return self._read_holds(lambda connection: hold_on(connection, project))
 
     def holds(self) -> StoredHolds:
         """Read all holds; raises Damaged or OurFault."""
-        return self._database.read(read_holds)
+        return self._read_holds(read_holds)
+
+    def _read_holds(self, read: Callable[[Connection], _Found]) -> _Found:
+        try:
+            return self._database.read(read)
+        except apsw.Error as error:
+            path = self._database.path
+            raise Damaged(f"{path} is damaged: {error}", path=str(path), hint="stop the node, keep the file, and restore a backup of it") from error
 
     async def put_holds(self, new: Sequence[Hold], ends: Sequence[HoldEnd], now_ms: int, *, own: bool = False) -> None:
         """Write holds and ends of holds in one transaction; returns once they are on disk."""

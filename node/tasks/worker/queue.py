@@ -152,6 +152,10 @@ class TaskQueue:
         """Return the reason for which a brake keeps an accepted task waiting, or None."""
         return self._waits.get(key)
 
+    def waits(self) -> list[Wait]:
+        """List the reason of each task that a brake keeps waiting."""
+        return list(self._waits.values())
+
     def with_wait(self, task: Task) -> Task:
         """Return a task with the reason and detail of the brake that keeps it waiting; they are not stored."""
         wait = self._waits.get(task.key) if task.state == "accepted" else None

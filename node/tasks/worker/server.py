@@ -45,6 +45,7 @@ from node.tasks.inbox.inbox import Inbox
 from node.tasks.launcher.executor_handle import prepare_folder
 from node.tasks.policy.decide import Ask, Deny, Verdict, check_requester, decide
 from node.tasks.state.agent_spec import is_valid_spec
+from node.tasks.state.brakes import unreadable
 from node.tasks.state.channels import closing, serve_channels
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
@@ -243,6 +244,9 @@ class TaskServer:
                 return self._queue.report(admitted)
             except StorageFull as full:
                 refused = "disk_full", full.message
+            except Damaged as damaged:
+                wait = unreadable(damaged)
+                refused = wait.reason, wait.detail
         await self._queue.discard(fresh.key)
         return _refusal(fresh, context.now_ms(), "refused", *refused)
 

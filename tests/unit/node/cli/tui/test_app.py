@@ -156,7 +156,7 @@ async def test_terminals_a11_a12_tree_mode_with_the_inspector():
         await shows(app, "claude, claude-opus-4-5", "working 5m", "branch     fix", "2 changed", "checkout   /home/ana/shop")
         await press(app, "l", "l")
         await shows(app, "started by outer")
-        await press(app, "h", "space")
+        await press(app, "left", "space")
         assert [entry.name for entry in app.sidebar.entries] == ["shop", "lead", "outer", "other"]
         await press(app, "l", "j", "enter")
         assert (type(app.pane).__name__, app.pane.subject["subagent"]) == ("ConversationPane", "inner")
@@ -355,3 +355,19 @@ async def test_no_size_breaks_it(size: tuple[int, int]):
     async with screen(sample(), size) as app:
         await press(app, "n", "escape", ".", "escape", "?", "space", "escape", "j", "j", "x", "n", "end", "2", B, "<")
         assert text_of(app).count("\n") == size[1] - 1
+
+
+@on_asyncio
+async def test_terminals_e1_a_hold_needs_a_yes_and_stands_in_the_bottom_line():
+    async with screen(state_of(row("a"))) as app:
+        machines = [{"name": "mini", "state": "unheard", "too_old": True}]
+        app.client.answers["hold.on"] = lambda _: {"holds": [{"scope": "fleet"}], "machines": machines}
+        app.client.answers["hold.off"] = lambda _: {"holds": [{"scope": "project", "project": "shop"}], "machines": [], "starting": 2}
+        await press(app, "h", "enter", "h", "h")
+        assert not app.client.asked("hold.on")
+        assert "HELD" not in text_of(app)
+        await press(app, "h", "y")
+        await shows(app, " HELD ", "not heard of: mini (too old)")
+        await press(app, B, "H", "y")
+        await shows(app, " HELD shop ", "tasks that start: 2")
+        assert app.client.asked("hold.off") == [{"wide": True}]

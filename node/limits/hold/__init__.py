@@ -1,0 +1,1 @@
+"""Holds: orders to start nothing new, which every machine of the owner keeps in its own task store."""

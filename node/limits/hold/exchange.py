@@ -1,0 +1,62 @@
+"""Asks the owner's other machines how many tasks wait there because of a hold, and answers them."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+
+import trio
+
+from mesh.base.errors import MeshError, PeerFault
+from mesh.base.names import NodeId
+from mesh.base.ports import Incoming
+from node.limits.hold.service import Holds
+from node.messages.hold import HOLD_MESSAGES, MESSAGE_BYTES_MAX, PURPOSE_HOLD, AskWaiting, HoldEnd, Waiting
+from node.tasks.state.channels import closing, serve_channels
+
+CHANNELS_MAX = 16
+"""Questions that are answered at once; the next channel is closed as busy."""
+ASK_S = 2.0
+"""Longest wait for the answers; a machine that is silent is not counted."""
+
+_log = logging.getLogger(__name__)
+
+
+async def count_waiting(holds: Holds, ends: Sequence[HoldEnd] = (), resume: str = "") -> Waiting:
+    """Add up the tasks that wait on all machines that answer; the arguments are those of :class:`AskWaiting`."""
+    context, request = holds.context, HOLD_MESSAGES.encode(AskWaiting(tuple(ends), resume))
+    answers = [holds.waiting(ends)]
+
+    async def ask(node: NodeId) -> None:
+        with suppress(MeshError):
+            channel = await context.channels.open_channel(node, PURPOSE_HOLD, request)
+            async with closing(channel):
+                answer = HOLD_MESSAGES.decode_untrusted(await channel.receive() or b"", bytes_max=MESSAGE_BYTES_MAX)
+                answers.extend([answer] if isinstance(answer, Waiting) else [])
+
+    with trio.move_on_after(ASK_S):
+        async with trio.open_nursery() as nursery:
+            for member in context.directory.members():
+                if member.mine and member.is_in and member.linked and not holds.is_too_old(member.node):
+                    nursery.start_soon(ask, member.node)
+    return Waiting(sum(one.tasks for one in answers), sum(one.freed for one in answers), any(one.resumed for one in answers))
+
+
+async def run_answers(holds: Holds) -> None:
+    """Answer the other machines until cancelled."""
+    context = holds.context
+
+    async def answer(incoming: Incoming) -> None:
+        try:
+            async with closing(incoming.channel):
+                asked = HOLD_MESSAGES.decode_untrusted(incoming.request, bytes_max=MESSAGE_BYTES_MAX)
+                if not isinstance(asked, AskWaiting):
+                    raise PeerFault("the first message does not fit the channel's purpose")
+                asker, waiting = context.directory.member(incoming.channel.peer), holds.waiting(asked.ends)
+                resumed = bool(asked.resume) and asker is not None and "member" in asker.roles and holds.resume_rules(asked.resume)
+                await incoming.channel.send(HOLD_MESSAGES.encode(Waiting(waiting.tasks, waiting.freed, resumed)))
+        except MeshError as fault:
+            _log.info("a question of another machine about holds failed: %s", fault)
+
+    await serve_channels(context.channels.incoming(range(PURPOSE_HOLD, PURPOSE_HOLD + 1)), context.directory, answer, CHANNELS_MAX)

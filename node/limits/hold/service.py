@@ -1,0 +1,238 @@
+"""The holds of this machine: sets and ends them, takes over those of the owner's other machines, and pauses held sessions."""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import trio
+
+from mesh.base.clock import rfc3339
+from mesh.base.errors import MeshError, OurFault, Refused
+from mesh.base.names import NodeId, base32
+from mesh.records.kinds import ACCEPTANCE, HOLD
+from node.journal.journal import Journal
+from node.limits.budgets.pauses import Pauses
+from node.limits.hold.merge import (
+    PAGES_MAX,
+    Published,
+    bodies,
+    covering,
+    has_taken,
+    is_wide,
+    news,
+    pages,
+    shared,
+    without,
+)
+from node.limits.hold.records import HoldRecords, plain
+from node.messages.hold import ROUND_MAX, SCOPES, SESSION, Hold, HoldEnd, Waiting
+from node.tasks.state.brakes import Wait, is_braked, wait_for_hold
+from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
+from node.tasks.state.task import REQUESTED, WORKED, Task
+
+SOURCE = "hold"
+"""Source of the pauses of held sessions."""
+OF_AGENTS_MAX = 4
+"""Holds of projects and sessions that agents have set; a further one is refused."""
+LOOK_S = 3_600.0
+RETRY_S = 5.0
+_WAKING_KINDS = (HOLD, *MEMBERSHIP_KINDS, ACCEPTANCE)
+"""The replica wakes those who watch the last one whenever a group key arrives, which may open further records."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class Holds:
+    """Keeps the task store, the records and the paused sessions in agreement.
+
+    Attributes:
+        store_path: The file ``tasks.db``.
+        is_too_old: Tells whether a machine runs a version that knows no holds.
+        published: The records of the owner's machines, as last read.
+        trouble: The error of the last try to store or publish holds, or empty.
+    """
+
+    context: TaskContext
+    records: HoldRecords
+    pauses: Pauses
+    journal: Journal
+    store_path: Path
+    is_too_old: Callable[[NodeId], bool]
+    published: dict[NodeId, Published] = field(default_factory=dict)
+    trouble: str = ""
+    _unstored: Sequence[Hold] = ()
+    _lock: trio.Lock = field(default_factory=trio.Lock)
+    _failed: trio.Event = field(default_factory=trio.Event)
+    _synced: trio.Event = field(default_factory=trio.Event)
+
+    async def run(self) -> None:
+        """Let tasks start once the records are read, then follow the records until cancelled."""
+        with self.context.records.changes(_WAKING_KINDS) as changes:
+            await self._sync()
+            self.context.brakes.set_ready()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._retry)
+                while True:
+                    with trio.move_on_after(LOOK_S if self.published else math.inf):
+                        await changes.receive()
+                    await self._sync()
+
+    async def _retry(self) -> None:
+        while True:
+            await self._failed.wait()
+            await trio.sleep(RETRY_S)
+            self._failed = trio.Event()
+            await self._sync()
+
+    def synced(self) -> trio.Event:
+        """Return the event that is set when the records were read the next time."""
+        return self._synced
+
+    async def _sync(self) -> None:
+        async with self._lock:
+            before = self.published, self._unstored
+            try:
+                self.published = self.records.read()
+                self._unstored, ends = news(self.context.store.holds(), self.published.values())
+                if self._unstored or ends:
+                    await self._store(self._unstored, ends)
+                self._unstored = ()
+                await self._pass_on()
+                self.trouble = ""
+            except MeshError as fault:
+                if self.trouble != fault.message:
+                    _log.warning("holds were not stored or published: %s", fault.message)
+                self.trouble = fault.message
+                self._failed.set()
+            if before != (self.published, self._unstored):
+                self.context.brakes.look_again()
+            self._synced.set()
+            self._synced = trio.Event()
+
+    async def _store(self, holds: Sequence[Hold], ends: Sequence[HoldEnd], *, own: bool = False) -> None:
+        store = self.context.store
+        before = store.holds().in_force
+        with trio.CancelScope(shield=True):
+            await store.put_holds(holds, ends, self.context.now_ms(), own=own)
+        self.context.brakes.look_again()
+        after = store.holds().in_force
+        for hold in after:
+            if hold not in before:
+                self.journal.record("hold.on", **_fields(hold))
+        for hold in before:
+            if all(hold.id != one.id for one in after):
+                self.journal.record("hold.off", **_fields(hold))
+
+    async def _pass_on(self) -> None:
+        """Pause and resume sessions as the store says, and only then confirm it to the other machines."""
+        stored, now_ms = self.context.store.holds(), self.context.now_ms()
+        held = {tuple(one.target.partition(":")[::2]): one for one in stored.in_force if one.scope == SESSION}
+        for agent, session, source, _ in self.pauses.listed():
+            if source == SOURCE and (agent, session) not in held:
+                self.pauses.resume(agent, session, SOURCE)
+        for (agent, session), hold in held.items():
+            self.pauses.pause(agent, session, SOURCE, hold.reason)
+        if self.context.directory.me.is_in:
+            await self.records.publish(bodies(stored, (one for one in self.published.values() if not one.is_me), now_ms), now_ms)
+
+    async def add(self, scope: int, target: str, reason: str, *, by_agent: bool) -> None:
+        """Set a hold, or repeat this machine's own one as a new round; returns once it is on disk.
+
+        Raises:
+            Refused: There are too many.
+            StorageFull, Damaged, OurFault: It was not set.
+        """
+        context = self.context
+        with trio.CancelScope(shield=True):
+            async with self._lock:
+                stored = context.store.holds()
+                hold = Hold(context.entropy(8), 1, scope, target, reason, plain(context.directory.me.name, 64), context.now_ms(), by_agent)
+                same = (one for one in stored.in_force if one.id in stored.own and (one.scope, one.target, one.by_agent) == (scope, target, by_agent))
+                if (before := next(same, None)) is not None and before.round < ROUND_MAX:
+                    hold = replace(before, round=before.round + 1, reason=reason or before.reason)
+                elif not is_wide(hold):
+                    _check_room(stored.in_force, hold)
+                await self._store([hold], (), own=True)
+            await self._sync()
+
+    async def end(self, ends: Sequence[HoldEnd]) -> None:
+        """End holds; returns once that is on disk.
+
+        Raises:
+            StorageFull, Damaged, OurFault: They stay.
+        """
+        self.check_writable()
+        with trio.CancelScope(shield=True):
+            async with self._lock:
+                await self._store((), ends)
+            await self._sync()
+
+    def check_writable(self) -> None:
+        """Refuse a task store that was made read-only, although the node's open file would still take the write."""
+        for path in (self.store_path.parent, self.store_path):
+            if not os.access(path, os.W_OK) or not path.stat().st_mode & 0o200:
+                raise OurFault(f"{path} is missing or read-only, so the hold stays", hint="make it writable, then repeat the command")
+
+    def wait_for_unstored(self, task: Task) -> Wait | None:
+        """Keep a task from starting under a hold that has arrived and is not in the store, as on a full disk."""
+        holds = covering(self._unstored, task.spec.project)
+        return wait_for_hold(holds[0], mine=self.context.is_mine(task.key.requester)) if holds else None
+
+    def wait_for_worker(self, task: Task) -> Wait | None:
+        """Keep a held task here unless its worker has confirmed the hold, because it would start there."""
+        if not self._unstored and self.context.store.hold_on(task.spec.project) is None:
+            return None
+        holds = covering(shared((*self.context.store.holds().in_force, *self._unstored)), task.spec.project)
+        if not holds or any(has_taken(self.published.get(task.worker, Published()), one) for one in holds):
+            return None
+        wait = wait_for_hold(holds[0], mine=True)
+        return replace(wait, detail=f"it is too old for holds, and gets nothing while {wait.detail}") if self.is_too_old(task.worker) else wait
+
+    def waiting(self, ends: Sequence[HoldEnd] = ()) -> Waiting:
+        """Count the tasks that wait on this machine because of a hold, and those of them that some ends would let go."""
+        store = self.context.store
+        if not (holds := store.holds().in_force):
+            return Waiting(0, 0)
+        left = without(holds, ends)
+        accepted = [task.spec.project for task in store.live(WORKED) if task.state == "accepted" and is_braked(task)]
+        unsent = [task.spec.project for task in store.live(REQUESTED) if task.state == "queued" and is_braked(task)]
+        still = [bool(covering(left, project)) for project in accepted if covering(holds, project)]
+        still += [bool(covering(shared(left), project)) for project in unsent if covering(shared(holds), project)]
+        return Waiting(len(still), still.count(False))
+
+    def resume_rules(self, target: str) -> bool:
+        """End the pauses that rules have put on a session here; returns whether there was one."""
+        agent, _, session = target.partition(":")
+        return sum(self.pauses.resume(agent, session, source) for source in self.pauses.of(agent, session) if source != SOURCE) > 0
+
+
+def _check_room(in_force: Sequence[Hold], hold: Hold) -> None:
+    """Refuse a narrow hold that would not leave one record for the wide ones."""
+    if hold.by_agent and sum(one.by_agent and not is_wide(one) for one in in_force) >= OF_AGENTS_MAX:
+        raise Refused(f"agents have set {OF_AGENTS_MAX} holds of projects and sessions, which is the limit", reason="limit", hint="ask your user")
+    if len(pages([*in_force, hold])) >= PAGES_MAX:
+        raise Refused(f"there is no room for more than these {len(in_force)} holds", reason="limit", hint="end one, or hold everything: hivemesh hold status")
+
+
+def _fields(hold: Hold) -> dict[str, object]:
+    return {name: value for name, value in hold_json(hold).items() if name != "since"}
+
+
+def hold_json(hold: Hold) -> dict[str, object]:
+    """Convert a hold to the JSON object that scripts rely on."""
+    return {
+        "hold": base32(hold.id),
+        "scope": SCOPES[hold.scope],
+        "project": hold.target or None if hold.scope != SESSION else None,
+        "session": hold.target.partition(":")[2] if hold.scope == SESSION else None,
+        "reason": hold.reason or None,
+        "by": hold.by,
+        "by_agent": hold.by_agent,
+        "since": rfc3339(hold.since_ms),
+    }
