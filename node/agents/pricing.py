@@ -7,11 +7,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Protocol
+
+from node.agents import price_list
 
 _DATE = re.compile(r"-20[0-9]{6}\Z")
 _LONG_CONTEXT = re.compile(r"\[[0-9]+m\]\Z")
+_MODEL = re.compile(r"[A-Za-z][A-Za-z0-9._:/@\[\]-]{0,199}")
+_PRICE = re.compile(r"-|[0-9]{1,5}(\.[0-9]{1,6})?")
+_WINDOW = re.compile(r"[1-9][0-9]{3,8}")
+EVERY_MODEL = "*"
+FILE_BYTES_MAX = 64 << 10
+"""Bytes of a price file; with a longer one every price is unknown."""
 NANO = 1_000
 """Prices are stored in billionths of a dollar per token; one dollar per million tokens is this many."""
 
@@ -30,15 +38,23 @@ class Prices:
 
 @dataclass(frozen=True, slots=True)
 class PriceTable:
-    """Prices by model name, and the date of the table."""
+    """Prices by model name, and the date of the table.
+
+    Attributes:
+        doubted: Models with a wrong line. Their cost is unknown, and at least that of their prices here.
+    """
 
     dated: str
     models: dict[str, Prices]
+    doubted: frozenset[str] = frozenset()
 
     def of(self, model: str) -> Prices | None:
         """Return the prices of a model, whose name may end with a date; None if it is unknown."""
-        plain = _LONG_CONTEXT.sub("", model)
-        return self.models.get(plain) or self.models.get(_DATE.sub("", plain))
+        return self.models.get(model) or next(filter(None, map(self.models.get, _names(model))), None)
+
+    def doubts(self, model: str) -> bool:
+        """Return whether a wrong line may concern a model."""
+        return bool(self.doubted) and not self.doubted.isdisjoint((EVERY_MODEL, model, *_names(model)))
 
     def window(self, model: str | None) -> int | None:
         """Return the size of a model's context in tokens; None if unknown."""
@@ -46,6 +62,11 @@ class PriceTable:
             return None
         prices = self.of(model)
         return prices.window if prices else None
+
+
+def _names(model: str) -> tuple[str, str]:
+    plain = _LONG_CONTEXT.sub("", model)
+    return plain, _DATE.sub("", plain)
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +138,7 @@ def cost_of(totals: Iterable[ModelTotal], table: PriceTable, stated: Iterable[St
             # A resumed or growing session has other tokens than the figure is for, so it counts in proportion.
             part, whole = own.micro * NANO * total.output // own.output, True
         nano += part
-        if not whole:
+        if not whole or table.doubts(total.model):
             unpriced.append(total.model or "unknown")
     return Cost(nano // NANO, tuple(sorted(unpriced)))
 
@@ -128,7 +149,9 @@ def estimate_micro(total: ModelTotal, table: PriceTable, *, high: bool) -> int:
     for kind in ("input", "output", "cache_read", "write_5m", "write_1h"):
         price = getattr(own, kind, None)
         if price is None:
-            known = [getattr(prices, kind) for prices in table.models.values() if getattr(prices, kind)]
+            # The small models of other makers cost so little that a budget would hardly ever end.
+            models = (prices for name, prices in table.models.items() if high or name.startswith("claude-"))
+            known = [getattr(prices, kind) for prices in models if getattr(prices, kind)]
             price = max(known, default=0) if high else min(known, default=0)
         nano += getattr(total, kind) * price
     return nano // NANO
@@ -149,16 +172,44 @@ def _priced(total: ModelTotal, prices: Prices | None) -> tuple[int, bool]:
     return known, all(price is not None or not tokens for tokens, price in pairs)
 
 
-PRICES = PriceTable(
-    "2026-11-30",
-    {
-        "claude-opus-5-6": Prices(4_000, 20_000, 200, 5_000, 8_000, 1_000_000),
-        "claude-opus-5-5": Prices(4_000, 20_000, 200, 5_000, 8_000, None),
-        "claude-opus-4-8": Prices(5_000, 25_000, 500, 6_250, None, None),
-        "claude-opus-4-6": Prices(5_000, 25_000, 500, 6_250, 10_000, 200_000),
-        "claude-sonnet-4-6": Prices(3_000, 15_000, 300, 3_750, 6_000, 200_000),
-        "claude-sonnet-4-5": Prices(3_000, 15_000, 300, 3_750, 6_000, 200_000),
-        "claude-haiku-4-5": Prices(1_000, 5_000, 100, 1_250, 2_000, 200_000),
-    },
-)
+def parse_prices_untrusted(data: bytes, base: PriceTable) -> tuple[PriceTable, list[str]]:
+    """Lay the lines of a price file over a table.
+
+    Returns:
+        The table, and a sentence for each wrong line. The model of such a line is in doubt; all are if it names none.
+    """
+    if len(data) > FILE_BYTES_MAX:
+        return replace(base, doubted=frozenset({EVERY_MODEL})), [f"it is longer than {FILE_BYTES_MAX} bytes, so every price is unknown"]
+    own: dict[str, Prices] = {}
+    doubted, wrong = set(), []
+    for number, line in enumerate(data.decode("utf-8-sig", "replace").split("\n"), 1):
+        if not (words := line.partition("#")[0].split()):
+            continue
+        model = words[0] if _MODEL.fullmatch(words[0]) else EVERY_MODEL
+        if fault := _fault(model, words[1:]) or ("the model has a line already" if model in own else ""):
+            doubted.add(model)
+            wrong.append(f"line {number}: {fault}, so {'every price' if model == EVERY_MODEL else f'the price of {model}'} is unknown")
+        else:
+            sent, output, read, write_5m, write_1h = (None if word == "-" else _nano(word) for word in words[1:6])
+            own[model] = Prices(sent, output, read, write_5m, write_1h, int(words[6]) if words[6:] else base.window(model))
+    return PriceTable(base.dated, base.models | {model: one for model, one in own.items() if model not in doubted}, frozenset(doubted)), wrong
+
+
+def _fault(model: str, words: list[str]) -> str:
+    if model == EVERY_MODEL:
+        return "it does not begin with the name of a model"
+    if len(words) not in (5, 6):
+        return "it needs five prices (input, output, cache read, write 5m, write 1h)"
+    if not all(map(_PRICE.fullmatch, words[:5])):
+        return "a price must be a number such as 3 or 0.25, or -"
+    return "" if all(map(_WINDOW.fullmatch, words[5:])) else "the size of the context must be a number of tokens such as 200000"
+
+
+def _nano(dollars: str) -> int:
+    """Convert the price of a million tokens, rounding up."""
+    whole, _, part = dollars.partition(".")
+    return -(-int(whole + part.ljust(6, "0")) // NANO)
+
+
+PRICES = parse_prices_untrusted(price_list.LINES.encode(), PriceTable(price_list.DATED, {}))[0]
 """Price table of this release; model names are without a date."""

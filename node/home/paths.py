@@ -82,6 +82,16 @@ class Home:
         return self._data("journal.db")
 
     @property
+    def spend_db(self) -> Path:
+        """The ledger of what agents have used."""
+        return self._data("spend.db")
+
+    @property
+    def prices_file(self) -> Path:
+        """The user's own prices of models."""
+        return self.config_file.with_name("prices.txt")
+
+    @property
     def say_db(self) -> Path:
         """Database of the messages that wait for sessions."""
         return self._data("say.db")

@@ -1,7 +1,29 @@
-"""The doors of spend."""
+"""The doors of the price file, and of the ledger's records and entries."""
 
 from __future__ import annotations
 
+from mesh.base.codec import encode
+from node.agents.pricing import PRICES, parse_prices_untrusted
+from node.limits.spend.exchange import body_untrusted, page_untrusted
+from node.messages.spend import SPEND_MESSAGES, Entries, Entry, ProjectUse, SpendBody
 from tests.fuzz.doors import Door
 
-SPEND: dict[str, Door] = {}
+
+def _prices(data: bytes) -> None:
+    table, wrong = parse_prices_untrusted(data, PRICES)
+    assert bool(wrong) == bool(table.doubted)
+    assert all(table.models.get(model) == PRICES.models.get(model) for model in table.doubted)
+    assert all(text.isprintable() for text in wrong)
+
+
+def _page(data: bytes) -> None:
+    assert all((one.model + one.project).isprintable() for one in page_untrusted(data).entries)
+
+
+SPEND: dict[str, Door] = {
+    "node.agents.pricing.parse_prices_untrusted": Door(_prices, (b"# mine\nclaude-haiku-4-5 1 5 0.1 1.25 - 200000\nlocal 0 0 0 0 0\n",)),
+    "node.limits.spend.exchange.body_untrusted": Door(body_untrusted, (encode(SpendBody(1, 2, (ProjectUse("shop", 3, 4, False),))),)),
+    "node.limits.spend.exchange.page_untrusted": Door(
+        _page, (SPEND_MESSAGES.encode(Entries((Entry("claude", "s", 1, "model", "shop", 2, 3, False),), 4)),)
+    ),
+}

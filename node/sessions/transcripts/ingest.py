@@ -19,7 +19,7 @@ from mesh.base.clock import Now
 from mesh.base.db import Connection, Database
 from mesh.base.printable import escaped
 from node.agents.transcript import fit
-from node.sessions.transcripts import store
+from node.sessions.transcripts import charges, store
 from node.sessions.transcripts.read_ahead import ReadAhead
 from node.sessions.transcripts.reader import CONTENT_FAULTS, ReadOutcome, TranscriptFile, read_first, read_new
 from node.sessions.transcripts.scan import TranscriptScan, roots
@@ -87,6 +87,7 @@ class Transcripts:
 
     Attributes:
         progress: The number of transcripts that are read, and of all; None if the last pass left nothing to read.
+        arrived_ms: For each session that came from another machine, when it did.
     """
 
     def __init__(
@@ -108,6 +109,7 @@ class Transcripts:
         self._outdated: set[str] = set()
         self._old_files = 0
         self.progress: tuple[int, int] | None = (0, 0)
+        self.arrived_ms: Mapping[Key, int] = {}
         self._ahead = ReadAhead()
         self._place_of = functools.lru_cache(PASS_FILES_MAX)(read_place)
 
@@ -251,11 +253,11 @@ class Transcripts:
     def _reading_of(self, read: ReadOutcome) -> FileReading:
         position, state = read.position, read.position.state
         if state.project is None:
-            return FileReading(position, read.fresh, read.usages, ())
+            return FileReading(position, read.fresh, read.usages, (), times=read.times, more=read.more)
         origin = Origin(position.agent, position.session, state.project, self._place_of(state.folder).top or state.folder or "")
         outcomes = [CallOutcome(position.agent, position.session, *outcome) for outcome in read.outcomes]
         decisions, fixes = tuple(self._decisions_of(read, state.project)), [origin.fix(fix) for fix in read.fixes]
-        return FileReading(position, read.fresh, read.usages, decisions, origin.stored(read.sightings), fixes, outcomes)
+        return FileReading(position, read.fresh, read.usages, decisions, origin.stored(read.sightings), fixes, outcomes, read.times, read.more)
 
     def _decisions_of(self, read: ReadOutcome, project: str) -> Iterable[PromptDecision]:
         outcomes = {one[0]: one[1] for one in read.outcomes}
@@ -301,6 +303,8 @@ class Transcripts:
             store.note_gone(connection, [path for path in gone if path not in renamed], now.wall_ms)
             if prune:
                 store.prune(connection, now.wall_ms)
+                charges.prune(connection, now.wall_ms)
+            charges.charge(connection, readings, self.arrived_ms, now.wall_ms)
             return store.commit_readings(connection, readings, now.wall_ms)
 
         found, losers = await self._database.write(work)

@@ -14,7 +14,7 @@ import itertools
 import os
 import re
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import BinaryIO, cast
@@ -98,6 +98,7 @@ class ReadOutcome:
         bytes_read: Bytes read from disk.
         more: The file has more to read than the budget allowed.
         outcomes: Id of a call, its outcome, the time, and whether it is unattributed.
+        times: Time of each reply, by its id; 0 if unknown.
     """
 
     position: ReadPosition
@@ -110,6 +111,7 @@ class ReadOutcome:
     sightings: Sequence[Sighting] = ()
     fixes: Sequence[Fix] = ()
     outcomes: Sequence[tuple[str, Outcome, int, bool]] = ()
+    times: Mapping[str, int] = field(default_factory=dict, compare=False)
 
 
 @dataclass(slots=True)
@@ -125,6 +127,7 @@ class _Progress:
     latest_ms: int
     skimmer: Skimmer | None = None
     usages: dict[str, TokenUsage] = field(default_factory=dict)
+    times: dict[str, int] = field(default_factory=dict)
     answers: list[PromptOutcome] = field(default_factory=list)
     lines: int = 0
     bad: int = 0
@@ -162,12 +165,14 @@ class _Progress:
             self.answers.append(replace(answer, cost_micro=self._cost_micro()))
         if (usage := row.usage) is not None and self.reducer.counts(row):
             known = self.usages.get(usage.message_id)
+            self.times[usage.message_id] = row.at_ms or self.reducer.last_ms or 0
             if known is None or usage.output >= known.output:
                 self.usages[usage.message_id] = usage if usage.model else msgspec.structs.replace(usage, model=self.reducer.model or "unknown")
 
     def count(self, usage: TokenUsage) -> None:
         """Process a reply that differs from the last event only in its id and usage."""
         reducer, known = self.reducer, self.usages.get(usage.message_id)
+        self.times[usage.message_id] = self.skimmer.last_ms() if self.skimmer else 0
         if known is None or usage.output >= known.output:
             self.usages[usage.message_id] = usage
         if self.own:
@@ -192,7 +197,7 @@ class _Progress:
             if outcome != "ok" or call_id in answered or not self.skimmer
         ]
         usages, answers = tuple(self.usages.values()), tuple(self.answers)
-        return ReadOutcome(position, fresh, usages, answers, bytes_read, lines, more, tracker.sightings, tracker.fixes, outcomes)
+        return ReadOutcome(position, fresh, usages, answers, bytes_read, lines, more, tracker.sightings, tracker.fixes, outcomes, self.times)
 
     def skip(self, ends: bytes) -> None:
         """Count a line that is too long; its time is read if it is near the start or end of the line."""

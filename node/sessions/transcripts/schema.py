@@ -50,5 +50,30 @@ SCHEMA = (
         at_ms INTEGER NOT NULL, unattributed INTEGER NOT NULL) STRICT;
     UPDATE files SET size=0 WHERE gone_ms IS NULL;
     """,
+    """
+    CREATE TABLE accounts(
+        id INTEGER PRIMARY KEY, agent TEXT NOT NULL, session TEXT NOT NULL, project TEXT NOT NULL DEFAULT '',
+        stated_micro INTEGER NOT NULL DEFAULT 0, stated_output INTEGER NOT NULL DEFAULT 0, copied INTEGER NOT NULL DEFAULT 0,
+        shrunk INTEGER NOT NULL DEFAULT 0, changes INTEGER NOT NULL DEFAULT 1, UNIQUE(agent, session)) STRICT;
+    CREATE INDEX accounts_changed ON accounts(id) WHERE changes>0;
+    CREATE TABLE charges(
+        id BLOB PRIMARY KEY, account INTEGER NOT NULL, input INTEGER NOT NULL, output INTEGER NOT NULL,
+        cache_read INTEGER NOT NULL, write_5m INTEGER NOT NULL, write_1h INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+    CREATE TABLE tallies(
+        account INTEGER NOT NULL, slot INTEGER NOT NULL, model TEXT NOT NULL, input INTEGER NOT NULL, output INTEGER NOT NULL,
+        cache_read INTEGER NOT NULL, write_5m INTEGER NOT NULL, write_1h INTEGER NOT NULL,
+        PRIMARY KEY(account, slot, model)) STRICT, WITHOUT ROWID;
+    CREATE TEMP VIEW settled AS
+        SELECT m.*, f.last_ms / 900000 AS slot FROM files f JOIN messages m ON m.file=f.id WHERE f.gone_ms IS NOT NULL OR f.inode=0;
+    INSERT INTO accounts(agent, session) SELECT DISTINCT agent, session FROM settled;
+    INSERT INTO charges SELECT s.id, a.id, input, output, cache_read, write_5m, write_1h FROM settled s JOIN accounts a USING(agent, session);
+    INSERT INTO tallies SELECT a.id, slot, model, sum(input), sum(output), sum(cache_read), sum(write_5m), sum(write_1h)
+        FROM settled JOIN accounts a USING(agent, session) GROUP BY a.id, slot, model;
+    DROP VIEW settled;
+    UPDATE files SET size=0, head=x'' WHERE gone_ms IS NULL AND inode!=0;
+    """,
 )
-"""The second step resets the sizes, so that all transcripts are read again for what they teach."""
+"""The second step resets the sizes, so that all transcripts are read again for what they teach.
+
+The third has them read again for the times of their replies. Those that cannot be read again count at their transcript's end.
+"""

@@ -11,8 +11,8 @@ from __future__ import annotations
 import functools
 import hashlib
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from operator import itemgetter
 from typing import Any
 
@@ -106,6 +106,8 @@ class FileReading:
     Attributes:
         fresh: The file was read from its start, because it is new or was replaced.
         usages: One record for each reply.
+        times: Time of each reply, by its id.
+        more: The file was not read to its end.
     """
 
     position: ReadPosition
@@ -115,6 +117,8 @@ class FileReading:
     seen: Sequence[sightings.Stored] = ()
     fixes: Sequence[tuple[bytes, str, str]] = ()
     outcomes: Sequence[sightings.CallOutcome] = ()
+    times: Mapping[str, int] = field(default_factory=dict)
+    more: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,13 +210,13 @@ def message_key(agent: str, session: str, message_id: str) -> bytes:
 _ESCAPED = re.compile(r"\\udc([89a-f][0-9a-f])")
 
 
-def _stored(path: str) -> str:
+def stored_path(path: str) -> str:
     r"""Return a path as SQLite can store it: a byte that is not UTF-8, such as 0xE9, becomes ``\udce9``."""
     return concealed(path).encode(errors="backslashreplace").decode()
 
 
 def _restored(stored: str) -> str:
-    """Return the path that :func:`_stored` converted."""
+    """Return the path that :func:`stored_path` converted."""
     return revealed(_ESCAPED.sub(lambda byte: chr(0xDC00 + int(byte[1], 16)), stored) if "\\udc" in stored else stored)
 
 
@@ -243,6 +247,11 @@ def _encoded(state: TranscriptState) -> bytes:
     return encode(state if stored == names else replace(state, cwd=cwd, folder=folder, project=project))
 
 
+def stored_project(state: TranscriptState) -> str | None:
+    """Return the name of a session's project without secrets."""
+    return state.project and concealed(state.project)
+
+
 def _position(row: Sequence[object]) -> ReadPosition:
     values = list(row)
     assert isinstance(values[0], str)
@@ -257,13 +266,13 @@ def _position(row: Sequence[object]) -> ReadPosition:
 
 def position_of(connection: Connection, path: str) -> ReadPosition | None:
     """Return the read position of a file; if the stored state cannot be decoded, the file is read again from the start."""
-    row = connection.execute(f"SELECT {_POSITION_COLUMNS} FROM files WHERE path=?", (_stored(path),)).get
+    row = connection.execute(f"SELECT {_POSITION_COLUMNS} FROM files WHERE path=?", (stored_path(path),)).get
     return _position(row) if row else None
 
 
 def is_unread(connection: Connection, path: str) -> bool:
     """Return whether nothing of a file has been read, or an upgrade has reset it."""
-    return not connection.execute("SELECT size FROM files WHERE path=?", (_stored(path),)).get
+    return not connection.execute("SELECT size FROM files WHERE path=?", (stored_path(path),)).get
 
 
 def position_by_inode(connection: Connection, device: int, inode: int) -> ReadPosition | None:
@@ -354,7 +363,7 @@ def totals_of(connection: Connection, agent: str, session: str) -> tuple[ModelTo
 
 def is_gone(connection: Connection, path: str) -> bool:
     """Return whether a file is recorded as deleted."""
-    return bool(connection.execute("SELECT gone_ms IS NOT NULL FROM files WHERE path=?", (_stored(path),)).get)
+    return bool(connection.execute("SELECT gone_ms IS NOT NULL FROM files WHERE path=?", (stored_path(path),)).get)
 
 
 def commit_readings(connection: Connection, readings: Sequence[FileReading], now_ms: int) -> tuple[int, set[Key]]:
@@ -388,11 +397,11 @@ def commit_readings(connection: Connection, readings: Sequence[FileReading], now
 def _put_file(connection: Connection, reading: FileReading) -> list[_Reply]:
     """Store a file's position; returns its replies that are still to be counted."""
     position = reading.position
-    old = connection.execute("SELECT id, agent, session, helper, bad, oversized FROM files WHERE path=?", (_stored(position.path),)).get
+    old = connection.execute("SELECT id, agent, session, helper, bad, oversized FROM files WHERE path=?", (stored_path(position.path),)).get
     if old:
         _count_session(connection, old[1], old[2], 0, -bool(old[3]), -(old[4] + old[5]))
     values = (
-        _stored(position.path), position.agent, position.session, int(position.helper), position.device, position.inode, position.size, position.mtime_ns,
+        stored_path(position.path), position.agent, position.session, int(position.helper), position.device, position.inode, position.size, position.mtime_ns,
         position.offset, int(position.skipping), position.head_bytes, position.head, position.tail, position.bad, position.oversized, position.last_ms,
         _encoded(position.state),
     )  # fmt: skip
@@ -559,12 +568,12 @@ def take_decisions(connection: Connection, source_ids: Iterable[bytes], now_ms: 
 
 def note_gone(connection: Connection, paths: Iterable[str], now_ms: int) -> None:
     """Record files as deleted; their usage still counts."""
-    connection.executemany("UPDATE files SET gone_ms=? WHERE path=? AND gone_ms IS NULL", [(now_ms, _stored(path)) for path in paths])
+    connection.executemany("UPDATE files SET gone_ms=? WHERE path=? AND gone_ms IS NULL", [(now_ms, stored_path(path)) for path in paths])
 
 
 def rename_file(connection: Connection, old_path: str, new_path: str) -> None:
     """Change the path of a renamed file."""
-    connection.execute("UPDATE files SET path=?, gone_ms=NULL WHERE path=?", (_stored(new_path), _stored(old_path)))
+    connection.execute("UPDATE files SET path=?, gone_ms=NULL WHERE path=?", (stored_path(new_path), stored_path(old_path)))
 
 
 def prune(connection: Connection, now_ms: int) -> None:

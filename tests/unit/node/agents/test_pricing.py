@@ -23,7 +23,7 @@ def test_a_date_or_a_context_behind_the_name_is_ignored(model):
     assert cost_of([total(model, 1_000_000)], PRICES).micro == 1_000_000
 
 
-@pytest.mark.parametrize("model", ["model-never-heard-of-9", "claude-opus-5-5:fast", "gpt-5-codex", "unknown", ""])
+@pytest.mark.parametrize("model", ["model-never-heard-of-9", "claude-opus-5-5:fast", "gpt-99", "unknown", ""])
 def test_o_s7_an_unknown_model_makes_the_sum_unknown_and_is_named(model):
     cost = cost_of([total("claude-opus-5-5", 1_000_000), total(model, 5, 7)], PRICES)
     assert cost.micro is None
@@ -32,8 +32,8 @@ def test_o_s7_an_unknown_model_makes_the_sum_unknown_and_is_named(model):
 
 
 def test_a_missing_price_counts_only_where_such_tokens_were_used():
-    assert cost_of([total("claude-opus-4-8", 10, 10)], PRICES).micro == 300
-    assert cost_of([total("claude-opus-4-8", 10, 10, 0, 0, 1)], PRICES).micro is None
+    assert cost_of([total("gpt-5.5", 10, 10)], PRICES).micro == 350
+    assert cost_of([total("gpt-5.5", 10, 10, 0, 0, 1)], PRICES).micro is None
 
 
 def test_a_model_without_tokens_needs_no_price():

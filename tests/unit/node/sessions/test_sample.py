@@ -20,7 +20,7 @@ async def test_the_sample_sessions_are_active_and_contain_decisions(tmp_path):
     assert {body.status for body in bodies} == {"your_turn", "unknown"}
     assert all(NOW_MS - 600_000 < body.last_active_ms < NOW_MS for body in bodies)
     assert all(body.input and body.output and body.model for body in bodies)
-    assert sum(body.cost_micro is not None for body in bodies) == 3
+    assert sum(body.cost_micro is not None for body in bodies) == 4
     assert "your_turn" in {body.status for body in bodies}, "a turn that ended well is not unknown"
     assert all(state.bad_lines == 0 for state in watcher.listed())
     verdicts = [(decision.verdict, decision.agent) for decision in watcher.decisions()]

@@ -95,7 +95,7 @@ async def test_sessions_of_both_agents_are_listed(world):
     assert (rows["claude-1"]["agent"], rows["claude-1"]["project"], rows["claude-1"]["status"]) == ("claude", "demo", "your_turn")
     assert rows["claude-1"]["tokens"] == {"input": 10, "output": 5, "cache_read": 0, "cache_write": 0}
     assert rows[codex.session]["tokens"] == {"input": 40, "output": 7, "cache_read": 60, "cache_write": 0}
-    assert rows[codex.session]["cost_usd"] is None
+    assert rows[codex.session]["cost_usd"] == 0.000127
 
 
 async def test_usage_written_again_counts_once(world):

@@ -1,0 +1,80 @@
+"""``spend``: prints what agents have cost on all own machines, and how far the limits are."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from mesh.base.errors import Usage
+from node.cli.client import call
+from node.cli.console import Console, age, shown
+from node.cli.since import parse_since_ms
+from node.cli.table import Column, local_time, print_table
+
+SINCE = "7d"
+"""Age of the oldest use that counts without ``--since``."""
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of this command."""
+    parser.add_argument("--since", metavar="WHEN", default=SINCE, help=f"an age such as 24h, or a date or time; default: {SINCE}")
+    parser.add_argument("--by", choices=("project", "node", "model", "day"), default="project", help="one row for each; default: project")
+    parser.set_defaults(act=_spend)
+
+
+def _spend(arguments: argparse.Namespace, console: Console) -> int:
+    now_ms = int(1000 * time.time())
+    if (since_ms := parse_since_ms(arguments.since, now_ms)) > now_ms:
+        raise Usage(f"--since {arguments.since[:40]!r} is in the future", hint="write an age such as 24h, or an earlier date")
+    found: Any = call(console.home, "spend", {"since_ms": since_ms, "by": arguments.by})
+    if console.as_json:
+        console.json(found)
+    else:
+        print_spend(console, found)
+    return 0
+
+
+def dollars(usd: float, *, at_least: bool = False) -> str:
+    """Format an amount; one of which only a part is known has a plus, or is unknown."""
+    if at_least and usd < 0.005:
+        return "unknown"
+    return "<$0.01" if 0 < usd < 0.005 else f"${usd:,.2f}{'+' * at_least}"
+
+
+def _tokens(count: int) -> str:
+    unit, letter = next(((unit, letter) for unit, letter in ((10**9, "B"), (10**6, "M"), (10**3, "k")) if count >= unit * 0.99995), (0, ""))
+    return f"{count / unit:.1f}{letter}" if unit else str(count)
+
+
+def print_spend(console: Console, found: Mapping[str, Any]) -> None:
+    """Print the rows, the total, the limits, and whatever is missing."""
+    since = f"since {local_time(found['since'])}" + (f" in {shown(found['project'])}" if found["project"] else "")
+    cells = [(dollars(row["usd"], at_least=row["approximate"]), _tokens(row["tokens"]), str(row["sessions"])) for row in found["rows"]]
+    heads = ("COST", "TOKENS", "SESSIONS")
+    widths = [max(map(len, column)) for column in zip(heads, *cells, strict=True)]
+    rows = [(row["key"], *map(str.rjust, texts, widths)) for row, texts in zip(found["rows"], cells, strict=True)]
+    print_table(console, [Column(found["by"].upper(), least=12), *map(str.rjust, heads, widths)], rows, empty=f"no agent has used anything {since}")
+    if rows:
+        console.line()
+        console.text(f"{'at least ' * found['approximate']}{dollars(found['total_usd'])} and {_tokens(found['tokens'])} tokens {since}")
+    if found["limits"]:
+        console.line()
+        print_table(console, [Column("LIMIT", least=20), "USED", "REACHED IN"], [_limit_row(one) for one in found["limits"]], empty="")
+    for warning in found["warnings"]:
+        console.warn(shown(warning))
+    if found["unpriced"]:
+        console.note(shown(f"no price for {', '.join(found['unpriced'])}; on the machine that used it, add a line to {found['prices_file']}:"))
+        console.note("  MODEL INPUT OUTPUT CACHE_READ WRITE_5M WRITE_1H  (dollars a million tokens)")
+    if away := [name for name in found["unheard"] if name not in found["too_old"]]:
+        console.note(shown(f"unheard: {', '.join(away)}; counted as last heard"))
+    if found["too_old"]:
+        console.note(shown(f"not counted: {', '.join(found['too_old'])}; update hivemesh there"))
+
+
+def _limit_row(limit: Mapping[str, Any]) -> tuple[object, ...]:
+    pct, usd, eta = limit.get("used_pct"), limit.get("used_usd"), limit.get("eta_s")
+    used = "unknown" if pct is None else f"{pct:.0f}%"
+    when = "reached" if (pct or 0) >= 100 else eta and f"{age(eta[1])} ({age(eta[0])} to {age(eta[2])})"
+    return limit["rule"], used if usd is None or limit.get("limit_usd") is None else f"{dollars(usd)} ({used})", when

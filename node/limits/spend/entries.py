@@ -1,0 +1,79 @@
+"""Entries of the ledger from tokens, prices and the agent's own figure; no amount ever goes down."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+
+from mesh.base.printable import escaped
+from node.agents.pricing import ModelTotal, PriceTable, cost_of
+from node.agents.transcript import fit
+from node.messages.spend import AMOUNT_MAX, NAME_BYTES_MAX
+
+Place = tuple[int, str]
+"""Slot and model."""
+
+
+@dataclass(frozen=True, slots=True)
+class Amount:
+    """Use of one model in one slot.
+
+    Attributes:
+        priced: Tokens times price, in millionths of a dollar.
+        micro: The cost that counts, which includes any excess of the agent's own figure.
+    """
+
+    priced: int = 0
+    tokens: int = 0
+    unpriced: bool = False
+    micro: int = 0
+
+
+def name_of(text: str) -> str:
+    """Return a name as the ledger has it: printable, and cut to fit."""
+    return fit(escaped(text), NAME_BYTES_MAX)
+
+
+def priced(tallies: Iterable[tuple[int, ModelTotal]], table: PriceTable) -> dict[Place, Amount]:
+    """Apply the prices to tokens by slot."""
+    found: dict[Place, Amount] = {}
+    for slot, total in tallies:
+        cost, place = cost_of([total], table), (slot, name_of(total.model) or "unknown")
+        old, tokens = found.get(place, Amount()), total.input + total.output + total.cache_read + total.write_5m + total.write_1h
+        found[place] = Amount(min(old.priced + cost.known_micro, AMOUNT_MAX), min(old.tokens + tokens, AMOUNT_MAX), old.unpriced or bool(cost.unpriced))
+    return found
+
+
+def growth(booked: Mapping[Place, Amount], totals: Mapping[Place, Amount]) -> dict[Place, Amount]:
+    """Convert running totals by model to amounts in their slot, by leaving out what other slots have."""
+    found = {}
+    for (slot, model), total in totals.items():
+        others = {place: one for place, one in booked.items() if place[1] == model and place[0] != slot}
+        tokens = max(0, total.tokens - sum(one.tokens for one in others.values()))
+        found[slot, model] = Amount(max(0, total.priced - sum(one.priced for one in others.values())), tokens, total.unpriced)
+        found |= {place: replace(one, unpriced=False) for place, one in others.items() if not total.unpriced}
+    return found
+
+
+def settle(booked: Mapping[Place, Amount], counted: Mapping[Place, Amount], stated_micro: int) -> dict[Place, Amount]:
+    """Return the amounts of a session that change.
+
+    An amount keeps the price at which it was booked, unless that was unknown or it has grown. The sum of all is the greater of
+    tokens times price and the agent's own figure; an excess of the figure goes to the newest amount.
+    """
+    amounts = dict(booked)
+    for place, new in counted.items():
+        old = booked.get(place)
+        if old is None:
+            amounts[place] = new
+        elif new.tokens > old.tokens or old.unpriced:
+            amounts[place] = Amount(max(old.priced, new.priced), max(old.tokens, new.tokens), new.unpriced, old.micro)
+    room = max(stated_micro, sum(one.priced for one in amounts.values())) - sum(one.micro for one in amounts.values())
+    newest_first = sorted(amounts, key=lambda place: (place[0], amounts[place].priced), reverse=True)
+    for place in newest_first:
+        if (more := min(room, amounts[place].priced - amounts[place].micro)) > 0:
+            amounts[place], room = replace(amounts[place], micro=amounts[place].micro + more), room - more
+    if room > 0 and newest_first:
+        newest = amounts[newest_first[0]]
+        amounts[newest_first[0]] = replace(newest, micro=min(newest.micro + room, AMOUNT_MAX))
+    return {place: one for place, one in amounts.items() if one != booked.get(place) and (one.micro or one.tokens)}

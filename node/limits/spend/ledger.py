@@ -1,0 +1,228 @@
+"""The ledger: books this machine's use, and answers for the fleet from ``spend.db``."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Literal
+
+import trio
+
+from mesh.base.clock import Now
+from mesh.base.db import Connection, Database
+from mesh.base.errors import MeshError
+from node.agents.pricing import ModelTotal
+from node.limits.spend import store
+from node.limits.spend.entries import Amount, Place, growth, name_of, priced, settle
+from node.limits.spend.periods import Calendar, PeriodClock
+from node.limits.spend.price_file import PriceFile
+from node.limits.spend.records import UNNAMED_MODEL, Excess
+from node.limits.spend.store import Sum
+from node.limits.spend.use import Period, Used
+from node.sessions.transcripts import charges
+from node.sessions.transcripts.charges import SLOT_MS, Account
+from node.sessions.watcher import Watcher
+
+TASK = "task"
+"""Stands for the agent in the entries of a task."""
+BATCH = 200
+"""Sessions that are booked in one transaction."""
+AHEAD_SLOTS = 7 * 96
+"""Slots after the present whose use counts in the current period, since a clock was set back or is ahead."""
+RETRY_S = 5.0
+PRUNE_S = 86_400.0
+
+_log = logging.getLogger(__name__)
+
+
+class FleetLedger:
+    """Implements :class:`node.limits.spend.use.Ledger`.
+
+    Attributes:
+        unheard: Returns the names of the machines whose latest use is not known.
+        excess: Use of other machines whose entries are not here yet.
+        troubles: Reasons why the count may be behind, by their source.
+        read_sandboxes: Charges what is new in the transcripts of sandboxes.
+    """
+
+    def __init__(self, database: Database, watcher: Watcher, prices: PriceFile, clock: Callable[[], Now], calendar: Calendar) -> None:
+        self.database, self.prices, self.calendar, self.clock = database, prices, calendar, clock
+        self.limits: Callable[[str | None], list[dict[str, object]]] = lambda project: []
+        self.unheard: Callable[[], tuple[str, ...]] = tuple
+        self.excess: Sequence[Excess] = ()
+        self.troubles: dict[str, str] = {}
+        self.read_sandboxes: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+        self._watcher = watcher
+        self._period_clock = PeriodClock(clock())
+        self._changed, self._due = trio.Event(), trio.Event()
+        self._booking = trio.Lock()
+        self._repriced = False
+        self._pruned_s = clock().steady_s - PRUNE_S + 600
+        self._is_new = not database.read(partial(store.serial_of, node=store.HERE))
+        self.check_prices()
+
+    def changed(self) -> trio.Event:
+        """Return an event that is set at the next change."""
+        return self._changed
+
+    def note_change(self) -> None:
+        """Wake those who wait for a change."""
+        self._changed.set()
+        self._changed = trio.Event()
+
+    def wake(self) -> None:
+        """Have the sessions' new charges booked."""
+        self._due.set()
+
+    def check_prices(self) -> None:
+        """Have the use without a price looked at again if the price file has changed."""
+        if self.prices.refresh():
+            self._repriced = True
+            self.wake()
+
+    def session(self, agent: str, session: str) -> Used:
+        """Return the use of a session."""
+        try:
+            shrunk, missing = self._watcher.database.read(lambda connection: charges.doubts(connection, agent, session))
+        except MeshError as error:
+            return Used(trouble=error.message)
+        used = self._used(lambda connection: [store.of_sessions(connection, agent, name_of(session), name_of(session))])
+        return replace(used, shrunk=shrunk, missing=missing)
+
+    def task(self, task: str) -> Used:
+        """Return the use of all attempts of a task."""
+        return self._used(lambda connection: [store.of_sessions(connection, TASK, f"{task} ", f"{task}!")])
+
+    def period(self, period: Period, project: str | None = None) -> Used:
+        """Return the use in the current period."""
+        return self.since(self._start_ms(period), project)
+
+    def since(self, at_ms: int, project: str | None = None) -> Used:
+        """Return the use since a time."""
+        return self._used(lambda _: self.sums("", at_ms, project))
+
+    def bounds_ms(self, period: Literal["day", "week"]) -> tuple[int, int]:
+        """Return the start and end of the current period."""
+        now = self.clock()
+        first, end = self.calendar.bounds(period, (trusted_ms := self._period_clock.time_ms(now)) // SLOT_MS)
+        return first * SLOT_MS, end * SLOT_MS + now.wall_ms - trusted_ms
+
+    def projects(self, period: Period) -> list[str]:
+        """List the projects with any use in the current period."""
+        with suppress(MeshError):  # Each project's use names the trouble.
+            return sorted({one.key for one in self.sums("project", self._start_ms(period), None) if one.key})
+        return []
+
+    def _start_ms(self, period: Period) -> int:
+        return 0 if period == "ever" else self.bounds_ms(period)[0]
+
+    def sums(self, by: str, since_ms: int, project: str | None) -> list[Sum]:
+        """Sum up the use since a time as :func:`node.limits.spend.store.sums` does; a key may occur more than once.
+
+        Raises:
+            Damaged, OurFault: The file cannot be read.
+        """
+        first, name = max(since_ms // SLOT_MS, 2 * 96), None if project is None else name_of(project)
+        last_day = self.calendar.day_of(self.clock().wall_ms // SLOT_MS + AHEAD_SLOTS)
+        found = self.database.read(lambda connection: store.sums(connection, self.calendar, by, first, last_day, name))
+        for one in self.excess:
+            if one.slot >= first and (name is None or one.use.project in (name, None)):
+                keys = {"project": one.use.project or name or "", "node": one.node, "model": UNNAMED_MODEL, "day": self.calendar.day_of(one.slot).isoformat()}
+                found.append(Sum(keys.get(by), one.use.micro, one.use.tokens, frozenset([UNNAMED_MODEL] * one.use.unpriced), 0))
+        return found
+
+    @property
+    def trouble(self) -> str:
+        """Reason why the count may be behind, or empty."""
+        return next(iter(self.troubles.values()), "") or self._watcher.disk_trouble
+
+    def _used(self, read: Callable[[Connection], list[Sum]]) -> Used:
+        self.check_prices()
+        try:
+            sums = self.database.read(read)
+        except MeshError as error:
+            return Used(trouble=error.message)
+        unpriced = tuple(sorted({model for one in sums for model in one.unpriced}))
+        return Used(sum(one.micro for one in sums), sum(one.tokens for one in sums), unpriced, unheard=self.unheard(), trouble=self.trouble)
+
+    async def catch_up(self) -> None:
+        """Read and count what the transcripts have now."""
+        with suppress(MeshError):  # The watcher's own pass reports it.
+            await self._watcher.scan_once()
+        await self.read_sandboxes()
+        await self.book()
+
+    async def run(self) -> None:
+        """Book after each reading of transcripts, until cancelled."""
+        while True:
+            self._due = trio.Event()
+            await self.book()
+            self.note_change()  # A transcript may have shrunk or gone, which changes no entry.
+            with trio.move_on_after(RETRY_S if "sessions" in self.troubles else float("inf")):
+                await self._due.wait()
+
+    async def book(self) -> None:
+        """Book the sessions whose charges have changed; a failure becomes the ``trouble`` of all answers."""
+        async with self._booking:
+            try:
+                await self._tidy()
+                while accounts := self._watcher.database.read(partial(charges.changed, limit=BATCH)):
+                    await self.database.write(partial(self._put_accounts, accounts))
+                    self.note_change()
+                    await self._watcher.database.write(partial(charges.taken, accounts=accounts))
+                    if len(accounts) < BATCH:
+                        break
+                self.troubles.pop("sessions", None)
+            except MeshError as error:
+                if self.troubles.get("sessions") != error.message:
+                    _log.error("the use of sessions is not counted: %s", error.message)
+                self.troubles["sessions"] = error.message
+
+    async def _tidy(self) -> None:
+        """Follow a change of the time zone or of the prices, and keep the file within its bound."""
+        time.tzset()
+        self.check_prices()
+        if not self.database.read(partial(store.has_zone, calendar=self.calendar)):
+            await self.database.write(partial(store.sum_all_days, calendar=self.calendar))
+        if self._is_new or self._repriced:
+            table, sessions = self.prices.table, None if self._is_new else self.database.read(store.unpriced_here)
+            await self._watcher.database.write(partial(charges.offer_again, sessions=sessions))
+            self._is_new, self._repriced = False, table is not self.prices.table
+        if (steady_s := self.clock().steady_s) - self._pruned_s >= PRUNE_S:
+            await self.database.write(partial(store.prune, calendar=self.calendar))
+            self._pruned_s = steady_s
+
+    def _put_accounts(self, accounts: Sequence[Account], connection: Connection) -> None:
+        slots, now_ms = [], self.clock().wall_ms
+        for one in accounts:
+            session = name_of(one.session)
+            amounts = settle(store.booked(connection, one.agent, session), priced(one.tallies, self.prices.table), one.stated_micro)
+            store.put_own(connection, one.agent, session, name_of(one.project), amounts, now_ms)
+            slots += [slot for slot, _ in amounts]
+        store.sum_days(connection, self.calendar, slots)
+
+    async def book_task(self, task: str, attempt: int, project: str, at_ms: int, totals: Sequence[ModelTotal], stated_micro: int) -> None:
+        """Book the running totals of a task's attempt; what is booked already does not count again.
+
+        Raises:
+            StorageFull, Damaged, OurFault: Nothing was stored.
+        """
+        self.check_prices()
+        session, counted = f"{task} {attempt}", priced([(at_ms // SLOT_MS, total) for total in totals], self.prices.table)
+
+        def changes(connection: Connection) -> dict[Place, Amount]:
+            booked = store.booked(connection, TASK, session)
+            return settle(booked, growth(booked, counted), stated_micro)
+
+        def put(connection: Connection) -> None:
+            amounts = changes(connection)
+            store.put_own(connection, TASK, session, name_of(project), amounts, self.clock().wall_ms)
+            store.sum_days(connection, self.calendar, (slot for slot, _ in amounts))
+
+        if self.database.read(changes):
+            await self.database.write(put)
+            self.note_change()

@@ -1,0 +1,106 @@
+"""Counting of the agents in sandboxed terminals, whose transcripts are in the sandbox's home and teach nothing else."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from pathlib import Path
+
+import trio
+
+from mesh.base.db import Connection, Database
+from mesh.base.errors import MeshError
+from node.agents.catalog import KNOWN
+from node.agents.formats import FORMATS
+from node.limits.spend.ledger import FleetLedger
+from node.sessions.transcripts import charges
+from node.sessions.transcripts.reader import CONTENT_FAULTS, TranscriptFile, read_new
+from node.sessions.transcripts.store import FileReading, Key, ReadPosition
+from node.sessions.transcripts.workspace import Workspace
+from node.terminals.service import Terminals
+from node.terminals.terminal import Terminal
+
+PERIOD_S = 1.0
+"""Seconds between two looks while such a terminal runs."""
+FILES_MAX = 1_000
+"""Folders, and transcripts, of one terminal that are looked at; further ones are not counted."""
+READ_BYTES = 16 << 20
+"""Bytes that are read of one transcript in one look; the rest is read in the next."""
+
+
+def _transcripts(agent: str, home: Path) -> Iterator[TranscriptFile]:
+    """List the transcripts in a sandbox's home; no link is followed."""
+    form = FORMATS[agent]
+    for root in (home.parent.resolve() / home.name / KNOWN[agent].folder / name for name in form.folders):
+        for folder, _, names in islice(os.walk(root), FILES_MAX) if os.path.realpath(root) == str(root) else ():
+            for path in (Path(folder, name) for name in names):
+                with suppress(OSError):
+                    if owner := form.owner_of(path.relative_to(root).parts):
+                        status = path.lstat()
+                        yield TranscriptFile(str(path), agent, owner.session, owner.helper, status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns)
+
+
+def read_home(agent: str, home: Path, project: str, before: dict[str, ReadPosition]) -> tuple[list[FileReading], dict[str, ReadPosition], set[Key]]:
+    """Read what is new in a sandbox's transcripts; blocks.
+
+    Returns:
+        The readings, the new positions, and the sessions with a transcript that was deleted or written anew.
+    """
+    readings, positions, shrunk = [], {}, set()
+    for found in islice(_transcripts(agent, home), FILES_MAX):
+        old, read = before.get(found.path), None
+        if old is None or (old.size, old.mtime_ns) != (found.size, found.mtime_ns):
+            with suppress(*CONTENT_FAULTS):
+                read = read_new(found, old, READ_BYTES, lambda text: "", lambda _: Workspace(project or None, None, present=True))
+        if read is not None:
+            times = {name: max(at_ms, old.last_ms) for name, at_ms in read.times.items()} if old else read.times
+            readings.append(FileReading(read.position, read.fresh, read.usages, (), times=times, more=read.more))
+            shrunk |= {(agent, old.session)} if old and read.fresh and read.position.size < old.size else set()
+        if position := read.position if read else old:
+            positions[found.path] = position
+    return readings, positions, shrunk | {(agent, old.session) for path, old in before.items() if path not in positions}
+
+
+class SandboxMeter:
+    """Charges the replies in the transcripts of sandboxed terminals to their sessions."""
+
+    def __init__(self, ledger: FleetLedger, terminals: Terminals, sessions_db: Database) -> None:
+        self._ledger, self._terminals, self._database = ledger, terminals, sessions_db
+        self._positions: dict[str, dict[str, ReadPosition]] = {}
+        self._lock = trio.Lock()
+
+    def _sandboxed(self) -> list[Terminal]:
+        return [one for one in self._terminals.local() if one.sandboxed and one.agent in KNOWN and one.agent in FORMATS]
+
+    async def run(self) -> None:
+        """Look after each change of the terminals, and often while one runs, until cancelled."""
+        while True:
+            changed = self._terminals.changed()
+            await self.look()
+            with trio.move_on_after(PERIOD_S if any(one.alive for one in self._sandboxed()) else float("inf")):
+                await changed.wait()
+
+    async def look(self) -> None:
+        """Charge what is new."""
+        async with self._lock:
+            terminals = self._sandboxed()
+            self._positions = {one.id: self._positions.get(one.id, {}) for one in terminals}
+            try:
+                for one in terminals:
+                    home = self._terminals.folder(one.id) / "home"
+                    readings, positions, shrunk = await trio.to_thread.run_sync(read_home, one.agent, home, one.project, self._positions[one.id])
+                    if readings or shrunk:
+                        await self._database.write(partial(self._charge, readings, shrunk if one.alive else set()))
+                        self._ledger.wake()
+                    self._positions[one.id] = positions
+                self._ledger.troubles.pop("sandboxes", None)
+            except MeshError as error:
+                if self._terminals.get(one.id) is not None:  # Else it was removed meanwhile.
+                    self._ledger.troubles["sandboxes"] = f"the use of a terminal is not counted: {error.message}"
+
+    def _charge(self, readings: list[FileReading], shrunk: set[Key], connection: Connection) -> None:
+        charges.charge(connection, readings, {}, self._ledger.clock().wall_ms)
+        charges.note_shrunk(connection, shrunk)

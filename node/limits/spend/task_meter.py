@@ -1,0 +1,140 @@
+"""Counting of the agents that run tasks on this machine, whose login pays for them whoever asked."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import replace
+from functools import partial
+
+import trio
+
+from mesh.base.errors import MeshError
+from node.agents.event_stream import Event, EventParser, ModelReply
+from node.agents.pricing import ModelTotal
+from node.journal.journal import Journal
+from node.journal.store import Entry
+from node.limits.spend import store
+from node.limits.spend.ledger import RETRY_S, TASK, FleetLedger
+from node.messages.agents import AgentReport
+from node.tasks.agent.monitor import REPLIES_MAX
+from node.tasks.api import Tasks
+from node.tasks.executor.output_log import STDOUT
+from node.tasks.state.output_reader import Frame
+from node.tasks.state.task import WORKED, Key, Task
+
+MODELS_MAX = 16
+"""Models of one task that are counted apart; further ones count as unknown."""
+
+_log = logging.getLogger(__name__)
+
+
+class TaskTally:
+    """Tokens of one task by model; a reply that is reported again counts with its highest counts."""
+
+    def __init__(self) -> None:
+        self._replies: dict[str, tuple[int, ...]] = {}
+        self._models: dict[str, list[int]] = {}
+
+    def take(self, events: list[Event]) -> bool:
+        """Add events; returns whether any was about usage."""
+        for reply in events:
+            if isinstance(reply, ModelReply):
+                old = self._replies.get(reply.message, (0,) * 5)
+                new = tuple(map(max, old, reply.tokens))
+                if len(self._replies) < REPLIES_MAX or reply.message in self._replies:
+                    self._replies[reply.message] = new
+                model = reply.model if reply.model in self._models or len(self._models) < MODELS_MAX else "unknown"
+                self._models[model] = [total + high - low for total, high, low in zip(self._models.get(model, [0] * 5), new, old, strict=True)]
+        return any(isinstance(event, ModelReply) for event in events)
+
+    def totals(self, report: AgentReport | None, model: str) -> list[ModelTotal]:
+        """Return the tokens; those that only the final report has count for the most used model, else for the given one."""
+        found = [ModelTotal(name, one[0], one[4], one[1], one[2], one[3]) for name, one in self._models.items() if any(one)]
+        found.sort(key=lambda one: -(one.input + one.cache_read + one.write_5m + one.write_1h))
+        if report is None:
+            return found
+        output = max(0, report.output_tokens - sum(one.output for one in found))
+        if not found:
+            return [ModelTotal(model or "unknown", report.input_tokens, output, 0, 0, 0)]
+        return [replace(found[0], output=found[0].output + output), *found[1:]]
+
+
+class TaskMeter:
+    """Follows the output of each agent's task, and books its use."""
+
+    def __init__(self, ledger: FleetLedger, runs: Tasks, journal: Journal) -> None:
+        self._ledger, self._runs, self._journal = ledger, runs, journal
+        self._followed: set[Key] = set()
+
+    async def run(self) -> None:
+        """Count the stored tasks, and then each that starts, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            while True:
+                try:
+                    since_ms = self._ledger.clock().wall_ms
+                    for task in self._runs.context.store.recent(0):
+                        if task.spec.agent and not self._is_settled(task):
+                            self._start(nursery, task)
+                    self._ledger.troubles.pop("tasks", None)
+                    await self._journal.read(since_ms, partial(self._take, nursery), follow=True)
+                except MeshError as error:
+                    self._ledger.troubles["tasks"] = error.message
+                    await trio.sleep(RETRY_S)
+
+    async def _take(self, nursery: trio.Nursery, entries: list[Entry]) -> None:
+        await trio.lowlevel.checkpoint()
+        for entry in entries:
+            if entry.event.startswith("task.") and entry.fields.get("side") == WORKED:
+                for task in self._runs.context.store.find(str(entry.fields.get("task"))):
+                    self._start(nursery, task)
+
+    def _start(self, nursery: trio.Nursery, task: Task) -> None:
+        if task.key.side == WORKED and task.spec.agent and task.started_ms is not None and task.key not in self._followed:
+            self._followed.add(task.key)
+            nursery.start_soon(self._follow, task.key)
+
+    def _is_settled(self, task: Task) -> bool:
+        """Return whether the ledger has all that the report of an ended task says, with a price."""
+        if not task.final or task.agent is None:
+            return False
+        booked = self._ledger.database.read(lambda connection: store.booked(connection, TASK, f"{task.text_id} {task.key.attempt}")).values()
+        is_paid = sum(one.micro for one in booked) >= (task.agent.cost_micro or 1) and not any(one.unpriced for one in booked)
+        return is_paid and (task.agent.cost_micro is not None or sum(one.tokens for one in booked) >= task.agent.input_tokens + task.agent.output_tokens > 0)
+
+    async def _follow(self, key: Key) -> None:
+        source = f"task {key.task.hex()}"
+        while True:
+            try:
+                await self._count(key, source)
+                break
+            except (MeshError, OSError) as error:
+                if source not in self._ledger.troubles:
+                    _log.error("the use of a task is not counted: %s", error)
+                self._ledger.troubles[source] = f"the use of a task is not counted: {error}"
+                self._ledger.note_change()
+                await trio.sleep(RETRY_S)
+        self._ledger.troubles.pop(source, None)
+        self._followed.discard(key)
+
+    async def _count(self, key: Key, source: str) -> None:
+        task = self._runs.context.store.get(key)
+        if task is None or task.spec.agent is None:
+            return
+        tally, parser, model = TaskTally(), EventParser(task.spec.agent.agent), task.spec.agent.model
+
+        async def book(task: Task) -> None:
+            stated = task.agent.cost_micro or 0 if task.agent else 0
+            at_ms = task.ended_ms or self._ledger.clock().wall_ms
+            await self._ledger.book_task(task.text_id, key.attempt, task.spec.project, at_ms, tally.totals(task.agent, model), stated)
+            self._ledger.troubles.pop(source, None)
+
+        try:
+            async for piece in self._runs.follow(key):
+                if isinstance(piece, Frame) and piece.stream == STDOUT and tally.take(parser.take_untrusted(piece.data)) and not task.final:
+                    await book(task)
+        except (MeshError, OSError):
+            task = self._runs.context.store.get(key)
+            if task is not None and not task.final:  # Else its report is all that is left.
+                raise
+        if (task := self._runs.context.store.get(key)) is not None:
+            await book(task)

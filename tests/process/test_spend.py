@@ -1,0 +1,128 @@
+"""``spend`` over a fleet of real nodes."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.transcripts import Claude, claude_usage
+from tests.process.nodes import PROGRAM, ROOT, Node, open_network, repository, until
+from tests.process.prompts import verb
+from tests.released.installation import RELEASED, Installation
+
+AGENT = """#!/bin/sh
+[ "$1" = -p ] || exit 0
+cat >/dev/null
+echo '{"type":"assistant","message":{"id":"a","model":"claude-sonnet-5","content":[],"usage":{"input_tokens":100000}}}'
+while [ -e "$0.hold" ]; do sleep 0.05; done
+echo '{"type":"result","subtype":"success","result":"done","total_cost_usd":0.25}'
+"""
+
+
+def spend(node: Node, name: str, project: str, dollars: int, hours_ago: float = 0.01, model: str = "claude-haiku-4-5") -> None:
+    made = Claude(name, f"/srv/{project}", at_ms=int(1000 * (time.time() - 3600 * hours_ago)), model=model)
+    made.prompt()
+    made.reply(usage=claude_usage(dollars * 1_000_000, 0))
+    made.write(node.user / ".claude")
+
+
+def rows(node: Node, by: str = "project", **args: object) -> dict[str, float]:
+    return {row["key"]: row["usd"] for row in verb(node, "spend", by=by, **args)["rows"]}
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node, Node]]:
+    with open_network(tmp_path_factory.mktemp("spend")) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        (mini.user / "claude").write_text(AGENT)
+        (mini.user / "claude").chmod(0o755)
+        mini.environ |= {"PATH": f"{mini.user}:{mini.environ['PATH']}", "ANTHROPIC_API_KEY": "sk-of-the-worker", "TZ": "Asia/Kathmandu"}
+        spend(laptop, "a", "shop", 1)
+        spend(mini, "b", "shop", 2)
+        spend(mini, "c", "blog", 4, hours_ago=48)
+        spend(mini, "d", "blog", 8, hours_ago=300 * 24)
+        laptop.up(wait=False)
+        mini.up("--runs", "mine")
+        laptop.facts = laptop.first_line()
+        network.pair(laptop, mini)
+        until("the history is on both", lambda: all(rows(one, since_ms=0) == {"blog": 12, "shop": 3} for one in (laptop, mini)))
+        yield laptop, mini
+
+
+def test_agents_e3_spend_sums_up_the_fleet(fleet: tuple[Node, Node]) -> None:
+    laptop, _ = fleet
+    until("both sessions are here", lambda: verb(laptop, "spend")["rows"][1]["sessions"] == 2)
+    found = laptop.ask("spend", "--since", "24h")
+    assert found["rows"] == [{"key": "shop", "usd": 3.0, "tokens": 3_000_000, "sessions": 2, "approximate": False}]
+    assert (found["total_usd"], found["tokens"], found["approximate"], found["limits"], found["unheard"]) == (3.0, 3_000_000, False, [], [])
+    assert (rows(laptop, "node"), rows(laptop, "model")) == ({"mini": 6, "laptop": 1}, {"claude-haiku-4-5": 7})
+    assert list(rows(laptop, "day", since_ms=0).values())[:2] == [8, 4]
+    assert "$7.00 and 7.0M tokens since" in laptop.run("spend").out
+
+
+def test_a_delegated_task_counts_while_it_runs_and_once(fleet: tuple[Node, Node]) -> None:
+    laptop, mini = fleet
+    (mini.user / "claude.hold").touch()
+    task = laptop.ask("delegate", "mini", "--agent", "claude", "--detach", "work", cwd=repository(laptop, "api"))["task"]
+    until("its reply counts", lambda: rows(laptop).get("api") == 0.2)
+    (mini.user / "claude.hold").unlink()
+    laptop.run("wait", task)
+    until("its own figure counts", lambda: rows(laptop).get("api") == rows(mini).get("api") == 0.25)
+
+
+def test_a_model_without_a_price_is_unknown_until_the_user_states_one(fleet: tuple[Node, Node]) -> None:
+    laptop, mini = fleet
+    (mini.home / "prices.txt").write_text("local 3 0 0\n")
+    spend(mini, "e", "lab", 1, model="local")
+    until("it is named", lambda: verb(laptop, "spend")["unpriced"] == ["local"])
+    assert verb(laptop, "spend")["approximate"]
+    assert any("prices.txt: line 1: it needs five prices" in text for text in verb(mini, "status")["warnings"])
+    (mini.home / "prices.txt").write_text("local 3 0 0 0 0\n")
+    assert rows(mini)["lab"] == 3
+    until("it has a price", lambda: rows(laptop)["lab"] == 3 and not verb(laptop, "spend")["approximate"])
+
+
+def test_a_machine_that_is_away_is_named_and_counts_as_last_heard(fleet: tuple[Node, Node]) -> None:
+    laptop, mini = fleet
+    before = rows(laptop, since_ms=0)
+    mini.end()
+    until("mini is unheard", lambda: verb(laptop, "spend")["unheard"] == ["mini"])
+    assert rows(laptop, since_ms=0) == before
+
+
+@pytest.mark.soak
+def test_counts_outlive_restarts_and_deleted_transcripts(fleet: tuple[Node, Node]) -> None:
+    laptop, mini = fleet
+    before = rows(laptop, since_ms=0)
+    for node in fleet:
+        node.kill()
+        for path in node.user.glob(".claude/projects/*/*.jsonl"):
+            path.unlink()
+        node.up("--runs", "mine")
+        assert rows(node, since_ms=0) == before
+    assert laptop.fault("spend", "--since", "soon", code=2)["hint"]
+    assert "future" in mini.fault("spend", "--since", "2999-01-01", code=2)["message"]
+
+
+@pytest.mark.soak
+def test_a_released_machine_is_named_and_counts_after_its_update(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, attic = network.node("laptop"), Installation(tmp_path / "installed", RELEASED[0]).given_to(network.node("attic"))
+        for day in range(10):
+            spend(laptop, f"s{day}", "shop", 1, hours_ago=24 * day + 0.01)
+        spend(attic, "old", "blog", 2)
+        network.pair(laptop.up(), attic.up())
+        until("attic is named", lambda: verb(laptop, "spend")["too_old"] == ["attic"] and rows(laptop, since_ms=0) == {"shop": 10})
+        assert "not counted: attic; update hivemesh there" in laptop.run("spend").err
+        tower = network.node("tower").up()
+        network.pair(laptop, tower)
+        until("tower has it all", lambda: rows(tower, since_ms=0) == {"shop": 10})
+        assert "old" in {row["session"] for row in attic.ask("fleet", "--all")}
+        attic.end()
+        attic.program = PROGRAM
+        attic.environ["PYTHONPATH"] = str(ROOT)
+        attic.up()
+        until("its history counts", lambda: all(rows(one, since_ms=0) == {"shop": 10, "blog": 2} for one in (attic, laptop, tower)))

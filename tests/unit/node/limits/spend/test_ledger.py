@@ -1,0 +1,342 @@
+"""The ledger over real transcripts and databases."""
+
+import json
+from datetime import date, datetime
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from mesh.base.clock import Now
+from mesh.base.codec import encode
+from mesh.base.db import Database, StorageFull
+from node.agents import price_list
+from node.agents.event_stream import ModelReply
+from node.agents.pricing import PRICES, ModelTotal, parse_prices_untrusted
+from node.limits.spend import store
+from node.limits.spend.ledger import FleetLedger
+from node.limits.spend.periods import DISTRUST_S, Calendar
+from node.limits.spend.price_file import PriceFile
+from node.limits.spend.records import BODY_BYTES_MAX, DAYS, excess_of, own_bodies
+from node.limits.spend.sandbox_meter import read_home
+from node.limits.spend.task_meter import TaskTally
+from node.sessions.transcripts import store as sessions_store
+from node.sessions.transcripts.charges import SLOT_MS
+from node.sessions.watcher import Watcher
+from tests.fakes.transcripts import Claude, Codex, claude_usage, compact
+
+HOUR_MS, DAY_MS = 3_600_000, 86_400_000
+NOON_MS = int(datetime.fromisoformat("2026-11-25T12:00Z").timestamp()) * 1000
+"""A Wednesday."""
+DOLLAR = 1_000_000
+MODEL = "claude-haiku-4-5"
+"""A million input tokens cost a dollar."""
+
+
+class Machine:
+    def __init__(self, folder, zone="UTC"):
+        folder.mkdir()
+        self.folder, self.claude, self.prices = folder, folder / "claude", folder / "prices.txt"
+        self.now = Now(NOON_MS, 0.0)
+        self.open(zone)
+
+    def open(self, zone="UTC"):
+        self.sessions = Database(self.folder / "sessions.db", sessions_store.SCHEMA, durable=False)
+        self.watcher = Watcher(self.sessions, [self.claude], [self.folder / "codex"], 24, str, lambda: self.now)
+        database = Database(self.folder / "spend.db", store.SCHEMA, durable=False)
+        self.ledger = FleetLedger(database, self.watcher, PriceFile(self.prices), lambda: self.now, Calendar(ZoneInfo(zone)))
+
+    def close(self):
+        self.sessions.close()
+        self.ledger.database.close()
+
+    async def count(self, *transcripts, seconds=100):
+        for one in transcripts:
+            one.write(self.claude)
+        self.now = Now(self.now.wall_ms + 1000 * seconds, self.now.steady_s + seconds)
+        await self.ledger.catch_up()
+        return self.ledger.period("day")
+
+    async def hear(self, other):
+        page = store.own_after(other.ledger.database.reader, 0)
+        await self.ledger.database.write(lambda connection: store.put_heard(connection, self.ledger.calendar, b"other", page))
+
+
+@pytest.fixture
+def here(tmp_path):
+    machine = Machine(tmp_path / "here")
+    yield machine
+    machine.close()
+
+
+@pytest.fixture
+def there(tmp_path):
+    machine = Machine(tmp_path / "there", "America/Los_Angeles")
+    yield machine
+    machine.close()
+
+
+def spent(name="s", dollars=1, at_ms=NOON_MS - HOUR_MS, model=MODEL, cwd="/srv/shop"):
+    made = Claude(name, cwd, at_ms=at_ms, model=model)
+    made.prompt()
+    for _ in range(dollars):
+        made.reply(usage=claude_usage(DOLLAR, 0))
+    return made
+
+
+def state_cost(made, usd, output=0):
+    used = {made.model: {"outputTokens": output, "costUSD": usd}}
+    made.lines.append(compact({"type": "cost-state", "sessionId": made.session, "totalCostUSD": usd, "modelUsage": used}))
+
+
+async def test_next_36_the_greater_of_the_agents_figure_and_tokens_times_price_counts(here):
+    made = spent(dollars=2)
+    state_cost(made, 0)
+    assert (await here.count(made)).micro == 2 * DOLLAR
+    state_cost(made, 3.5)
+    assert (await here.count(made)).micro == 3.5 * DOLLAR
+    state_cost(made, 0)
+    made.reply(usage=claude_usage(DOLLAR, 0))
+    assert (await here.count(made)).micro == 3.5 * DOLLAR
+    made.reply(usage=claude_usage(DOLLAR, 0))
+    assert (await here.count(made)).micro == 4 * DOLLAR
+
+
+async def test_next_36_a_forged_reply_lowers_nothing_and_a_forged_figure_prices_nothing(here):
+    made, other = spent(dollars=0), spent("other", model="never-heard-of")
+    name = made.reply(usage=claude_usage(DOLLAR, 0))
+    await here.count(made)
+    made.reply(usage=claude_usage(0, 1), message_id=name)
+    state_cost(other, 0.000001, 1)
+    used = await here.count(made, other)
+    assert (used.micro, used.unpriced) == (DOLLAR + 5 + 1, ("never-heard-of",))
+
+
+async def test_next_36_a_shrunk_transcript_keeps_its_count_and_says_so(here):
+    made = spent(dollars=3)
+    await here.count(made)
+    assert not here.ledger.session("claude", "s").shrunk
+    whole, made.lines = made.lines, made.lines[:2]
+    assert (await here.count(made)).micro == 3 * DOLLAR
+    made.reply(usage=claude_usage(DOLLAR, 0))
+    assert (await here.count(made)).micro == 4 * DOLLAR
+    made.lines = whole
+    here.close()
+    here.open()
+    assert (await here.count(made)).micro == 4 * DOLLAR
+    assert here.ledger.session("claude", "s").shrunk
+
+
+async def test_next_36_a_deleted_transcript_keeps_its_count_and_says_so(here):
+    made = spent(dollars=2)
+    await here.count(made)
+    assert not here.ledger.session("claude", "s").missing
+    made.path(here.claude).unlink()
+    await here.count()
+    used = here.ledger.session("claude", "s")
+    assert (used.micro, used.missing) == (2 * DOLLAR, True)
+    await here.count(seconds=100 * 86_400)
+    assert here.ledger.period("ever", "shop").micro == 2 * DOLLAR
+    await here.count(made)
+    assert here.ledger.period("ever", "shop").micro == 2 * DOLLAR
+
+
+async def test_next_36_replies_without_a_count_are_missing(here):
+    made = spent(dollars=0)
+    made.reply(usage={"other": 1})
+    made.reply(usage={"other": 1})
+    await here.count(made)
+    assert here.ledger.session("claude", "s").missing
+
+
+async def test_next_36_a_line_dated_back_or_ahead_stays_in_its_day(here):
+    made = spent()
+    await here.count(made)
+    for made.at_ms in (NOON_MS - 30 * DAY_MS, NOON_MS + 20 * DAY_MS):
+        made.reply(usage=claude_usage(DOLLAR, 0))
+    assert (await here.count(made)).micro == 3 * DOLLAR
+
+
+async def test_next_36_a_fork_counts_only_what_it_adds(here):
+    parent, fork = spent(dollars=2), spent("fork", 0, NOON_MS - 60_000)
+    fork.lines = [line.replace('"sessionId":"s"', '"sessionId":"fork"') for line in parent.lines]
+    fork.reply(usage=claude_usage(DOLLAR, 0))
+    assert (await here.count(fork, parent)).micro == 3 * DOLLAR
+    assert [here.ledger.session("claude", name).micro for name in ("s", "fork")] == [2 * DOLLAR, DOLLAR]
+
+
+async def test_next_36_a_moved_session_counts_once_and_keeps_its_use(here, there):
+    made = spent(dollars=2)
+    await there.count(made)
+    here.watcher.note_moves((), {("claude", "s"): NOON_MS})
+    assert (await here.count(made)).micro == 0
+    made.at_ms = NOON_MS
+    made.reply(usage=claude_usage(DOLLAR, 0))
+    await here.count(made)
+    there.watcher.note_moves((), {("claude", "s"): NOON_MS + 60_000})
+    await there.count(made)
+    await here.hear(there)
+    assert here.ledger.session("claude", "s").micro == here.ledger.period("day").micro == 3 * DOLLAR
+    assert [one.sessions for one in here.ledger.sums("project", 0, None)] == [1]
+
+
+async def test_a_running_total_counts_in_the_day_in_which_it_grew(here):
+    made = Codex("c", at_ms=NOON_MS - DAY_MS)
+    made.start()
+    made.token_count(DOLLAR, 0)
+    made.write(here.folder / "codex")
+    await here.count()
+    made.at_ms = NOON_MS
+    made.token_count(2 * DOLLAR, 0)
+    made.write(here.folder / "codex")
+    assert ((await here.count()).micro, here.ledger.period("week").micro) == (2.5 * DOLLAR, 3.75 * DOLLAR)
+
+
+async def test_a_task_that_is_read_again_counts_once(here):
+    tally = TaskTally()
+    tally.take([ModelReply("a", MODEL, (DOLLAR, 0, 0, 0, 0))] * 2)
+    for at_ms, stated, expected in ((NOON_MS - HOUR_MS, 0, 1), (NOON_MS, 0, 1), (NOON_MS, 2 * DOLLAR, 2), (NOON_MS + HOUR_MS, 2 * DOLLAR, 2)):
+        await here.ledger.book_task("t", 1, "shop", at_ms, tally.totals(None, ""), stated)
+        assert (here.ledger.task("t").micro, here.ledger.task("t").tokens) == (expected * DOLLAR, DOLLAR)
+    await here.ledger.book_task("t", 2, "shop", NOON_MS, [ModelTotal(MODEL, DOLLAR, 0, 0, 0, 0)], 0)
+    assert here.ledger.task("t").micro == 3 * DOLLAR
+
+
+@pytest.mark.parametrize("lost", ["sessions.db", "spend.db"])
+async def test_the_loss_of_either_database_changes_no_count(here, lost):
+    await here.count(spent(dollars=2))
+    here.close()
+    (here.folder / lost).unlink()
+    here.open()
+    assert (await here.count()).micro == 2 * DOLLAR
+
+
+async def test_a_full_disk_is_named_and_loses_nothing(here, monkeypatch):
+    async def full(work):
+        raise StorageFull("the disk is full")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(here.ledger.database, "write", full)
+        assert (await here.count(spent())).trouble == "the disk is full"
+    used = await here.count()
+    assert (used.micro, used.trouble) == (DOLLAR, "")
+
+
+def test_the_prices_of_the_release_have_no_wrong_line():
+    assert parse_prices_untrusted(price_list.LINES.encode(), PRICES)[1] == []
+
+
+@pytest.mark.parametrize("rest", ["0.1 0.1", "0,1 1 1 1 1", "-1 1 1 1 1", "nan 1 1 1 1", "1e-9 1 1 1 1", "0 0 0 0 0 x", f"0 0 0 0 0\n{MODEL} 0 0 0 0 0"])
+async def test_a_wrong_line_of_the_price_file_is_named_and_its_model_unknown_never_cheaper(here, rest):
+    here.prices.write_text(f"# mine\n{MODEL} {rest}\nlocal 2 0 0 0 0\n")
+    used = await here.count(spent(model=f"{MODEL}-20251001"), spent("other", model="local"))
+    assert (used.micro, used.unpriced) == (3 * DOLLAR, (f"{MODEL}-20251001",))
+    (warning,) = here.ledger.prices.warnings
+    assert f"prices.txt: line {2 + rest.count(chr(10))}: " in warning
+    assert warning.endswith(f"the price of {MODEL} is unknown")
+
+
+@pytest.mark.parametrize("content", [b"1 5 0.1 1.25 2\n", b"#" * 70_000, "x 1 1 1 1 1".encode("utf-16"), None])
+async def test_a_price_file_that_names_no_model_or_cannot_be_read_makes_all_unknown(here, content):
+    here.prices.mkdir() if content is None else here.prices.write_bytes(content)
+    used = await here.count(spent())
+    assert (used.micro, used.unpriced) == (DOLLAR, (MODEL,))
+
+
+async def test_a_new_price_fills_in_what_was_unknown_and_lowers_nothing(here):
+    known = spent("known")
+    assert (await here.count(spent(model="local"), known)).unpriced == ("local",)
+    here.prices.write_bytes(f"\ufefflocal 2 0 0 0 0\r\n{MODEL}\t0.5 0 0 0 0 # agreed\r\n".encode())
+    known.at_ms = NOON_MS
+    known.reply(usage=claude_usage(DOLLAR, 0))
+    used = await here.count(known)
+    assert (used.micro, used.unpriced) == (3.5 * DOLLAR, ())
+
+
+async def test_a_day_is_that_of_the_machine_that_asks(here, there):
+    await there.count(spent("tuesday-there", 1, NOON_MS - 6 * HOUR_MS), spent("wednesday", 2), spent("sunday-there", 4, NOON_MS - 2 * DAY_MS - 6 * HOUR_MS))
+    await here.count()
+    await here.hear(there)
+    assert [one.ledger.period(period).micro // DOLLAR for one in (here, there) for period in ("day", "week")] == [3, 7, 2, 3]
+    here.close()
+    here.open("America/Los_Angeles")
+    assert (await here.count()).micro == 2 * DOLLAR
+    assert {one.key: one.micro // DOLLAR for one in here.ledger.sums("day", 0, None)} == {"2026-11-22": 4, "2026-11-24": 1, "2026-11-25": 2}
+    assert here.ledger.since(NOON_MS - 7 * HOUR_MS).micro == 3 * DOLLAR
+
+
+@pytest.mark.parametrize(
+    ("zone", "day", "hours"),
+    [("Europe/Berlin", "2026-10-25", 25), ("America/Santiago", "2026-09-06", 23), ("Asia/Kathmandu", "2026-01-01", 24), ("Australia/Lord_Howe", "2026-10-04", 23.5)],
+)
+def test_days_have_their_true_length(zone, day, hours):
+    calendar = Calendar(ZoneInfo(zone))
+    first, end = calendar.bounds("day", calendar.first_slot(date.fromisoformat(day)) + 40)
+    assert end - first == 4 * hours
+    assert calendar.day_of(first - 1) < calendar.day_of(first) == calendar.day_of(end - 1) < calendar.day_of(end)
+
+
+async def test_a_clock_that_jumps_over_midnight_resets_nothing(here):
+    await here.count(spent())
+    for jump_ms in (2 * DAY_MS, -2 * DAY_MS):
+        here.now = Now(NOON_MS + jump_ms, here.now.steady_s + 1)
+        assert here.ledger.period("day").micro == DOLLAR
+    here.now = Now(NOON_MS + DAY_MS, here.now.steady_s + 1)
+    assert here.ledger.period("day").micro == DOLLAR
+    assert (await here.count(seconds=int(DISTRUST_S))).micro == 0
+
+
+async def test_a_night_asleep_begins_a_new_day(here):
+    await here.count(spent())
+    assert (await here.count(seconds=13 * 3600)).micro == 0
+
+
+async def test_a_record_fits_and_counts_until_the_entries_are_there(here, there):
+    await there.count(*(spent(f"s{n}", 1, cwd=f"/srv/project-with-a-long-name-{n}") for n in range(30)), *(spent(f"d{n}", 1, NOON_MS - n * DAY_MS) for n in range(1, 12)))
+    bodies = own_bodies(there.ledger.database.reader, NOON_MS // SLOT_MS)
+    assert len(bodies) == DAYS
+    assert max(len(encode(body)) for body in bodies.values()) <= BODY_BYTES_MAX
+    await here.count()
+    for _ in range(2):
+        here.ledger.excess = [one for body in bodies.values() for one in excess_of(here.ledger.database.reader, b"other", body)]
+        assert [here.ledger.period(period).micro // DOLLAR for period in ("day", "week")] == [30, 32]
+        assert all(here.ledger.period("day", f"project-with-a-long-name-{n}").micro >= DOLLAR for n in range(30))
+        await here.hear(there)
+    assert not here.ledger.excess
+
+
+@pytest.mark.parametrize("version", [1, 2])
+async def test_a_sessions_db_of_an_earlier_version_opens_whole(here, version):
+    kept, gone = spent(at_ms=NOON_MS - DAY_MS), spent("gone", 4)
+    kept.at_ms = NOON_MS - HOUR_MS
+    kept.reply(usage=claude_usage(2 * DOLLAR, 0))
+    await here.count(kept, gone)
+    gone.path(here.claude).unlink()
+    await here.count()
+    totals = list(here.sessions.reader.execute("SELECT * FROM totals"))
+    here.close()
+    (here.folder / "spend.db").unlink()
+    newer = (here.folder / "sessions.db").rename(here.folder / "newer.db")
+    old = Database(here.folder / "sessions.db", sessions_store.SCHEMA[:version])
+    source = Database(newer, sessions_store.SCHEMA)
+    for table in ("files", "sessions", "messages", "totals"):
+        for row in source.reader.execute(f"SELECT * FROM {table}"):
+            old.write_now(lambda connection, table=table, row=row: connection.execute(f"INSERT INTO {table} VALUES({','.join('?' * len(row))})", row))
+    old.close()
+    source.close()
+    here.open()
+    assert ((await here.count()).micro, here.ledger.period("week", "shop").micro) == (6 * DOLLAR, 7 * DOLLAR)
+    assert list(here.sessions.reader.execute("SELECT * FROM totals")) == totals
+    assert not here.ledger.session("claude", "s").shrunk
+
+
+def test_the_transcripts_of_a_sandbox_are_read_without_following_links(tmp_path):
+    made = spent()
+    path = made.write(tmp_path / "home/.claude")
+    (reading,), positions, shrunk = read_home("claude", tmp_path / "home", "api", {})
+    assert (reading.position.state.project, reading.usages[0].input, shrunk) == ("api", DOLLAR, set())
+    assert read_home("claude", tmp_path / "home", "api", positions) == ([], positions, set())
+    (tmp_path / "other").mkdir()
+    (tmp_path / "other/.claude").symlink_to(tmp_path / "home/.claude")
+    assert read_home("claude", tmp_path / "other", "api", {})[0] == []
+    path.write_text(json.dumps({}) + "\n")
+    assert read_home("claude", tmp_path / "home", "api", positions)[2] == {("claude", "s")}
