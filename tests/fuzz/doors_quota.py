@@ -30,7 +30,7 @@ def _reports(data: bytes) -> None:
 QUOTA: dict[str, Door] = {
     "node.limits.quota.reports.reports_untrusted": Door(_reports, (CLAUDE_EVENT, CLAUDE_REFUSAL, CODEX_COUNT)),
     "node.limits.quota.logins.account_untrusted": Door(
-        lambda data: [account_untrusted(agent, data).encode() for agent in ("claude", "codex")],
+        lambda data: [(account_untrusted(agent, data) or "").encode() for agent in ("claude", "codex")],
         (b'{"oauthAccount":{"accountUuid":"a","organizationUuid":"b"}}', b'{"tokens":{"account_id":"a","id_token":"x.eyJzdWIiOiJhIn0.y"}}'),
     ),
 }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -128,7 +129,22 @@ def test_terminals_e_check_7_a_running_task_ends_and_any_skips_the_braked_machin
 
 
 @pytest.mark.soak
-def test_terminals_e_check_10_without_further_readings_the_brake_holds_until_the_reset_and_over_a_crash(scene: Scene):
+def test_any_knows_warm_caches_and_holds(scene: Scene):
+    laptop, mini, project = scene.laptop, scene.mini, repository(scene.laptop, "warm")
+    (project / ".hivemesh").mkdir()
+    (project / ".hivemesh/setup").write_text("#!/bin/sh\nmkdir -p target; touch target/made\n")
+    (project / ".hivemesh/setup").chmod(0o755)
+    laptop.run("run", "mini", "--yes", "--", "true", cwd=project)
+    said = laptop.run("run", "any", "--yes", "--", "true", cwd=project).err
+    assert re.search(r"chose mini: [^;]*has the repository and its setup; not tower", said), said
+    mini.run("hold", "on", "--here")
+    said = laptop.run("run", "any", "--yes", "--", "true", cwd=project).err
+    mini.run("hold", "off", "--here")
+    assert re.search(r"chose tower: [^;]*; not mini \(the task would wait: ", said), said
+
+
+@pytest.mark.soak
+def test_terminals_e_check_10_without_further_readings_the_brake_holds_until_the_reset_despite_a_crash_and_damage(scene: Scene):
     laptop, mini, _, service, _ = scene
     log_in(mini, "used-up")
     reset_s = int(time.time()) + 40
@@ -138,6 +154,8 @@ def test_terminals_e_check_10_without_further_readings_the_brake_holds_until_the
     service.quota = {}
     waiting = scene.delegate("mini", "claude", "SAY after the reset")
     mini.kill()
+    [file] = mini.home.rglob("quota.json")
+    file.write_text("damaged")
     mini.up("--runs", "mine", listen=mini.facts["listen"][0])
     done = scene.task(waiting, state="done")
     assert (done["attempt"], done["message"]) == (1, "after the reset")

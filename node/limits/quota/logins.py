@@ -17,12 +17,12 @@ from node.system.files import read_plain
 from node.tasks.agent.setup import login_of
 
 
-def account_untrusted(agent: str, data: bytes) -> str:
-    """Return the account in Claude Code's ``.claude.json`` or Codex's ``auth.json``, without the tokens that change; empty if none."""
+def account_untrusted(agent: str, data: bytes) -> str | None:
+    """Return the account in Claude Code's ``.claude.json`` or Codex's ``auth.json``; empty if it names none, None if it is not JSON."""
     try:
         found = mapping(json.loads(data))
     except (ValueError, RecursionError):
-        return ""
+        return None
     if agent == CLAUDE:
         held = mapping(found.get("oauthAccount"))
         user, group = word(held.get("accountUuid")), word(held.get("organizationUuid"))
@@ -86,6 +86,8 @@ class Logins:
         own = self._environment if folder == self._own_folder(agent) else {known.folder_variable: str(folder)}
         keys = " ".join(value for _, value in sorted(login_of(agent, own, 0).env.items()))
         account = account_untrusted(agent, read_plain(files[0], LOGIN_BYTES_MAX, follow=True) or b"")
+        if account is None and before is not None and stamp[0] is not None and not keys:
+            return before[1]  # The file is being written, or damaged; that must not free a brake.
         name = (keys or account if task else account or keys) or f"{self._me.hex()} {folder}"
         login = digest(agent.encode(), name.encode(errors="replace"), size=LOGIN_BYTES, key=self._key, person=b"hivemesh-login")
         self._found[agent, folder, task] = stamp, login

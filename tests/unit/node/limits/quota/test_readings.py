@@ -6,16 +6,18 @@ import base64
 import json
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from mesh.base.clock import Now
+from mesh.base.clock import Now, rfc3339
 from mesh.base.codec import encode
 from mesh.records.sealing import FleetSealer
 from node.limits.quota.logins import Logins
 from node.limits.quota.readings import PUBLISHED_MAX, Known, QuotaBody, Reading, standing, with_readings
 from node.limits.quota.reports import reports_untrusted
 from node.limits.quota.state_file import QuotaState, StateFile
+from node.limits.quota.tracker import QuotaSettings, QuotaTracker
 from tests.fuzz.doors_quota import CLAUDE_EVENT, CLAUDE_REFUSAL, CODEX_COUNT, NOW
 
 HOUR = 3_600_000
@@ -62,6 +64,18 @@ def test_a_clock_that_jumps_over_a_reset_frees_nothing():
     known = with_readings(heard((b"a", FULL)), [(b"a", FULL)], later(30 * 24 * HOUR, 1000), HOUR)
     assert used(known, later(30 * 24 * HOUR, HOUR - 1)) == [91]
     assert used(known, later(30 * 24 * HOUR, HOUR)) == []
+
+
+def test_the_brake_says_that_the_clock_jumped(tmp_path: Path):
+    own, file, clock = logins(tmp_path, "claude", "ana", "one"), StateFile(f"{tmp_path}/quota.json"), [NOW]
+    file.state = QuotaState(heard((b"a", replace(FULL, login=own.of_tasks("claude")))))
+    unused: Any = None
+    tracker = QuotaTracker(file, own, unused, unused, unused, lambda: QuotaSettings({"5h": 90}, HOUR, "ask"), lambda: clock[0])
+    assert "91% of its 5-hour quota, until" in tracker.why_wait("claude")
+    assert ("jumped" in tracker.why_wait("claude"), tracker.why_wait("codex"), tracker.used_pct("claude")) == (False, "", {"5h": 91})
+    clock[0] = later(2 * HOUR, 0)
+    assert "the clock jumped" in tracker.why_wait("claude")
+    assert tracker.rows()[0]["braked_until"] == rfc3339(NOW.wall_ms + 3 * HOUR)
 
 
 def test_no_clock_and_no_stated_reset_brakes_for_longer_than_a_window():
@@ -118,5 +132,7 @@ def test_terminals_e_check_8_a_login_is_its_account_whatever_its_machine_and_tok
     assert mini.of_session(agent, f"{tmp_path}/mini/.{agent}/a/b.jsonl") == login
     assert mini.of_session(agent, f"{tmp_path}/mini/second/a/b.jsonl") != login
     assert logins(tmp_path / "tower", agent, "ana", "two", b"another mesh").of_tasks(agent) != login
+    (tmp_path / "mini" / (".claude.json" if agent == "claude" else ".codex/auth.json")).write_text('{"half')
+    assert mini.of_tasks(agent) == login
     logins(tmp_path / "mini", agent, "benjamin", "one")
     assert mini.of_tasks(agent) != login
