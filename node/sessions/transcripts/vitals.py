@@ -197,7 +197,11 @@ class VitalsRecorder:
         counts = Counter((call.mark, call.output) for call in calls if call.result != Result.OTHER)
         repeated = sorted({mark for (mark, _), count in counts.items() if count >= REPEATS})
         known = {label.mark: label.text for label in self._state.labels}
-        return calls, tuple(Label(mark, known.get(mark) or redacted_line(named.get(mark), None, LABEL_BYTES_MAX, redact) or "") for mark in repeated)
+        return calls, tuple(Label(mark, known.get(mark) or _label(named.get(mark), redact)) for mark in repeated)
+
+
+def _label(text: str | None, redact: Callable[[str], str]) -> str:
+    return fit(redacted_line(text, None, 2 * LABEL_BYTES_MAX, redact) or "", LABEL_BYTES_MAX)
 
 
 class _Tokens:

@@ -11,6 +11,7 @@ from mesh.base.codec import decode_untrusted, encode
 from mesh.base.db import Database
 from node.agents.pricing import PRICES
 from node.cli.sessions.health_text import health_fields
+from node.control.caller import ProcessKey
 from node.sessions.history import HealthHistory
 from node.sessions.status.checks import FRESH_MS, OFF_MS, SCORES, Finding
 from node.sessions.status.file_status import STUCK_MS, Life, Status
@@ -30,7 +31,7 @@ from node.share.levels import LEVELS, reduced
 from tests.fakes import symptoms
 from tests.fakes.symptoms import SCRIPTS, Work
 from tests.fakes.transcripts import START_MS, Claude, claude_usage
-from tests.unit.node.sessions.status.test_fold import Rows
+from tests.unit.node.sessions.status import test_fold
 from tests.unit.node.sessions.status.test_summary import FACTS
 
 SECRET = "ghp_" + "a1B2c3D4e5F6" * 3
@@ -60,7 +61,7 @@ class Machine:
     wall_ms: int = START_MS
 
     def __post_init__(self):
-        self.journal = Rows()
+        self.journal = test_fold.Rows()
         self.start()
 
     def start(self):
@@ -277,3 +278,11 @@ def test_all_checks_fit_into_the_record_and_older_versions_read_it(length):
     released = make_dataclass("Released", [(one.name, hints[one.name]) for one in fields(SessionBody)[:20]], frozen=True)
     assert len(decode_untrusted(released, data, bytes_max=BODY_BYTES_MAX).health) == HEALTH_MAX
     assert not any(reduced(body, see).findings for see in LEVELS)
+
+
+def test_agents_e9_a_conflict_names_the_file_and_ends_with_its_word():
+    hooked = test_fold.Machine()
+    for session, pid in (("s", 7), ("t", 8)):
+        hooked.hook("PostToolUse", 1, session=session, process=ProcessKey(pid, 1), tool="Edit", tool_input={"file_path": "/srv/shop/hunter2.py"})
+    assert [one.text for one in hooked.body.findings] == ["session t has also just edited [secret].py"]
+    assert hooked.health(602) == hooked.body.findings == ()
