@@ -18,7 +18,7 @@ from mesh.base.clock import Now
 from mesh.base.db import Database
 from mesh.base.errors import Damaged, OurFault
 from mesh.link.ticks import next_tick
-from node.agents.pricing import PRICES
+from node.agents.pricing import PRICES, PriceTable
 from node.hooks.event import HookEvent
 from node.hooks.protocol import EVENTS
 from node.sessions.processes.codex_retries import latest_retries
@@ -102,6 +102,7 @@ class Watcher:
         self._redact = redact
         self._clock = clock
         self._codex_dirs = codex_dirs
+        self._prices = PRICES
         self._listing = Listing(PRICES, redact, listed_h)
         self._processes = AgentProcesses(claude_dirs, [root for agent, root in roots((), codex_dirs)])
         self._readers: list[trio.MemorySendChannel[None]] = []
@@ -140,6 +141,12 @@ class Watcher:
         listed = self._listing.listed()
         return [state for state in listed if state.alive or (state.body.agent, state.body.session) not in self._moved] if self._moved else listed
 
+    def use_prices(self, prices: PriceTable) -> None:
+        """Show the costs of sessions at other prices from now on."""
+        self._prices = prices
+        self._listing.use_prices(prices)
+        self._due.set()
+
     def note_moves(self, moved: Collection[Key], arrived_ms: Mapping[Key, int]) -> None:
         """Leave out the copies of sessions that other machines have, unless they run.
 
@@ -148,6 +155,7 @@ class Watcher:
             arrived_ms: For each session that came from another machine, when it did.
         """
         self._moved, self._listing.guard.arrived_ms = moved, arrived_ms
+        self._transcripts.arrived_ms = arrived_ms
         self._wake()
 
     def changes(self) -> trio.MemoryReceiveChannel[None]:
@@ -255,7 +263,7 @@ class Watcher:
         state = next((s for s in self.listed() if (s.body.agent, s.body.session) == (row.agent, row.session)), None)
         life = self._listing.life((row.agent, row.session))
         return await trio.to_thread.run_sync(
-            partial(detail.describe, detail.load(self._database.reader, row), state, life, PRICES, self._redact)
+            partial(detail.describe, detail.load(self._database.reader, row), state, life, self._prices, self._redact)
         )
 
     async def scan_once(self) -> ScanReport:
@@ -275,7 +283,7 @@ class Watcher:
             look = await self._look(now) if self._take_due(now) else None
             scanning = self.progress is not None
             read = await self._transcripts.read(now)
-            if read.files or scanning:
+            if read.files or read.deleted or scanning:
                 self.on_read()
             oldest_ms = self._listing.oldest_ms(now.wall_ms)
             touched = {key for key, last_ms in read.touched.items() if last_ms >= oldest_ms or self._listing.knows(key)}

@@ -69,6 +69,7 @@ class _Session:
         recalled: Its status before the node's start.
         used_before: Only the journal shows that it was used before the node's start.
         settled: It ended long ago, so that only new evidence can change its state.
+        repriced: The prices have changed since its state was built.
         symptoms: The results of the checks over its transcripts; None if those have changed.
     """
 
@@ -81,6 +82,7 @@ class _Session:
     built: tuple[SessionFacts, SessionState] | None = None
     settled: bool = False
     used_before: bool = False
+    repriced: bool = False
     symptoms: list[checks.Symptom] | None = None
     debounce: checks.Debounce = field(default_factory=checks.Debounce)
 
@@ -142,6 +144,12 @@ class Listing:
         self._unchecked: set[Key] = set()
         self._conflicts: dict[Key, FileEdit] = {}
         self._listed: list[SessionState] = []
+
+    def use_prices(self, prices: PriceTable) -> None:
+        """Build all states again, at other prices."""
+        self._prices = prices
+        for session in self._sessions.values():
+            session.repriced, session.settled, session.symptoms = True, False, None
 
     def keep(self, stored: StoredSession) -> None:
         """Add or update a session."""
@@ -331,8 +339,8 @@ class Listing:
         found = {"unguarded": self.guard.is_unguarded(key, evidence, now_ms), "conflict": key in self._conflicts}
         facts = _facts(session, replace(status, health=(*status.health, *(code for code in found if found[code]))), places, overdue=overdue)
         facts = replace(facts, findings=findings) if findings else facts
-        if session.built is None or session.built[0] != facts:
-            session.built = facts, state_of(facts, self._prices, self._redact)
+        if session.built is None or session.repriced or session.built[0] != facts:
+            session.built, session.repriced = (facts, state_of(facts, self._prices, self._redact)), False
 
     def _symptoms(self, key: Key, session: _Session, status: Status, now_ms: int) -> list[checks.Symptom]:
         other = self._conflicts.get(key)
