@@ -58,12 +58,12 @@ def stored_standing(stored: Json, agent: str, session: str, project: str | None)
     own, now_ms = {"agent": agent, "session": session, "project": project}, time.time_ns() // 1_000_000
     reached = (one for one in stored.get("reached", ()) if all(own[name] == value for name, value in one["scope"].items()))
     # Only the node can tell the end of a period from a clock that jumped.
-    return [one if now_ms < (one["until_ms"] or now_ms + 1) else uncounted(one["rule"], "its period has ended") for one in reached]
+    return [one if now_ms < (one["until_ms"] or now_ms + 1) else uncounted(one["rule"], "a new period has begun") for one in reached]
 
 
 def uncounted(rule: str, why: str) -> Json:
     """Build the standing of a limit for which the hook has no count."""
-    return {"rule": rule, "then": "ask", "why": f"cannot be checked: {why}, and the node has not counted. `hivemesh up -d` starts it"}
+    return {"rule": rule, "then": "ask", "why": f"cannot be checked: {why}, and the node has not counted it (`hivemesh up -d` starts the node)"}
 
 
 def limit_outcome(lines: list[Json], reached: list[Json]) -> Json | None:
@@ -82,8 +82,10 @@ def limit_outcome(lines: list[Json], reached: list[Json]) -> Json | None:
     return {**outcome("deny", "limit", because, why), "ends_turn": True, "refuses_prompts": first["then"] != "pause"}
 
 
-def _before(limit: Json | None, decided: Json) -> Json:
+def _before(limit: Json | None, decided: Json, *, task: bool) -> Json:
     """Put a brake's verdict before that of the later stages; it never weakens a denial, nor hides another question."""
+    if task and limit and limit["verdict"] == "deny" and not limit["refuses_prompts"]:  # The end of its turn would end the task.
+        limit = outcome("ask", limit["source"], [(one["id"], one["text"]) for one in limit["because"]], limit["reason"].partition(": ")[2].removesuffix(f" {END_TURN}"))
     if limit is None or (limit["verdict"] == "ask" and decided["verdict"] == "deny"):
         return decided
     if limit["verdict"] == decided["verdict"] == "ask":
@@ -98,8 +100,8 @@ def with_brakes(decided: Json, gate_dir: str, limits: list[Json], *, agent: str,
     is_denied = decided["verdict"] == "deny" and decided["source"] != "danger"
     if lines and not is_denied and (paused is None or paused["verdict"] == "ask"):
         reached = count(lines, project) if count else stored_standing(read_brakes(gate_dir, LIMITS) or {}, agent, session, project)
-        decided = _before(limit_outcome(lines, reached), decided)
-    return _before(paused, decided)
+        decided = _before(limit_outcome(lines, reached), decided, task=task)
+    return _before(paused, decided, task=task)
 
 
 def prompt_refusal(gate_dir: str, agent: str, session: str, cwd: str) -> str:

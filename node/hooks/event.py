@@ -12,7 +12,7 @@ from typing import Any
 
 from mesh.base.codec import Malformed
 from node.control.caller import ProcessKey
-from node.hooks.protocol import EVENTS, LINE_BYTES_MAX, PARENTS_MAX, TEXT_CHARS_MAX
+from node.hooks.protocol import COUNT, EVENTS, LINE_BYTES_MAX, PARENTS_MAX, TEXT_CHARS_MAX
 from node.hooks.report import TEXT_FIELDS, parse_object_untrusted, text_of
 
 DEPTH_MAX = 32
@@ -101,7 +101,7 @@ def parse_report_untrusted(line: bytes, now_ms: int) -> Report:
         raise Malformed("a hook's report is not a JSON object")
     fields = _storable(raw, DEPTH_MAX)
     agent, name, session = (text_of(fields, key) for key in ("agent", "name", "session"))
-    if name not in EVENTS.get(agent, ()) or not 0 < len(session) <= ID_CHARS_MAX or not session.isprintable():
+    if agent not in EVENTS or name not in (*EVENTS[agent], COUNT) or not 0 < len(session) <= ID_CHARS_MAX or not session.isprintable():
         raise Malformed("a hook's report names no known event of a session")
 
     def typed(key: str, kind: type, default: object) -> Any:

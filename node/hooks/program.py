@@ -127,6 +127,7 @@ class Hook:
     """The hook writes nothing into its home."""
     _notice = ""
     """For the agent of a session that came from another machine."""
+    _is_task = False
 
     def __init__(self, words: Sequence[str]) -> None:
         options = _parse_options(words)
@@ -232,15 +233,24 @@ class Hook:
         report, gate_dir, tool_input = self._report, self._home.gate_dir, self._fields.get("tool_input")
         if not report["tool"]:
             self.give_up("it names no tool")
-        self._compiled = read_compiled(gate_dir)
+        self._compiled = self._with_present_limits(read_compiled(gate_dir))
         if self._compiled is None and _never_had_rules(self._home):
             self._compiled = compile_rules((), protected=[self._home.data_dir])
         decision = check_call(
             gate_dir, self._compiled, agent=self._agent, session=report["session"], cwd=report["cwd"] or os.getcwd(),
-            tool=report["tool"], tool_input=tool_input, remember=not self._dry,
+            tool=report["tool"], tool_input=tool_input, remember=not self._dry, count=self._count, task=self._is_task,
         )  # fmt: skip
         report["decision"] = {name: value[:TEXT_CHARS_MAX] if isinstance(value, str) else value for name, value in decision.items()}
         return text_of(decision, "verdict"), text_of(decision, "reason")
+
+    def _with_present_limits(self, compiled: dict[str, Any] | None) -> dict[str, Any] | None:
+        return compiled
+
+    def _count(self, lines: list[dict[str, Any]], project: str | None) -> list[dict[str, Any]]:
+        from node.hooks.count import count_by_node
+
+        self._watchdog.stop()
+        return count_by_node(self._node, self._home.gate_dir, self._report, lines, project)
 
     def _setting(self, name: str, default: object) -> Any:
         """Return a setting for the hook from the file of the rules, after a decision."""

@@ -7,9 +7,14 @@ from __future__ import annotations
 
 import os
 
+from node.gate.storage import read_object
 from node.hooks.program import Hook
 from node.hooks.protocol import DECIDED
 from node.system.fast_json import dumps, loads
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
 
 
 class TerminalHook(Hook):
@@ -21,7 +26,17 @@ class TerminalHook(Hook):
 class TaskHook(Hook):
     """One call of the hook before a delegated agent's tool call; its home is the read-only folder that the worker made."""
 
-    _dry = True
+    _dry = _is_task = True
+
+    def _with_present_limits(self, compiled: dict[str, Any] | None) -> dict[str, Any] | None:
+        stored = read_object(f"{self._home.gate_dir}/limits.json")
+        return {**compiled, "limits": stored["lines"]} if compiled and stored else compiled
+
+    def _count(self, lines: list[dict[str, Any]], project: str | None) -> list[dict[str, Any]]:
+        from node.hooks.count import count_by_file
+
+        self._watchdog.stop()
+        return count_by_file(self._home.gate_dir, self._report["at_ms"], lines)
 
     def _tell(self) -> None:
         folder = self._setting("reports", "")

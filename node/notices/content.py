@@ -31,6 +31,8 @@ _PHRASES = {
 def headline(notice: Notice) -> str:
     """Say which session a notice is about, and why; a row without a session is that of a test."""
     row, event = notice.row, notice.trigger.event
+    if "announced" in row:
+        return str(row["text"])
     if "session" not in row:
         return f"Test notice from {row['name']}"
     short_id = row["session"][: 13 if row["agent"] == "codex" else 8]  # Codex's ids begin with the time.
@@ -40,6 +42,8 @@ def headline(notice: Notice) -> str:
 
 def desktop_text(notice: Notice) -> str:
     """Return the second line of a desktop notification: the session's own words, behind a label."""
+    if "announced" in notice.row:
+        return str(notice.row["text"])
     said = notice.row.get("waiting_for") or notice.row.get("title")
     return f"From the session: {said}" if said else "See: hivemesh fleet"
 
@@ -66,4 +70,4 @@ def variables(notice: Notice) -> dict[str, str]:
 
 
 def _event(notice: Notice) -> str:
-    return notice.trigger.event if "session" in notice.row else "test"
+    return notice.trigger.event if "session" in notice.row else notice.row.get("announced", "test")

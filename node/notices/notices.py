@@ -15,7 +15,7 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import MeshError, OurFault
-from node.gate.rules.grammar import masked, parse_rule_untrusted
+from node.gate.rules.grammar import SESSION_ACTS, masked, parse_rule_untrusted
 from node.home.lock import write_note
 from node.notices import content
 from node.notices.command import run_command
@@ -75,6 +75,28 @@ class Notices:
         self._dropped: Counter[str] = Counter()
         self._sending = trio.CapacityLimiter(SENDING_MAX)
         self._changed = trio.Event()
+        self._acts: list[Callable[[Notice], Awaitable[None]]] = []
+        self._has_act = trio.Event()
+
+    def act_by(self, act: Callable[[Notice], Awaitable[None]]) -> None:
+        """Set the function that carries out the lines which act on a session; they wait for it. It raises ``MeshError``."""
+        self._acts.append(act)
+        self._has_act.set()
+
+    def has_line(self, id_: str) -> bool:
+        """Return whether a ``when`` line with some :attr:`Trigger.id` is in force."""
+        return id_ in self._triggers
+
+    async def announce(self, event: str, text: str, *, desktop: bool) -> None:
+        """Send a sentence of the node to the desktop, and to the webhooks and topics of the lines that are for all sessions."""
+        general = (one for _, one in self._triggers.values() if one.kind in ("webhook", "ntfy") and not one.pairs.keys() & {"project", "branch", "agent"})
+        targets = {one.pairs["then"]: one for one in general}
+        async with trio.open_nursery() as nursery:
+            for trigger in (*targets.values(), *([Trigger(parse_rule_untrusted(_DESKTOP))] if desktop else ())):
+                nursery.start_soon(self._announce, Notice(trigger, {"announced": event, "text": text}))
+
+    async def _announce(self, notice: Notice) -> None:
+        self._note(notice.trigger, await self._send(notice))
 
     def use(self, lines: Iterable[str]) -> None:
         """Follow the ``when`` lines among the valid lines of the setting ``rules`` from now on."""
@@ -89,8 +111,8 @@ class Notices:
         return tuple(f"the last notice of rule {number} ({trigger.kind}) failed: {why}" for number, trigger, why in failed)
 
     async def test(self, name: str) -> list[dict[str, object]]:
-        """Send a test notice from the machine of this name to each target but ``say``; without one, to the desktop."""
-        lines: list[tuple[int | None, Trigger]] = [line for line in self._triggers.values() if line[1].kind != "say"]
+        """Send a test notice from the machine of this name to each target that is no session; without one, to the desktop."""
+        lines: list[tuple[int | None, Trigger]] = [line for line in self._triggers.values() if line[1].kind not in ("say", *SESSION_ACTS)]
         lines = lines or [(None, Trigger(parse_rule_untrusted(_DESKTOP)))]
         errors: dict[str, str | None] = {}
 
@@ -163,6 +185,10 @@ class Notices:
         """Send one notice; returns the cause of a failure."""
         kind, target = notice.trigger.kind, notice.trigger.target
         try:
+            if kind in SESSION_ACTS:
+                await self._has_act.wait()
+                await self._acts[0](notice)
+                return None
             async with self._sending:
                 if kind == "webhook":
                     await post(target, content.webhook_body(notice), "application/json")

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from mesh.base.clock import Now, parse_rfc3339_ms
 from mesh.base.crypto import digest
-from node.gate.rules.grammar import Rule, format_rule
+from node.gate.rules.grammar import SESSION_ACTS, Rule, format_rule
 
 QUIET_S = 30.0
 """Seconds between two notices of one session and event to one target."""
@@ -26,10 +26,11 @@ SAME_MS = 1_000
 """Difference up to which two values of ``since`` mean one period, because each source of evidence has its own time for it."""
 REMEMBERED_MAX = 5_000
 """Pairs of line and session whose last notice is remembered; the oldest are forgotten."""
-LOCAL_KINDS = ("run", "say")
+LOCAL_KINDS = ("run", "say", *SESSION_ACTS)
 """Kinds of ``then`` that act, and therefore see only the sessions of this machine."""
 
 Row = Mapping[str, Any]
+_BRAKES = ("pause", "stop")
 _THRESHOLDS = ("cost_usd", "context_pct", "errors")
 _UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
@@ -139,7 +140,7 @@ class Schedule:
                 key = f"{trigger.id} {session}"
                 watch = self._watches.setdefault(key, known.get(key) or _Watch(now.steady_s, row["status"]))
                 _follow(watch, trigger, row, self.sent.get(key), now)
-                if watch.period is not None and not row["typing"] and self._take(trigger, session, watch.period, now.steady_s):
+                if watch.period is not None and (trigger.kind in _BRAKES or not row["typing"]) and self._take(trigger, session, watch.period, now.steady_s):
                     due.append(Notice(trigger, row, watch.old_status))
         return due
 
@@ -151,7 +152,7 @@ class Schedule:
             return False
         quiet_s, last_since_ms = self._quiet.get(event, (-math.inf, None))
         repeats = last_since_ms == period.since_ms
-        due_s = period.due_s if repeats or trigger.kind == "say" else max(period.due_s, quiet_s)
+        due_s = period.due_s if repeats or trigger.kind in ("say", *_BRAKES) else max(period.due_s, quiet_s)
         if now_s < due_s:
             self.next_s = min(self.next_s, due_s)
             return False
@@ -183,4 +184,5 @@ def _follow(watch: _Watch, trigger: Trigger, row: Row, sent: Sent | None, now: N
     age_s = max(0.0, (now.wall_ms - began_ms) / 1_000)
     if watched_s <= min(SETTLING_S, age_s):
         period.due_s -= age_s if since_ms else 0
-        period.done = age_s > trigger.wait_s + NEWS_S or (sent is not None and since_ms <= sent.since_ms + SAME_MS)
+        is_old = age_s > trigger.wait_s + NEWS_S and trigger.kind not in SESSION_ACTS
+        period.done = is_old or (sent is not None and since_ms <= sent.since_ms + SAME_MS)

@@ -40,6 +40,8 @@ WITH_NODES = {
     "claudectl relay join LINK": "joined",
     "relay connect ADDRESS": "mini",
     "claudectl --config": "tasks.slots",
+    "claudectl --budget 5 --kill-on-budget": "limit usd=5 per=session then=end",
+    "claudectl --stats --since 24h": "limit usd=5",
     "claudectl --policy init": "created",
     "claudectl --policy": "git push",
     'claudectl --brain-query --tool Bash --tool-input "git push -f"': '"verdict":"deny"',

@@ -2,6 +2,16 @@
 
 from __future__ import annotations
 
+from node.limits.budgets.standing import named_lines_untrusted
 from tests.fuzz.doors import Door
 
-BUDGETS: dict[str, Door] = {}
+
+def take_lines(data: bytes) -> None:
+    for line in named_lines_untrusted(data.decode(errors="replace").split("\n"), ()):
+        assert line.then in ("ask", "pause")
+        assert line.amount > 0
+
+
+BUDGETS: dict[str, Door] = {
+    "node.limits.budgets.standing.named_lines_untrusted": Door(take_lines, (b"limit usd=0.5 per=day then=ask\nlimit tokens=2k per=task then=end",)),
+}

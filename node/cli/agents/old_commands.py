@@ -16,7 +16,7 @@ from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.gate.rules.claudectl_import import status_of, webhook_lines
-from node.gate.rules.grammar import masked
+from node.gate.rules.grammar import format_rule, masked
 from node.home.lock import lock_holder
 
 Option = str | Callable[[str], list[str]] | None
@@ -59,6 +59,14 @@ def _webhook(rest: list[str], values: dict[str, str], console: Console) -> list[
     return [*webhook_lines(rest[0], values["--webhook-on"].split(",") if "--webhook-on" in values else []), *rest[1:]]
 
 
+def _budget(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    """Write the line of a session's budget; without ``--kill-on-budget`` claudectl only warns, and the line asks."""
+    if not rest or rest[0].startswith("--"):
+        raise Usage("--budget needs an amount", hint="hivemesh claudectl --budget 5 --kill-on-budget")
+    line = format_rule("limit", {"usd": rest[0], "per": "session", "then": "end" if _KILL in rest else "ask"})
+    return [line, *(word for word in rest[1:] if word != _KILL)]
+
+
 def _with_node(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Start the node if none runs, unless only the help is wanted."""
     if _HELP_FLAGS.isdisjoint(rest) and lock_holder(console.home) is None:
@@ -77,6 +85,7 @@ def _with_mode(rest: list[str], values: dict[str, str], console: Console) -> lis
     if mode := next((mode for flag, mode in _MODE_FLAGS.items() if flag in rest), None):
         console.note(f"runs: hivemesh gate {mode}")
         call(console.home, "gate.mode", {"mode": mode})
+    console.note(f"sessions are compacted and stopped only by your lines: hivemesh rules add {_INTERRUPTS}", quotes=True)
     return [word for word in rest if word not in _MODE_FLAGS]
 
 
@@ -166,6 +175,8 @@ _VARIABLES = {
 }
 _OWN_TOO = ("ls", "tree")
 """Commands of anthrex that also work directly behind ``hivemesh``."""
+_KILL = "--kill-on-budget"
+_INTERRUPTS = "'when context_pct=80 then=compact' 'when health=loop for=3m then=stop'"
 _NOTIFY = "'when status=needs_you then=notify'"
 _FLEET: Mapping[str, Option] = {
     "-l": "",
@@ -184,7 +195,7 @@ _GRANT: Mapping[str, Option] = {"--project": "{}", "--scopes": lambda value: ["-
 TABLE: Mapping[str, Mapping[str, Row]] = {
     "claudectl": {
         "demo": Row("demo"),
-        "init": Row("init", {"--non-interactive": "--yes"}),
+        "init": Row("init", {"--non-interactive": "--yes", "--budget": "--weekly-usd {}", "--skip-budget": "--weekly-usd 0"}),
         "doctor": Row("doctor"),
         "coord events": Row("events"),
         "relay invite": Row("invite"),
@@ -230,6 +241,8 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "--mode": Row("gate", {"--project": "--project {}", **_BRAIN}, _word("--mode", _MODES)),
         "--auto-run": Row("gate auto", _BRAIN),
         "--brain": Row("gate advise"),
+        "--budget": Row("rules add", {_KILL: _KILL}, _budget),
+        "--stats": Row("spend"),
         "--webhook": Row("rules add", {"--webhook-on": None}, _webhook),
         "--notify": Row(f"rules add {_NOTIFY}"),
         "": Row("fleet", _FLEET, bare="tui"),

@@ -28,7 +28,7 @@ from node.system.files import inner_place, opened_folder
 
 TEMPLATE = """\
 # Rules for the coding agents that work in this repository, read by HiveMesh.
-# Only deny and ask count here. Try one: hivemesh rules test Bash "git push -f"
+# Only deny, ask and limit count here. Try one: hivemesh rules test Bash "git push -f"
 deny command="git push --force*"
 deny command="git push +*"
 # ask path="migrations/**" say="A migration needs a review"
@@ -142,7 +142,7 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
         parse_rule_untrusted(line)
     for line in lines:
         try:
-            found = _add_one(line, console)
+            found = add_rule(line, console)
         except (NodeError, Refused) as error:
             if error.reason == "agent_caller" and masked(line) != line and arguments.lines != ["-"]:
                 error.hint += ", and paste the line: hivemesh rules add -"
@@ -153,6 +153,8 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
             console.text(shown(f"{'added as' if found['added'] else 'is already'} rule {found['number']}: {found['rule']}"))
     if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "when" for line in lines):
         console.note("notices are sent only while the node runs: hivemesh up -d")
+    if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "limit" for line in lines):
+        console.note("only the node counts; until it runs, calls under a limit ask: hivemesh up -d")
     return 0
 
 
@@ -172,7 +174,8 @@ def _read_lines(console: Console) -> list[str]:
     return lines
 
 
-def _add_one(line: str, console: Console) -> Any:
+def add_rule(line: str, console: Console) -> Any:
+    """Add a valid line, with the node up or down; returns the answer of ``rules add``."""
     if lock_holder(console.home) is not None:
         return call(console.home, "rules.add", {"line": line}, on_event=console.show_event)
     action, by = parse_rule_untrusted(line).action, "person"
@@ -187,6 +190,16 @@ def _add_one(line: str, console: Console) -> Any:
     return found | outcome
 
 
+def remove_own_rule(line: str, console: Console) -> Any:
+    """Remove a line of the setting, with the node up or down; returns the answer of ``rules remove``."""
+    if lock_holder(console.home) is not None:
+        return call(console.home, "rules.remove", {"line": line, "folder": None}, on_event=console.show_event)
+    refuse_agents_here("rules remove", console.home)
+    with open_change(console) as outcome:
+        remove_from_setting(console.home, "rules", line)
+    return outcome
+
+
 def _remove(arguments: argparse.Namespace, console: Console) -> int:
     home = console.home
     row = next((row for row in _rows(console) if row["number"] == arguments.number), None)
@@ -197,16 +210,14 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage(f"rule {arguments.number} is line {row['line']} of {row['file']} ({row['origin']})", hint=hint)
     folder = None if row["origin"] == "own" else current_folder()
     outcome: Any = {"applied": True}
-    if lock_holder(home) is not None:
+    if folder is None:
+        outcome = remove_own_rule(row["rule"], console)
+    elif lock_holder(home) is not None:
         outcome = call(home, "rules.remove", {"line": row["rule"], "folder": folder}, on_event=console.show_event)
     else:
         refuse_agents_here("rules remove", home)
-        if folder is None:
-            with open_change(console) as outcome:
-                remove_from_setting(home, "rules", row["rule"])
-        else:
-            end_rule(home.gate_dir, folder, row["rule"])
-            write_journal(console, [("rule.removed", masked(row["rule"]))], by="person", repository=folder)
+        end_rule(home.gate_dir, folder, row["rule"])
+        write_journal(console, [("rule.removed", masked(row["rule"]))], by="person", repository=folder)
     if console.as_json:
         console.json({"number": row["number"], "rule": masked(row["rule"]), "removed": True, **outcome})
     else:
@@ -299,7 +310,7 @@ def _take(part: Part, console: Console) -> Row:
     elif part.line in own_lines(console.home):
         state = "present"
     elif not part.needs_yes or _accepted(part, console):
-        state = "added" if _add_one(part.line, console)["added"] else "present"
+        state = "added" if add_rule(part.line, console)["added"] else "present"
     else:
         state, command = "off", console.advice("hivemesh rules add ") + (shlex.quote(line) if line == part.line else "-")
     if not console.as_json:

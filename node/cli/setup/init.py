@@ -15,6 +15,7 @@ from node.cli.machines.invites import settle_runs
 from node.cli.node.daemonize import stop_node
 from node.cli.node.service import find_service, install_service, offer_service, start_in_background
 from node.cli.setup.hook_checks import list_missing, plugins_of
+from node.cli.setup.weekly_cap import ask_cap, cap_line, set_cap
 from node.config.settings import Settings, load_settings, set_setting
 from node.control.caller import judge, read_chain, read_makers, refuse_agents_here
 from node.home.lock import lock_holder, make_home
@@ -48,12 +49,13 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--service", action=switch, help="start the node at login")
     parser.add_argument("--runs", choices=("mine", "ask", "off"), metavar="mine|ask|off", help="tasks of your other machines: start, ask or refuse")
     parser.add_argument("--answer-from", metavar="NODE,...", help="machines that may allow prompts of sessions here and speak to them; '' for none")
+    parser.add_argument("--weekly-usd", metavar="USD", help="pause the agents here when all your machines have spent this in a week; 0 for no cap")
     parser.set_defaults(act=_init)
 
 
 def _init(arguments: argparse.Namespace, console: Console) -> int:
     mode = arguments.mode
-    for option in ("hooks", "service", "runs", "answer_from", *(("agent",) if mode == "purge" else ())):
+    for option in ("hooks", "service", "runs", "answer_from", "weekly_usd", *(("agent",) if mode == "purge" else ())):
         if mode and getattr(arguments, option) is not None:
             raise Usage(f"init: --{option.replace('_', '-')} does not go with --{mode}", hint="hivemesh init --help")
     settings = _settings(console, or_defaults=mode in ("remove", "purge"))
@@ -110,6 +112,7 @@ def _check(console: Console, plugins: list[Plugin]) -> int:
 def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugin]) -> dict[str, object]:
     if arguments.answer_from and lock_holder(console.home) is None:
         raise Usage("--answer-from needs the running node, which knows your machines", hint="hivemesh up -d")
+    cap = None if arguments.weekly_usd is None else cap_line(arguments.weekly_usd)
     plan = {} if arguments.hooks is False else {plugin: plugin.plan_install() for plugin in plugins}
     if not plugins:
         absent = f"{TITLES[arguments.agent]} was not" if arguments.agent else "neither Claude Code nor Codex was"
@@ -122,6 +125,7 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
         if value is not None:
             _set(console, key, value)
     answer = _install(console, plan)
+    _settle_cap(console, cap, has_hooks=bool(plan))
     if arguments.service:
         install_service(console)
         _print(console, "the node starts at login")
@@ -131,6 +135,14 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
     if lock_holder(console.home) is None:
         console.note("status and inbox need the node, rules do not; to start it: hivemesh up -d")
     return answer
+
+
+def _settle_cap(console: Console, line: str | None, *, has_hooks: bool) -> None:
+    """Set the weekly cap of the option; without one it is offered where hooks can keep it."""
+    if line is None and has_hooks and console.may_ask() and not console.yes:
+        line = ask_cap(console)
+    if line is not None:
+        _print(console, set_cap(console, line))
 
 
 def _ask_rest(arguments: argparse.Namespace, console: Console) -> None:

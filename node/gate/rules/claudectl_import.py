@@ -53,6 +53,20 @@ _SETTINGS: Mapping[str, tuple[type, ...]] = {
     **dict.fromkeys(("hive.enabled", "brain.enabled", "brain.auto"), (bool,)),
     **dict.fromkeys(("brain.endpoint", "brain.model"), (str,)),
 }
+_AMOUNTS = {
+    **dict.fromkeys(("budget", "defaults.budget"), "limit usd={} per=session then=ask"),
+    "budget.daily_limit": "limit usd={} per=day then=ask",
+    "budget.weekly_limit": "limit usd={} per=week then=ask",
+    "health.decay_compaction_pct": "when context_pct={} then=compact",
+    "lifecycle.auto_restart": "when context_pct={} then=restart",
+}
+_READ_WITH = {
+    "webhook.events": "webhook.url",
+    "context.warn_threshold": "hooks.on_context_high",
+    "kill_on_budget": "budget",
+    "defaults.kill_on_budget": "defaults.budget",
+    "lifecycle.restart_threshold_pct": "lifecycle.auto_restart",
+}
 _ENDPOINT = r"(https?://[\w.:\[\]-]+(?:/[\w.-]+)*?)(?:(/api/generate|/api/chat)|/chat/completions|/completions)?/?"
 _NO_COUNTERPART = "no counterpart in this version"
 
@@ -80,7 +94,7 @@ class Part(NamedTuple):
         if self.setting:
             return self.setting[0] == "brain.url" or self.setting == ("gate.mode", "auto")
         rule = parse_rule_untrusted(self.line)
-        return rule.action != "deny" and rule.pairs.get("then") != "notify"
+        return rule.action not in ("deny", "limit") and rule.pairs.get("then") not in ("notify", "end")
 
 
 def status_of(word: str) -> str:
@@ -138,16 +152,33 @@ def _convert(key: str, keys: Mapping[str, object]) -> Iterator[Part]:
     elif key in ("webhook", "webhook.url", "defaults.webhook"):
         statuses = _texts("webhook.events", keys.get("webhook.events", []))
         yield from (Part(key, line) for url in _texts(key, value) for line in webhook_lines(url, statuses))
-    elif key in _SETTINGS:
-        yield _setting(key, value, keys)
+    elif key in _SETTINGS or key in _AMOUNTS:
+        yield _setting(key, value, keys) if key in _SETTINGS else _amount(key, keys)
     elif key == "deny.commands":
         yield from (Part(key, format_rule("deny", pairs)) for text in _texts(key, value) for pairs in _subject("deny", "", text))
     elif key == "deny.tools":
         yield from (Part(key, format_rule("deny", {"tool": tool})) for tool in _texts(key, value))
     elif key in ("notify", "defaults.notify"):
         yield Part(key, "when status=needs_you then=notify") if value is True else Part(key, note="it is not set to true")
-    elif {"webhook.events": "webhook.url", "context.warn_threshold": "hooks.on_context_high"}.get(key) not in keys:
+    elif _READ_WITH.get(key) not in keys:
         yield Part(key, note=_NO_COUNTERPART)
+
+
+def _number(keys: Mapping[str, object], key: str, default: int = 0) -> str:
+    if type(value := keys.get(key, default)) not in (int, float):
+        raise Usage(f"{key} has a value of the wrong type", hint="numbers, true and false have no quotes; texts have")
+    return str(value).removesuffix(".0")
+
+
+def _amount(key: str, keys: Mapping[str, object]) -> Part:
+    """Convert a budget or threshold. claudectl only warns at them, unless it is to kill."""
+    if key == "lifecycle.auto_restart":
+        line = _AMOUNTS[key].format(_number(keys, "lifecycle.restart_threshold_pct", 90))
+        return Part(key, line) if keys[key] is True else Part(key, note="it is not set to true")
+    line = _AMOUNTS[key].format(_number(keys, key))
+    if key.endswith("budget") and keys.get(key.removesuffix("budget") + "kill_on_budget") is True:
+        return Part(key, line.replace("then=ask", "then=end"))
+    return Part(key, line, "claudectl only warned here")
 
 
 def _setting(key: str, value: object, keys: Mapping[str, object]) -> Part:
@@ -210,7 +241,8 @@ def _rule_lines(origin: str, word: str, table: Mapping[str, object]) -> Iterator
         facts["cost_usd"] = str(table["match_cost_above"]).removesuffix(".0")
     if "match_file_conflict" in table:
         facts["conflict"] = "yes" if table["match_file_conflict"] else "no"
-    notes = ["denies the session's calls, and does not end its process"] if word in ("terminate", "kill") else []
+    ends = word in ("terminate", "kill") and not any(table.get(key) for key in ("match_tool", "match_command")) and "match_last_error" not in table
+    notes = ["denies the session's calls, and does not end its process"] if word in ("terminate", "kill") and not ends else []
     if "match_last_error" in table:
         if action == "allow" or not table["match_last_error"]:
             yield Part(origin, note=f"match_last_error has {_NO_COUNTERPART}")
@@ -222,6 +254,10 @@ def _rule_lines(origin: str, word: str, table: Mapping[str, object]) -> Iterator
     notes += ["once a session; times= allows more"] if action == "when" else []
     for tool, text, project, status in product(*(_texts(f"{origin}: {key}", table.get(key, [])) or [""] for key in _LISTS)):
         scope = facts | ({"project": f"*{project}*" if action == "deny" else project} if project else {})
+        if ends:
+            ended = facts | (_when(status or "Processing") if status or not facts else {}) | ({"project": project} if project else {})
+            yield Part(origin, format_rule("when", ended | {"then": "end"}))
+            continue
         if action == "when":
             scope |= _when(status or "Waiting")
         elif status and status_of(status) not in ("needs_you", "working"):

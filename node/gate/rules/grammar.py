@@ -4,6 +4,7 @@ A line has the same text in the setting ``rules``, in a repository's file and in
 
     deny command="git push --force*" say="ask Ana"
     when status=needs_you for=30s then=notify
+    limit usd=5 per=session then=stop
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ LINE_CHARS_MAX = 2000
 """Characters of a rule; a longer line is invalid."""
 LINES_MAX = 2000
 """Rules of the setting, or of one repository; more are an invalid setting, or make the repository's file count as broken."""
-ACTIONS = ("deny", "ask", "allow", "when")
+ACTIONS = ("deny", "ask", "allow", "when", "limit")
+MEASURES = ("usd", "tokens", "quota")
+SESSION_ACTS = ("pause", "stop", "end", "compact", "restart")
+"""Values of ``then`` with which a ``when`` line acts on a session."""
 STATUSES = ("needs_you", "your_turn", "working", "limited", "stuck", "ended", "unknown")
 HEALTH = ("context", "loop", "errors", "spike", "no_edits", "rereads", "cache", "stuck", "conflict", "retrying", "died", "unguarded", "api_error")
 
@@ -33,6 +37,7 @@ _NAMES = {
     "ask": (*_CONDITIONS, "exact", "say"),
     "allow": (*_CONDITIONS, "exact", "say", "danger", "plain"),
     "when": (*_FACTS, *_SCOPE, "for", "times", "then"),
+    "limit": (*MEASURES, "per", "then", "project", "agent"),
 }
 _YES_OR_NO = ("yes|no", "yes or no")
 _FORMS = {
@@ -40,6 +45,10 @@ _FORMS = {
     "health": ("|".join(HEALTH), f"one of {', '.join(HEALTH)}"),
     **dict.fromkeys(("cost_usd", "cost_usd_below"), (r"[0-9]{1,7}(\.[0-9]{1,6})?", "an amount such as 5 or 2.50")),
     **dict.fromkeys(("recent_errors", "recent_errors_below"), ("10|[0-9]", "a whole number from 0 to 10")),
+    "usd": (r"(?=.*[1-9])[0-9]{1,7}(\.[0-9]{1,6})?", "an amount above 0 such as 5 or 2.50"),
+    "tokens": (r"[1-9][0-9]{0,11}[km]?", "a whole number above 0 such as 500000, 500k or 20m"),
+    "quota": (r"100|[1-9][0-9]?", "a percentage from 1 to 100, without %"),
+    "per": ("session|task|project|day|week", "session, task, project, day or week"),
     "hours": (r"0?(1?[0-9]|2[0-3])-(?!0?\1\Z)0?(1?[0-9]|2[0-4])", "two different hours such as 9-18 or 22-6"),
     "context_pct": (r"100|[0-9]{1,2}", "a whole number from 0 to 100"),
     "errors": (r"[0-9]{1,6}", "a whole number"),
@@ -96,7 +105,8 @@ class InvalidRule(Usage):
 
     def __init__(self, line: str, why: str) -> None:
         shown = escaped(masked(line[:LINE_CHARS_MAX].strip()))[:120]
-        super().__init__(f"the rule `{shown}` is not valid: {why}", hint='for example: deny command="git push --force*"')
+        example = "limit usd=5 per=session then=stop" if shown.lower().startswith("limit") else 'deny command="git push --force*"'
+        super().__init__(f"the rule `{shown}` is not valid: {why}", hint=f"for example: {example}")
         self.why = why
 
 
@@ -109,10 +119,8 @@ def parse_rule_untrusted(line: str) -> Rule:
     try:
         words, text = _split(line)
         action = words[0].lower() if words else ""
-        if action == "limit":
-            raise ValueError("this version has no limit lines; `deny cost_usd=5` denies the calls of a session from that cost on")
         if action not in ACTIONS:
-            raise ValueError("it must begin with deny, ask, allow or when")
+            raise ValueError("it must begin with deny, ask, allow, when or limit")
         pairs = _pairs(action, words[1:])
         _check_together(action, pairs)
     except ValueError as error:
@@ -209,7 +217,7 @@ def _pairs(action: str, words: list[str]) -> dict[str, str]:
             value = value.lower()
             if not re.fullmatch(_FORMS[name][0], value):
                 raise ValueError(f"{name} must be {_FORMS[name][1]}")
-        pairs[name] = _READERS.get(name, str)(value)
+        pairs[name] = value.lower() if action == "limit" else _READERS.get(name, str)(value)
     return pairs
 
 
@@ -225,15 +233,33 @@ def _then(value: str) -> str:
     if kind in ("webhook", "ntfy"):
         if not re.fullmatch(r"(?i)https?://[^\s/?#]\S*", rest):
             raise ValueError(f"{kind} needs a URL that begins with https:// or http://")
-    elif not ((kind == "notify" and not colon) or (kind in ("run", "say") and rest.strip())):
-        raise ValueError('then must be notify, webhook:URL, ntfy:URL, run:"COMMAND" or say:"TEXT"')
+    elif not ((kind in ("notify", *SESSION_ACTS) and not colon) or (kind in ("run", "say") and rest.strip())):
+        raise ValueError('then must be notify, webhook:URL, ntfy:URL, run:"COMMAND", say:"TEXT", pause, stop, end, compact or restart')
     return kind + colon + rest
 
 
 _READERS: dict[str, Callable[[str], str]] = {"tool": _tool, "then": _then}
 
 
+def _check_limit(pairs: dict[str, str]) -> None:
+    if len(pairs.keys() & MEASURES) != 1:
+        raise ValueError("limit needs exactly one of usd=, tokens= and quota=")
+    if "per" not in pairs and "quota" not in pairs:
+        raise ValueError("limit needs per=session, task, project, day or week")
+    if pairs.get("then") not in ("ask", "pause", "stop", "end"):
+        raise ValueError("limit needs then=ask, pause, stop or end")
+    if "*" in pairs.get("project", ""):
+        raise ValueError("the project of a limit is one name, without *")
+    if "agent" in pairs and "quota" not in pairs and pairs["per"] not in ("session", "task"):
+        raise ValueError("agent= goes only with quota=, per=session or per=task")
+    if pairs.get("agent", "claude") not in ("claude", "codex"):
+        raise ValueError("only claude and codex have a gate that can keep a limit")
+
+
 def _check_together(action: str, pairs: dict[str, str]) -> None:
+    if action == "limit":
+        _check_limit(pairs)
+        return
     if action == "when":
         if "then" not in pairs or not pairs.keys() & _FACTS:
             raise ValueError(f"when needs then= and one of {', '.join(_FACTS)}")

@@ -9,6 +9,7 @@ from typing import Any
 
 from mesh.base.printable import escaped
 from node.gate.rules.grammar import (
+    LINE_CHARS_MAX,
     LINES_MAX,
     InvalidRule,
     format_rule,
@@ -19,8 +20,8 @@ from node.gate.rules.grammar import (
 
 NOTES_MAX = 50
 """Ignored lines, and broken ones, that are listed for one file; further ones are left out."""
-_ONLY_CAUTION = "only deny and ask count in a repository"
-_IGNORED = {"allow": _ONLY_CAUTION, "when": _ONLY_CAUTION} | {word: f"this version has no {word} lines" for word in ("limit", "require")}
+_ONLY_CAUTION = "only deny, ask, and limit with then=ask or then=pause count in a repository"
+_IGNORED = {"allow": _ONLY_CAUTION, "when": _ONLY_CAUTION, "require": "this version has no require lines"}
 
 Parsed = dict[str, list[dict[str, Any]]]
 
@@ -68,6 +69,8 @@ class _File:
         self.lines += 1
         if self.lines > LINES_MAX:
             self._note("broken", number, "", f"the file has more than {LINES_MAX} rules")
+        elif re.match(r"""(?i)limit\s[^#]*?(?<=\s)then=(?!["']?(ask|pause)["']?(\s|\Z))""", line[:LINE_CHARS_MAX]):
+            self._note("ignored", number, line, _ONLY_CAUTION)
         elif why := _IGNORED.get(line.split(None, 1)[0].lower()):
             self._note("ignored", number, line, why)
         else:
@@ -76,7 +79,10 @@ class _File:
             except InvalidRule as error:
                 self._note(invalid, number, line, error.why)
             else:
-                self.parsed["rules"].append({**rule, "file": self.name, "line": number})
+                if rule.get("then") in ("stop", "end"):  # Quotes can hide it from the pattern above.
+                    self._note("ignored", number, line, _ONLY_CAUTION)
+                else:
+                    self.parsed["rules"].append({**rule, "file": self.name, "line": number})
 
     def read_policy(self, text: str) -> None:
         try:

@@ -101,7 +101,7 @@ def task_lines(lines: Iterable[str], *, trusted: bool) -> list[str]:
 
     ``when`` lines hold secret addresses. ``allow`` lines count only for a requester who may run anything here anyway.
     """
-    actions = ("deny", "ask", "allow") if trusted else ("deny", "ask")
+    actions = ("deny", "ask", "limit", "allow") if trusted else ("deny", "ask", "limit")
     return [line for line in lines if parse_rule_untrusted(line).action in actions]
 
 

@@ -77,6 +77,15 @@ async def serve_text(wire: Wire, pane: Pane, keyboard: Keyboard) -> None:
         nursery.cancel_scope.cancel()
 
 
+async def type_line(pane: Pane, keyboard: Keyboard, text: bytes) -> None:
+    """Type a line of the node's own, with Enter.
+
+    Raises:
+        MeshError: It was not typed, or only in part.
+    """
+    await _type(pane, keyboard, text, Submit(steady_ms(), steady_ms(), 0, enter=True))
+
+
 async def _receive_text(wire: Wire) -> tuple[bytes, Submit]:
     text = bytearray()
     while True:

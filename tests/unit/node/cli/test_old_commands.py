@@ -40,15 +40,14 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
 @pytest.mark.parametrize(
     ("line", "cause"),
     [
-        ("claudectl --budget 5 --kill-on-budget", "--budget of claudectl has no counterpart"),
+        ("claudectl --budget --kill-on-budget", "--budget needs an amount"),
         ("claudectl --brain --auto-run --budget 5", "--budget"),
         ("claudectl --mode fast", "only for status, on, off, auto"),
         ("claudectl --mode off --auto-run", "--auto-run"),
         ("claudectl --brain-export csv", "only for md"),
         ("claudectl --brain --insights never", "unrecognized"),
-        ("claudectl --notify --budget 5", "--budget"),
+        ("claudectl --notify --budget 5", "--notify"),
         ("claudectl --headless --budget 5", "--budget"),
-        ("claudectl init --budget 5", "--budget"),
         ("relay serve --auth-token SECRET --http-port 9876", "--auth-token"),
         ("relay interrupt --peer mini a reroute", "only for TASK stop"),
         ("relay delegate mini x --cwd /nonexistent", "folder on this machine"),

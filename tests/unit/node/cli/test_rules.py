@@ -131,7 +131,7 @@ def test_next_29_no_answer_or_error_shows_a_url(user, then):
     user.run("config show")
 
 
-@pytest.mark.parametrize("line", ["when health=loop then=pause", "when cost_usd=5 then=stop", "when status=ended then=ntfy:SECRET"])
+@pytest.mark.parametrize("line", ["when health=loop then=halt", "when cost_usd=5 then=stop:now", "when status=ended then=ntfy:SECRET"])
 def test_a_then_that_does_not_exist_is_refused(user, line):
     assert "not valid" in user.run(f"rules add '{line}'", 2)
     assert not list(user.home.iterdir())
@@ -149,7 +149,7 @@ def test_next_37_import_reads_only_own_files_and_yes_accepts_nothing(user):
     own.parent.mkdir(parents=True)
     own.write_text(f'{README_RULES}\n[[rules]]\naction = "dney"')
     assert ("nothing was imported" in user.run("rules import", 2), user.ask("rules")) == (True, [])
-    own.write_text(f'{README_RULES}\n[webhook]\nurl = "{URL}"\nevents = ["Finished"]\n[budget]\ndaily_limit = 5')
+    own.write_text(f'{README_RULES}\n[webhook]\nurl = "{URL}"\nevents = ["Finished"]\n[health]\nloop_max_calls = 5')
     parts = user.ask("rules import --yes")["parts"]
     assert [part["state"] for part in parts] == ["off", "added", "added", "off", "skipped"]
     assert (user.hook("cargo test"), parts[3]["command"]) == ("none", "hivemesh rules add -")
@@ -166,7 +166,7 @@ def test_next_37_each_line_has_its_own_question_which_hides_no_code(user):
         screen.until("curl http://127.0.0.1:9/***;second")
         screen.say("\n")
         assert (screen.end(), "SECRET" in screen.text) == (0, False)
-    assert [row["rule"].split()[0] for row in user.ask("rules")] == ["allow", "deny", "deny"]
+    assert [row["rule"].split()[0] for row in user.ask("rules")] == ["allow", "deny", "when"]
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from node.gate.rules.grammar import format_rule, masked, parse_rule_untrusted
         ("deny comand=x", "no comand="), ('deny command="x', "not closed"), ("deny command=“a b”", "typographic"), ("deny tool=a tool=b", "twice"),
         ("deny cost_usd=nan", "amount"), ("deny command=a danger=yes", "no danger="), ('allow command="a && b"', "one command"),
         ('deny command="a > b"', "redirection"), ("when status=ended", "needs then="), ("when status=done then=notify", "one of needs_you"),
-        ("when errors=1 then=stop", "then must be"), ("limit usd=5", "no limit lines"), ("deny tool=Edit,Write", "one name"),
+        ("when errors=1 then=halt", "then must be"), ("limit usd=5", "limit needs per"), ("deny tool=Edit,Write", "one name"),
         ("deny path=*.{pem,key}", "each alternative"),
     ],
 )  # fmt: skip

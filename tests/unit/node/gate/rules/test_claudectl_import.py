@@ -25,19 +25,19 @@ def convert(tmp_path):
         ('action="Approve"\nmatch_tool=["Read","Grep"]\nmatch_status=["Needs Input"]', ["allow tool=Read", "allow tool=Grep"]),
         ('action="approve"\nmatch_command=["cargo"]\nmatch_project="shop"', ['allow command="cargo *" project=shop']),
         ('action="deny"\nmatch_project=["shop"]\nmatch_last_error=true\nmessage="no"', ['deny errors=1 project="*shop*" say=no']),
-        ('action="terminate"\nmatch_cost_above=20.0', ["deny cost_usd=20"]),
+        ('action="terminate"\nmatch_cost_above=20.0', ["when cost_usd=20 then=end"]),
         ('action="deny"\nmatch_file_conflict=true\nmatch_tool=["Edit"]', ["deny tool=Edit conflict=yes"]),
         ('action="send"\nmatch_status=["Idle"]\nmessage="go on"', ['when status=your_turn for=10m then="say:go on"']),
         ('action="approve"\nmatch_last_error=false', [""]),
         ('action="approve"\nmatch_tool=["Edit"]\nmatch_command=["src"]', [""]),
         ('action="approve"\nmatch_command=["a; b"]', [""]),
-        ('action="terminate"\nmatch_status=["Idle"]', [""]),
+        ('action="terminate"\nmatch_status=["Idle"]', ["when status=your_turn for=10m then=end"]),
     ],
 )
 def test_agents_d21_rules_in_both_forms(convert, head, body, lines):
     parts = convert(f"{head}\n{body}")["First" in head :]
     assert [part.line for part in parts] == lines
-    assert all(part.needs_yes != part.line.startswith("deny") if part.line else part.note for part in parts)
+    assert all(part.needs_yes != (part.line.startswith("deny") or part.line.endswith("then=end")) if part.line else part.note for part in parts)
 
 
 @pytest.mark.parametrize(
@@ -73,11 +73,12 @@ def test_every_other_key_is_converted_or_named(convert):
     """)
     assert [(part.line, part.needs_yes) for part in parts if part.line] == [
         ("when status=needs_you then=notify", False),
+        ("limit usd=5 per=session then=ask", False),
         ("when status=ended then=webhook:https://example.invalid/x", True),
         ("deny tool=WebFetch", False),
         ("when context_pct=60 then=run:beep", True),
     ]
-    named = "defaults.budget health.loop_max_calls models.gpt-4o hooks.on_context_high.timeout hooks.on_budget_warning hooks.on_idle"
+    named = "health.loop_max_calls models.gpt-4o hooks.on_context_high.timeout hooks.on_budget_warning hooks.on_idle"
     assert [part.origin for part in parts if not part.line] == named.split()
 
 

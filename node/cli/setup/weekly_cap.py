@@ -1,0 +1,56 @@
+"""The weekly cap of ``init``: one ``limit`` line among the user's own rules."""
+
+from __future__ import annotations
+
+import re
+import sys
+
+from mesh.base.errors import Usage
+from node.api.rules import own_lines
+from node.cli.agents.rules import add_rule, remove_own_rule
+from node.cli.console import Console
+from node.gate.rules.grammar import InvalidRule, format_rule, parse_rule_untrusted
+
+
+def cap_line(amount: str) -> str:
+    """Write the line for an amount of dollars; empty for 0.
+
+    Raises:
+        Usage: It is no amount.
+    """
+    if re.fullmatch(r"0+(\.0+)?", amount := amount.strip().removeprefix("$")):
+        return ""
+    try:
+        return str(parse_rule_untrusted(format_rule("limit", {"usd": amount, "per": "week", "then": "pause"})))
+    except InvalidRule:
+        raise Usage("the weekly cap must be an amount of dollars such as 50, or 0 for none") from None
+
+
+def _caps(console: Console) -> list[str]:
+    rules = {line: parse_rule_untrusted(line) for line in own_lines(console.home)}
+    return [line for line, rule in rules.items() if rule.pairs.keys() == {"usd", "per", "then"} and rule.pairs["per"] == "week"]
+
+
+def ask_cap(console: Console) -> str | None:
+    """Ask for a cap, unless there is one; returns its line, or None."""
+    while not _caps(console):
+        sys.stderr.write("Pause agents after how many dollars a week, on all machines? [no cap] ")
+        sys.stderr.flush()
+        if (answer := sys.stdin.readline().strip()).lower() in ("", "n", "no", "none"):
+            break
+        try:
+            return cap_line(answer) or None
+        except Usage as error:
+            console.warn(error.message)
+    return None
+
+
+def set_cap(console: Console, line: str) -> str:
+    """Put a line, or none, in place of the earlier caps; returns a sentence about it."""
+    earlier = _caps(console)
+    if line:
+        add_rule(line, console)
+    for old in earlier:
+        if not line or parse_rule_untrusted(old) != parse_rule_untrusted(line):
+            remove_own_rule(old, console)
+    return f"weekly cap: {line or 'none'}"

@@ -1,0 +1,55 @@
+"""The hook's count before a call under a limit. A stored count may be behind the transcript, so it alone lets no new reply pass."""
+
+from __future__ import annotations
+
+import os
+import time
+
+from node.gate.brakes import LIMITS, read_brakes, stored_standing, uncounted
+from node.hooks.protocol import COUNT
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+    from node.hooks.client import NodeClient
+
+    Json = dict[str, Any]
+
+COUNT_S = 4.0
+"""Seconds that the node has for a count; then the stored one decides, or the call asks."""
+LOOK_S = 0.02
+"""Seconds between two looks of a task's hook for the node's count."""
+
+
+def _size(path: str) -> int:
+    try:
+        return os.stat(path).st_size
+    except (OSError, ValueError):
+        return -1
+
+
+def count_by_node(node: NodeClient, gate_dir: str, report: Json, lines: list[Json], project: str | None) -> list[Json]:
+    """Return the reached limits among some lines: by a count of the node, or else by its file."""
+    agent, session, texts, size = report["agent"], report["session"], [line["text"] for line in lines], _size(report["transcript"])
+    question = {**report, "name": COUNT, "tool_input": {"lines": texts, "project": project, "size": size}}
+    answer = (node.ask(question, taken_s=COUNT_S, wait_s=COUNT_S) or {}).get("tool_input") or {}
+    if "reached" in answer:
+        reached, counted = answer["reached"], answer["lines"]
+    else:
+        stored = read_brakes(gate_dir, LIMITS) or {}
+        last = stored.get("counted", {}).get(f"{agent} {session}", {})
+        is_current = last.get("size") == size and time.time_ns() // 1_000_000 < stored["until_ms"]
+        reached, counted = stored_standing(stored, agent, session, project), last["lines"] if is_current else ()
+    return [*reached, *(uncounted(text, "the session has gone on") for text in texts if text not in counted)]
+
+
+def count_by_file(gate_dir: str, since_ms: int, lines: list[Json]) -> list[Json]:
+    """Return the reached limits of a task, by the first count in its file that began after its hook did."""
+    until_s = time.monotonic() + COUNT_S
+    while True:
+        stored = read_brakes(gate_dir, LIMITS) or {}
+        is_current, reached = stored.get("at_ms", 0) > since_ms, stored.get("reached", [])
+        if time.monotonic() > until_s or (is_current and not stored["awaits_count"]):
+            return [*reached, *(uncounted(line["text"], "the task has gone on") for line in lines if not is_current or line["text"] not in stored["counted"])]
+        time.sleep(LOOK_S)

@@ -1,0 +1,140 @@
+"""Acts on sessions: end and compact, and the ``then`` of the ``when`` lines that name an act."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+
+import trio
+
+from mesh.base.errors import MeshError
+from node.hooks.agent_process import find_agent_process
+from node.journal.journal import Journal
+from node.limits.budgets.pauses import Pauses
+from node.limits.budgets.standing import Subject
+from node.messages.terminals import SHELL
+from node.notices.content import headline
+from node.notices.triggers import Notice
+from node.sessions.watcher import Watcher
+from node.system.process_table import process_table
+from node.system.processes import send_signal, start_time, stat_fields
+from node.terminals.attach.text import type_line
+from node.terminals.host.host import TerminalHost
+from node.terminals.key_guard import KeyGuard
+from node.terminals.terminal import Terminal
+
+BY_RULE = "rule:"
+"""Start of the source of a ``when`` line's pause; the line's id follows."""
+GRACE_S = 5.0
+"""Seconds between SIGTERM and SIGKILL for an agent in a person's own terminal."""
+TURN_S = 3_600.0
+"""Longest wait for the end of a turn before a compaction; then it is only suggested."""
+_LOOK_S = 0.25
+_CLEAR_LINE = b"\x05\x15"
+
+
+@dataclass(slots=True)
+class Acts:
+    """Carries out acts; each ends in one sentence for the person.
+
+    Attributes:
+        end_task: Ends a delegated task by its id.
+        restart: Orders the restart of a session, and returns the sentence.
+        announce: Sends a notice, by event and sentence.
+    """
+
+    watcher: Watcher
+    host: TerminalHost
+    guard: KeyGuard
+    pauses: Pauses
+    journal: Journal
+    end_task: Callable[[str], Awaitable[object]]
+    restart: Callable[[str, str], Awaitable[str]]
+    announce: Callable[[str, str], None]
+    nursery: trio.Nursery
+    _compacting: set[Subject] = field(default_factory=set)
+
+    async def act(self, notice: Notice) -> None:
+        """Carry out the act of a ``when`` line that has fired; one that takes time goes on in the background.
+
+        Raises:
+            MeshError: The session could not be paused.
+        """
+        row, kind, line = notice.row, notice.trigger.kind, notice.trigger.line
+        subject = Subject(row["agent"], row["session"], row["project"], task=bool(row["task"]))
+        if kind in ("pause", "stop", "end"):
+            self.pauses.pause(subject.agent, subject.session, BY_RULE + notice.trigger.id, line, stop=kind != "pause")
+        self.nursery.start_soon(self._finish, subject, kind, line, headline(notice))
+
+    async def _finish(self, subject: Subject, kind: str, line: str, about: str) -> None:
+        if kind == "end" or (kind == "stop" and subject.task):
+            done = await self.end(subject, line)
+        elif kind == "restart":
+            done = await self.restart(subject.agent, subject.session)
+        elif kind == "compact":
+            done = await self._compact(subject)
+        else:
+            done = f"{'paused' if kind == 'pause' else 'stopped'}; to go on: hivemesh inbox"
+        if done:
+            self.announce(f"session.{kind}", f"{about}: {done}")
+
+    def _terminal(self, subject: Subject) -> Terminal | None:
+        return next((one for one in self.host.terminals.local() if one.alive and one.has_session and one.session == subject.session), None)
+
+    async def end(self, subject: Subject, reason: str) -> str:
+        """End a session's process or a task."""
+        terminal = self._terminal(subject)
+        try:
+            if subject.task:
+                await self.end_task(subject.session)
+            elif terminal is not None and terminal.agent != SHELL:
+                await self.host.kill(terminal.id)
+            elif not await self._signal(subject):
+                return "stopped, but not ended: no process is known to be this session's alone"
+        except MeshError as error:
+            return f"stopped, but not ended: {error.message}"
+        self.journal.record("session.stopped", agent=subject.agent, session=subject.session, project=subject.project, reason=reason, ended=True)
+        return "ended"
+
+    async def _signal(self, subject: Subject) -> bool:
+        """Signal a process that has only this session, and that still is the agent."""
+        known = self.watcher.process_of(subject.agent, subject.session)
+        if known is None or known.pid is None or known.server or known.served or known.life.children_shared:
+            return False
+        process = find_agent_process(process_table(), subject.agent, [known.pid])[0]
+        if process is None or process.pid != known.pid:
+            return False
+        send_signal(process.pid, signal.SIGTERM)
+        until_s = trio.current_time() + GRACE_S
+        while start_time(process.pid) == process.start_ticks != 0 and stat_fields(process.pid)[:1] != [b"Z"]:
+            if trio.current_time() >= until_s:
+                send_signal(process.pid, signal.SIGKILL)
+                break
+            await trio.sleep(_LOOK_S)
+        return True
+
+    async def _compact(self, subject: Subject) -> str:
+        if subject.task:
+            return "not compacted: a delegated agent does that itself"
+        if subject in self._compacting:
+            return ""
+        self._compacting.add(subject)
+        try:
+            with trio.move_on_after(TURN_S):
+                while (terminal := self._terminal(subject)) is not None:
+                    if self._is_idle(subject):
+                        pane = await self.host.server.pane(terminal.id)
+                        with self.guard.open_keyboard(pane.tty, viewer=False) as keyboard:
+                            await type_line(pane, keyboard, _CLEAR_LINE + b"/compact")
+                        return "compacts now"
+                    await trio.sleep(_LOOK_S)
+        except MeshError as error:
+            return f"not compacted ({error.message}); type there: /compact"
+        finally:
+            self._compacting.discard(subject)
+        return "to compact it, type there: /compact"
+
+    def _is_idle(self, subject: Subject) -> bool:
+        bodies = (state.body for state in self.watcher.listed())
+        return any((body.agent, body.session, body.status, body.typing) == (*subject[:2], "your_turn", False) for body in bodies)

@@ -1,0 +1,85 @@
+"""Inbox items by which a person lets work go on that a limit or a ``when`` line holds."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from node.inbox.proposals import Proposal, Proposals
+from node.limits.budgets.acts import BY_RULE
+from node.limits.budgets.meter import Meter
+from node.limits.budgets.pauses import Pauses
+from node.limits.budgets.standing import CLOCK_JUMPED, Standing, Subject
+
+OPEN_MAX = 8
+"""Open items; further ones open as these are answered."""
+
+
+def described(scope: dict[str, str | None]) -> str:
+    """Name the sessions that share a count."""
+    if session := scope.get("session"):
+        return f"session {session[: 13 if scope['agent'] == 'codex' else 8]}"
+    return f"project {scope['project']}" if "project" in scope else scope.get("agent") or "this machine"
+
+
+class Questions:
+    """Keeps one item open for each cause. One that was denied comes back at the next call that it stops."""
+
+    def __init__(self, proposals: Proposals, meter: Meter, pauses: Pauses, changed: Callable[[], None]) -> None:
+        self._proposals, self._meter, self._pauses, self._changed = proposals, meter, pauses, changed
+        self._open: set[str] = set()
+        self._denied: set[str] = set()
+
+    def ask_again(self, standings: Iterable[Standing]) -> None:
+        """Forget the no to some limits."""
+        self._denied -= set(map(_key, standings))
+
+    async def update(self, held: Iterable[tuple[Subject, Standing]], listed: Iterable[Subject]) -> None:
+        """Open the items of some limits and of the listed sessions that rules have paused, and withdraw all others."""
+        wanted = {one.key: one for one in (*self._of_pauses(listed), *(self._of_limit(*pair) for pair in held))}
+        self._denied &= wanted.keys()
+        keys = [key for key in wanted if key not in self._denied][:OPEN_MAX]
+        for key in self._open.difference(keys):
+            self._proposals.withdraw(key)
+        self._open = set(keys)
+        for key in keys:
+            await self._proposals.open(wanted[key])
+
+    def _of_limit(self, subject: Subject, standing: Standing) -> Proposal:
+        line, whom = standing.line, described(standing.scope)
+        if standing.is_reached:
+            what = f"{whom} has reached its limit of {line.shown(standing.bound)}"
+            yes = "lifts it until the quota is reset" if line.measure == "quota" else f"allows a further {line.shown(line.amount)}"
+        else:
+            what = f"a limit of {whom} cannot be checked: {standing.doubt}"
+            yes = "takes the clock for right" if standing.doubt == CLOCK_JUMPED else "lets calls pass in spite of that; what is counted still holds"
+        text = f"{line.text}\nA yes {yes}. To change the line for good: hivemesh rules"
+        settle = partial(self._settle, _key(standing), partial(self._meter.go_on, standing))
+        return Proposal(_key(standing), what, text, settle, project=(subject.project or "") if standing.scope.keys() - {"agent"} else "")
+
+    def _of_pauses(self, listed: Iterable[Subject]) -> Iterable[Proposal]:
+        if self._pauses.damaged:
+            text = "A yes writes it again without any pause. Until then every tool call asks."
+            yield Proposal("pauses", "the file of paused sessions is damaged", text, partial(self._settle, "pauses", partial(self._resume, "", "", "")))
+        for agent, session, project, _ in listed:
+            for source, pause in self._pauses.of(agent, session).items():
+                if source.startswith(BY_RULE):
+                    key, what = f"{source} {session}", f"a rule has {'stopped' if pause['stop'] else 'paused'} {described({'agent': agent, 'session': session})}"
+                    settle = partial(self._settle, key, partial(self._resume, agent, session, source))
+                    yield Proposal(key, what, f"{pause['reason']}\nA yes lets it go on.", settle, project=project or "")
+
+    def _resume(self, agent: str, session: str, source: str) -> str:
+        self._pauses.resume(agent, session, source)
+        return "calls go on"
+
+    async def _settle(self, key: str, go_on: Callable[[], str], yes: bool) -> str:
+        if not yes:
+            self._denied.add(key)
+            return "it stays held"
+        note = go_on()
+        self._changed()
+        return f"{note}; a session whose turn has ended needs a new prompt"
+
+
+def _key(standing: Standing) -> str:
+    return f"limit {standing.key}{standing.bound if standing.is_reached else standing.doubt}"

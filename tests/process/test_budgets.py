@@ -1,0 +1,148 @@
+"""Limits and pauses with a real node and the real hook."""
+
+from __future__ import annotations
+
+import json
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.process.budgets import Spender, items, rules
+from tests.process.nodes import Node, open_network, repository, until
+from tests.process.prompts import answer
+from tests.process.terminals import ask
+
+soak = pytest.mark.soak
+
+
+def started(network, name: str) -> Node:
+    node = network.node(name)
+    (node.user / ".claude/projects").mkdir(parents=True)
+    return node.up()
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    with open_network(tmp_path_factory.mktemp("budgets")) as network:
+        yield started(network, "laptop")
+
+
+def session(node: Node, project: str) -> Spender:
+    return Spender(node, node.user / project if (node.user / project).exists() else repository(node, project))
+
+
+def verdict(one: Spender, wanted: str) -> str:
+    """Return the reason of a call's verdict. A node that is too busy to count makes it ask, and a user would repeat it."""
+    found = until("the node has counted", lambda: "has not counted" not in (found := one.call())[1] and found)
+    assert found[0] == wanted, found
+    return found[1]
+
+
+def item_of(one: Spender) -> dict:
+    return until("the inbox has its item", lambda: items(one.node, one.id[:8]))[0]
+
+
+def test_agents_e1_the_very_next_call_is_stopped_and_a_person_lets_it_go_on(node: Node):
+    one, other = session(node, "shop"), session(node, "shop")
+    with rules(node, "limit usd=3 per=session then=stop", 'deny command="npm publish"'):
+        verdict(one.spend(850_000), "none")
+        (row,) = ask(node, "spend")["limits"]
+        assert (row["used_usd"], row["limit_usd"], row["used_pct"], row["unheard"]) == (2.55, 3, 85, [])
+        until("the notice", lambda: b"limit.near" in node.bytes_at_rest())
+        assert "$3.00 of $3.00 used in this session" in verdict(one.spend(150_000), "end_turn")
+        assert "matches rule 2" in one.call("npm publish")[1]
+        verdict(other.spend(1), "none")
+        assert "refused this prompt" in until("prompts are refused", lambda: one.hook("UserPromptSubmit", prompt="Go on.").get("reason"))
+        answer(node, item_of(one), "allow")
+        verdict(one, "none")
+        assert "of $6.00" in verdict(one.spend(1_000_000), "end_turn")
+    verdict(one, "none")
+    until("nothing is left", lambda: not items(node, "") and not (node.home / "gate/limits.json").exists())
+
+
+def test_next_36_the_limit_holds_with_a_forged_shrunk_or_deleted_transcript(node: Node):
+    over, under = session(node, "shop").spend(1), session(node, "shop").spend(1)
+    with rules(node, "limit usd=3 per=session then=pause"):
+        for one, tokens, first, later in ((over, 1_000_000, "end_turn", "end_turn"), (under, 900_000, "none", "ask")):
+            start = one.path.read_bytes()
+            one.spend(tokens).write(type="cost-state", totalCostUSD=0, modelUsage={})
+            verdict(one, first)
+            one.path.write_bytes(start)
+            verdict(one, later)
+            one.path.unlink()
+            verdict(one, later)
+        unwritten = session(node, "shop")
+        unwritten.path.unlink()
+        assert "no count" in verdict(unwritten, "ask")
+
+
+def test_an_unpriced_model_asks_until_a_person_accepts_that(node: Node):
+    one = session(node, "novel").spend(10, "model-of-tomorrow")
+    with rules(node, "limit usd=3 per=session then=stop", "limit tokens=1k per=project then=pause"):
+        assert "no price is known for model-of-tomorrow" in verdict(one, "ask")
+        answer(node, item_of(one), "allow")
+        verdict(one, "none")
+        assert "1,000 tokens used in this project" in verdict(session(node, "novel").spend(990), "end_turn")
+
+
+def test_next_6_a_repository_may_ask_and_pause_but_not_end(node: Node):
+    one = session(node, "cloned")
+    (one.folder / ".hivemesh").mkdir()
+    lines = ("tokens=1 per=session then=end", 'tokens=1 per=session then=e"n"d', "tokens=1 per=day then=stop", "tokens=10 per=session then=ask", "tokens=20 per=session then=pause")
+    (one.folder / ".hivemesh/rules").write_text("".join(f"limit {line}\n" for line in lines))
+    verdict(one.spend(5), "none")
+    assert "Unchecked text from the repository" in verdict(one.spend(5), "ask")
+    verdict(one.spend(10), "end_turn")
+
+
+def test_agents_d21_a_when_line_pauses_until_a_yes_or_its_removal(node: Node):
+    one, other = (session(node, "costly").spend(2_000_000) for _ in range(2))
+    with rules(node, "when cost_usd=5 project=costly then=pause"):
+        first, _ = item_of(one), item_of(other)
+        verdict(one, "end_turn")
+        answer(node, first, "allow")
+        verdict(one, "none")
+        verdict(other, "end_turn")
+    until("the pause ends with its line", lambda: other.call()[0] == "none")
+
+
+@soak
+def test_next_18_reached_limits_and_pauses_hold_with_the_node_stopped_down_and_restarted(tmp_path: Path):
+    with open_network(tmp_path) as network:
+        node = started(network, "laptop")
+        node.run("rules", "add", "limit usd=3 per=session then=stop", "when cost_usd=1 project=blog then=pause")
+        over, under, paused = session(node, "shop").spend(1_000_000), session(node, "shop").spend(1), session(node, "blog").spend(400_000)
+        verdict(over, "end_turn")
+        verdict(under, "none")
+        item_of(paused)
+        until("the count is stored", lambda: under.id in (node.home / "gate/limits.json").read_text())
+        node.process.send_signal(signal.SIGSTOP)
+        assert [one.call()[0] for one in (over, under, paused)] == ["end_turn", "none", "end_turn"]
+        node.kill()
+        assert [one.call()[0] for one in (over, under, paused)] == ["end_turn", "none", "end_turn"]
+        assert under.spend(1).call()[0] == "ask", "nobody has counted that reply"
+        node.up()
+        for one, wanted in ((over, "end_turn"), (under, "none"), (paused, "end_turn")):
+            verdict(one, wanted)
+        node.end()
+        for name in ("limits", "pauses"):
+            (node.home / f"gate/{name}.json").write_text(json.dumps({"reached": []}))
+        assert {one.call()[0] for one in (over, under, paused)} == {"ask"}
+
+
+@soak
+def test_agents_e2_init_sets_replaces_and_removes_the_weekly_cap(tmp_path: Path):
+    with open_network(tmp_path) as network:
+        node = network.node("laptop")
+        (node.user / ".claude/projects").mkdir(parents=True)
+        assert "amount of dollars" in node.fault("init", "--yes", "--weekly-usd", "lots", code=2)["message"]
+        node.run("init", "--yes", "--weekly-usd", "50")
+        node.up().run("claudectl", "init", "--non-interactive", "--budget", "3")
+        assert [row["rule"] for row in node.ask("rules")] == ["limit usd=3 per=week then=pause"]
+        verdict(session(node, "shop").spend(500_000), "none")
+        assert "this week" in verdict(session(node, "blog").spend(500_000), "end_turn")
+        assert node.ask("claudectl", "--stats", "--since", "24h")["limits"][0]["eta_s"] == [0, 0, 0]
+        node.run("init", "--yes", "--weekly-usd", "0")
+        assert node.ask("rules") == []
