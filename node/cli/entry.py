@@ -71,6 +71,8 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "deny": ("tasks.inbox", "deny what an inbox item asks for"),
     "spend": ("limits.spend", "show what agents have cost on all machines, and how far the limits are"),
     "hold": ("limits.hold", "keep all machines from starting new work, or let them again"),
+    "drain": ("limits.hold", "the same as hold on"),
+    "undrain": ("limits.hold", "the same as hold off"),
     "report": ("limits.report", "show what happened while you were away"),
     "rules": ("agents.rules", "list and change the rules for what agents may do, and for notices"),
     "gate": ("gate.command", "get advice or automatic answers at agents' permission prompts"),
