@@ -22,7 +22,7 @@ EVENTS = (
     *("say.queued", "say.handed", "say.delivered", "say.dropped"),
     *("share.added", "share.removed", "share.asked"),
     *("terminal.opened", "terminal.restarted", "terminal.renamed", "terminal.ended", "terminal.removed"),
-    *("session.moved", "session.arrived", "session.paused", "session.resumed", "session.stopped", "session.restarted", "session.checkpoint"),
+    *("session.moved", "session.arrived", "session.paused", "session.resumed", "session.stopped", "session.restarted", "session.not_restarted", "session.checkpoint"),
     *("hold.on", "hold.off", "limit.near", "limit.reached", "quota.braked", "quota.freed", "health.on", "health.off"),
     *(f"task.{state}" for state in _TASK_STATES),
 )
