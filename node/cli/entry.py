@@ -363,9 +363,11 @@ def _without_command(given: GlobalOptions, console: Console) -> int:
     """Show the fleet, or how to start if no node runs."""
     if given.tail:
         raise Usage("a command is missing before --", hint="hivemesh --help")
+    from node.cli.limits.report import show_on_return
     from node.cli.sessions.fleet import show_fleet
 
     try:
+        show_on_return(console)
         code = show_fleet(console, {})
         if console.on_terminal:
             console.flush()
