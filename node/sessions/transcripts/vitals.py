@@ -166,6 +166,11 @@ class VitalsRecorder:
         self._finished += 1
         self._failed += failed
 
+    def discard(self) -> None:
+        """Drop what this reading has queued."""
+        self._calls.clear()
+        self.usages.clear()
+
     def freeze(self, redact: Callable[[str], str]) -> Vitals:
         """Return the vitals to store."""
         old = self._state

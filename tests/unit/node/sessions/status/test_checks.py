@@ -26,6 +26,7 @@ from node.sessions.status.summary import (
 )
 from node.sessions.transcripts import store
 from node.sessions.transcripts.transcript_state import STATE_BYTES_MAX, TranscriptState
+from node.sessions.transcripts.vitals import CALLS_MAX, MINUTES_MAX
 from node.sessions.watcher import Watcher
 from node.share.levels import LEVELS, reduced
 from tests.fakes import symptoms
@@ -259,6 +260,7 @@ async def test_the_vitals_are_bounded_and_a_state_without_them_is_read(machine):
         work.run(f"make {at // 3} {'x' * 200}", failed=True)
     await machine.write(work)
     state = store.main_position(machine.database.reader, "claude", "s").state
+    assert (len(state.vitals.last_calls()), len(state.vitals.last_minutes())) == (CALLS_MAX, MINUTES_MAX)
     assert len(encode(state.vitals)) < 5_000
     older = replace(state, vitals=TranscriptState().vitals)
     assert decode_untrusted(TranscriptState, encode(older), bytes_max=STATE_BYTES_MAX) == older
