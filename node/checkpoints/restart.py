@@ -6,7 +6,6 @@ only then the new one starts. If the node stops in between, ``hivemesh restart``
 
 from __future__ import annotations
 
-import logging
 import secrets
 import shlex
 from collections.abc import Callable, Sequence
@@ -28,8 +27,6 @@ LOOK_S = 2.0
 """Longest time between two looks at a session that waits for its restart, since messages and brakes end without notice."""
 _DAY_MS = 86_400_000
 
-_log = logging.getLogger(__name__)
-
 
 @dataclass(slots=True)
 class Restarts:
@@ -49,18 +46,23 @@ class Restarts:
     async def order(self, agent: str, session: str) -> str:
         """Restart a session at the end of its turn, or suggest it where the node does not own the process; returns a sentence for its user."""
         key = agent, session
+        terminal = await self._find_terminal(key)
         try:
             self._check_session(key)
-            terminal = self._terminal(key)
             if terminal is None:
-                return await self._suggest(key)
+                return self._record_not_restarted(key, None, await self._suggest(key))
             if terminal.id not in self._ordered:
                 self._check_count(terminal)
                 self._ordered.add(terminal.id)
                 self.checkpoints.nursery.start_soon(self._run, key, terminal.id)
         except MeshError as fault:
-            return f"not restarted: {fault.message}"
+            return self._record_not_restarted(key, terminal.id if terminal else None, f"not restarted: {fault.message}")
         return "restarts from its checkpoint at the end of its turn"
+
+    def _record_not_restarted(self, key: Key, terminal: str | None, sentence: str) -> str:
+        fields = {"agent": key[0], "session": key[1], "project": self.checkpoints.project_of(key), "terminal": terminal}
+        self.checkpoints.journal.record("session.not_restarted", **fields, reason=sentence)
+        return sentence
 
     def _check_session(self, key: Key) -> None:
         state = self.checkpoints.state_of(key)
@@ -75,6 +77,14 @@ class Restarts:
 
     def _terminal(self, key: Key) -> Terminal | None:
         return next((one for one in self.host.terminals.local() if one.alive and (one.agent, one.session) == key), None)
+
+    async def _find_terminal(self, key: Key) -> Terminal | None:
+        """Find a session's terminal, which learns of a new session a moment after the rules do."""
+        terminals = self.host.terminals
+        with trio.move_on_after(LOOK_S):
+            while self._terminal(key) is None and any(one.alive and one.agent == key[0] for one in terminals.local()):
+                await terminals.changed().wait()
+        return self._terminal(key)
 
     def _check_count(self, terminal: Terminal) -> None:
         since_ms = self.checkpoints.now_ms() - _DAY_MS
@@ -131,13 +141,9 @@ class Restarts:
             prompt = await self._wait_prompt(key, id_)
             await journal.commit("session.restarted", **fields)
             self.host.jobs.first_prompts[id_] = prompt
-            try:
-                await self.host.restart(id_, force=True)
-            except MeshError as fault:
-                journal.record("session.stopped", **fields, reason=f"its restart failed: {fault.message}")
-                raise
+            await self.host.restart(id_, force=True)
         except MeshError as fault:
-            _log.warning("session %s was not restarted: %s", key[1], fault.message)
+            self._record_not_restarted(key, id_, f"not restarted: {fault.message}")
         finally:
             self.host.jobs.first_prompts.pop(id_, None)
             self._ordered.discard(id_)

@@ -16,7 +16,7 @@ import trio
 from hive.redaction.redact import redact
 from mesh.base.errors import MeshError, OurFault
 from node.agents.formats import FORMATS
-from node.agents.transcript import BadLine, Row
+from node.agents.transcript import BadLine, Kind, Row
 from node.checkpoints.checkpoint import Checkpoint, build_checkpoint, checkpoint_text, restart_token
 from node.checkpoints.store import FILES_MAX, CheckpointStore
 from node.hooks.event import HookEvent, HookReply
@@ -59,6 +59,7 @@ class Checkpoints:
     of_agent: Callable[[str], bool]
     nursery: trio.Nursery
     _hook_rows: HookRows = field(default_factory=HookRows)
+    _first_prompts: dict[Key, Row] = field(default_factory=dict)
     _writing: trio.Lock = field(default_factory=trio.Lock)
     _under_way: dict[Key, trio.Event] = field(default_factory=dict)
     _tries: dict[Key, int] = field(default_factory=dict)
@@ -94,8 +95,9 @@ class Checkpoints:
                 await self.watcher.scan_once()
                 position = main_position(self.watcher.database.reader, *key)
             path = "" if position is None or position.helper else position.path
+            heard = [*filter(None, [self._first_prompts.get(key)]), *self._hook_rows.rows(*key)]
             try:
-                checkpoint = await trio.to_thread.run_sync(self._write, key, path, self._hook_rows.rows(*key), self.now_ms())
+                checkpoint = await trio.to_thread.run_sync(self._write, key, path, heard, self.now_ms())
             except OSError as error:
                 raise OurFault(f"the checkpoint cannot be written to {self.store.folder}: {error.strerror}") from None
         if checkpoint is not None:
@@ -120,7 +122,7 @@ class Checkpoints:
             finally:
                 self._under_way.pop(key).set()
 
-        if key not in self._under_way and len(self._under_way) < WAITING_MAX:
+        if key not in self._under_way and len(self._under_way) < WAITING_MAX and not self.nursery.cancel_scope.cancel_called:
             self._under_way[key] = trio.Event()
             self.nursery.start_soon(save)
 
@@ -130,6 +132,10 @@ class Checkpoints:
             return
         if not event.transcript:  # As in a sandbox, whose files are not to be followed.
             self._hook_rows.observe(event)
+            if event.name == USER_PROMPT:
+                self._first_prompts[key] = self._first_prompts.pop(key, None) or Row(Kind.PROMPT, text=event.text)
+            if len(self._first_prompts) > WAITING_MAX:
+                del self._first_prompts[next(iter(self._first_prompts))]
         if event.name == "PreCompact":
             self._save_soon(key, "compaction")
         elif event.name == "SessionEnd" and self.store.read(*key, self.now_ms()):

@@ -51,11 +51,12 @@ async def _ask(channels: Channels, member: Member, request: ReportRequest) -> li
     found: list[Struct] = []
     try:
         while len(found) <= ITEMS_MAX and (data := await channel.receive()) is not None:
-            found.append(REPORT_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX))
-            if isinstance(found[-1], Attendance if request.since_ms is None else ReportEnd):
-                return found
-            if not isinstance(found[-1], ReportItem):
+            message = REPORT_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+            if isinstance(message, Attendance if request.since_ms is None else ReportEnd):
+                return [*found, message]
+            if not isinstance(message, ReportItem):
                 break
+            found.append(message)
     finally:
         channel.close_nowait("done")
     raise PeerFault("its answer is invalid")

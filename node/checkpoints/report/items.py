@@ -16,6 +16,7 @@ _BRAKES = {
     "session.paused": ("paused", "session.resumed"),
     "session.stopped": ("stopped", "session.resumed"),
     "session.restarted": ("restarted from its checkpoint", ""),
+    "session.not_restarted": ("", ""),
     "limit.reached": ("a limit was reached", ""),
     "quota.braked": ("the quota is nearly used up", "quota.freed"),
     "hold.on": ("on hold", "hold.off"),
@@ -83,7 +84,7 @@ def _session_item(row: Entry, sources: ItemSources, why: str, otherwise: str) ->
     session = _text(row.fields, "session")
     body = sources.sessions.get(session)
     what = (body and body.title) or (f"{_text(row.fields, 'agent')} session".strip() if session else otherwise)
-    return ReportItem(row.at_ms, what, why, _text(row.fields, "project"), session, _text(row.fields, "task"), cost_micro=_bounded(body and body.cost_micro))
+    return ReportItem(row.at_ms, what, why, _text(row.fields, "project"), session, _text(row.fields, "task"), cost_micro=_bounded(body.cost_micro) if body else None)
 
 
 def _of_sessions(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportItem]:
@@ -91,7 +92,8 @@ def _of_sessions(rows: Sequence[Entry], sources: ItemSources) -> Iterator[Report
     own = [row for row in rows if row.event in _OF_SESSIONS]
     worked = {row.fields.get("session") for row in own if row.fields.get("status") in ("working", "your_turn")}
     braked = {row.fields.get("session"): row.event for row in rows if row.event in ("session.paused", "session.stopped", "session.resumed")}
-    for session, row in {_text(row.fields, "session"): row for row in own}.items():
+    restarted = {row.fields.get("session") for row in rows if row.event == "session.restarted"}
+    for session, row in {_text(row.fields, "session"): row for row in own if row.fields.get("session") not in restarted}.items():
         body, status = sources.sessions.get(session), row.fields.get("status")
         was_used = session in worked and (body is None or body.last_words or body.output)
         if why := next((_TROUBLES[word] for word in (status, *(row.fields.get("health") or ())) if word in _TROUBLES), ""):
