@@ -276,22 +276,44 @@ def test_a_hold_outlives_its_records_a_new_key_a_restored_home_and_its_author(ne
         connection.execute("UPDATE record SET expires_ms = 1 WHERE kind = ?", (HOLD,))
     up(tower, mini)
     until("mini holds", lambda: held(mini))
-    ask(mini, "hold.on", here=True)
     mini.end()
     shutil.rmtree(mini.home)
     shutil.copytree(backup, mini.home)
     up(mini)
     until("the restored mini holds", lambda: any(one["reason"] == "night" for one in ask(mini, "hold.status")["holds"]))
     linked(tower, mini)
-    until("mini has resumed", lambda: all("restored" not in text for text in ask(mini, "status")["warnings"]))
-    mini.run("mesh", "rotate-key", "--yes")
-    until("mini confirms with its new key", lambda: mini.sees(tower) and states(mini) == states(tower) == {"tower": "held", "mini": "held"})
+    tower.run("mesh", "rotate-key", "--yes")
+    until("tower confirms with its new key", lambda: tower.sees(mini) and states(mini) == states(tower) == {"tower": "held", "mini": "held"})
     late = network.node("late")
     up(late)
     network.pair(tower, late)
     until("a machine that joins holds", lambda: held(late))
     ask(late, "hold.off")
     until("tower is free", lambda: not held(tower))
+
+
+@pytest.mark.soak
+def test_next_35_an_agent_pauses_the_session_that_it_started_and_cannot_resume_it(network):
+    laptop, mini, tower = (network.node(name) for name in ("laptop", "mini", "tower"))
+    program = mini.user / "claude"
+    program.write_text('#!/bin/sh\n[ "$1" = -p ] || exit 0\nexec sleep 600\n')
+    program.chmod(0o755)
+    mini.environ |= {"PATH": f"{mini.user}:{mini.environ['PATH']}", "ANTHROPIC_API_KEY": "sk-of-the-worker"}
+    up(laptop, mini, tower)
+    for joiner in (mini, tower):
+        network.pair(laptop, joiner)
+    task = laptop.ask("delegate", "mini", "--agent", "claude", "--no-tree", "--detach", "work", **AGENT)["task"]
+    try:
+        mini.run("allow", until("it asks", lambda: ask(mini, "inbox"))[0]["id"], "--yes")
+        for node in (laptop, tower):
+            until("it is listed", lambda node=node: any(one["session"] == task for one in ask(node, "fleet")))
+        assert tower.fault("hold", "on", "--session", task, code=5, **AGENT)["reason"] == "agent_caller"
+        assert laptop.ask("hold", "on", "--session", task, **AGENT)["held"]
+        until("it is paused", lambda: task in json.dumps(read_brakes(find_home(str(mini.home), {}).gate_dir, PAUSES)))
+        assert laptop.fault("hold", "off", "--session", task, code=5, **AGENT)["reason"] == "agent_caller"
+    finally:
+        ask(mini, "cancel", task=task)
+        mini.run("wait", task, code=None)
 
 
 def _records(node: Node) -> set[bytes]:

@@ -89,7 +89,7 @@ def _print_machines(console: Console, machines: list[dict[str, Any]]) -> None:
             return "too old for holds: update hivemesh there"
         if one["state"] == "unheard":
             return "not heard of; it follows when it is back"
-        return "its own hold; there: hivemesh hold off --here" if one["own_hold"] else ""
+        return "its own hold; there: hivemesh hold off --here" if one["own_hold"] and one is not machines[0] else ""
 
     notes = any(map(note, machines))
     heads = [Column("MACHINE", least=10), Column("STATE"), *[Column("NOTE")] * notes]

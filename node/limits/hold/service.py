@@ -130,16 +130,25 @@ class Holds:
                 self.journal.record("hold.off", **_fields(hold))
 
     async def _pass_on(self) -> None:
-        """Pause and resume sessions as the store says, and only then confirm it to the other machines."""
+        """Pause and resume sessions as the store says, and publish the holds that have taken effect."""
         stored, now_ms = self.context.store.holds(), self.context.now_ms()
-        held = {tuple(one.target.partition(":")[::2]): one for one in stored.in_force if one.scope == SESSION}
+        unpaused: MeshError | None = None
+        try:
+            self._pause(stored.in_force)
+        except MeshError as fault:
+            unpaused, stored = fault, replace(stored, in_force=tuple(one for one in stored.in_force if one.scope != SESSION))
+        if self.context.directory.me.is_in:
+            await self.records.publish(bodies(stored, (one for one in self.published.values() if not one.is_me), now_ms), now_ms)
+        if unpaused is not None:
+            raise unpaused
+
+    def _pause(self, in_force: Sequence[Hold]) -> None:
+        held = {one.target.partition(":")[::2]: one for one in in_force if one.scope == SESSION}
         for agent, session, source, _ in self.pauses.listed():
             if source == SOURCE and (agent, session) not in held:
                 self.pauses.resume(agent, session, SOURCE)
         for (agent, session), hold in held.items():
             self.pauses.pause(agent, session, SOURCE, hold.reason)
-        if self.context.directory.me.is_in:
-            await self.records.publish(bodies(stored, (one for one in self.published.values() if not one.is_me), now_ms), now_ms)
 
     async def add(self, scope: int, target: str, reason: str, *, by_agent: bool) -> None:
         """Set a hold, or repeat this machine's own one as a new round; returns once it is on disk.
