@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Protocol
 
-from node.agents import price_list
+from node.agents.price_list import DATED, LINES
 
 _DATE = re.compile(r"-20[0-9]{6}\Z")
 _LONG_CONTEXT = re.compile(r"\[[0-9]+m\]\Z")
@@ -211,5 +211,5 @@ def _nano(dollars: str) -> int:
     return -(-int(whole + part.ljust(6, "0")) // NANO)
 
 
-PRICES = parse_prices_untrusted(price_list.LINES.encode(), PriceTable(price_list.DATED, {}))[0]
+PRICES = parse_prices_untrusted(LINES.encode(), PriceTable(DATED, {}))[0]
 """Price table of this release; model names are without a date."""
