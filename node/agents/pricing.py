@@ -182,7 +182,7 @@ def parse_prices_untrusted(data: bytes, base: PriceTable) -> tuple[PriceTable, l
         return replace(base, doubted=frozenset({EVERY_MODEL})), [f"it is longer than {FILE_BYTES_MAX} bytes, so every price is unknown"]
     own: dict[str, Prices] = {}
     doubted, wrong = set(), []
-    for number, line in enumerate(data.decode("utf-8-sig", "replace").split("\n"), 1):
+    for number, line in enumerate(data.decode("utf-8-sig", "replace").splitlines(), 1):
         if not (words := line.partition("#")[0].split()):
             continue
         model = words[0] if _MODEL.fullmatch(words[0]) else EVERY_MODEL

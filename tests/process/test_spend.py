@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -63,6 +65,14 @@ def test_agents_e3_spend_sums_up_the_fleet(fleet: tuple[Node, Node]) -> None:
     assert "$7.00 and 7.0M tokens since" in laptop.run("spend").out
 
 
+def test_next_24_an_agent_sees_only_the_use_of_its_own_project(fleet: tuple[Node, Node]) -> None:
+    laptop, _ = fleet
+    (agent := laptop.user / "claude").symlink_to("/bin/sh")
+    words = [str(agent), "-c", '"$@"; true', "-", *laptop.words("--json", "spend", "--by", "node")]
+    found = json.loads(subprocess.check_output(words, cwd=repository(laptop, "shop"), env=laptop.environ))
+    assert (found["project"], found["total_usd"], [row["usd"] for row in found["rows"]]) == ("shop", 3, [2, 1])
+
+
 def test_a_delegated_task_counts_while_it_runs_and_once(fleet: tuple[Node, Node]) -> None:
     laptop, mini = fleet
     (mini.user / "claude.hold").touch()
@@ -82,6 +92,7 @@ def test_a_model_without_a_price_is_unknown_until_the_user_states_one(fleet: tup
     assert any("prices.txt: line 1: it needs five prices" in text for text in verb(mini, "status")["warnings"])
     (mini.home / "prices.txt").write_text("local 3 0 0 0 0\n")
     assert rows(mini)["lab"] == 3
+    until("fleet has it too", lambda: any(row["session"] == "e" and row["cost_usd"] == 3 for row in verb(mini, "fleet", all=True)))
     until("it has a price", lambda: rows(laptop)["lab"] == 3 and not verb(laptop, "spend")["approximate"])
 
 

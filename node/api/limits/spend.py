@@ -13,6 +13,7 @@ from mesh.base.db import Database
 from mesh.base.errors import Usage
 from mesh.base.names import NodeId, base32
 from mesh.replica.replica import Replica
+from node.agents.pricing import PRICES
 from node.api.limits.parts import LimitParts
 from node.control.call import Call
 from node.daemon.databases import open_rebuilt
@@ -117,7 +118,15 @@ def start_spend(parts: LimitParts, nursery: trio.Nursery) -> None:
 
     node.watcher.on_read, ledger.unheard, parts.ledger = on_read, exchange.unheard, ledger
     sandboxes = SandboxMeter(ledger, parts.terminals.terminals, node.watcher.database)
-    ledger.read_sandboxes = sandboxes.look
+    tasks = TaskMeter(ledger, node.runs, node.journal)
+
+    def on_prices() -> None:
+        node.watcher.use_prices(ledger.prices.table)
+        tasks.count_again()
+
+    ledger.meters, ledger.on_prices = [sandboxes.look, tasks.look], on_prices
+    if ledger.prices.table is not PRICES:
+        on_prices()
     parts.verbs["spend"] = handlers.spend
     parts.warnings.append(handlers.warnings)
-    nursery.start_soon(_run, ledger, exchange, TaskMeter(ledger, node.runs, node.journal), sandboxes)
+    nursery.start_soon(_run, ledger, exchange, tasks, sandboxes)

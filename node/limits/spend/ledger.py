@@ -46,7 +46,8 @@ class FleetLedger:
         unheard: Returns the names of the machines whose latest use is not known.
         excess: Use of other machines whose entries are not here yet.
         troubles: Reasons why the count may be behind, by their source.
-        read_sandboxes: Charges what is new in the transcripts of sandboxes.
+        meters: Count what is new in tasks and sandboxes.
+        on_prices: Called when the price file has changed.
     """
 
     def __init__(self, database: Database, watcher: Watcher, prices: PriceFile, clock: Callable[[], Now], calendar: Calendar) -> None:
@@ -55,7 +56,8 @@ class FleetLedger:
         self.unheard: Callable[[], tuple[str, ...]] = tuple
         self.excess: Sequence[Excess] = ()
         self.troubles: dict[str, str] = {}
-        self.read_sandboxes: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+        self.meters: list[Callable[[], Awaitable[None]]] = []
+        self.on_prices: Callable[[], None] = lambda: None
         self._watcher = watcher
         self._period_clock = PeriodClock(clock())
         self._changed, self._due = trio.Event(), trio.Event()
@@ -82,6 +84,7 @@ class FleetLedger:
         """Have the use without a price looked at again if the price file has changed."""
         if self.prices.refresh():
             self._repriced = True
+            self.on_prices()
             self.wake()
 
     def session(self, agent: str, session: str) -> Used:
@@ -153,7 +156,8 @@ class FleetLedger:
         """Read and count what the transcripts have now."""
         with suppress(MeshError):  # The watcher's own pass reports it.
             await self._watcher.scan_once()
-        await self.read_sandboxes()
+        for look in self.meters:
+            await look()
         await self.book()
 
     async def run(self) -> None:

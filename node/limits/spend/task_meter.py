@@ -3,19 +3,27 @@
 from __future__ import annotations
 
 import logging
-from dataclasses import replace
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from functools import partial
+from pathlib import Path
 
 import trio
 
 from mesh.base.errors import MeshError
+from node.agents.catalog import CODEX
 from node.agents.event_stream import Event, EventParser, ModelReply
 from node.agents.pricing import ModelTotal
 from node.journal.journal import Journal
 from node.journal.store import Entry
 from node.limits.spend import store
 from node.limits.spend.ledger import RETRY_S, TASK, FleetLedger
+from node.limits.spend.sandbox_meter import PERIOD_S, read_home
 from node.messages.agents import AgentReport
+from node.sessions.transcripts.reader import CONTENT_FAULTS, TranscriptFile, read_new
+from node.sessions.transcripts.store import ReadPosition
+from node.sessions.transcripts.workspace import Workspace
+from node.tasks.agent.conversations import CONVERSATION_BYTES_MAX, CONVERSATION_FILE
 from node.tasks.agent.monitor import REPLIES_MAX
 from node.tasks.api import Tasks
 from node.tasks.executor.output_log import STDOUT
@@ -59,12 +67,50 @@ class TaskTally:
         return [replace(found[0], output=found[0].output + output), *found[1:]]
 
 
+@dataclass(slots=True)
+class _Watch:
+    """A task that is being counted."""
+
+    task: Task
+    agent: str
+    model: str
+    folder: Path
+    tally: TaskTally = field(default_factory=TaskTally)
+    positions: dict[str, ReadPosition] = field(default_factory=dict)
+    lock: trio.Lock = field(default_factory=trio.Lock)
+
+    def read_transcripts(self) -> list[Event]:
+        """Return the task's new replies, from its home and from the copy that outlives it; blocks.
+
+        The output of Codex names neither the model nor the tokens of a reply. Earlier replies are those of the task that it continues.
+        """
+        readings, self.positions, _ = read_home(self.agent, self.folder / "home", "", self.positions)
+        replies = [(usage, one.times) for one in readings for usage in one.usages]
+        if self.task.final:
+            with suppress(*CONTENT_FAULTS):
+                copy = TranscriptFile(str(self.folder / CONVERSATION_FILE), self.agent, "", False, 0, 0, 0, 0)
+                if read := read_new(copy, None, CONVERSATION_BYTES_MAX, lambda text: "", lambda _: Workspace(None, None)):
+                    replies += [(usage, read.times) for usage in read.usages]
+        since_ms = self.task.started_ms or 0 if self.task.spec.agent and self.task.spec.agent.continues else 0
+        return [
+            ModelReply(one.message_id, one.model, (one.input, one.cache_read, one.write_5m, one.write_1h, one.output))
+            for one, times in replies
+            if times.get(one.message_id, since_ms) >= since_ms
+        ]
+
+
 class TaskMeter:
     """Follows the output of each agent's task, and books its use."""
 
     def __init__(self, ledger: FleetLedger, runs: Tasks, journal: Journal) -> None:
         self._ledger, self._runs, self._journal = ledger, runs, journal
         self._followed: set[Key] = set()
+        self._watches: dict[Key, _Watch] = {}
+        self._listening = trio.CancelScope()
+
+    def count_again(self) -> None:
+        """Look at the stored tasks again, since a missing price may be known now."""
+        self._listening.cancel()
 
     async def run(self) -> None:
         """Count the stored tasks, and then each that starts, until cancelled."""
@@ -76,7 +122,8 @@ class TaskMeter:
                         if task.spec.agent and not self._is_settled(task):
                             self._start(nursery, task)
                     self._ledger.troubles.pop("tasks", None)
-                    await self._journal.read(since_ms, partial(self._take, nursery), follow=True)
+                    with trio.CancelScope() as self._listening:
+                        await self._journal.read(since_ms, partial(self._take, nursery), follow=True)
                 except MeshError as error:
                     self._ledger.troubles["tasks"] = error.message
                     await trio.sleep(RETRY_S)
@@ -120,21 +167,41 @@ class TaskMeter:
         task = self._runs.context.store.get(key)
         if task is None or task.spec.agent is None:
             return
-        tally, parser, model = TaskTally(), EventParser(task.spec.agent.agent), task.spec.agent.model
-
-        async def book(task: Task) -> None:
-            stated = task.agent.cost_micro or 0 if task.agent else 0
-            at_ms = task.ended_ms or self._ledger.clock().wall_ms
-            await self._ledger.book_task(task.text_id, key.attempt, task.spec.project, at_ms, tally.totals(task.agent, model), stated)
-            self._ledger.troubles.pop(source, None)
-
+        watch = self._watches[key] = _Watch(task, task.spec.agent.agent, task.spec.agent.model, self._runs.context.folder_of(key))
         try:
-            async for piece in self._runs.follow(key):
-                if isinstance(piece, Frame) and piece.stream == STDOUT and tally.take(parser.take_untrusted(piece.data)) and not task.final:
-                    await book(task)
+            await self._read_to_end(watch, source)
         except (MeshError, OSError):
             task = self._runs.context.store.get(key)
             if task is not None and not task.final:  # Else its report is all that is left.
                 raise
-        if (task := self._runs.context.store.get(key)) is not None:
-            await book(task)
+        finally:
+            del self._watches[key]
+        watch.task = self._runs.context.store.get(key) or watch.task
+        await self._book(watch)
+
+    async def _read_to_end(self, watch: _Watch, source: str) -> None:
+        if watch.agent == CODEX:
+            while (task := self._runs.context.store.get(watch.task.key)) is not None and not task.final:
+                await self._book(watch)
+                self._ledger.troubles.pop(source, None)
+                await trio.sleep(PERIOD_S)
+            return
+        parser = EventParser(watch.agent)
+        async for piece in self._runs.follow(watch.task.key):
+            if isinstance(piece, Frame) and piece.stream == STDOUT and watch.tally.take(parser.take_untrusted(piece.data)) and not watch.task.final:
+                await self._book(watch)
+                self._ledger.troubles.pop(source, None)
+
+    async def look(self) -> None:
+        """Book what the running tasks have used by now."""
+        for watch in list(self._watches.values()):
+            with suppress(MeshError):  # The task's own loop reports it.
+                await self._book(watch)
+
+    async def _book(self, watch: _Watch) -> None:
+        async with watch.lock:
+            if watch.agent == CODEX:
+                watch.tally.take(await trio.to_thread.run_sync(watch.read_transcripts))
+            task, report = watch.task, watch.task.agent
+            at_ms, totals = task.ended_ms or self._ledger.clock().wall_ms, watch.tally.totals(report, watch.model)
+            await self._ledger.book_task(task.text_id, task.key.attempt, task.spec.project, at_ms, totals, report.cost_micro or 0 if report else 0)

@@ -245,7 +245,7 @@ async def test_a_price_file_that_names_no_model_or_cannot_be_read_makes_all_unkn
 async def test_a_new_price_fills_in_what_was_unknown_and_lowers_nothing(here):
     known = spent("known")
     assert (await here.count(spent(model="local"), known)).unpriced == ("local",)
-    here.prices.write_bytes(f"\ufefflocal 2 0 0 0 0\r\n{MODEL}\t0.5 0 0 0 0 # agreed\r\n".encode())
+    here.prices.write_bytes(f"\ufefflocal 2 0 0 0 0\r{MODEL}\t0.5 0 0 0 0 # agreed\r\n".encode())
     known.at_ms = NOON_MS
     known.reply(usage=claude_usage(DOLLAR, 0))
     used = await here.count(known)
