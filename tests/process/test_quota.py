@@ -189,11 +189,10 @@ def test_a_limited_session_goes_on_at_the_reset(tmp_path: Path, agent: str, mode
             terminal.wait("esc to cancel")
             terminal.keys("Escape")
         agents.models.quota = {}
-        [item] = terminal.until("the inbox offers it", lambda: ask(mini, "inbox"), 2 * START_S)
+        [item] = terminal.until("the inbox offers it", lambda: ask(mini, "inbox"), START_S)
         assert time.time() >= reset_s
         assert row["session"][:13] in json.dumps(item)
         assert not agents.models.heard("The quota has been reset")
-        print(mini.run("inbox").out, mini.run("hold", "status").out)
         mini.run(*(("hold", "off") if mode == "auto" else ("allow", item["id"], "--yes")))
         terminal.wait_said("finished at last")
         assert agents.models.heard("The quota has been reset")

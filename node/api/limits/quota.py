@@ -20,7 +20,7 @@ from node.limits.quota.sources import SessionMeter, TaskMeter
 from node.limits.quota.state_file import StateFile
 from node.limits.quota.tracker import QuotaSettings, QuotaTracker
 from node.sessions.status.summary import SessionBody
-from node.tasks.agent.setup import agents_of
+from node.tasks.agent.setup import installed
 from node.tasks.state.brakes import Wait
 from node.tasks.state.task import Task
 
@@ -40,7 +40,7 @@ def start_quota(parts: LimitParts, nursery: trio.Nursery) -> None:
 
     context.brakes.at_start.append(brake)
     context.brakes.quota_pct = tracker.tasks_pct
-    context.brakes.status.append(lambda: {"quota": tracker.rows(), "unmeasured": tracker.unmeasured(agents_of(context))})
+    context.brakes.status.append(lambda: {"quota": tracker.rows(), "unmeasured": tracker.unmeasured(tuple(installed(context)))})
     tracker.listeners.append(context.brakes.look_again)
     node.runs.queue.runner.meter = TaskMeter(context, tracker)
     node.live.on_reload(tracker.wake)

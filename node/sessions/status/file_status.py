@@ -156,7 +156,7 @@ def _by_transcript(seen: TranscriptState, life: Life, last_active_ms: int, now_m
     since_ms = seen.event_ms if seen.event_ms is not None else last_active_ms
     if seen.open_calls:
         return _by_pending(seen.open_calls, life, now_ms)
-    if seen.event in ("", Kind.ENDED.value, Kind.INTERRUPTED.value):
+    if seen.event in ("", Kind.ENDED.value, Kind.INTERRUPTED.value, Kind.LIMIT.value):
         return Status("your_turn", since_ms)
     if seen.event == Kind.REPLY.value and (seen.final or now_ms - last_active_ms > 3 * SETTLE_MS):
         return Status("your_turn", since_ms)
