@@ -477,7 +477,7 @@ async def open_tasks(
 
     If cancelled: running tasks continue in their executors, and the database has the state of each.
     """
-    times = times or RunTimes()
+    times, brakes = times or RunTimes(), brakes or Brakes(ready=False)
     make_folder(folder)
     context = TaskContext(
         read_settings=read_settings,
@@ -503,14 +503,13 @@ async def open_tasks(
         add_line=add_line,
         sleep_inhibitor=SleepInhibitor(holder_of(environment, sys.platform) if holder is None else holder, environment),
         mirrors=Mirrors(repositories),
-        brakes=brakes or Brakes(ready=False),
+        brakes=brakes,
     )
     await context.probe.look()
     inbox = Inbox(context, journal)
     queue = TaskQueue(context, inbox)
     tracker = TaskTracker(context, ended)
-    input_sender = InputSender(context, tracker)
-    server = TaskServer(context, queue, inbox)
+    input_sender, server = InputSender(context, tracker), TaskServer(context, queue, inbox)
     await remove_orphans(context)
     await end_without_variables(context, queue)
     async with trio.open_nursery() as nursery:
