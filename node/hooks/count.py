@@ -6,7 +6,7 @@ import os
 import time
 
 from node.gate.brakes import LIMITS, read_brakes, stored_standing, uncounted
-from node.hooks.protocol import COUNT
+from node.hooks.protocol import CLAUDE, COUNT
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -19,7 +19,11 @@ if TYPE_CHECKING:
 COUNT_S = 4.0
 """Seconds that the node has for a count; then the stored one decides, or the call asks."""
 LOOK_S = 0.02
-"""Seconds between two looks of a task's hook for the node's count."""
+"""Seconds between two looks at a file that is waited for."""
+WRITTEN_S = 0.5
+"""Longest wait for Claude Code to write the reply that makes a call; after it, that reply counts from the next call on."""
+TAIL_BYTES = 1 << 20
+"""Bytes at the end of a transcript in which that reply is searched."""
 
 
 def _size(path: str) -> int:
@@ -29,8 +33,30 @@ def _size(path: str) -> int:
         return -1
 
 
+def _wait_written(report: Json) -> None:
+    """Wait for a call to appear in Claude Code's transcript, which it writes a moment after it has started the hook."""
+    path, until_s = report["transcript"], time.monotonic() + WRITTEN_S
+    if report["subagent"]:
+        path = f"{path.removesuffix('.jsonl')}/subagents/agent-{report['subagent']}.jsonl"
+    while report["call_id"].encode(errors="replace") not in _tail(path) and time.monotonic() < until_s:
+        time.sleep(LOOK_S)
+
+
+def _tail(path: str) -> bytes:
+    try:
+        handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
+        try:
+            return os.pread(handle, TAIL_BYTES, max(0, os.fstat(handle).st_size - TAIL_BYTES))
+        finally:
+            os.close(handle)
+    except (OSError, ValueError):
+        return b""
+
+
 def count_by_node(node: NodeClient, gate_dir: str, report: Json, lines: list[Json], project: str | None) -> list[Json]:
     """Return the reached limits among some lines: by a count of the node, or else by its file."""
+    if report["agent"] == CLAUDE and report["call_id"]:
+        _wait_written(report)
     agent, session, texts, size = report["agent"], report["session"], [line["text"] for line in lines], _size(report["transcript"])
     question = {**report, "name": COUNT, "tool_input": {"lines": texts, "project": project, "size": size}}
     answer = (node.ask(question, taken_s=COUNT_S, wait_s=COUNT_S) or {}).get("tool_input") or {}

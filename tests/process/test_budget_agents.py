@@ -10,8 +10,8 @@ import pytest
 
 from tests.fakes.agents import needs
 from tests.process.budgets import items, rules
-from tests.process.moves import Machine, open_machines
-from tests.process.nodes import repository, until
+from tests.process.moves import Machine, linked, open_machines
+from tests.process.nodes import git, repository, until
 from tests.process.prompts import answer
 from tests.process.terminals import ask, new, row_of
 
@@ -56,7 +56,6 @@ def test_agents_e_check_1_the_next_call_after_the_limit_does_not_run(pair: list[
         laptop.agents.headless(agent, top, touches(26), *MODELS[agent])
         # The reply that crosses the limit may reach the transcript only after its own call.
         assert ran(top) - int(0.05 / reply_usd) in (0, 1)
-        print("calls beyond", agent, ran(top) - int(0.05 / reply_usd))
         assert agent == "codex" or not laptop.agents.models.heard("is reached"), "the turn has ended"
         assert agent == "claude" or laptop.agents.models.heard("end your turn")
 
@@ -100,9 +99,8 @@ def test_agents_e1_kill_on_budget_ends_an_agent_in_its_own_terminal(pair: list[M
 
 
 def test_agents_d6_a_looping_session_is_ended_in_a_persons_own_terminal(pair: list[Machine]):
-    laptop = pair[0]
-    other = laptop.agents.terminal("claude", repository(laptop.node, "calm"))
-    looping = laptop.agents.terminal("claude", repository(laptop.node, "loop"))
+    laptop, top = pair[0], repository(pair[0].node, "loop")
+    other, looping = (laptop.agents.terminal("claude", top) for _ in range(2))
     with rules(laptop.node, "when health=loop then=end", 'allow command="ls nowhere"'):
         looping.prompt(*["DO ls nowhere"] * 4, "HOLD for-ever", "SAY never")
         looping.until("it is ended", lambda: not looping.alive())
@@ -125,16 +123,42 @@ def test_agents_e10_a_line_compacts_an_owned_session_and_no_screen_is_open(pair:
 @pytest.mark.skipif(shutil.which("bwrap") is None, reason="bubblewrap is not installed")
 def test_an_agent_in_a_sandboxed_terminal_asks_under_a_limit(pair: list[Machine]):
     laptop, mini = pair
+    mini.node.run("config", "set", "terminals.allow", "mine")
     with rules(mini.node, "limit usd=100 per=session then=stop"):
         terminal = new(laptop.node, "mini", "--agent", "claude", "--prompt", "Work.\nDO touch ran-0", cwd=repository(laptop.node, "boxed"))
-        mini.until(terminal, "it asks", lambda: items(mini.node, "sandboxed terminal is not counted") and row_of(mini.node, terminal)["status"] == "needs_you")
+        mini.until(terminal, "it asks", lambda: items(mini.node, "count of a sandboxed terminal") and row_of(mini.node, terminal)["status"] == "needs_you")
         assert not list(mini.node.home.glob("tasks/*/tree/ran-0"))
         ask(mini.node, "terminal.kill", terminal=terminal)
 
 
-@BOTH
-def test_a_task_is_ended_at_its_limit_and_the_next_waits_until_a_yes(pair: list[Machine], agent: str):
+def test_a_task_of_codex_has_no_count_while_it_runs_so_its_call_waits_for_a_person(pair: list[Machine]):
     laptop, mini = pair
+    mini.node.environ |= {"OPENAI_BASE_URL": f"http://{mini.agents.models.address}/v1", "OPENAI_API_KEY": "sk-of-mini"}
+    mini.node.end()
+    mini.up()
+    linked(*pair)
+    with rules(mini.node, "limit tokens=1m per=task then=stop"):
+        task = laptop.node.ask("delegate", "mini", "--agent", "codex", "--detach", touches(1), cwd=repository(laptop.node, "blind"))["task"]
+        until("it asks", lambda: [item for item in ask(mini.node, "inbox") if item["task"] == task] and items(mini.node, "no count"), 60)
+        assert not list(mini.node.home.glob(f"tasks/{task[:8]}*/tree/ran-0"))
+        laptop.node.run("cancel", task)
+
+
+def test_a_limit_in_the_tree_of_a_task_holds_its_call_until_a_yes(pair: list[Machine]):
+    laptop, mini = pair
+    top = repository(laptop.node, "tree")
+    (top / ".hivemesh").mkdir()
+    (top / ".hivemesh/rules").write_text("limit tokens=2k per=task then=pause\n")
+    git(laptop.node, top, "add", "-A")
+    task = laptop.node.ask("delegate", "mini", "--detach", touches(2), cwd=top)["task"]
+    item = until("it asks", lambda: [item for item in ask(mini.node, "inbox") if item["task"] == task], 60)[0]
+    assert [path.name for path in mini.node.home.glob(f"tasks/{task[:8]}*/tree/ran-*")] == ["ran-0"]
+    answer(mini.node, item, "allow")
+    until("it is done", lambda: ask(laptop.node, "task", task=task)["state"] == "done", 60)
+
+
+def test_a_task_is_ended_at_its_limit_and_the_next_waits_until_a_yes(pair: list[Machine]):
+    (laptop, mini), agent = pair, "claude"
     top = repository(laptop.node, f"task-{agent}")
     with rules(mini.node, f"limit tokens=3k per=project project=task-{agent} then=stop"):
         task = laptop.node.ask("delegate", "mini", "--agent", agent, "--detach", touches(8), cwd=top)["task"]
