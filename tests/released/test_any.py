@@ -1,0 +1,24 @@
+"""``any`` between this version and a released one."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.process.nodes import open_network
+from tests.released.installation import RELEASED, Installation
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("wheel", RELEASED, ids=lambda wheel: wheel.parent.name)
+def test_a_released_machine_chooses_and_is_chosen(tmp_path: Path, wheel: Path) -> None:
+    with open_network(tmp_path) as network:
+        new, old = network.node("new"), Installation(tmp_path / "installed", wheel).given_to(network.node("old"))
+        for node in (new, old):
+            node.up("--runs", "mine")
+        network.pair(new, old)
+        for asking, working in ((new, old), (old, new)):
+            ran = asking.run("run", "any", "--", "echo", "here")
+            assert ran.out == "here\n"
+            assert f" {working.name}: 0 of 2 slots taken" in ran.err
