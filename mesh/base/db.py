@@ -11,6 +11,7 @@ import os
 import stat
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     import trio
 
 Connection = apsw.Connection
+SqlError = apsw.Error
 T = TypeVar("T")
 
 PENDING_MAX = 1024
@@ -357,6 +359,22 @@ class Database:
                 entry.result = outcome.Error(fault_of(error, self.path))
             writer.execute("ROLLBACK TO entry")
         writer.execute("RELEASE entry")
+
+
+def check_readable(path: Path) -> None:
+    """Check the structure of a database without changing it; another process may have it open.
+
+    Raises:
+        Damaged, OurFault: It cannot be read.
+    """
+    try:
+        with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
+            connection.set_busy_timeout(BUSY_TIMEOUT_MS)
+            if connection.execute("PRAGMA quick_check(1)").get != "ok":
+                raise apsw.CorruptError("quick_check")
+    except apsw.Error as error:
+        fault = fault_of(error, path)
+        raise (fault_of(apsw.CorruptError(), path) if fault is error else fault) from error
 
 
 def read_stamp(path: Path) -> int:

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from pathlib import Path
 
-import apsw
-
-from mesh.base.db import BUSY_TIMEOUT_MS, Database, fault_of
-from mesh.base.errors import Damaged, MeshError
+from mesh.base.db import Database, check_readable
+from mesh.base.errors import MeshError
 from mesh.replica import store
 from mesh.replica.join_credentials import is_fresh
 from mesh.replica.keystore import read_identity
@@ -17,17 +14,11 @@ from node.home.paths import Home
 
 def task_store_fault(home: Home) -> MeshError | None:
     """Return the error with which ``tasks.db`` cannot be read, or None; the node may be running, in another process."""
-    path = home.tasks_db
-    if not path.exists():
-        return None
     try:
-        with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
-            connection.set_busy_timeout(BUSY_TIMEOUT_MS)
-            if connection.execute("PRAGMA quick_check(1)").get != "ok":
-                raise apsw.CorruptError("quick_check")
-    except apsw.Error as error:
-        fault = fault_of(error, path)
-        return fault if isinstance(fault, MeshError) else Damaged(f"{path} cannot be read: {error}", path=str(path), hint="restore a backup of it")
+        if home.tasks_db.exists():
+            check_readable(home.tasks_db)
+    except MeshError as fault:
+        return fault
     return None
 
 

@@ -11,10 +11,8 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, TypeVar
 
-import apsw
-
 from mesh.base.codec import decode_untrusted, encode
-from mesh.base.db import Connection, Database
+from mesh.base.db import Connection, Database, SqlError
 from mesh.base.errors import Damaged
 from mesh.base.names import NodeId, TaskId
 from node.messages.agents import AgentReport
@@ -428,7 +426,7 @@ class TaskStore:
     def _read_holds(self, read: Callable[[Connection], _Found]) -> _Found:
         try:
             return self._database.read(read)
-        except apsw.Error as error:
+        except SqlError as error:
             path = self._database.path
             raise Damaged(f"{path} is damaged: {error}", path=str(path), hint="stop the node, keep the file, and restore a backup of it") from error
 
