@@ -66,10 +66,14 @@ def test_agents_e12_the_report_tells_of_all_machines_and_names_the_unheard(tmp_p
 @pytest.mark.parametrize("words", [(), ("tui",)])
 def test_agents_e12_the_report_is_shown_once_after_an_absence(tmp_path, words):
     with open_network(tmp_path) as network:
-        laptop, mini, _ = night(network)
+        laptop, mini, shop = night(network)
+        mini.run("config", "add", "policy", "ask role=member", "--yes")
+        laptop.run("run", "mini", "--detach", "--", "echo", "please", cwd=shop)
+        until("it asks", lambda: ask(laptop, "inbox"))
         with open_window(laptop, laptop.words(*words), (80, 40)) as window:
-            window.shows("Done (1)", "1 file changed", "apply", "Stopped (1)", "Spent:")
+            window.shows("Done (1)", "1 file changed", "apply", "Stopped (1)", "Spent: $0.00")
             print(window.text().rstrip())
+            assert -1 < window.text().find("Waits for you (1)") < window.text().find("Done (1)")
             if words:
                 window.shows("Press Enter")
                 window.keys("Enter")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from node.checkpoints.report.absence import DEFAULT_MS, joined, reported, start_ms, unreported_since_ms
+from node.checkpoints.report.attendance_file import AttendanceFile
 from node.checkpoints.report.items import ItemSources, items_of
 from node.journal.store import Entry
 from node.messages.report import Attendance, Span
@@ -32,6 +33,16 @@ def test_a_new_machine_and_a_wrong_clock_make_no_absence_and_hide_none():
     assert start_ms(reported(Attendance(), 99 * HOUR), 99 * HOUR) == 99 * HOUR - DEFAULT_MS
     ahead = Attendance((Span(0, 900 * HOUR),), 900 * HOUR, 0)
     assert unreported_since_ms(joined([present((1, 2)), ahead], 10 * HOUR), 10 * HOUR) == 2 * HOUR
+
+
+async def test_signs_outlive_the_node_and_a_damaged_file_counts_as_none(tmp_path):
+    path = tmp_path / "attendance.json"
+    file = AttendanceFile(str(path), lambda: HOUR)
+    file.note_sign()
+    await file.flush()
+    assert AttendanceFile(str(path), lambda: HOUR).known == present((1, 1))
+    path.write_bytes(path.read_bytes()[:-3])
+    assert AttendanceFile(str(path), lambda: HOUR).known == Attendance()
 
 
 def test_agents_e12_sessions_and_brakes_say_why_they_stopped():
