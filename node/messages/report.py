@@ -44,9 +44,14 @@ class Attendance:
 
 @dataclass(frozen=True, slots=True)
 class ReportRequest:
-    """Request for a machine's items since a time, or without one for its :class:`Attendance`."""
+    """Request for a machine's items since a time, or without one for its :class:`Attendance`.
+
+    Attributes:
+        known: The sender's attendance, so that the receiver does not report the same absence once the sender is away.
+    """
 
     since_ms: Number | None
+    known: Attendance | None = None
 
 
 @dataclass(frozen=True, slots=True)

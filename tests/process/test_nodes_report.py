@@ -72,7 +72,6 @@ def test_agents_e12_the_report_is_shown_once_after_an_absence(tmp_path, words):
         until("it asks", lambda: ask(laptop, "inbox"))
         with open_window(laptop, laptop.words(*words), (80, 40)) as window:
             window.shows("Done (1)", "1 file changed", "apply", "Stopped (1)", "Spent: $0.00")
-            print(window.text().rstrip())
             assert -1 < window.text().find("Waits for you (1)") < window.text().find("Done (1)")
             if words:
                 window.shows("Press Enter")
@@ -82,10 +81,9 @@ def test_agents_e12_the_report_is_shown_once_after_an_absence(tmp_path, words):
                 window.ends(0)
         since = heard(laptop)["from"]
         laptop.end()
+        assert ask(mini, "report", on_return=True) is None
         laptop.up(listen=laptop.facts["listen"][0])
         assert ask(laptop, "report", on_return=True) is None
-        until("they are linked", lambda: mini.sees(laptop))
-        assert ask(mini, "report", on_return=True) is None
         assert heard(mini)["from"] == laptop.ask("report")["from"] == since
         assert "there: hivemesh apply" in mini.run("report", "--since", "8h").out
         assert "away" in laptop.fault("report", "--since", "soon", code=2)["hint"]

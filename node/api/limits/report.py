@@ -68,13 +68,13 @@ class ReportHandler:
                 return None
             known = absence.reported(known, now_ms)
             since_ms = absence.start_ms(known, now_ms)
-        found = await self._gather(call, others, since_ms, time_s)
-        self.attendance.known = absence.joined([absence.with_sign(self.attendance.known, now_ms, now_ms), known], now_ms)
+        found = await self._gather(call, others, ReportRequest(since_ms, known), time_s)
+        self.attendance.note_sign()
         await self.attendance.flush()
         return {"from": rfc3339(since_ms), "to": rfc3339(now_ms), **found}
 
-    async def _gather(self, call: Call, others: list[Member], since_ms: int, time_s: float) -> dict[str, Any]:
-        node, request = self.parts.node, ReportRequest(since_ms)
+    async def _gather(self, call: Call, others: list[Member], request: ReportRequest, time_s: float) -> dict[str, Any]:
+        node = self.parts.node
         answers = {node.replica.me.node: await self.answer(request), **await ask_all(node.channels, others, request, time_s)}
         items, checked, unheard, notes = [], [], [], []
         for machine in (node.replica.me, *others):
@@ -88,7 +88,7 @@ class ReportHandler:
             for end in (one for one in answer if isinstance(one, ReportEnd)):
                 notes += [f"{machine.name} has {end.omitted} older items; see there: hivemesh events"] if end.omitted else []
                 notes += [f"{machine.name}: {end.trouble}"] if end.trouble else []
-        used = self.parts.ledger.since(since_ms) if self.parts.ledger else None
+        used = self.parts.ledger.since(request.since_ms or 0) if self.parts.ledger else None
         if used and (lacks := [*(f"{model} has no price" for model in used.unpriced), *filter(None, [used.trouble])]):
             notes.append(f"more may have been spent: {'; '.join(lacks)}")
         return {
@@ -100,6 +100,9 @@ class ReportHandler:
         """Return this machine's attendance, or its items and their end."""
         if request.since_ms is None:
             return [self.attendance.known]
+        if request.known is not None:
+            self.attendance.known = absence.joined([self.attendance.known, request.known], self.parts.node.replica.now_ms())
+            await self.attendance.flush()
         journal, rows, troubles = self.parts.node.journal, [], []
         await journal.flush()
         for event in EVENTS:

@@ -9,7 +9,7 @@ from typing import Any
 from node.agents.transcript import one_line
 from node.journal.store import Entry
 from node.messages.report import NUMBER_MAX, TEXT_BYTES_MAX, ReportItem
-from node.sessions.status.summary import SessionBody
+from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.tasks.state.task import FINAL, WORKED, Task
 
 _BRAKES = {
@@ -17,7 +17,7 @@ _BRAKES = {
     "session.stopped": ("stopped", "session.resumed"),
     "session.restarted": ("restarted from its checkpoint", ""),
     "session.not_restarted": ("", ""),
-    "limit.reached": ("a limit was reached", ""),
+    "limit.reached": ("", ""),
     "quota.braked": ("the quota is nearly used up", "quota.freed"),
     "hold.on": ("on hold", "hold.off"),
 }
@@ -84,7 +84,8 @@ def _session_item(row: Entry, sources: ItemSources, why: str, otherwise: str) ->
     session = _text(row.fields, "session")
     body = sources.sessions.get(session)
     what = (body and body.title) or (f"{_text(row.fields, 'agent')} session".strip() if session else otherwise)
-    return ReportItem(row.at_ms, what, why, _text(row.fields, "project"), session, _text(row.fields, "task"), cost_micro=_bounded(body.cost_micro) if body else None)
+    project = _text(row.fields, "project") or (body.project if body and body.project != NO_PROJECT else "")
+    return ReportItem(row.at_ms, what, why, project, session, _text(row.fields, "task"), cost_micro=_bounded(body.cost_micro) if body else None)
 
 
 def _of_sessions(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportItem]:
