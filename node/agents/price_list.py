@@ -2,7 +2,7 @@
 
 Sources:
     claude-opus-5-6: the costs that Claude Code 2.1.357 reports for fixed usage.
-    All others: ``model_prices_and_context_window_backup.json`` of LiteLLM 1.114.2 (https://pypi.org/project/litellm/1.114.2/).
+    All others: ``model_prices_and_context_window_backup.json`` of LiteLLM 1.114.2, from its wheel.
 
 These are the list prices of the standard speed. OpenAI charges more for a request of over 272,000 tokens, which is not counted.
 """

@@ -19,7 +19,7 @@ from mesh.replica.replica import Replica
 from node.limits.spend import store
 from node.limits.spend.entries import name_of
 from node.limits.spend.ledger import RETRY_S, FleetLedger
-from node.limits.spend.records import BODY_BYTES_MAX, excess_of, own_bodies
+from node.limits.spend.records import BODY_BYTES_MAX, own_bodies
 from node.messages.spend import PURPOSE_SPEND, SPEND_MESSAGES, SPEND_REVISION, AskEntries, Entries, SpendBody
 from node.sessions.transcripts.charges import SLOT_MS
 
@@ -63,7 +63,6 @@ class Exchange:
 
     def __init__(self, ledger: FleetLedger, replica: Replica, channels: Channels, sealer: Sealer) -> None:
         self._ledger, self._replica, self._channels, self._sealer = ledger, replica, channels, sealer
-        self._heard: dict[NodeId, list[SpendBody]] = {}
         self._revisions: dict[NodeId, int] = {}
         self._fetched: dict[NodeId, frozenset[SpendBody]] = {}
         self._fetching: set[NodeId] = set()
@@ -121,39 +120,26 @@ class Exchange:
         async with trio.open_nursery() as nursery, self._replica.changes({SPEND, PRESENCE}) as changes:
             while True:
                 revisions = self._replica.revisions(SPEND)
-                news = [one for one in self._others() if revisions.get(one.node) != self._revisions.get(one.node) or not self._heard.get(one.node)]
-                heard = self._heard | {one.node: bodies for one in news if (bodies := [body for _, body, _ in self._bodies(one.node)])}
+                news = [one for one in self._others() if revisions.get(one.node) != self._revisions.get(one.node) or one.node not in self._ledger.announced]
+                heard = self._ledger.announced | {one.node: bodies for one in news if (bodies := [body for _, body, _ in self._bodies(one.node)])}
                 self._revisions = dict(revisions)
-                if heard != self._heard or unheard != self.unheard():
-                    self._heard, unheard = heard, self.unheard()
-                    self._count_excess()
-                for node in self._heard.keys() - self._fetching:
+                if heard != self._ledger.announced or unheard != self.unheard():
+                    self._ledger.announced, unheard = heard, self.unheard()
+                    self._ledger.note_change()
+                for node in self._ledger.announced.keys() - self._fetching:
                     if self._is_due(node):
                         self._fetching.add(node)
                         nursery.start_soon(self._run_fetch, node)
                 await changes.receive()
 
-    def _count_excess(self) -> None:
-        try:
-            self._ledger.excess = self._ledger.database.read(
-                lambda connection: [
-                    one for node, bodies in self._heard.items() for body in bodies
-                    if body.serial > store.serial_of(connection, node) for one in excess_of(connection, node, body)
-                ]
-            )  # fmt: skip
-            self._ledger.troubles.pop("records", None)
-        except MeshError as error:
-            self._ledger.troubles["records"] = error.message
-        self._ledger.note_change()
-
     def _is_due(self, node: NodeId) -> bool:
         member = self._replica.member(node)
-        return member is not None and member.state == "live" and self._fetched.get(node) != frozenset(self._heard[node])
+        return member is not None and member.state == "live" and self._fetched.get(node) != frozenset(self._ledger.announced[node])
 
     async def _run_fetch(self, node: NodeId) -> None:
         pause_s = PAUSE_S
         while self._is_due(node):
-            announced = frozenset(self._heard[node])
+            announced = frozenset(self._ledger.announced[node])
             try:
                 await self._fetch(node)
                 self._fetched[node], pause_s = announced, PAUSE_S
@@ -162,14 +148,14 @@ class Exchange:
                 pause_s = min(2 * pause_s, RETRY_S_MAX)
                 if pause_s > RETRY_S:
                     self._failed.add(node)
-            self._count_excess()
+            self._ledger.note_change()
             await trio.sleep(pause_s)
         self._fetching.remove(node)
 
     async def _fetch(self, node: NodeId) -> None:
         database = self._ledger.database
         after = database.read(partial(store.serial_of, node=node))
-        if after == max(body.serial for body in self._heard[node]):
+        if after == max(body.serial for body in self._ledger.announced[node]):
             return
         with trio.fail_after(PAGE_S):
             channel = await self._channels.open_channel(node, PURPOSE_SPEND, SPEND_MESSAGES.encode(AskEntries(after)), bulk=True)

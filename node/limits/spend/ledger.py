@@ -15,14 +15,16 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.db import Connection, Database
 from mesh.base.errors import MeshError
+from mesh.base.names import NodeId
 from node.agents.pricing import ModelTotal
 from node.limits.spend import store
 from node.limits.spend.entries import Amount, Place, growth, name_of, priced, settle
 from node.limits.spend.periods import Calendar, PeriodClock
 from node.limits.spend.price_file import PriceFile
-from node.limits.spend.records import UNNAMED_MODEL, Excess
+from node.limits.spend.records import UNNAMED_MODEL, Excess, excess
 from node.limits.spend.store import Sum
 from node.limits.spend.use import Period, Used
+from node.messages.spend import SpendBody
 from node.sessions.transcripts import charges
 from node.sessions.transcripts.charges import SLOT_MS, Account
 from node.sessions.watcher import Watcher
@@ -44,7 +46,7 @@ class FleetLedger:
 
     Attributes:
         unheard: Returns the names of the machines whose latest use is not known.
-        excess: Use of other machines whose entries are not here yet.
+        announced: The records of the other machines.
         troubles: Reasons why the count may be behind, by their source.
         meters: Count what is new in tasks and sandboxes.
         on_prices: Called when the price file has changed.
@@ -54,7 +56,7 @@ class FleetLedger:
         self.database, self.prices, self.calendar, self.clock = database, prices, calendar, clock
         self.limits: Callable[[str | None], list[dict[str, object]]] = lambda project: []
         self.unheard: Callable[[], tuple[str, ...]] = tuple
-        self.excess: Sequence[Excess] = ()
+        self.announced: dict[NodeId, list[SpendBody]] = {}
         self.troubles: dict[str, str] = {}
         self.meters: list[Callable[[], Awaitable[None]]] = []
         self.on_prices: Callable[[], None] = lambda: None
@@ -131,8 +133,13 @@ class FleetLedger:
         """
         first, name = max(since_ms // SLOT_MS, 2 * 96), None if project is None else name_of(project)
         last_day = self.calendar.day_of(self.clock().wall_ms // SLOT_MS + AHEAD_SLOTS)
-        found = self.database.read(lambda connection: store.sums(connection, self.calendar, by, first, last_day, name))
-        for one in self.excess:
+
+        def read(connection: Connection) -> tuple[list[Sum], list[Excess]]:
+            with connection:  # One snapshot, so that entries which arrive meanwhile count exactly once.
+                return store.sums(connection, self.calendar, by, first, last_day, name), list(excess(connection, self.announced))
+
+        found, ahead = self.database.read(read)
+        for one in ahead:
             if one.slot >= first and (name is None or one.use.project in (name, None)):
                 keys = {"project": one.use.project or name or "", "node": one.node, "model": UNNAMED_MODEL, "day": self.calendar.day_of(one.slot).isoformat()}
                 found.append(Sum(keys.get(by), one.use.micro, one.use.tokens, frozenset([UNNAMED_MODEL] * one.use.unpriced), 0))

@@ -5,11 +5,12 @@ A record tells the owner's other machines that there are new entries to fetch. U
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from mesh.base.codec import encode
 from mesh.base.db import Connection
+from mesh.base.names import NodeId
 from node.limits.spend import store
 from node.limits.spend.entries import name_of
 from node.messages.spend import AMOUNT_MAX, ProjectUse, SpendBody
@@ -53,8 +54,16 @@ def own_bodies(connection: Connection, now_slot: int) -> dict[bytes, SpendBody]:
     return found
 
 
-def excess_of(connection: Connection, node: bytes, body: SpendBody) -> list[Excess]:
-    """Return the part of another machine's record that its stored entries lack."""
+def excess(connection: Connection, announced: Mapping[NodeId, Sequence[SpendBody]]) -> Iterator[Excess]:
+    """Yield the parts of other machines' records that their stored entries lack."""
+    for node, bodies in announced.items():
+        serial = store.serial_of(connection, node)
+        for body in bodies:
+            if body.serial > serial:
+                yield from _excess_of(connection, node, body)
+
+
+def _excess_of(connection: Connection, node: bytes, body: SpendBody) -> list[Excess]:
     first = body.slot // DAY_SLOTS * DAY_SLOTS
     have = {row[0]: ProjectUse(None, row[1], row[2], False) for row in store.by_project(connection, node, first, first + DAY_SLOTS)}
     found = []

@@ -239,6 +239,7 @@ def read_new(
     redact: Redact,
     place_of: PlaceOf = read_place,
     brief: bool = False,
+    old_ms: int = 0,
 ) -> ReadOutcome | None:
     """Read the new lines of one transcript.
 
@@ -249,6 +250,7 @@ def read_new(
         redact: Removes secrets and personal data from stored texts.
         place_of: Finds the project of a folder.
         brief: Leave out of the state what only the list of sessions needs.
+        old_ms: A transcript that ends before this time gets no vitals from this reading.
 
     Returns:
         The result, or None if the file cannot be opened or is not a regular file.
@@ -259,6 +261,8 @@ def read_new(
         place = place_of(reducer.folder)
         before = position.state.project if position and position.state.folder == reducer.folder else None
         reducer.project = place.project if place.present else before or place.project
+        if (reducer.last_ms or 0) < old_ms:
+            reducer.tracker.vitals.discard()
         return reducer.freeze(redact, brief=brief)
 
     if found.agent == opencode_db.AGENT:
@@ -278,7 +282,7 @@ def read_first(
         read = read_new(found, outdated, budget_bytes, redact, place_of, brief=True)
         if read is not None and read.position.last_ms < brief_before_ms:
             return read
-    return read_new(found, outdated, budget_bytes, redact, place_of)
+    return read_new(found, outdated, budget_bytes, redact, place_of, False, brief_before_ms)
 
 
 @contextmanager

@@ -16,7 +16,7 @@ from node.limits.spend import store
 from node.limits.spend.ledger import FleetLedger
 from node.limits.spend.periods import DISTRUST_S, Calendar
 from node.limits.spend.price_file import PriceFile
-from node.limits.spend.records import BODY_BYTES_MAX, DAYS, excess_of, own_bodies
+from node.limits.spend.records import BODY_BYTES_MAX, DAYS, excess, own_bodies
 from node.limits.spend.sandbox_meter import read_home
 from node.limits.spend.task_meter import TaskTally
 from node.sessions.transcripts import store as sessions_store
@@ -296,12 +296,12 @@ async def test_a_record_fits_and_counts_until_the_entries_are_there(here, there)
     assert len(bodies) == DAYS
     assert max(len(encode(body)) for body in bodies.values()) <= BODY_BYTES_MAX
     await here.count()
+    here.ledger.announced = {b"other": list(bodies.values())}
     for _ in range(2):
-        here.ledger.excess = [one for body in bodies.values() for one in excess_of(here.ledger.database.reader, b"other", body)]
         assert [here.ledger.period(period).micro // DOLLAR for period in ("day", "week")] == [30, 32]
         assert all(here.ledger.period("day", f"project-with-a-long-name-{n}").micro >= DOLLAR for n in range(30))
         await here.hear(there)
-    assert not here.ledger.excess
+    assert not list(excess(here.ledger.database.reader, here.ledger.announced))
 
 
 @pytest.mark.parametrize("version", [1, 2])
