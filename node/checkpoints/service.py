@@ -133,7 +133,7 @@ class Checkpoints:
         if not event.transcript:  # As in a sandbox, whose files are not to be followed.
             self._hook_rows.observe(event)
             if event.name == USER_PROMPT:
-                self._first_prompts[key] = self._first_prompts.pop(key, None) or Row(Kind.PROMPT, text=event.text)
+                self._first_prompts[key] = self._first_prompts.pop(key, Row(Kind.PROMPT, text=event.text))
             if len(self._first_prompts) > WAITING_MAX:
                 del self._first_prompts[next(iter(self._first_prompts))]
         if event.name == "PreCompact":
