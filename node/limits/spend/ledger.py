@@ -136,7 +136,8 @@ class FleetLedger:
 
         def read(connection: Connection) -> tuple[list[Sum], list[Excess]]:
             with connection:  # One snapshot, so that entries which arrive meanwhile count exactly once.
-                return store.sums(connection, self.calendar, by, first, last_day, name), list(excess(connection, self.announced))
+                both = store.sums(connection, self.calendar, by, first, last_day, name), list(excess(connection, self.announced))
+            return both
 
         found, ahead = self.database.read(read)
         for one in ahead:
