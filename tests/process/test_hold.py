@@ -140,7 +140,8 @@ def test_here_and_project_hold_no_more_than_they_name(fleet):
 
 def test_next_35_a_session_is_paused_on_its_machine_and_an_agent_has_to_ask(fleet):
     laptop, mini = fleet
-    session = until("a session is listed", lambda: ask(laptop, "fleet", all=True))[0]["session"]
+    session = until("a session is listed", lambda: [one for one in ask(laptop, "fleet", all=True) if one["agent"] == "claude"])[0]["session"]
+    event = {"hook_event_name": "PreToolUse", "session_id": session, "cwd": str(mini.user), "tool_name": "Bash", "tool_input": {"command": "ls"}}
     gate = Path(find_home(str(mini.home), {}).gate_dir)
 
     def paused() -> bool:
@@ -151,6 +152,7 @@ def test_next_35_a_session_is_paused_on_its_machine_and_an_agent_has_to_ask(flee
     (item,) = (one for one in ask(laptop, "inbox") if session in one["command"])
     laptop.run("allow", item["id"], "--yes")
     until("the session is paused", paused)
+    assert '"deny"' in mini.run("hook", "--agent", "claude", "PreToolUse", stdin=json.dumps(event)).out
     reaches(laptop, submit(laptop, mini), "done")
     ask(laptop, "hold.off", session=session)
     until("the session goes on", lambda: not paused())
@@ -237,6 +239,15 @@ def test_terminals_e_check_3_a_store_that_breaks_under_the_node_starts_nothing(n
         assert "tasks.db" in mini.fault("hold", "off", code=1)["message"]
         connection.execute("ALTER TABLE away RENAME TO hold")
     reaches(laptop, task, "done")
+    mini.end()
+    up(mini)
+    linked(laptop, mini)
+    with (mini.home / "tasks.db").open("r+b") as store:
+        store.write(b"\xff" * (mini.home / "tasks.db").stat().st_size)
+    reaches(laptop, submit(laptop, mini, "touch", str(tmp_path / "ran")), "refused", "unreadable")
+    assert any("tasks.db is damaged" in text for text in ask(mini, "status")["warnings"])
+    assert any(one["state"] == "fail" and "no task starts" in one["found"] for one in mini.ask("doctor", code=1))
+    assert not (tmp_path / "ran").exists()
 
 
 @pytest.mark.soak

@@ -10,7 +10,7 @@ import trio
 
 from hive.redaction.redact import redact
 from mesh.base.clock import rfc3339
-from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.errors import Damaged, MeshError, Refused, Usage
 from mesh.base.names import NodeId, base32, project_name
 from mesh.base.ports import Member
 from mesh.replica.replica import Replica
@@ -150,6 +150,12 @@ class HoldHandlers:
         hint = "your user was asked in the inbox, or can run" if asked else "your user can run"
         raise Refused("an agent pauses only the sessions that it started", reason="agent_caller", hint=hint)
 
+    def _stored(self) -> StoredHolds:
+        store = self.holds.context.store
+        if store.damage is not None:
+            raise Damaged(store.damage.message, path=str(self.holds.store_path), hint=store.damage.hint)
+        return store.holds()
+
     def _others(self) -> list[Member]:
         return sorted((one for one in self.holds.context.directory.members() if one.mine and one.is_in), key=lambda one: one.name)
 
@@ -167,7 +173,7 @@ class HoldHandlers:
         holds, me = self.holds, self.holds.context.directory.me
         if waiting is None:
             waiting = (holds.waiting() if scope == MACHINE else await count_waiting(holds)).tasks
-        stored = holds.context.store.holds()
+        stored = self._stored()
         machines = [_machine_json(me, _applying(stored.in_force, scope, target), heard=True, too_old=False)]
         machines += [] if scope == MACHINE else [self._other_json(one, stored, scope, target) for one in self._others()]
         paused = [{"agent": agent, "session": session, "source": source} for agent, session, source, _ in holds.pauses.listed() if source != SOURCE]
@@ -194,7 +200,7 @@ class HoldHandlers:
     def warnings(self) -> tuple[str, ...]:
         """Return the reasons for which nothing starts, for ``status`` and ``doctor``; agents read them too."""
         try:
-            in_force = self.holds.context.store.holds().in_force
+            in_force = self._stored().in_force
         except MeshError as fault:
             return (f"no task starts, because the holds cannot be read: {fault.message}; {fault.hint}",)
         projects = ", ".join(sorted({one.target for one in in_force if one.scope == PROJECT}))

@@ -388,11 +388,13 @@ class TaskStore:
 
     Attributes:
         on_terminal: Called with each open terminal that was written.
+        damage: The error of the last start if that found the file damaged, which reads from the cache do not show.
     """
 
     def __init__(self, database: Database, entered: Callable[[Task, str], None] = lambda task, state: None) -> None:
         self._entered = entered
         self._database = database
+        self.damage: Damaged | None = None
         self.on_terminal: Callable[[Task], None] = lambda task: None
 
     async def put(self, *tasks: Task) -> None:
@@ -409,7 +411,12 @@ class TaskStore:
         Raises:
             StorageFull, Damaged, OurFault: Nothing was written.
         """
-        found = await self._database.write(lambda connection: put_starting(connection, task))
+        try:
+            found = await self._database.write(lambda connection: put_starting(connection, task))
+        except Damaged as damage:
+            self.damage = damage
+            raise
+        self.damage = None
         if isinstance(found, Hold):
             return found
         self._announce([task], found)
