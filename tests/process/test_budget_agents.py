@@ -31,6 +31,8 @@ def installed(machines: list[Machine]) -> list[Machine]:
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Machine]]:
     with open_machines(tmp_path_factory.mktemp("budgets"), "laptop", "mini") as machines:
+        for key, value in (("tasks.sandbox", "auto"), ("terminals.allow", "mine")):
+            ask(machines[1].node, "config.set", key=key, value=value)
         yield installed(machines)
 
 
@@ -123,25 +125,13 @@ def test_agents_e10_a_line_compacts_an_owned_session_and_no_screen_is_open(pair:
 @pytest.mark.skipif(shutil.which("bwrap") is None, reason="bubblewrap is not installed")
 def test_an_agent_in_a_sandboxed_terminal_asks_under_a_limit(pair: list[Machine]):
     laptop, mini = pair
-    mini.node.run("config", "set", "terminals.allow", "mine")
     with rules(mini.node, "limit usd=100 per=session then=stop"):
         terminal = new(laptop.node, "mini", "--agent", "claude", "--prompt", "Work.\nDO touch ran-0", cwd=repository(laptop.node, "boxed"))
         mini.until(terminal, "it asks", lambda: items(mini.node, "count of a sandboxed terminal") and row_of(mini.node, terminal)["status"] == "needs_you")
         assert not list(mini.node.home.glob("tasks/*/tree/ran-0"))
+        mini.node.run("hold", "on", "--session", row_of(mini.node, terminal)["session"])
+        assert list(mini.node.home.glob(f"tasks/{terminal[:8]}*/hooks/gate/pauses.json"))
         ask(mini.node, "terminal.kill", terminal=terminal)
-
-
-def test_a_task_of_codex_has_no_count_while_it_runs_so_its_call_waits_for_a_person(pair: list[Machine]):
-    laptop, mini = pair
-    mini.node.environ |= {"OPENAI_BASE_URL": f"http://{mini.agents.models.address}/v1", "OPENAI_API_KEY": "sk-of-mini"}
-    mini.node.end()
-    mini.up()
-    linked(*pair)
-    with rules(mini.node, "limit tokens=1m per=task then=stop"):
-        task = laptop.node.ask("delegate", "mini", "--agent", "codex", "--detach", touches(1), cwd=repository(laptop.node, "blind"))["task"]
-        until("it asks", lambda: [item for item in ask(mini.node, "inbox") if item["task"] == task] and items(mini.node, "no count"), 60)
-        assert not list(mini.node.home.glob(f"tasks/{task[:8]}*/tree/ran-0"))
-        laptop.node.run("cancel", task)
 
 
 def test_a_limit_in_the_tree_of_a_task_holds_its_call_until_a_yes(pair: list[Machine]):
@@ -157,8 +147,14 @@ def test_a_limit_in_the_tree_of_a_task_holds_its_call_until_a_yes(pair: list[Mac
     until("it is done", lambda: ask(laptop.node, "task", task=task)["state"] == "done", 60)
 
 
-def test_a_task_is_ended_at_its_limit_and_the_next_waits_until_a_yes(pair: list[Machine]):
-    (laptop, mini), agent = pair, "claude"
+@BOTH
+def test_a_task_is_ended_at_its_limit_and_the_next_waits_until_a_yes(pair: list[Machine], agent: str):
+    laptop, mini = pair
+    if agent == "codex":
+        mini.node.environ |= {"OPENAI_BASE_URL": f"http://{mini.agents.models.address}/v1", "OPENAI_API_KEY": "sk-of-mini"}
+        mini.node.end()
+        mini.up()
+        linked(*pair)
     top = repository(laptop.node, f"task-{agent}")
     with rules(mini.node, f"limit tokens=3k per=project project=task-{agent} then=stop"):
         task = laptop.node.ask("delegate", "mini", "--agent", agent, "--detach", touches(8), cwd=top)["task"]
