@@ -59,7 +59,7 @@ def test_agents_e1_the_very_next_call_is_stopped_and_a_person_lets_it_go_on(node
         verdict(one, "none")
         assert "of $6.00" in verdict(one.spend(1_000_000), "end_turn")
     verdict(one, "none")
-    until("nothing is left", lambda: not items(node, "") and not (node.home / "gate/limits.json").exists())
+    until("its item is gone", lambda: not items(node, one.id[:8]))
 
 
 def test_next_36_the_limit_holds_with_a_forged_shrunk_or_deleted_transcript(node: Node):
@@ -146,3 +146,4 @@ def test_agents_e2_init_sets_replaces_and_removes_the_weekly_cap(tmp_path: Path)
         assert node.ask("claudectl", "--stats", "--since", "24h")["limits"][0]["eta_s"] == [0, 0, 0]
         node.run("init", "--yes", "--weekly-usd", "0")
         assert node.ask("rules") == []
+        until("nothing is left", lambda: not items(node, "") and not (node.home / "gate/limits.json").exists())

@@ -31,8 +31,8 @@ _TASK_EVENTS = ("task.running", "task.cancelled", "task.refused")
 def start_budgets(parts: LimitParts, nursery: trio.Nursery) -> None:
     """Start the services, and add their handlers."""
     node, ledger, pauses = parts.node, parts.ledger, parts.pauses
-    if ledger is None or parts.quota is None:
-        return
+    assert ledger is not None
+    assert parts.quota is not None
     gate_dir, context = node.home.gate_dir, node.runs.context
 
     def announce(event: str, text: str) -> None:

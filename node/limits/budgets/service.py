@@ -213,6 +213,8 @@ class Budgets:
                 self.trouble = ""
             except MeshError as error:
                 self.trouble = f"the limits of the agents' hooks are not current: {error.message}"
+            except OSError as error:
+                self.trouble = f"the limits of the agents' hooks are not current: {error.strerror}"
             await trio.sleep(PAUSE_S)
             with trio.move_on_after(wait_s):
                 async with trio.open_nursery() as nursery:
