@@ -10,6 +10,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import OurFault, Refused
+from node.checkpoints.store import NAME_PATTERN
 from node.home.lock import lock_home
 from node.home.paths import Home
 from node.system.remove import remove_parts
@@ -20,9 +21,12 @@ from node.terminals.host.server import TmuxServer
 _ANY = r"(?s).*"
 _DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.version-\d+)?"
 _OF_INIT = rf"plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
-_OF_NODE = rf"moving|moved|\.?grants\.pepper(\.\d+\.new)?|grants\.head|notices\.json(\.\d+)?|\.?(mesh|hive|tasks|sessions|grants|say){_DATABASE}"
+_OF_NODE = (
+    r"moving|moved|\.?grants\.pepper(\.\d+\.new)?|grants\.head|notices\.json(\.\d+)?|(quota|attendance)\.json(\.\w+\.tmp)?"
+    rf"|\.?(mesh|hive|tasks|sessions|grants|say|spend){_DATABASE}"
+)
 _FOLDERS_OF_INIT = {
-    "gate": r"(rules|learned|model|facts)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions|moves",
+    "gate": r"(rules|learned|model|facts|pauses|limits|budgets)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions|moves",
     "run": r"(lock|makers|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|tmux\.(sock|at|conf)|terminfo|api\.(json|token))(\.\d+)?",
 }
 _FOLDERS_OF_NODE = {
@@ -31,6 +35,7 @@ _FOLDERS_OF_NODE = {
     "serve": r"(address\.json|(certificate|key)\.pem)(\.\d+)?",
     "repos": r"[a-z2-7]{26}",
     "checkouts": r"tree-[0-9a-f]{32}|git-[0-9a-f]{16}",
+    "checkpoints": NAME_PATTERN,
     "moves": r"tmp\w{8}",
     "put": r"[0-9a-f]{8}",
     "claude-changes": r"[0-9a-f-]+\.(export|offer|backup)|\.hivemesh-\w+\.tmp",
@@ -45,7 +50,7 @@ def own_paths(home: Home) -> list[Path]:
     of_node = not home.one_folder or os.path.exists(home.mesh_db) or os.path.exists(home.identity_dir / "node.key")
     if not of_node and not os.path.exists(f"{home.gate_dir}/rules.json"):
         return []
-    paths = _matching(home.config_dir, r"config\.toml(\.\d+\.part)?") + _matching(home.mark_file.parent, r"hivemesh\.(mark(\.\d+)?|revoked(\.part)?)")
+    paths = _matching(home.config_dir, r"config\.toml(\.\d+\.part)?|prices\.txt") + _matching(home.mark_file.parent, r"hivemesh\.(mark(\.\d+)?|revoked(\.part)?)")
     paths += _matching(home.log_dir, r"node\.log(\.\d+)?|stderr\.log")
     paths += _matching(home.data_dir, f"{_OF_INIT}|{_OF_NODE}" if of_node else _OF_INIT)
     for name, pattern in (_FOLDERS_OF_INIT | _FOLDERS_OF_NODE if of_node else _FOLDERS_OF_INIT).items():

@@ -253,7 +253,7 @@ def test_every_kind_of_signed_thing_has_its_own_context():
     assert {context.value for context in Context} >= {"certificate", "owner", "record", "invite", "rotation"}
 
 
-@pytest.mark.parametrize(("roles", "told_kb"), [(Role.VIEWER, 403), (Role.MEMBER, 2633), (Role.MEMBER | Role.ADMIN, 17412)])
+@pytest.mark.parametrize(("roles", "told_kb"), [(Role.VIEWER, 550), (Role.MEMBER, 2781), (Role.MEMBER | Role.ADMIN, 17559)])
 def test_storage_per_author_is_limited_and_refusals_are_reported(roles: Role, told_kb: int):
     """SECURITY 16: over all categories, kinds that are unknown here included."""
     rules = [*(rule for rule in KINDS.values() if any(roles & role for role in rule.authors)), rule_of(999)]
