@@ -1,0 +1,51 @@
+"""Pauses, the count of a task's hook, the inbox's words and the weekly cap.
+
+``node.limits.budgets.service``, ``node.limits.budgets.acts`` and ``node.limits.budgets.sandboxes`` run in ``tests/process/test_budget*.py``.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from mesh.base.errors import Usage
+from node.cli.setup.weekly_cap import cap_line
+from node.gate.brakes import LIMITS, PAUSES, pause_outcome, prompt_refusal
+from node.hooks import count
+from node.limits.budgets.pauses import Pauses, store_brakes
+from node.limits.budgets.questions import described
+
+
+def test_a_session_goes_on_when_the_last_source_resumes_it_also_after_a_restart(tmp_path: Path):
+    gate = str(tmp_path)
+    pauses = Pauses(gate, Mock())
+    pauses.pause("claude", "s", "hold", "lunch")
+    assert (pause_outcome(gate, "claude", "s")["ends_turn"], prompt_refusal(gate, "claude", "s", "/")) == (True, "")
+    pauses.pause("claude", "s", "rule:1", "a loop", stop=True)
+    assert prompt_refusal(gate, "claude", "s", "/")
+    assert pause_outcome(gate, "codex", "s") is None
+    pauses = Pauses(gate, Mock())
+    assert (pauses.resume("claude", "s", "other"), pauses.resume("claude", "s", "hold")) == (False, True)
+    assert "a loop" in pause_outcome(gate, "claude", "s")["reason"]
+    pauses.resume("claude", "s", "rule:1")
+    assert not (tmp_path / PAUSES).exists()
+
+
+def test_the_hook_of_a_task_asks_unless_the_count_is_newer_than_its_call(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(count, "COUNT_S", 0)
+    store_brakes(str(tmp_path), LIMITS, {"at_ms": 10, "counted": ["known"], "reached": [], "awaits_count": False})
+    lines = [{"text": "known"}, {"text": "new"}]
+    assert [one["rule"] for one in count.count_by_file(str(tmp_path), 9, lines)] == ["new"]
+    assert [one["then"] for one in count.count_by_file(str(tmp_path), 10, lines)] == ["ask", "ask"]
+
+
+def test_an_item_names_those_who_share_its_count():
+    assert [described(scope) for scope in ({}, {"project": "shop"}, {"agent": "claude", "session": "0123456789"})] == ["this machine", "project shop", "session 01234567"]
+
+
+def test_the_weekly_cap_is_an_amount_or_none():
+    assert (cap_line(" $2.50"), cap_line("0.00")) == ("limit usd=2.50 per=week then=pause", "")
+    with pytest.raises(Usage):
+        cap_line("5 then=end")
