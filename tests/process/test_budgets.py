@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.webhook import open_webhook
 from tests.process.budgets import Spender, items, rules
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import answer
@@ -147,3 +148,13 @@ def test_agents_e2_init_sets_replaces_and_removes_the_weekly_cap(tmp_path: Path)
         node.run("init", "--yes", "--weekly-usd", "0")
         assert node.ask("rules") == []
         until("nothing is left", lambda: not items(node, "") and not (node.home / "gate/limits.json").exists())
+
+
+@soak
+def test_a_webhook_hears_of_80_percent_and_of_what_is_only_suggested(node: Node):
+    one = session(node, "told")
+    acts = [f"when cost_usd=2 project=told then={act}" for act in ("compact", "restart")]
+    with open_webhook() as (url, heard), rules(node, f"when errors=999 then=webhook:{url}", "limit usd=3 per=project project=told then=ask", *acts):
+        verdict(one.spend(850_000), "none")
+        for text in ("$2.55 of $3.00", "type there: /compact", "session.restart"):
+            until(f"it has heard {text}", lambda text=text: text in str(heard))
