@@ -56,6 +56,9 @@ ALLOWED: dict[str, set[tuple[Role, Subject]]] = {
     "last look": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "terminal": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "checkout": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
+    "hold": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
+    "spend": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
+    "quota": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "terminal access": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "unknown": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
 }
@@ -63,12 +66,12 @@ BY_ROOT = {"certificate", "epoch", "expulsion"}
 NUMBERS = {
     "certificate": 1, "epoch": 2, "expulsion": 4, "rotation": 5, "grant": 6, "grant revocation": 7,
     "copy proof": 8, "fleet epoch": 9, "leaving": 10, "succession": 11, "presence": 16, "session": 32, "waiting": 33, "lesson": 48, "acceptance": 49, "forgotten": 50, "last look": 51,
-    "terminal": 52, "checkout": 53, "terminal access": 54, "audit head": 56, "unknown": 999,
+    "terminal": 52, "checkout": 53, "terminal access": 54, "audit head": 56, "hold": 57, "spend": 58, "quota": 59, "unknown": 999,
 }  # fmt: skip
 CATEGORIES = {
     Category.CONTROL: {"certificate", "epoch", "expulsion", "rotation", "copy proof", "fleet epoch", "leaving", "succession"},
     Category.GRANTS: {"grant", "grant revocation"},
-    Category.HIVE: {"lesson", "acceptance", "forgotten", "last look", "terminal", "checkout", "terminal access", "audit head", "unknown"},
+    Category.HIVE: {"lesson", "acceptance", "forgotten", "last look", "terminal", "checkout", "terminal access", "audit head", "hold", "spend", "quota", "unknown"},
     Category.PRESENCE: {"presence"},
     Category.INVENTORY: {"session", "waiting"},
 }

@@ -37,6 +37,8 @@ COMPUTING = ["hive export", "gate starter", "gate decisions", "gate review", "st
 """Commands that need a node, but print more than its answer."""
 OF_TERMINALS = ["new", "new mini --agent claude", "rename a b", "restart a", "kill a", "rm a b", "type a x", "screen a", "open a", "put a /dev/null", "worktrees", "move a mini"]
 """Commands that need a node, and whose answers are tested with real terminals."""
+OF_LIMITS = ["spend --by day", "hold status", "drain", "undrain", "report --since 8h"]
+"""Commands that need a node, and whose answers are tested with real nodes."""
 ALONE = [
     "gate", "gate --project p", "gate status", "gate off", "gate advise", "gate auto --project p", "gate reset --project p", "gate ask Bash ls",
     "service status", "config show", "config get runs", "config set tasks.slots 3", "completion bash", "completion zsh", "completion fish", "--version", "--help",
@@ -83,7 +85,7 @@ def is_remote(words: str) -> bool:
 
 def test_every_command_is_called_here():
     with_their_own_tests = "up down join pair doctor query demo diff init hook events rules notify claudectl anthrex attach tui"
-    assert {words.split()[0] for words in ASKING + COMPUTING + OF_TERMINALS + ALONE} | set(with_their_own_tests.split()) >= set(COMMANDS)
+    assert {words.split()[0] for words in ASKING + COMPUTING + OF_TERMINALS + OF_LIMITS + ALONE} | set(with_their_own_tests.split()) >= set(COMMANDS)
     for name in ("hive", "lessons", "gate", "stats"):
         subcommands = {(name, word) for action in command_parser(name)._actions for word in action.choices or ()}
         assert subcommands <= {tuple(words.split()[:2]) for words in ASKING + COMPUTING + ALONE}
@@ -95,7 +97,7 @@ def test_an_export_of_lessons_replaces_only_an_earlier_one(homes, tmp_path):
     assert (codes, memory.read_text()) == ([0, 0, 2], text)
 
 
-@pytest.mark.parametrize("words", sampled(ASKING + COMPUTING + OF_TERMINALS))
+@pytest.mark.parametrize("words", sampled(ASKING + COMPUTING + OF_TERMINALS + OF_LIMITS))
 def test_with_the_node_down_every_command_says_so(tmp_path, words):
     """O-C1, O-C3: exit 3 (125 where the remote command owns it), one error on stdout, and the hint starts a node."""
     for plain in (False, True):
