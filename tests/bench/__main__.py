@@ -3,21 +3,30 @@
 from __future__ import annotations
 
 from tests.bench import (
+    bench_budgets,
     bench_commands,
     bench_fleet,
     bench_gate,
+    bench_git,
+    bench_health,
     bench_hive,
+    bench_hold,
     bench_hook,
     bench_inbox,
     bench_index,
     bench_line,
     bench_link,
+    bench_reach,
     bench_rsync,
     bench_runs,
     bench_scan,
+    bench_screen,
     bench_serve,
+    bench_spend,
     bench_spread,
+    bench_terminals,
     bench_trees,
+    bench_tui,
 )
 
 if __name__ == "__main__":
@@ -30,6 +39,15 @@ if __name__ == "__main__":
     bench_gate.main()
     bench_hook.main()
     bench_hive.main()
+    bench_terminals.main()
+    bench_screen.main()
+    bench_reach.main()
+    bench_tui.main()
+    bench_git.main()
+    bench_spend.main()
+    bench_budgets.main()
+    bench_hold.main()
+    bench_health.main([])
     bench_runs.main()
     bench_scan.main([])
     bench_serve.main([])

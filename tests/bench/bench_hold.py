@@ -61,7 +61,11 @@ def measure_return(folder: Path) -> None:
             until("mini is free", lambda: not held(mini))
 
 
-if __name__ == "__main__":
+def main() -> None:
     for measure in (measure_start, measure_return):
         with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as name:
             measure(Path(name))
+
+
+if __name__ == "__main__":
+    main()
