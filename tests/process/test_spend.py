@@ -137,3 +137,16 @@ def test_a_released_machine_is_named_and_counts_after_its_update(tmp_path: Path)
         attic.environ["PYTHONPATH"] = str(ROOT)
         attic.up()
         until("its history counts", lambda: all(rows(one, since_ms=0) == {"shop": 10, "blog": 2} for one in (attic, laptop, tower)))
+
+
+@pytest.mark.soak
+def test_a_machine_with_a_new_key_counts_once(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        spend(laptop, "a", "shop", 1)
+        network.pair(laptop.up(), mini.up())
+        until("mini has it", lambda: verb(mini, "spend")["rows"] and verb(mini, "spend")["rows"][0]["sessions"] == 1)
+        laptop.run("mesh", "rotate-key", "--yes")
+        spend(laptop, "b", "blog", 2)
+        until("mini has the new entry", lambda: [row["sessions"] for row in verb(mini, "spend")["rows"] if row["key"] == "blog"] == [1])
+        assert (rows(mini), rows(mini, "node")) == ({"shop": 1, "blog": 2}, {"laptop": 3})

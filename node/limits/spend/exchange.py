@@ -64,12 +64,18 @@ class Exchange:
     def __init__(self, ledger: FleetLedger, replica: Replica, channels: Channels, sealer: Sealer) -> None:
         self._ledger, self._replica, self._channels, self._sealer = ledger, replica, channels, sealer
         self._revisions: dict[NodeId, int] = {}
+        self._announced: dict[NodeId, list[SpendBody]] = {}
         self._fetched: dict[NodeId, frozenset[SpendBody]] = {}
         self._fetching: set[NodeId] = set()
         self._failed: set[NodeId] = set()
 
     def _others(self) -> list[Member]:
         return [one for one in self._replica.members() if one.mine and one.is_in and "member" in one.roles]
+
+    def _lineage(self, node: NodeId) -> NodeId:
+        """Return the id of a machine's first key; its entries are stored under it, so that they count once after a rotation."""
+        certified = self._replica.members_now.certificates.get(node)
+        return node if certified is None else NodeId(certified.lineage)
 
     def is_old(self, node: NodeId) -> bool:
         """Return whether a machine runs a version that does not count."""
@@ -120,13 +126,14 @@ class Exchange:
         async with trio.open_nursery() as nursery, self._replica.changes({SPEND, PRESENCE}) as changes:
             while True:
                 revisions = self._replica.revisions(SPEND)
-                news = [one for one in self._others() if revisions.get(one.node) != self._revisions.get(one.node) or one.node not in self._ledger.announced]
-                heard = self._ledger.announced | {one.node: bodies for one in news if (bodies := [body for _, body, _ in self._bodies(one.node)])}
+                news = [one for one in self._others() if revisions.get(one.node) != self._revisions.get(one.node) or one.node not in self._announced]
+                heard = self._announced | {one.node: bodies for one in news if (bodies := [body for _, body, _ in self._bodies(one.node)])}
                 self._revisions = dict(revisions)
-                if heard != self._ledger.announced or unheard != self.unheard():
-                    self._ledger.announced, unheard = heard, self.unheard()
+                if heard != self._announced or unheard != self.unheard():
+                    self._announced, unheard = heard, self.unheard()
+                    self._ledger.announced = {self._lineage(node): bodies for node, bodies in heard.items()}  # A later key replaces an earlier one.
                     self._ledger.note_change()
-                for node in self._ledger.announced.keys() - self._fetching:
+                for node in self._announced.keys() - self._fetching:
                     if self._is_due(node):
                         self._fetching.add(node)
                         nursery.start_soon(self._run_fetch, node)
@@ -134,12 +141,12 @@ class Exchange:
 
     def _is_due(self, node: NodeId) -> bool:
         member = self._replica.member(node)
-        return member is not None and member.state == "live" and self._fetched.get(node) != frozenset(self._ledger.announced[node])
+        return member is not None and member.state == "live" and self._fetched.get(node) != frozenset(self._announced[node])
 
     async def _run_fetch(self, node: NodeId) -> None:
         pause_s = PAUSE_S
         while self._is_due(node):
-            announced = frozenset(self._ledger.announced[node])
+            announced = frozenset(self._announced[node])
             try:
                 await self._fetch(node)
                 self._fetched[node], pause_s = announced, PAUSE_S
@@ -153,9 +160,9 @@ class Exchange:
         self._fetching.remove(node)
 
     async def _fetch(self, node: NodeId) -> None:
-        database = self._ledger.database
-        after = database.read(partial(store.serial_of, node=node))
-        if after == max(body.serial for body in self._ledger.announced[node]):
+        database, lineage = self._ledger.database, self._lineage(node)
+        after = database.read(partial(store.serial_of, node=lineage))
+        if after == max(body.serial for body in self._announced[node]):
             return
         with trio.fail_after(PAGE_S):
             channel = await self._channels.open_channel(node, PURPOSE_SPEND, SPEND_MESSAGES.encode(AskEntries(after)), bulk=True)
@@ -165,7 +172,7 @@ class Exchange:
                     page = page_untrusted(await channel.receive() or b"")
                 if not page.entries:
                     return
-                await database.write(partial(store.put_heard, calendar=self._ledger.calendar, node=node, page=page))
+                await database.write(partial(store.put_heard, calendar=self._ledger.calendar, node=lineage, page=page))
         finally:
             channel.close_nowait("done")
 

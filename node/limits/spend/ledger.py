@@ -46,7 +46,7 @@ class FleetLedger:
 
     Attributes:
         unheard: Returns the names of the machines whose latest use is not known.
-        announced: The records of the other machines.
+        announced: The records of the other machines, by the id of each one's first key.
         troubles: Reasons why the count may be behind, by their source.
         meters: Count what is new in tasks and sandboxes.
         on_prices: Called when the price file has changed.
