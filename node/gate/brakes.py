@@ -107,11 +107,13 @@ def with_brakes(decided: Json, gate_dir: str, limits: list[Json], *, agent: str,
 def prompt_refusal(gate_dir: str, agent: str, session: str, cwd: str) -> str:
     """Return the sentence that refuses a new prompt of a stopped session; empty if it may have one."""
     from node.gate.compiled import read_compiled
+    from node.gate.memory import Entry
     from node.gate.work_tree import TreeFinder, resolved
 
     found = [pause_outcome(gate_dir, agent, session)]
     if (stored := read_brakes(gate_dir, LIMITS)) and stored["reached"] and (compiled := read_compiled(gate_dir)):
-        project = compiled["project"] or TreeFinder().nearest(resolved(cwd or ".")).project()
+        start = (Entry(gate_dir, "sessions", f"{agent} {session}").read() or {}).get("start")
+        project = compiled["project"] or TreeFinder().nearest(resolved(start or cwd or ".")).project()
         lines = [line for line in compiled.get("limits", ()) if applies(line, agent, project, task=False)]
         found.append(limit_outcome(lines, stored_standing(stored, agent, session, project)))
     reason = next((one["reason"] for one in found if one and one.get("refuses_prompts")), "")

@@ -73,7 +73,9 @@ def check_call(
     if limits or os.path.lexists(f"{gate_dir}/pauses.json"):
         from node.gate.brakes import with_brakes
 
-        decided = with_brakes(decided, gate_dir, limits, agent=agent, session=session, project=project, count=count, task=task)
+        # A session's use counts for the project in which it began, wherever its calls take place.
+        charged = own["project"] or (call.finder.nearest(resolved(start)).project() if start else project)
+        decided = with_brakes(decided, gate_dir, limits, agent=agent, session=session, project=charged, count=count, task=task)
     return {
         "decision": os.urandom(8).hex(),
         "at": time.time_ns() // 1_000_000,

@@ -165,3 +165,10 @@ def test_a_task_is_ended_at_its_limit_and_the_next_waits_until_a_yes(pair: list[
         until("it waits", lambda: ask(laptop.node, "task", task=task)["reason"] == "limit")
         answer(mini.node, until("the inbox has it", lambda: items(mini.node, f"project task-{agent}"))[0], "allow")
         until("it is done", lambda: ask(laptop.node, "task", task=task)["state"] == "done", 60)
+
+
+def test_a_sub_agent_of_claude_is_under_the_limit_of_its_session(pair: list[Machine]):
+    laptop, top = pair[0], repository(pair[0].node, "helper")
+    with rules(laptop.node, f"limit tokens={8 * REPLY_TOKENS} per=session then=stop"):
+        laptop.agents.headless("claude", top, "AGENT " + touches(16).replace("\n", " ;; "), *MODELS["claude"])
+        assert 0 < ran(top) <= 8

@@ -162,3 +162,13 @@ def test_agents_e_check_10_purge_leaves_nothing_of_a_node_that_was_used(node: No
         managers.close()
     assert not node.home.exists()
     assert list(node.user.rglob("hivemesh*")) == []
+
+
+@pytest.mark.soak
+def test_agents_e2_init_asks_for_the_weekly_cap_until_it_is_an_amount(node: Node):
+    ours, theirs = pty.openpty()
+    with open(ours, "r+b", 0) as keyboard, open(theirs, "r+b", 0) as terminal:
+        keyboard.write(b"y\nlots\n$50\n" + b"n\n" * 4)
+        words = node.words("init", "--no-service")
+        subprocess.run(words, env=node.environ, stdin=terminal, stdout=subprocess.DEVNULL, stderr=terminal, timeout=NEAR_S, check=True)
+    assert [row["rule"] for row in node.ask("rules")] == ["limit usd=50 per=week then=pause"]
