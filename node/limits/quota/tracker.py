@@ -15,7 +15,7 @@ from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from mesh.base.ports import Sealer
-from mesh.records.kinds import QUOTA
+from mesh.records.kinds import ACCEPTANCE, QUOTA
 from mesh.replica.replica import Replica
 from node.agents.catalog import AGENTS, CLAUDE, KNOWN
 from node.journal.journal import Journal
@@ -173,7 +173,8 @@ class QuotaTracker:
         """Exchange readings with the other machines and tell the listeners of changes, until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._run_checking)
-            with self.replica.changes({QUOTA}) as changes:
+            # The second kind also wakes when a group key arrives, which may open further records.
+            with self.replica.changes({QUOTA, ACCEPTANCE}) as changes:
                 self.read_records()
                 async for _ in changes:
                     self.read_records()
