@@ -90,10 +90,10 @@ class Checkpoints:
         if self.of_agent(key[1]):
             return None
         async with self._writing:
-            position = main_position(self.watcher.database.reader, *key)
+            position = self.watcher.database.read(lambda connection: main_position(connection, *key))
             if position is None:
                 await self.watcher.scan_once()
-                position = main_position(self.watcher.database.reader, *key)
+                position = self.watcher.database.read(lambda connection: main_position(connection, *key))
             path = "" if position is None or position.helper else position.path
             heard = [*filter(None, [self._first_prompts.get(key)]), *self._hook_rows.rows(*key)]
             try:
