@@ -300,7 +300,7 @@ class TaskTracker:
             return None
         if task.spec.partition_s and lease_is_over(task.spec, self.unreachable_s(task.key)):
             return TaskLost("lease", f"the machine was unreachable for {task.spec.partition_s} s, after which it ends such tasks; the task may have run")
-        if is_given_up(task, self._context.settings.keep_d, self._context.now_ms()):
+        if is_given_up(task, self._context.settings.keep_d, self._context.now_ms(), self.unreachable_s(task.key)):
             return TaskLost("unheard", "the machine was unreachable for so long that it no longer has this task on record; the task may have run")
         return None
 

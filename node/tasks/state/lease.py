@@ -40,17 +40,20 @@ def lease_is_over(spec: TaskSpec, unreachable_s: float) -> bool:
     return unreachable_s >= (spec.partition_s or LEASE_S) + LEASE_SLACK_S
 
 
-def is_given_up(task: Task, keep_d: int, now_ms: int) -> bool:
+def is_given_up(task: Task, keep_d: int, now_ms: int, unreachable_s: float = 0) -> bool:
     """Return whether an unreachable worker can no longer report how a task ended: its time limit has passed and its record was deleted.
 
     Args:
         task: Unfinished task at its requester.
         keep_d: Number of days for which ended tasks are kept.
         now_ms: Wall clock time.
+        unreachable_s: Time since the last contact; a task that a brake kept waiting cannot have started before that.
     """
     if has_result(task.spec):
         keep_d = max(keep_d, UNFETCHED_D_MAX)
     since_ms = task.hops[-1].at_ms if task.hops else task.created_ms
+    if task.state == "accepted" and task.reason:
+        since_ms = max(since_ms, now_ms - int(unreachable_s * 1000))
     return now_ms >= since_ms + task.spec.timeout_s * 1000 + keep_d * DAY_MS
 
 

@@ -68,3 +68,10 @@ def test_a_task_is_given_up_once_its_worker_has_deleted_it():
     last_ms = 1_000 + 60_000 + 7 * DAY_MS
     assert not is_given_up(task, 7, last_ms - 1)
     assert is_given_up(task, 7, last_ms)
+
+
+def test_the_days_under_a_hold_do_not_count_while_the_worker_is_heard():
+    key = Key(REQUESTED, NodeId(b"q" * 16), TaskId(b"t" * 16), 1)
+    held = Task(key, NodeId(b"w" * 16), spec(), "accepted", 0, reason="hold")
+    assert not is_given_up(held, 7, 30 * DAY_MS, unreachable_s=5)
+    assert is_given_up(held, 7, 30 * DAY_MS, unreachable_s=8 * 86_400)
