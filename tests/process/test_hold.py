@@ -21,6 +21,7 @@ from node.gate.brakes import PAUSES, read_brakes
 from node.home.paths import find_home
 from node.sessions.sample import write_sample
 from node.tasks.state.run_times import RunTimes
+from tests.process.budgets import Spender, items, rules
 from tests.process.nodes import Network, Node, free_port, repository, until
 from tests.process.terminals import ask, open_terminal_network
 from tests.released.installation import RELEASED, Installation
@@ -361,3 +362,18 @@ def test_a_released_machine_is_named_gets_no_task_and_its_lanes_stay_level(netwo
     old.run("wait", of_old)
     ask(mini, "hold.off")
     until("all are level again", lambda: not ask(laptop, "hold.status")["holds"] and _records(laptop) == _records(mini) == _records(old))
+
+
+@pytest.mark.soak
+def test_off_ends_the_pause_of_a_rule_from_either_machine(fleet):
+    laptop, mini = fleet
+    folder = repository(mini, "costly")
+    with rules(mini, "when cost_usd=5 project=costly then=pause"):
+        for typed_at in (mini, laptop):
+            one = Spender(mini, folder).spend(2_000_000)
+            until("it is paused", lambda one=one: items(mini, one.id[:8]))
+            until("it is listed", lambda one=one: any(row["session"] == one.id for row in ask(laptop, "fleet", all=True)))
+            assert one.call()[0] == "end_turn"
+            assert "not paused any more" in typed_at.run("hold", "off", "--session", one.id[:8], "--yes").out
+            until("its item is gone", lambda one=one: not items(mini, one.id[:8]))
+            assert one.spend(1).call()[0] == "none"
