@@ -209,6 +209,17 @@ def test_terminals_f2_work_trees_without_a_terminal_are_listed_and_removed_toget
     assert (merged.exists(), unmerged.exists(), user.git(shop, "branch", "--format=%(refname:short)").split()) == (False, False, ["main", "merged", "open"])
 
 
+def test_a_colon_in_the_path_of_a_work_tree_names_no_machine(machines: list[Node]) -> None:
+    desk = machines[0]
+    shop = User(desk.user).repository("with:colon")
+    desk.run("rm", opened(desk, shop, "first-colon", worktree="first-colon"), "--worktree", cwd=shop)
+    ask(desk, "terminal.rm", terminal=opened(desk, shop, "colon", worktree="colon"))
+    (path,) = (Path(row["path"]) for row in ask(desk, "worktrees") if row["branch"] == "colon")
+    (desk.user / "my:trees").symlink_to(path.parent)
+    desk.run("rm", str(desk.user / "my:trees" / path.name), "--worktree")
+    assert not path.exists()
+
+
 def test_a_work_tree_with_a_session_outside_the_terminals_is_not_removed(machines: list[Node]) -> None:
     """O-S13, O-X15: clean-up leaves the folder of a running session."""
     desk = machines[0]

@@ -101,10 +101,13 @@ class OrderHandlers:
     async def remove(self, call: Call) -> object:
         """Remove a terminal, or a work tree whose terminal is gone; changes in a tree that this machine sent are fetched first."""
         worktree, force = call.flag("worktree"), call.flag("force")
+        text = call.text("terminal", bytes_max=4096)
         try:
             terminal = self._find(call)
-        except NoSuchTerminal:
-            if not worktree or (path := self.worktrees.find(call.text("terminal", bytes_max=4096))) is None:
+        except Usage as error:
+            # The start of a path with a colon is taken for an unknown machine.
+            names_none = isinstance(error, NoSuchTerminal) or text.startswith("/")
+            if not (worktree and names_none) or (path := self.worktrees.find(text)) is None:
                 raise
             if call.agent is not None:
                 raise Refused("an agent cannot remove a work tree", reason="agent_caller", hint=RUN_IT_YOURSELF) from None
