@@ -31,9 +31,14 @@ class Uncommitted:
 
 async def find_uncommitted(private: PrivateRepository) -> Uncommitted:
     """Compare a checkout with HEAD, also the files that git was told not to look at (skip-worktree, assume-unchanged)."""
-    top, hidden, nested = os.fsencode(private.tree.top), [], []
+    top, hidden, nested, folders = os.fsencode(private.tree.top), [], [], {b""}
     for entry in await private.paths("ls-files", "-s", "-v", "-z"):
         name = entry.partition(b"\t")[2]
+        folder = name
+        # Git does not report a repository in a folder that has tracked files.
+        while (folder := folder.rpartition(b"/")[0]) not in folders:
+            folders.add(folder)
+            nested += [folder] if _has_content(os.path.join(top, folder, b".git")) else []
         if entry[2:].startswith(_GITLINK):
             nested += [name] if _has_content(os.path.join(top, name)) else []
         elif entry[:1] in b"Ssh" and os.path.lexists(os.path.join(top, name)):  # noqa: ASYNC240

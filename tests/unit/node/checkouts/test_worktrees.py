@@ -176,6 +176,13 @@ async def test_force_removes_nothing_that_cannot_be_kept_or_that_is_not_ours(use
     assert await trees.remove(empty, force=False) is None
 
 
+async def test_a_repository_in_a_folder_with_tracked_files_is_not_removed(user: User, trees: Worktrees) -> None:
+    path = (await trees.add(user.repository(files={"src/deep/er/c.txt": ""}), "x")).path
+    user.git(path / "src/deep", "init", "-q")
+    with pytest.raises(Refused, match=r"another repository.*'src/deep'"):
+        await trees.remove(path, force=True)
+
+
 async def test_a_tree_that_was_deleted_by_hand_releases_its_branch(user: User, trees: Worktrees) -> None:
     shop = user.repository()
     path = (await trees.add(shop, "x")).path
