@@ -21,9 +21,9 @@ from node.move.records import Record
 from node.move.snapshots import extended, keep, list_kept
 from node.system.free_space import DISK_FREE_BYTES_MIN
 from node.system.remove import remove_folder
-from node.tasks.apply.change import plan_change, write_change
+from node.tasks.apply.change import TreeChange, plan_change, write_change
 from node.tasks.apply.merge import TreeMerge
-from node.tasks.apply.plan import MergePlan, check_plan
+from node.tasks.apply.plan import FileChange, MergePlan, check_plan
 from node.tasks.git.bare import IDENTITY, make_bare
 from node.tasks.git.command import Git, GitFailed
 from node.tasks.git.repository import Repository, find_repository
@@ -34,6 +34,7 @@ from node.tasks.worker.tree_refs import create_tree_refs
 
 HEAD_LISTED_BYTES_MAX = 256 << 20
 """Size of the list of the files in an arriving HEAD; with a longer one the tree is refused."""
+_IGNORE_FILE = b".gitignore"
 
 
 def check_tree_untrusted(tree: Tree) -> None:
@@ -54,6 +55,11 @@ def check_tree_untrusted(tree: Tree) -> None:
 def _is_folder(path: bytes) -> bool:
     """Tell whether a path leads to a folder without a symbolic link, which a received tree could aim anywhere."""
     return os.path.isdir(path) and os.path.realpath(path) == path
+
+
+async def _list_seen(git: Git, top: Path) -> set[bytes]:
+    """List the files that are tracked or not ignored."""
+    return set((await git.run(["ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=top)).split(b"\0"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +185,7 @@ class TreeReceiver:
             await git.run(["update-ref", "--no-deref", "-m", "hivemesh move", branch if tree.branch else "HEAD", tree.head], cwd=top)
         await git.run(["read-tree", tree.head or "--empty"], cwd=top, config=TAKE_CONFIG)
         # Files of submodules, and those that git ignores here, are staged: else the next snapshot would lack them, as if they were deleted.
-        seen = set((await git.run(["ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=top)).split(b"\0"))
+        seen = await _list_seen(git, top)
         entries = (await git.run(["ls-tree", "-r", "-z", tree.snapshots[-1]], cwd=top)).split(b"\0")
         if hidden := b"".join(entry + b"\0" for entry in entries if entry and entry.partition(b"\t")[2] not in seen):
             await git.run(["update-index", "-z", "--index-info"], cwd=top, feed=hidden)
@@ -192,13 +198,29 @@ class TreeReceiver:
         change = await plan_change(merge, repository, await merge.tree_of(base.commit), await merge.tree_of(commit))
         self._check_consent(change.plan, base, commit)
         with trio.CancelScope(shield=True):
-            if changed := await write_change(change, self.folder):
-                raise Refused(f"{os.fsdecode(changed)} was changed during the merge and is left as it is", reason="changed", hint="run the command again")
+            await self._write_merge(change)
             follows = record.made and await self._can_follow(tree, base, change.plan)
             if follows:
                 await self._set_head(repository.top, tree)
         if not follows:
             await self._report_commits(tree, base)
+
+    async def _write_merge(self, change: TreeChange) -> None:
+        """Change the files. An untracked one that the session has told git to ignore is missing from its snapshot, and stays."""
+        git, top, changes = self.context.tasks.own_git, change.repository.top, change.plan.changes
+        deleted = [one.path for one in changes if one.after is None]
+        ignore_files = (one for one in changes if os.path.basename(one.path) == _IGNORE_FILE)
+        rules = [one for one in ignore_files if any(path.startswith(one.path.removesuffix(_IGNORE_FILE)) for path in deleted)]
+        ignored: set[bytes] = set()
+        if rules:
+            seen = await _list_seen(git, top)
+            await self._write(change, rules)
+            ignored = seen - await _list_seen(git, top)
+        await self._write(change, [one for one in changes if one not in rules and (one.after or one.path not in ignored)])
+
+    async def _write(self, change: TreeChange, part: list[FileChange]) -> None:
+        if changed := await write_change(replace(change, plan=replace(change.plan, changes=tuple(part))), self.folder):
+            raise Refused(f"{os.fsdecode(changed)} was changed during the merge and is left as it is", reason="changed", hint="run the command again")
 
     def _check_consent(self, plan: MergePlan, base: Base, commit: str) -> None:
         try:

@@ -86,6 +86,7 @@ def test_terminals_move_through_three_machines_and_home_by_a_merge(fleet: list[M
     assert git(box.node, far, "log", "-1", "--format=%s") == "by the agent\n"
     say(box, session, "on box")
     (far / "Makefile").write_text("all:\n")
+    (far / ".gitignore").write_text("*.log\nnew.sh\n")  # The file no longer travels, and must stay wherever it is.
     (top / "src/cart.py").write_text("a = 1\n\n\n\nb = 2\n")
     before, head = files_of(top), git(laptop.node, top, "rev-parse", "HEAD")
     assert refusal(laptop, session, back=True).reason == "runs_later"
