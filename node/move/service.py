@@ -10,7 +10,7 @@ from typing import TypeVar
 import trio
 
 from mesh.base.codec import Struct
-from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
+from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming
 from node.hooks.protocol import CLAUDE, CODEX
@@ -192,6 +192,9 @@ class Moves:
         except MeshError as error:
             _log.info("a request of %s about a move failed: %s", exchange.name, error.message)
             return failure(error, self.context.name(self.context.me))
+        except Exception:  # No request may stop the node.
+            _log.exception("a request of %s about a move failed", exchange.name)
+            return failure(OurFault("the node failed", hint="see its log"), self.context.name(self.context.me))
 
     async def _run_settling(self) -> None:
         pause_s = RETRY_S

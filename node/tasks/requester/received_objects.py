@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import tempfile
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing, suppress
 from pathlib import Path
 
 import trio
@@ -20,7 +21,7 @@ LISTED_BYTES_MAX = 256 << 20
 CHUNK_BYTES = 1 << 20
 
 
-async def read_chunks(fd: int, at: int) -> AsyncIterator[bytes]:
+async def read_chunks(fd: int, at: int) -> AsyncGenerator[bytes, None]:
     """Read a file in chunks from a position on."""
     while chunk := await trio.to_thread.run_sync(os.pread, fd, CHUNK_BYTES, at):
         yield chunk
@@ -84,5 +85,8 @@ async def copy_missing(git: Git, own_git: Git, back: Path, top: Path, revisions:
         into = ["unpack-objects", "-q"] if len(missing) < LOOSE_MAX else ["index-pack", "--stdin"]
         async with own_git.open(into, cwd=top, config=TAKE_CONFIG) as process:
             assert process.stdin is not None
-            async for chunk in read_chunks(pack.fileno(), 0):
-                await process.stdin.send_all(chunk)
+            # If git ended early, its exit code reports the reason.
+            with suppress(trio.BrokenResourceError):
+                async with aclosing(read_chunks(pack.fileno(), 0)) as chunks:
+                    async for chunk in chunks:
+                        await process.stdin.send_all(chunk)

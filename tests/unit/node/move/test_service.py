@@ -1,0 +1,15 @@
+"""Serving the requests of other machines."""
+
+from __future__ import annotations
+
+from unittest.mock import AsyncMock, MagicMock
+
+from node.messages.move import MOVE_MESSAGES, Failed, Locate
+from node.move.service import Moves
+
+
+async def test_an_unforeseen_error_fails_the_request_and_not_the_node() -> None:
+    context = MagicMock(**{"name.return_value": "mini", "terminals.check_machine.side_effect": OSError("no disk")})
+    one = MagicMock(request=MOVE_MESSAGES.encode(Locate("3f2a")), channel=MagicMock(send=AsyncMock(), aclose=AsyncMock()))
+    await Moves(context)._serve(one)
+    one.channel.send.assert_awaited_once_with(MOVE_MESSAGES.encode(Failed("failed", "", "on mini: the node failed", "see its log")))
