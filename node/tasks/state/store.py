@@ -380,7 +380,7 @@ def _hops(connection: Connection, key: Key) -> tuple[Hop, ...]:
 
 
 class TaskStore:
-    """Database of this machine's tasks.
+    """Database of this machine's tasks. A read that fails raises Damaged or OurFault.
 
     Args:
         database: ``tasks.db``, opened with :data:`SCHEMA` and durable writes.
@@ -461,7 +461,7 @@ class TaskStore:
 
     def has_agreed_setup(self, setup: bytes) -> bool:
         """Return whether the user agreed to exactly this content of a setup script."""
-        return is_agreed_setup(self._database.reader, setup)
+        return self._database.read(lambda connection: is_agreed_setup(connection, setup))
 
     async def forget(self, keys: list[Key]) -> None:
         """Delete tasks that have ended."""
@@ -469,32 +469,32 @@ class TaskStore:
 
     def get(self, key: Key) -> Task | None:
         """Read a task."""
-        return read_task(self._database.reader, key)
+        return self._database.read(lambda connection: read_task(connection, key))
 
     def attempts(self, key: Key) -> list[Task]:
         """Read every attempt at a task on its side, first one first."""
-        return attempts_of(self._database.reader, key)
+        return self._database.read(lambda connection: attempts_of(connection, key))
 
     def find(self, text: str) -> list[Task]:
         """Read the tasks whose id starts with the given text; case and dashes are ignored."""
         prefix = text.lower().replace("-", "").replace(" ", "")
-        return find_tasks(self._database.reader, prefix) if prefix and _BASE32.issuperset(prefix) else []
+        return self._database.read(lambda connection: find_tasks(connection, prefix)) if prefix and _BASE32.issuperset(prefix) else []
 
     def by_request(self, request: bytes) -> Task | None:
         """Read the task with an approval request."""
-        return task_by_request(self._database.reader, request)
+        return self._database.read(lambda connection: task_by_request(connection, request))
 
     def live(self, side: str) -> list[Task]:
         """Read the unfinished tasks of one side, oldest first, without open terminals."""
-        return live_tasks(self._database.reader, side)
+        return self._database.read(lambda connection: live_tasks(connection, side))
 
     def terminals(self, side: str) -> list[Task]:
         """Read the terminals of one side that were opened and not removed, oldest first."""
-        return terminal_tasks(self._database.reader, side)
+        return self._database.read(lambda connection: terminal_tasks(connection, side))
 
     def recent(self, since_ms: int) -> list[Task]:
         """Read the newest tasks of both sides."""
-        return recent_tasks(self._database.reader, since_ms)
+        return self._database.read(lambda connection: recent_tasks(connection, since_ms))
 
     def submitted_by(self, caller: bytes) -> list[Task]:
         """Read the tasks that an agent on this machine submitted.
@@ -502,7 +502,7 @@ class TaskStore:
         Args:
             caller: The agent's id, as in ``Task.agent_caller``.
         """
-        return agent_tasks(self._database.reader, caller)
+        return self._database.read(lambda connection: agent_tasks(connection, caller))
 
     async def mark_fetched(self, key: Key, now_ms: int) -> None:
         """Record that the requester has stored the result of a task."""
@@ -510,19 +510,19 @@ class TaskStore:
 
     def expired(self, before_ms: int, unfetched_ms: int) -> list[Task]:
         """Read tasks that may be deleted; see :func:`expired_tasks`."""
-        return expired_tasks(self._database.reader, before_ms, unfetched_ms)
+        return self._database.read(lambda connection: expired_tasks(connection, before_ms, unfetched_ms))
 
     def count_unfinished(self, requester: NodeId) -> tuple[int, int]:
         """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""
-        return count_unfinished(self._database.reader, requester)
+        return self._database.read(lambda connection: count_unfinished(connection, requester))
 
     def count(self, side: str, requester: NodeId) -> int:
         """Count every recorded task of one side and one requester."""
-        return count_tasks(self._database.reader, side, requester)
+        return self._database.read(lambda connection: count_tasks(connection, side, requester))
 
     def stored_bytes(self, requester: NodeId) -> int:
         """Return the size of all output and results that this worker stores for a requester."""
-        return count_stored_bytes(self._database.reader, requester)
+        return self._database.read(lambda connection: count_stored_bytes(connection, requester))
 
 
 _BASE32 = frozenset("abcdefghijklmnopqrstuvwxyz234567")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from mesh.base.db import Database
+from mesh.base.errors import Damaged
 from mesh.base.names import NodeId, TaskId, base32
 from node.messages.tasks import STATES, Hop, TaskSpec
 from node.tasks.state.result import TaskResult
@@ -160,3 +162,17 @@ async def test_early_cancels_are_found_by_key_limited_in_number_and_never_listed
     assert await store.put_early_cancel(never(3), before_ms=2, count_max=2)
     assert [store.get(never(n).key) is not None for n in (1, 2, 3)] == [False, True, True]
     assert store.get(real.key) == real
+
+
+async def test_reading_a_damaged_file_raises_the_products_own_error(tmp_path: Path):
+    with closing(Database(tmp_path / "tasks.db", SCHEMA)) as first:
+        await TaskStore(first).put(task(1))
+    with closing(Database(tmp_path / "tasks.db", SCHEMA)) as second:
+        store = TaskStore(second)
+        await store.put(task(2))
+        for path in (tmp_path / "tasks.db", tmp_path / "tasks.db-wal"):
+            with path.open("r+b") as file:
+                file.write(b"\xff" * path.stat().st_size)
+        for read in (lambda: store.get(task(1).key), lambda: store.live(WORKED), lambda: store.recent(0), lambda: store.find("a")):
+            with pytest.raises(Damaged, match=r"tasks\.db is damaged"):
+                read()
