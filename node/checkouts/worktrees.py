@@ -280,6 +280,8 @@ class Worktrees:
         if work.nested:
             message = f"{top} holds another repository, whose work cannot be kept: {os.fsdecode(work.nested[0])!r}"
             raise Refused(message, reason="nested", hint="move it away; for submodules, push their commits and run: git submodule deinit --all")
+        if _has_autostash(private.tree):
+            raise Refused(f"a stopped rebase or merge in {top} has put uncommitted work aside", reason="uncommitted", hint="finish or abort it first")
         loose = private.head and await self._git.run(top, "rev-list", "-1", private.head, "--not", "--branches", "--tags", "--remotes", "--")
         if not work.count and not loose:
             return None
@@ -287,3 +289,7 @@ class Worktrees:
             what = f"uncommitted work in {work.count} file{'s' * (work.count > 1)}" if work.count else "commits that are on no branch"
             raise Refused(f"{top} has {what}", reason="uncommitted", hint=f"--force removes it and keeps the work under {KEPT_REFS}/")
         return work
+
+
+def _has_autostash(tree: WorkTree) -> bool:
+    return any(os.path.lexists(f"{tree.git_dir}/{name}") for name in ("rebase-merge/autostash", "rebase-apply/autostash", "MERGE_AUTOSTASH"))

@@ -224,3 +224,13 @@ async def test_excluded_paths_are_literal(user: User) -> None:
     exclude(WorkTree(str(shop)), [b"a*", b"[x] "])
     async with CheckoutGit(user.home / "private", user.environ, 60).open_private(WorkTree(str(shop))) as private:
         assert (await find_uncommitted(private)).written == [b"ab", b"src/a*"]
+
+
+async def test_work_that_a_stopped_rebase_has_put_aside_is_not_removed(user: User, trees: Worktrees) -> None:
+    path = (await trees.add(user.repository(), "x")).path
+    (path / "a.txt").write_text("mine")
+    user.git(path, "-c", "sequence.editor=echo break >", "rebase", "-q", "-i", "--autostash", "HEAD")
+    with pytest.raises(Refused, match="stopped rebase"):
+        await trees.remove(path, force=True)
+    user.git(path, "rebase", "--abort")
+    assert (path / "a.txt").read_text() == "mine"
