@@ -141,6 +141,10 @@ class Watcher:
         listed = self._listing.listed()
         return [state for state in listed if state.alive or (state.body.agent, state.body.session) not in self._moved] if self._moved else listed
 
+    def has_transcript(self, agent: str, session: str) -> bool:
+        """Tell whether a transcript of a session was ever read here, listed or not; raises Damaged or OurFault."""
+        return self._database.read(lambda connection: store.main_position(connection, agent, session)) is not None
+
     def use_prices(self, prices: PriceTable) -> None:
         """Show the costs of sessions at other prices from now on."""
         self._prices = prices

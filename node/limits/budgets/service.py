@@ -33,7 +33,6 @@ from node.limits.budgets.standing import (
     named_lines_untrusted,
 )
 from node.limits.spend.use import Ledger
-from node.sessions.transcripts.store import main_position
 from node.sessions.watcher import Watcher
 from node.tasks.state.task import Task
 
@@ -134,7 +133,7 @@ class Budgets:
             await self.ledger.catch_up()
             if not event.transcript:
                 return SANDBOXED if self.sandboxes.is_sandboxed(event.session) else NO_COUNT
-            if main_position(self.watcher.database.reader, event.agent, event.session) is not None:
+            if self.watcher.has_transcript(event.agent, event.session):
                 return ""
             if known is not None or trio.current_time() >= until_s:
                 return NO_COUNT

@@ -129,11 +129,16 @@ class SandboxHooks:
 
     def _claim(self, served: _Served, event: HookEvent) -> bool:
         if event.session not in served.sessions:
-            is_taken = any(state.body.session == event.session for state in self.watcher.listed())
-            if is_taken or len(served.sessions) >= SESSIONS_MAX or not is_session_id(event.session):
+            if len(served.sessions) >= SESSIONS_MAX or not is_session_id(event.session) or self._is_taken(event):
                 return False
             served.sessions.append(event.session)
         return True
+
+    def _is_taken(self, event: HookEvent) -> bool:
+        try:
+            return any(state.body.session == event.session for state in self.watcher.listed()) or self.watcher.has_transcript(event.agent, event.session)
+        except MeshError:
+            return True
 
     def _process(self, served: _Served) -> ProcessKey | None:
         """Return the topmost process of the agent in the sandbox, whose own process ids mean nothing here."""

@@ -68,10 +68,11 @@ def test_a_login_is_not_written_through_links_that_a_sandbox_left(tmp_path):
 
 
 def test_a_sandbox_claims_no_session_from_elsewhere_and_only_so_many():
-    watcher = SimpleNamespace(listed=lambda: [SimpleNamespace(body=SimpleNamespace(session="theirs"))])
+    listed = [SimpleNamespace(body=SimpleNamespace(session="theirs"))]
+    watcher = SimpleNamespace(listed=lambda: listed, has_transcript=lambda agent, session: session == "unlisted")
     hooks, served = SandboxHooks(None, None, watcher), _Served(None, "/tree")
-    for session in ("theirs", "../a", *map(str, range(SESSIONS_MAX + 1))):
-        hooks._claim(served, SimpleNamespace(session=session))
+    for session in ("theirs", "unlisted", "../a", *map(str, range(SESSIONS_MAX + 1))):
+        hooks._claim(served, SimpleNamespace(agent="claude", session=session))
     assert served.sessions == list(map(str, range(SESSIONS_MAX)))
 
 
