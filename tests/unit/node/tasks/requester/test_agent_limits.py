@@ -87,7 +87,7 @@ async def test_a_chain_of_agents_ends_at_the_sum_and_depth_of_the_first(tmp_path
 
 
 async def test_a_model_without_a_price_lowers_the_budget_that_can_be_passed_on(tmp_path: Path):
-    """A million input tokens count at the highest known price, $5."""
+    """A million input tokens count at the highest known price, $10."""
     async with pair(tmp_path, f"echo '{reply('a').replace('claude-opus-5-5', 'new-model')}'") as (asks, mini):
-        task = await delegate(asks, mini, budget_cents=900)
-        assert await _budget_left_cents(asks._context, task) == (900 - 500) // 2
+        task = await delegate(asks, mini, budget_cents=1400)
+        assert await _budget_left_cents(asks._context, task) == (1400 - 1000) // 2
