@@ -108,6 +108,7 @@ def measure_keys(title: str, near: Node, far: Node, plain: Windows, ssh: list[st
 def measure_cat(near: Node, far: Node, plain: Windows) -> None:
     path, terminal = far.user / "large", new_shell(near, far)
     path.write_bytes(b"".join(b"%09d the quick brown fox jumps over the lazy dog, and then again over the dog\n" % at for at in range(CAT_BYTES // 84)))
+    plain.tmux("set", "-g", "history-limit", "5000")  # As terminals.scrollback.
     theirs = plain_session(plain, "cat")
 
     def cat_s(run: Callable[..., str], target: str, words: list[str] | None) -> float:
@@ -122,7 +123,8 @@ def measure_cat(near: Node, far: Node, plain: Windows) -> None:
             return time.perf_counter() - began
 
     for title, our_words, their_words in (("unwatched", None, None), ("attached", near.words("attach", terminal), theirs)):
-        our_s, their_s = cat_s(lambda *words: tmux(far, *words), f"={terminal}:", our_words), cat_s(plain.tmux, "cat:", their_words)
+        rounds = [(cat_s(lambda *words: tmux(far, *words), f"={terminal}:", our_words), cat_s(plain.tmux, "cat:", their_words)) for _ in range(5)]
+        our_s, their_s = sorted(rounds, key=lambda times: times[0] / times[1])[2]
         print(f"cat of {CAT_BYTES // 10**6} MB, {title}: {our_s:.1f} s, plain tmux {their_s:.1f} s: {their_s / our_s:.2f}x its speed (goal 0.9x)")
     times = []
     for _ in range(9):
