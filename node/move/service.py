@@ -192,7 +192,7 @@ class Moves:
         except MeshError as error:
             _log.info("a request of %s about a move failed: %s", exchange.name, error.message)
             return failure(error, self.context.name(self.context.me))
-        except Exception:  # No request may stop the node.
+        except (OSError, trio.BrokenResourceError):
             _log.exception("a request of %s about a move failed", exchange.name)
             return failure(OurFault("the node failed", hint="see its log"), self.context.name(self.context.me))
 

@@ -8,7 +8,7 @@ from node.messages.move import MOVE_MESSAGES, Failed, Locate
 from node.move.service import Moves
 
 
-async def test_an_unforeseen_error_fails_the_request_and_not_the_node() -> None:
+async def test_an_error_of_the_disk_fails_the_request_and_not_the_node() -> None:
     context = MagicMock(**{"name.return_value": "mini", "terminals.check_machine.side_effect": OSError("no disk")})
     one = MagicMock(request=MOVE_MESSAGES.encode(Locate("3f2a")), channel=MagicMock(send=AsyncMock(), aclose=AsyncMock()))
     await Moves(context)._serve(one)
