@@ -128,6 +128,7 @@ def test_a_stranger_with_a_known_name_gets_nowhere_without_the_other_screen(tmp_
             assert "in your mesh" in here.until("found", name="mini")["warning"]
 
 
+@pytest.mark.soak
 def test_digits_pair_two_machines_of_one_lan(tmp_path: Path) -> None:
     with open_lab("studio", "mini") as lab:
         studio, mini = Machine(lab, "studio", tmp_path), Machine(lab, "mini", tmp_path)

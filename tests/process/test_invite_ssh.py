@@ -120,6 +120,7 @@ FAILURES = {
 """Each with the program that causes it, its exit code, and a part of the message."""
 
 
+@pytest.mark.soak
 def test_every_failure_says_how_to_fix_it_and_leaves_no_invite(laptop: Node, mini: SshHost) -> None:
     for name, (program, text, code, message) in FAILURES.items():
         if program == "ssh":

@@ -70,6 +70,7 @@ def refusal(machine: Machine, session: str, **args: object) -> Any:
     return caught.value
 
 
+@pytest.mark.soak
 def test_terminals_move_through_three_machines_and_home_by_a_merge(fleet: list[Machine]):
     laptop, mini, box = fleet
     top = laptop.shop()

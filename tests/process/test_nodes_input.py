@@ -40,6 +40,7 @@ def test_input_reaches_the_command_only_with_i(laptop: Node) -> None:
     lines = laptop.run("--json", "run", "-i", "mini", "--", "cat", stdin="hello\n").out.splitlines()
     assert '"data":"hello\\n"' in lines[0]
 
+@pytest.mark.soak
 def test_everything_arrives_once_though_both_nodes_are_killed_meanwhile(laptop: Node, mini: Node, tmp_path: Path) -> None:
     size, part = 100_000_000, 30_000_000
     content = os.urandom(size)

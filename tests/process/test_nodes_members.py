@@ -122,6 +122,7 @@ def test_forgotten_machines_leave_the_lists_of_all_own_machines(network: Network
     assert {member["name"] for member in desk.ask("mesh", "show")["members"]} == {"desk", "shelf"}
 
 
+@pytest.mark.soak
 def test_a_machine_that_was_off_learns_at_the_next_contact_that_another_one_left(network: Network) -> None:
     """From the machine that left, since no other member can hand the record over."""
     sleeper, goer = network.node("sleeper").up(), network.node("goer").up(listen=f"127.0.0.1:{free_port()}")

@@ -95,6 +95,7 @@ def test_a_changed_a_used_and_an_expired_invite_are_refused_and_change_nothing(n
         assert laptop.fault("invite", *words, code=2)
 
 
+@pytest.mark.soak
 def test_many_machines_join_at_once_while_silent_connections_are_open(network: Network, laptop: Node) -> None:
     """Neither the others that join nor connections without a message keep a machine out; a further one is refused and noticed."""
     joiners = [network.node(f"rack{number}") for number in range(6)]
@@ -135,6 +136,7 @@ def test_open_invites_are_listed_and_can_be_revoked(network: Network, laptop: No
     assert spare.fault("join", coded["code"], code=5)["reason"] == "no_open_code"
 
 
+@pytest.mark.soak
 def test_a_machine_with_others_in_its_mesh_leaves_only_when_told_to(network: Network, laptop: Node, spare: Node) -> None:
     """What it learned goes with it. The machine it left knows that."""
     first, mover = network.mesh("first", "mover", options=())

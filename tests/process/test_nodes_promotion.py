@@ -61,6 +61,7 @@ def test_the_fleet_outlives_its_founder(network: Network) -> None:
     assert guest.run("run", "third", "--no-tree", "--", "echo", "ran").out == "ran\n"
 
 
+@pytest.mark.soak
 def test_another_persons_machine_gets_the_role_and_no_key(network: Network) -> None:
     boss = network.node("boss").up("--runs", "mine")
     bens = network.node("bens").up("--runs", "mine")

@@ -68,6 +68,7 @@ def test_the_same_seed_is_the_same_world_in_every_process() -> None:
 
 
 @pytest.mark.parametrize("name", sorted(MUTANTS))
+@pytest.mark.soak
 def test_a_planted_bug_is_noticed_by_its_invariant(name: str) -> None:
     mutant, expected = MUTANTS[name]
     outcome = play(make_plan(SHOWN_BY[name], chaos_s=CHAOS_S), mutant())

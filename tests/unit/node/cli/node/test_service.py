@@ -89,6 +89,7 @@ def test_a_node_that_runs_by_hand_goes_on_as_a_service_and_back(machine):
     assert lock_holder(here.home), "the node goes on"
 
 
+@pytest.mark.soak
 def test_a_service_that_cannot_start_the_node_says_why_at_up(machine):
     here = machine()
     (here.user / ".config/hivemesh/config.toml").write_text('discovery = false\nlisten = "192.0.2.1:1"\n')
@@ -97,6 +98,7 @@ def test_a_service_that_cannot_start_the_node_says_why_at_up(machine):
     assert lock_holder(here.home) is None
 
 
+@pytest.mark.soak
 def test_up_on_a_terminal_offers_it_once(machine):
     here = machine(linger="no")
     with here.terminal("up", "-d") as screen:
