@@ -140,7 +140,7 @@ def test_a_limit_in_the_tree_of_a_task_holds_its_call_until_a_yes(pair: list[Mac
     (top / ".hivemesh").mkdir()
     (top / ".hivemesh/rules").write_text("limit tokens=2k per=task then=pause\n")
     git(laptop.node, top, "add", "-A")
-    task = laptop.node.ask("delegate", "mini", "--detach", touches(2), cwd=top)["task"]
+    task = laptop.node.ask("delegate", "mini", "--agent", "claude", "--detach", touches(2), cwd=top)["task"]
     item = until("it asks", lambda: [item for item in ask(mini.node, "inbox") if item["task"] == task], 60)[0]
     assert [path.name for path in mini.node.home.glob(f"tasks/{task[:8]}*/tree/ran-*")] == ["ran-0"]
     answer(mini.node, item, "allow")

@@ -182,7 +182,7 @@ def test_a_limited_session_goes_on_at_the_reset(tmp_path: Path, agent: str, mode
         reset_s = int(time.time()) + 20
         agents.models.quota = {"5h": (100, reset_s)}
         terminal.prompt("SAY finished at last")
-        [row] = terminal.until("it is limited", lambda: ask(mini, "fleet", status="limited"))
+        [row] = terminal.until("it is limited", lambda: [row for row in ask(mini, "fleet", status="limited") if row["limit"]])
         assert row["limit"]["resets_at"] == rfc3339(reset_s * 1000)
         assert quota(mini, agent, 100)["braked_until"] == rfc3339(reset_s * 1000)
         if agent == "claude":
