@@ -22,7 +22,7 @@ _NONE = {"terminal": None, "terminal_name": None, "terminal_state": None, "attac
 
 @dataclass(frozen=True, slots=True)
 class Fleet:
-    """What the rows depend on besides sessions and terminals.
+    """The inputs of the rows besides sessions and terminals.
 
     Attributes:
         member: Looks up a machine, this one too.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.limits.budgets.standing import named_lines_untrusted
+from node.limits.budgets.limit_lines import named_lines_untrusted
 from tests.fuzz.doors import Door
 
 
@@ -13,5 +13,5 @@ def take_lines(data: bytes) -> None:
 
 
 BUDGETS: dict[str, Door] = {
-    "node.limits.budgets.standing.named_lines_untrusted": Door(take_lines, (b"limit usd=0.5 per=day then=ask\nlimit tokens=2k per=task then=end",)),
+    "node.limits.budgets.limit_lines.named_lines_untrusted": Door(take_lines, (b"limit usd=0.5 per=day then=ask\nlimit tokens=2k per=task then=end",)),
 }

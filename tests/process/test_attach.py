@@ -304,7 +304,7 @@ def test_terminals_a_check_7_a_flood_takes_no_memory_even_for_a_viewer_that_neve
         type_text(desk.laptop, shell.id, "\x03", enter=False)
         shell.wait("$")
         shell.run("seq 999999999999")
-        time.sleep(5)
+        time.sleep(5)  # The length of the second flood.
         window.type(b"\x03", lambda: "$" in shell.lines())
         assert all(one.memory_info().rss - rss < 10 << 20 for one, rss in zip(watched, before, strict=True))
     shell.run("clear; echo $((3000+3))")
@@ -364,7 +364,7 @@ def test_next_11_keys_that_wait_for_two_seconds_anywhere_are_dropped(desk: Desk,
         window.send(b"late\r")
         command = desk.tower.begin("type", shell.id, "late") if frozen == "tmux" else None
         until("its keys wait", lambda: command is None or any("source-file" in child.cmdline() for child in psutil.Process(desk.tower.process.pid).children()))
-        time.sleep(1.5 + LATE_MS / 1000)
+        time.sleep(1.5 + LATE_MS / 1000)  # The length of the freeze, which must make the keys too old.
     if command:
         desk.tower.finish(command, code=5)
     window.until("the user is told", lambda: b"keys dropped" in window.raw())

@@ -11,8 +11,8 @@ import trio
 from mesh.base.errors import MeshError
 from node.hooks.agent_process import find_agent_process
 from node.journal.journal import Journal
+from node.limits.budgets.limit_lines import Subject
 from node.limits.budgets.pauses import Pauses
-from node.limits.budgets.standing import Subject
 from node.messages.terminals import SHELL
 from node.notices.content import headline
 from node.notices.triggers import Notice

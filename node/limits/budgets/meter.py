@@ -8,8 +8,7 @@ from dataclasses import replace
 
 from mesh.base.clock import Now
 from node.gate.brakes import applies
-from node.limits.budgets.memory import Memory
-from node.limits.budgets.standing import (
+from node.limits.budgets.limit_lines import (
     CLOCK_JUMPED,
     QUOTA_LIFTED,
     Line,
@@ -20,6 +19,7 @@ from node.limits.budgets.standing import (
     scope_of,
     session_doubt,
 )
+from node.limits.budgets.memory import Memory
 from node.limits.spend.use import Ledger, Period, Used
 
 RATE_WINDOWS_S = (900, 3_600, 4 * 3_600)

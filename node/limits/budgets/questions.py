@@ -7,9 +7,9 @@ from functools import partial
 
 from node.inbox.proposals import Proposal, Proposals
 from node.limits.budgets.acts import BY_RULE
+from node.limits.budgets.limit_lines import CLOCK_JUMPED, Standing, Subject
 from node.limits.budgets.meter import Meter
 from node.limits.budgets.pauses import Pauses
-from node.limits.budgets.standing import CLOCK_JUMPED, Standing, Subject
 
 OPEN_MAX = 8
 """Open items; further ones open as these are answered."""

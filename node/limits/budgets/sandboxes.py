@@ -9,8 +9,8 @@ from typing import Any
 from node.agents.catalog import GATE
 from node.gate.brakes import EVERY_SESSION, LIMITS, PAUSES
 from node.gate.compiled import read_compiled
+from node.limits.budgets.limit_lines import Subject
 from node.limits.budgets.pauses import Pauses, store_brakes
-from node.limits.budgets.standing import Subject
 from node.sessions.status.summary import SessionState
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Task

@@ -16,12 +16,7 @@ from node.gate.brakes import LIMITS
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.protocol import CLAUDE, CODEX
 from node.limits.budgets.acts import Acts
-from node.limits.budgets.memory import Memory
-from node.limits.budgets.meter import Meter
-from node.limits.budgets.pauses import store_brakes
-from node.limits.budgets.questions import Questions, described
-from node.limits.budgets.sandboxes import Sandboxes, subject_of
-from node.limits.budgets.standing import (
+from node.limits.budgets.limit_lines import (
     NEAR_PCT,
     NO_COUNT,
     REPOSITORY_LINES_MAX,
@@ -32,6 +27,11 @@ from node.limits.budgets.standing import (
     limit_line,
     named_lines_untrusted,
 )
+from node.limits.budgets.memory import Memory
+from node.limits.budgets.meter import Meter
+from node.limits.budgets.pauses import store_brakes
+from node.limits.budgets.questions import Questions, described
+from node.limits.budgets.sandboxes import Sandboxes, subject_of
 from node.limits.spend.use import Ledger
 from node.sessions.watcher import Watcher
 from node.tasks.state.task import Task

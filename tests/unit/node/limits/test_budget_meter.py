@@ -10,9 +10,9 @@ from mesh.base.clock import Now
 from node.gate.brakes import stored_standing
 from node.gate.rules.claudectl_import import convert_untrusted
 from node.gate.rules.grammar import InvalidRule, parse_rule_untrusted
+from node.limits.budgets.limit_lines import CLOCK_JUMPED, Standing, Subject, eta_band_s, limit_line
 from node.limits.budgets.memory import Memory
 from node.limits.budgets.meter import Meter
-from node.limits.budgets.standing import CLOCK_JUMPED, Standing, Subject, eta_band_s, limit_line
 from node.limits.spend.use import Used
 
 DAY_MS, HOUR_S = 86_400_000, 3_600
