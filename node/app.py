@@ -63,6 +63,8 @@ from node.api.machines import MachineHandlers
 from node.api.members import MemberHandlers
 from node.api.move import MeshMove
 from node.api.node import NodeHandlers
+from node.api.operate.compose import start_operating
+from node.api.operate.parts import OperateParts
 from node.api.pair import PairHandlers
 from node.api.promote import PromoteHandlers
 from node.api.results import EditGate
@@ -77,7 +79,7 @@ from node.config.file import Value
 from node.config.live import LiveSettings, machine_name
 from node.config.settings import Settings, load_settings
 from node.control.caller import CallerGuard
-from node.control.server import VerbHandler, open_control_socket, run_control
+from node.control.server import Admit, VerbHandler, open_control_socket, run_control
 from node.daemon.audit_anchor import AuditAnchor
 from node.daemon.credentials import HandshakeFactory
 from node.daemon.databases import open_kept, open_rebuilt
@@ -121,13 +123,13 @@ class Inside:
 
     Attributes:
         verbs: Handlers of the control socket by the name of their operation.
-        callers: Checks the callers of operations.
+        admit: Checks the callers of operations.
         facts: Returns the fields that ``up`` prints.
         over: Set when the parts must be closed, to open them again or to stop the node.
     """
 
     verbs: Mapping[str, VerbHandler]
-    callers: Callers
+    admit: Admit
     facts: Callable[[], dict[str, object]]
     over: trio.Event
 
@@ -158,12 +160,12 @@ async def run_node(
     async with open_control_socket(choose_control_address(home, os.environ)) as control, trio.open_nursery() as nursery:
         await nursery.start(_run_signals, ending)
         while not ending.is_set():
-            async with open_node(home, settings, overrides, ending) as inside, trio.open_nursery() as serving:
+            async with open_node(home, settings, overrides, guard, ending) as inside, trio.open_nursery() as serving:
                 if not ready:
                     on_ready(inside.facts())
                     ready = True
                 listener = trio.SocketListener(control.socket.dup())
-                serving.start_soon(run_control, listener, inside.verbs, partial(inside.callers.admit, guard))
+                serving.start_soon(run_control, listener, inside.verbs, inside.admit)
                 await inside.over.wait()
                 serving.cancel_scope.cancel()
             settings = load_settings(home, os.environ, overrides)
@@ -291,7 +293,7 @@ class _Base:
 
 @asynccontextmanager
 async def open_node(
-    home: Home, settings: Settings, overrides: Mapping[str, Value], ending: trio.Event
+    home: Home, settings: Settings, overrides: Mapping[str, Value], guard: CallerGuard, ending: trio.Event
 ) -> AsyncIterator[Inside]:
     """Open all parts of the node in start order, and close them in reverse order.
 
@@ -299,6 +301,7 @@ async def open_node(
         home: The node's directories.
         settings: The present settings.
         overrides: Settings for this run only.
+        guard: Checks the callers of privileged operations.
         ending: Set when the process must end.
 
     Yields:
@@ -346,10 +349,10 @@ async def open_node(
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
             indexes = IndexUpdates(home.index_dir)
-            warnings = _joined(partial(live.warnings, replica.member), *(part.warnings for part in (recovery, access, pairing, rotation, journal, sessions, indexes)))
+            warnings: list[Callable[[], Sequence[str]]] = [partial(live.warnings, replica.member), *(part.warnings for part in (recovery, access, pairing, rotation, journal, sessions, indexes))]
             machines = MachineHandlers(
                 identity, replica, overlay, database, discovery, gatehouse.knows_tag, boot, started, VERSION, reach.addresses,
-                reach.listening, warnings, live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica),
+                reach.listening, _joined(warnings), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica),
             )  # fmt: skip
             move = MeshMove(identity, replica, keyring, overlay, partial(decide_move, Path(home.data_dir))).move
             letting_in = InviteHandlers(
@@ -361,9 +364,11 @@ async def open_node(
             nursery.start_soon(AuditAnchor(replica, stores.grants, sealer).run)
             for run in (machines.forgotten.run, recovery.run, access.run, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
                 nursery.start_soon(run)
-            itself = NodeHandlers(home, machines, sessions.watcher, runs.refresh_sandbox, partial(live.reload, overlay.speak), ending.set)
+            itself = NodeHandlers(home, machines, sessions.parts.watcher, runs.refresh_sandbox, partial(live.reload, overlay.speak), ending.set)
             verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)
-            yield Inside({**verbs, **sessions.verbs}, sessions.callers, partial(_facts, machines), over)
+            parts = OperateParts(sessions.parts, sessions.fleet, machines, partial(sessions.parts.callers.admit, guard), ending.set, {**verbs, **sessions.verbs}, warnings)
+            await start_operating(parts, nursery)
+            yield Inside(parts.verbs, parts.admit, partial(_facts, machines), over)
             overlay.close_nowait("the node is stopping")
             nursery.cancel_scope.cancel()
 
@@ -394,7 +399,7 @@ async def _resume(access: AccessHandlers, shares: ShareTable) -> None:
     await shares.suspend()
 
 
-def _joined(*sources: Callable[[], Sequence[str]]) -> Callable[[], tuple[str, ...]]:
+def _joined(sources: Sequence[Callable[[], Sequence[str]]]) -> Callable[[], tuple[str, ...]]:
     return lambda: tuple(text for source in sources for text in source())
 
 
@@ -465,8 +470,8 @@ def _start_promotion(
 class _Sessions:
     """The opened parts around agents' sessions."""
 
-    watcher: Watcher
-    callers: Callers
+    parts: NodeParts
+    fleet: FleetHandlers
     verbs: Mapping[str, VerbHandler]
     warnings: Callable[[], tuple[str, ...]]
 
@@ -517,8 +522,8 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             open_terminals(parts, fleet, verbs) as (terminals, of_terminals),
             open_limits(LimitParts(parts, fleet, terminals, sender, say.delivery)) as limits,
         ):
-            warnings = _joined(rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings, *limits.warnings)
-            yield _Sessions(watcher, callers, {**verbs, **learning.verbs, **of_terminals, **limits.verbs}, warnings)
+            warnings = _joined([rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings, *limits.warnings])
+            yield _Sessions(parts, fleet, {**verbs, **learning.verbs, **of_terminals, **limits.verbs}, warnings)
         nursery.cancel_scope.cancel()
 
 

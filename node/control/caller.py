@@ -81,6 +81,7 @@ PRIVILEGED = frozenset(
         *("terminal.restart", "terminal.rename", "terminal.attach", "terminal.type", "terminal.view", "terminal.close_all"),
         *("open", "open.port", "put", "move", "move.fork"),
         *("hold.off", "report"),
+        *("dashboard", "api.token", "api.revoke", "phone", "phone.revoke", "share.watch", "share.unwatch", "update", "backup", "debug.bundle"),
     }
 )
 """Operations of the control socket that grant access, remove caution, change what the hive believes, or speak for the user."""

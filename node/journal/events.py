@@ -24,6 +24,7 @@ EVENTS = (
     *("terminal.opened", "terminal.restarted", "terminal.renamed", "terminal.ended", "terminal.removed"),
     *("session.moved", "session.arrived", "session.paused", "session.resumed", "session.stopped", "session.restarted", "session.not_restarted", "session.checkpoint"),
     *("hold.on", "hold.off", "limit.near", "limit.reached", "quota.braked", "quota.freed", "health.on", "health.off"),
+    *("token.issued", "token.revoked", "update.started", "update.done", "update.failed", "backup.made", "backup.restored"),
     *(f"task.{state}" for state in _TASK_STATES),
 )
 TEXT_BYTES_MAX = 1_024

@@ -9,6 +9,7 @@ from __future__ import annotations
 from tests.fuzz.doors import EVERYBODY, Door, corpus_of
 from tests.fuzz.doors_access import ACCESS
 from tests.fuzz.doors_attach import ATTACH
+from tests.fuzz.doors_backup import BACKUP
 from tests.fuzz.doors_budgets import BUDGETS
 from tests.fuzz.doors_checkouts import CHECKOUTS
 from tests.fuzz.doors_checkpoints import CHECKPOINTS
@@ -28,6 +29,7 @@ from tests.fuzz.doors_move import MOVE
 from tests.fuzz.doors_notices import NOTICES
 from tests.fuzz.doors_observation import OBSERVATION
 from tests.fuzz.doors_pair import PAIR
+from tests.fuzz.doors_phone import PHONE
 from tests.fuzz.doors_plugins import PLUGINS
 from tests.fuzz.doors_query import QUERY
 from tests.fuzz.doors_quota import QUOTA
@@ -43,10 +45,13 @@ from tests.fuzz.doors_spend import SPEND
 from tests.fuzz.doors_sync import SYNC
 from tests.fuzz.doors_tasks import TASKS
 from tests.fuzz.doors_terminals import TERMINALS
+from tests.fuzz.doors_update import UPDATE
+from tests.fuzz.doors_web import WEB
 
 DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **ROTATION, **CODE, **GATE, **HIVE, **HOOKS, **MODEL, **NOTICES, **OBSERVATION, **QUERY, **SEARCH, **SERVER, **SESSIONS, **SHARE, **SHARING, **SYNC, **TASKS, **INBOX, **DOCUMENT_DOORS, **ACCESS, **INDEX}
 DOORS |= {**ATTACH, **CHECKOUTS, **MOVE, **REACH, **SCREEN, **TERMINALS}
 DOORS |= {**BUDGETS, **CHECKPOINTS, **HOLD, **QUOTA, **SPEND}
+DOORS |= {**BACKUP, **PHONE, **UPDATE, **WEB}
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])

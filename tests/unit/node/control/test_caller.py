@@ -189,7 +189,7 @@ async def test_every_operation_is_listed_as_privileged_or_harmless(tmp_path, mon
     home = find_home(str(tmp_path / "h"), {})
     make_home(home)
     home.config_file.write_text('listen = ["127.0.0.1:0"]\ndiscovery = false\n')
-    async with open_node(home, load_settings(home, {"HOME": str(tmp_path)}, {}), {}, trio.Event()) as inside:
+    async with open_node(home, load_settings(home, {"HOME": str(tmp_path)}, {}), {}, CallerGuard(frozenset()), trio.Event()) as inside:
         verbs = set(inside.verbs)
     reading = "expel.plan mesh.rotate.plan mesh.approve.plan mesh.promote.plan status peers mesh.show mesh.identity invite.state invite.list"
     reading += " discover inbox.hooks hive.status hive.stats hive.people gate.status gate.insights.new access.list doctor"

@@ -1,0 +1,1 @@
+"""Composition of the HTTP interface, metrics, updates and backups."""

@@ -1,0 +1,18 @@
+"""Connects the HTTP interface, metrics, updates and backups to the node."""
+
+from __future__ import annotations
+
+import trio
+
+from node.api.operate.backup import start_backup
+from node.api.operate.metrics import start_metrics
+from node.api.operate.parts import OperateParts
+from node.api.operate.update import start_update
+from node.api.operate.upkeep import start_upkeep
+from node.api.operate.web import start_web
+
+
+async def start_operating(parts: OperateParts, nursery: trio.Nursery) -> None:
+    """Start the services; the HTTP interface is last, because it serves the operations of the others."""
+    for start in (start_metrics, start_update, start_backup, start_upkeep, start_web):
+        await start(parts, nursery)

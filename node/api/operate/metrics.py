@@ -1,0 +1,11 @@
+"""Connects metrics to the node."""
+
+from __future__ import annotations
+
+import trio
+
+from node.api.operate.parts import OperateParts
+
+
+async def start_metrics(parts: OperateParts, nursery: trio.Nursery) -> None:
+    """Start metrics."""

@@ -1,0 +1,33 @@
+"""The parts from which the HTTP interface, metrics, updates and backups are composed."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+
+from node.api.fleet import FleetHandlers
+from node.api.learning import NodeParts
+from node.api.machines import MachineHandlers
+from node.control.server import Admit, VerbHandler
+
+
+@dataclass(slots=True)
+class OperateParts:
+    """Only the modules of this package get it; they hand on the few parts that each service uses.
+
+    Attributes:
+        admit: The caller check of the control socket.
+        end: Stops the node.
+        verbs: The handlers of all operations by name; receives further ones.
+        warnings: Receives the sources of warnings in ``status``.
+        metrics: Returns the body of ``/metrics``; set by ``start_metrics``.
+    """
+
+    node: NodeParts
+    fleet: FleetHandlers
+    machines: MachineHandlers
+    admit: Admit
+    end: Callable[[], None]
+    verbs: dict[str, VerbHandler]
+    warnings: list[Callable[[], Sequence[str]]]
+    metrics: Callable[[], Awaitable[bytes]] | None = None

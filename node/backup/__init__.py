@@ -1,0 +1,1 @@
+"""Sealed backups of a home, and their restoration."""

@@ -1,0 +1,1 @@
+"""Commands for the dashboard and for operating a node."""

@@ -1,0 +1,1 @@
+"""Updates of the owner's other machines over the link."""
