@@ -12,9 +12,10 @@ from tests.fakes.fleet_screen import app_of, press, sample, shows
 SCENES = {
     "list": ("", "y allows, N denies"),
     "form": ("nc", "New terminal"),
-    "menu": (["end", *"kkk.jj"], "its agent has ended"),
+    "menu": ("j" * 12 + ".jj", "its agent has ended"),
     "help": ("?", "In the list"),
 }
+"""Keys, and a text that they bring. The cursor only moves down: on a way back, the list's scroll depends on which steps were drawn."""
 
 
 @pytest.fixture(autouse=True)
