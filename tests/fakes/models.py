@@ -41,6 +41,7 @@ class Models(ThreadingHTTPServer):
         quota: Used percentage and time of the reset in seconds, by window (``5h``, ``7d``), which the headers of replies state.
             From 100 on, requests are refused.
         holding: Names of the ``HOLD`` steps that a request has reached.
+        scripts: Steps for prompts that have none, by the prompt's text.
     """
 
     daemon_threads = True
@@ -52,6 +53,7 @@ class Models(ThreadingHTTPServer):
         self.failed = 0
         self.quota: dict[str, tuple[int, int]] = {}
         self.holding: set[str] = set()
+        self.scripts: dict[str, str] = {}
         self._released: set[str] = set()
         self._closing = False
         self._changed = threading.Condition()
@@ -151,6 +153,8 @@ class _Talk(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         data = self.rfile.read(int(self.headers.get("content-length") or 0))
+        for prompt, steps in self.server.scripts.items():
+            data = data.replace(prompt.encode(), json.dumps(f"{prompt}\n{steps}\n")[1:-1].encode())
         try:
             body = json.loads(data or b"{}")
         except ValueError:
