@@ -36,7 +36,7 @@ from mesh.link.listener import ListenerHandlers, open_listeners, run_listener
 from mesh.overlay.overlay import HeldLink, Overlay
 from mesh.overlay.presence_publisher import LocalPresence
 from mesh.records.clone_proof import boot_start_ms, make_boot
-from mesh.records.kinds import PRESENCE, SESSION
+from mesh.records.kinds import PRESENCE, SESSION, WAITING
 from mesh.records.sealing import AddressedSealer, FleetSealer
 from mesh.replica import store
 from mesh.replica.forgotten import ForgottenMachines
@@ -504,7 +504,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             nursery.start_soon(run)
         nursery.start_soon(SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
         sender = Notices(base32(replica.me.node), base.home.notices_file, fleet.rows, say.delivery.queue, os.environ, read_clock)
-        nursery.start_soon(sender.run, watcher.changes, partial(replica.changes, {SESSION, PRESENCE}))
+        nursery.start_soon(sender.run, watcher.changes, partial(replica.changes, {SESSION, PRESENCE, WAITING}))
         verbs = {
             "fleet": fleet.fleet,
             "fleet.looked": fleet.looked,
@@ -516,7 +516,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **say.by_name(),
             **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
-        parts = NodeParts(base.home, base.live, replica, overlay, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers)
+        parts = NodeParts(base.home, base.live, replica, overlay, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers, sender)
         async with (
             open_learning(curator, parts) as learning,
             open_terminals(parts, fleet, verbs) as (terminals, of_terminals),

@@ -92,6 +92,10 @@ class InboxHandlers:
                 with trio.move_on_at(due_s):
                     await changes.receive()
 
+    def listed(self) -> list[dict[str, object]]:
+        """List the items as they are known here; nothing is fetched."""
+        return [self._row(item) for item in (*self.runs.inbox(), *self._of_older_machines())]
+
     async def _rows(self, call: Call) -> list[dict[str, object]]:
         start, whole_bytes = call.optional_text("id", bytes_max=128) or "", call.optional_integer("whole_bytes", low=0, high=1 << 31)
         items = [item for item in (*self.runs.inbox(), *self._of_older_machines()) if item.text_id.startswith(start)]

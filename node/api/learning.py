@@ -35,6 +35,7 @@ from node.learning.observe.task_ends import TaskEnds
 from node.learning.prompts.session_lessons import SessionLessons
 from node.learning.prompts.task_lessons import TaskLessons
 from node.learning.prompts.teacher import Teacher
+from node.notices.notices import Notices
 from node.sessions.watcher import Watcher
 from node.tasks.api import Tasks
 
@@ -55,6 +56,7 @@ class NodeParts:
     inbox: InboxHandlers
     runs: Tasks
     callers: Callers
+    notices: Notices
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,12 +1,14 @@
 """Content of a notice for each kind of target.
 
 A notice that leaves the machine is built from a list of fields: no title, folder, branch, command or words of a session.
+Only a line with ``content=yes`` adds the start of an inbox item's text, redacted and behind a label.
 """
 
 from __future__ import annotations
 
 import json
 
+from hive.redaction.redact import redact
 from mesh.base.printable import one_line
 from node.notices.triggers import Notice
 
@@ -14,6 +16,8 @@ NOTICE_MARK = "HIVEMESH_NOTICE"
 """Variable by which the caller check knows that no user started a command."""
 VALUE_CHARS_MAX = 400
 """Characters of a variable's value; the rest is cut off."""
+CONTENT_CHARS_MAX = 200
+"""Characters of an inbox item's text in a notice; the rest is cut off."""
 
 _PUBLIC = ("node", "name", "session", "agent", "project", "status", "since", "health", "cost_usd", "context_pct", "errors")
 _LOCAL = (*_PUBLIC, "title", "cwd", "branch", "model", "waiting_for")
@@ -26,6 +30,20 @@ _PHRASES = {
     "ended": "has ended",
     "died": "has died",
 }
+_KINDS = {"permission": "A request for permission", "question": "A question", "task": "A request to run", "proposal": "A proposal", "problem": "A problem"}
+
+
+def _item_text(notice: Notice) -> str:
+    """Quote the first item of a notice; it is redacted before it is cut, so that no secret is cut in two."""
+    item = notice.row["items"][0]
+    text = f"{item['what']}: {item['command']}" if item["command"] and item["form"] != "diff" else item["what"]
+    return f"From the item: {one_line(redact(text), CONTENT_CHARS_MAX)}"
+
+
+def outside_text(notice: Notice) -> str:
+    """Return the text for a webhook or a topic."""
+    asked = "items" in notice.row and notice.trigger.pairs.get("content") == "yes"
+    return f"{headline(notice)}\n{_item_text(notice)}" if asked else headline(notice)
 
 
 def headline(notice: Notice) -> str:
@@ -33,6 +51,9 @@ def headline(notice: Notice) -> str:
     row, event = notice.row, notice.trigger.event
     if "announced" in row:
         return str(row["text"])
+    if items := row.get("items"):
+        first = f"{_KINDS.get(items[0]['kind'], 'An item')} on {items[0]['name']}"
+        return f"{first} waits in the inbox" if len(items) == 1 else f"{first} and {len(items) - 1} more wait in the inbox"
     if "session" not in row:
         return f"Test notice from {row['name']}"
     short_id = row["session"][: 13 if row["agent"] == "codex" else 8]  # Codex's ids begin with the time.
@@ -44,14 +65,20 @@ def desktop_text(notice: Notice) -> str:
     """Return the second line of a desktop notification: the session's own words, behind a label."""
     if "announced" in notice.row:
         return str(notice.row["text"])
+    if "items" in notice.row:
+        return _item_text(notice)
     said = notice.row.get("waiting_for") or notice.row.get("title")
     return f"From the session: {said}" if said else "See: hivemesh fleet"
 
 
-def webhook_body(notice: Notice) -> bytes:
+def webhook_body(notice: Notice, link: str = "") -> bytes:
     """Encode a notice as JSON; chat services show its field ``text``, and would read ``<...>`` there as a link or mention."""
-    text = headline(notice).replace("<", "&lt;").replace(">", "&gt;")
-    return json.dumps({"event": _event(notice), "text": text, **{name: notice.row.get(name) for name in _PUBLIC}}).encode()
+    text = outside_text(notice).replace("<", "&lt;").replace(">", "&gt;")
+    if "items" in notice.row:
+        fields: dict[str, object] = {"items": [{name: item[name] for name in ("id", "kind", "node", "name")} for item in notice.row["items"]]}
+    else:
+        fields = {name: notice.row.get(name) for name in _PUBLIC}
+    return json.dumps({"event": _event(notice), "text": text, **fields, **({"url": link} if link else {})}).encode()
 
 
 def variables(notice: Notice) -> dict[str, str]:
@@ -70,4 +97,6 @@ def variables(notice: Notice) -> dict[str, str]:
 
 
 def _event(notice: Notice) -> str:
+    if "items" in notice.row:
+        return "inbox"
     return notice.trigger.event if "session" in notice.row else notice.row.get("announced", "test")

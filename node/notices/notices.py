@@ -19,6 +19,7 @@ from node.gate.rules.grammar import SESSION_ACTS, masked, parse_rule_untrusted
 from node.home.lock import write_note
 from node.notices import content
 from node.notices.command import run_command
+from node.notices.inbox_items import ItemSchedule
 from node.notices.post import post
 from node.notices.triggers import Notice, Row, Schedule, Sent, Trigger
 from node.system.files import read_plain
@@ -69,6 +70,9 @@ class Notices:
     ) -> None:
         self._path, self._rows, self._say, self._environ, self._clock = path, rows, say, dict(environ), clock
         self._schedule = Schedule(me, sent_untrusted(read_plain(path, SENT_BYTES_MAX) or b""))
+        self._item_schedule = ItemSchedule(self._schedule.sent)
+        self._items: Callable[[], Sequence[Row]] = tuple
+        self._link: Callable[[], str] = str
         self._triggers: dict[str, tuple[int, Trigger]] = {}
         self._failures: dict[str, str] = {}
         self._queues: dict[str, list[Notice]] = {}
@@ -83,13 +87,18 @@ class Notices:
         self._acts.append(act)
         self._has_act.set()
 
+    def follow_inbox(self, items: Callable[[], Sequence[Row]], link: Callable[[], str]) -> None:
+        """Set the sources of the inbox's rows, and of the address that a tap on a notice opens, which may be empty and holds no token."""
+        self._items, self._link = items, link
+        self._changed.set()
+
     def has_line(self, id_: str) -> bool:
         """Return whether a ``when`` line with some :attr:`Trigger.id` is in force."""
         return id_ in self._triggers
 
     async def announce(self, event: str, text: str, *, desktop: bool) -> None:
         """Send a sentence of the node to the desktop, and to the webhooks and topics of the lines that are for all sessions."""
-        general = (one for _, one in self._triggers.values() if one.kind in ("webhook", "ntfy") and not one.pairs.keys() & {"project", "branch", "agent"})
+        general = (one for _, one in self._triggers.values() if one.kind in ("webhook", "ntfy") and not one.pairs.keys() & {"project", "branch", "agent", "inbox"})
         targets = {one.pairs["then"]: one for one in general}
         async with trio.open_nursery() as nursery:
             for trigger in (*targets.values(), *([Trigger(parse_rule_untrusted(_DESKTOP))] if desktop else ())):
@@ -135,14 +144,20 @@ class Notices:
                 nursery.start_soon(self._run_waking, source)
             while True:
                 self._changed = trio.Event()
-                triggers = [trigger for _, trigger in self._triggers.values()]
-                if due := self._schedule.look(triggers, self._rows() if triggers else (), self._clock()):
+                if due := self._look():
                     self._save()
                 for notice in due:
                     self._queue(notice, nursery)
                 await trio.sleep(PAUSE_S)
-                with trio.move_on_after(max(0.0, self._schedule.next_s - self._clock().steady_s)):
+                with trio.move_on_after(max(0.0, min(self._schedule.next_s, self._item_schedule.next_s) - self._clock().steady_s)):
                     await self._changed.wait()
+
+    def _look(self) -> list[Notice]:
+        of_items = [trigger for _, trigger in self._triggers.values() if "inbox" in trigger.pairs]
+        of_sessions = [trigger for _, trigger in self._triggers.values() if "inbox" not in trigger.pairs]
+        items, now = self._items() if of_items else (), self._clock()
+        rows = self._rows() if of_sessions or items else ()
+        return self._schedule.look(of_sessions, rows, now) + self._item_schedule.look(of_items, items, rows, now.steady_s)
 
     async def _run_waking(self, source: Changes) -> None:
         with source() as changes:
@@ -191,9 +206,10 @@ class Notices:
                 return None
             async with self._sending:
                 if kind == "webhook":
-                    await post(target, content.webhook_body(notice), "application/json")
+                    await post(target, content.webhook_body(notice, self._link()), "application/json")
                 elif kind == "ntfy":
-                    await post(target, content.headline(notice).encode(errors="replace"), "text/plain; charset=utf-8")
+                    click = [f"Click: {link}"] if (link := self._link()) else []
+                    await post(target, content.outside_text(notice).encode(errors="replace"), "text/plain; charset=utf-8", *click)
                 elif kind == "run":
                     await run_command(target, self._environ | content.variables(notice))
                 elif kind == "say":

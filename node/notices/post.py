@@ -20,7 +20,7 @@ POST_S = 10.0
 _STATUS_BYTES = len(b"HTTP/1.1 200")
 
 
-async def post(url: str, body: bytes, content_type: str) -> None:
+async def post(url: str, body: bytes, content_type: str, *headers: str) -> None:
     """Send one request; a user and password in the URL become basic authentication.
 
     Raises:
@@ -28,7 +28,7 @@ async def post(url: str, body: bytes, content_type: str) -> None:
     """
     try:
         with trio.fail_after(POST_S):
-            async with open_request(url, [f"Content-Type: {content_type}"], body) as stream:
+            async with open_request(url, [f"Content-Type: {content_type}", *headers], body) as stream:
                 reply = b""
                 while len(reply) < _STATUS_BYTES and (piece := await stream.receive_some(4096)):
                     reply += piece

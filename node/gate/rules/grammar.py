@@ -36,7 +36,7 @@ _NAMES = {
     "deny": (*_CONDITIONS, "exact", "say"),
     "ask": (*_CONDITIONS, "exact", "say"),
     "allow": (*_CONDITIONS, "exact", "say", "danger", "plain"),
-    "when": (*_FACTS, *_SCOPE, "for", "times", "then"),
+    "when": (*_FACTS, "inbox", *_SCOPE, "for", "times", "content", "then"),
     "limit": (*MEASURES, "per", "then", "project", "agent"),
 }
 _YES_OR_NO = ("yes|no", "yes or no")
@@ -56,6 +56,8 @@ _FORMS = {
     "for": (r"[0-9]{1,6}[smhd]?", "a duration such as 30s, 5m or 2h"),
     "project": (r"[a-z0-9._*-]{1,66}", "a project's name as `hivemesh fleet` shows it"),
     "agent": ("claude|codex|gemini|opencode", "claude, codex, gemini or opencode"),
+    "inbox": ("any|permission|question|task|proposal|problem", "any, permission, question, task, proposal or problem"),
+    "content": _YES_OR_NO,
     "conflict": _YES_OR_NO,
     "exact": _YES_OR_NO,
     "plain": _YES_OR_NO,
@@ -256,13 +258,22 @@ def _check_limit(pairs: dict[str, str]) -> None:
         raise ValueError("only claude and codex have a gate that can keep a limit")
 
 
+def _check_when(pairs: dict[str, str]) -> None:
+    if "then" not in pairs or not pairs.keys() & {*_FACTS, "inbox"}:
+        raise ValueError(f"when needs then= and one of {', '.join(_FACTS)}, inbox")
+    kind = pairs["then"].partition(":")[0]
+    if "inbox" in pairs and (pairs.keys() & {*_FACTS, "branch", "times"} or kind not in ("notify", "webhook", "ntfy")):
+        raise ValueError("inbox= goes only with project=, agent=, for=, content=, and then=notify, webhook or ntfy")
+    if "content" in pairs and "inbox" not in pairs:
+        raise ValueError("content= needs inbox=")
+
+
 def _check_together(action: str, pairs: dict[str, str]) -> None:
     if action == "limit":
         _check_limit(pairs)
         return
     if action == "when":
-        if "then" not in pairs or not pairs.keys() & _FACTS:
-            raise ValueError(f"when needs then= and one of {', '.join(_FACTS)}")
+        _check_when(pairs)
         return
     if not pairs.keys() & _CONDITIONS:
         raise ValueError("it needs a condition such as command=, path= or tool=")
