@@ -104,6 +104,7 @@ from node.sessions.watcher import Watcher
 from node.share.client import ShareClient
 from node.share.lessons import LessonSharing
 from node.share.table import ShareTable
+from node.system.build import software
 from node.system.port_owner import port_taken
 from node.tasks.api import Tasks, open_tasks
 from node.tasks.inbox.notify import Notifier
@@ -326,7 +327,7 @@ async def open_node(
         sealer = _sealer(identity, keyring, replica)
         addressed = AddressedSealer(sealer, identity.node, identity.node_id, replica.member, entropy=secrets.token_bytes)
         pairing = InviteIssuer(database, identity, replica, read_clock, secrets.token_bytes, keyring, lambda: keeper.restored)
-        place = LocalPresence(live.name, f"hivemesh {VERSION}", boot, reach.addresses, reach.loopback, partial(_load, stores.tasks, live))
+        place = LocalPresence(live.name, software(), boot, reach.addresses, reach.loopback, partial(_load, stores.tasks, live))
         overlay = Overlay(replica, database, place, gatehouse.initiator, read_clock, secrets.token_bytes, links, gatehouse.responder, live.relays, keyring, refusal)
         doors = ListenerHandlers(gatehouse.responder, pairing.is_open, pairing.serve, lambda: reach.host_names, gatehouse.leaving_notice)
         base = _Base(home, live, stores, identity, replica, overlay, sealer, addressed, ShareTable(database, replica, sealer, lambda: keeper.restored))
