@@ -203,11 +203,14 @@ class SessionHandlers:
     def _find(self, call: Call) -> _Target:
         """Find a session by its terminal or the start of its id. Of several machines that have it, the one where it runs is taken, else this one."""
         me, rows, text = self.fleet.replica.me, self._rows(), encodable(call.text("session", bytes_max=128))
-        if named := terminal_row(rows, text):
+        is_exact = call.flag("exact")  # The text is a whole id, and must not find a terminal that was named like it, or a longer id.
+        if not is_exact and (named := terminal_row(rows, text)):
             if named["session"] is None:
                 raise Usage(f"no agent runs in the terminal {named['terminal_name']}", hint=f"to see it: hivemesh screen {named['terminal'][:8]}")
             text = named["session"]
         session, stored = self.conversations.find(text, (row["session"] for row in rows if row["session"]))
+        if is_exact and session != text:
+            raise Usage("this session no longer exists")
         same = (row for row in rows if row["session"] == session)
         row = min(same, key=lambda row: (row["stale"], row["status"] == "ended", row["node"] != base32(me.node)), default=None)
         if row is None:

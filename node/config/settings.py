@@ -152,6 +152,11 @@ SETTINGS: tuple[Setting, ...] = (
         "limits.resume", "choice", "ask", "A session that stopped at its quota, at the reset: ask (the inbox offers to go on), auto (it goes on) or off.",
         choices=("ask", "auto", "off"),
     ),
+    Setting("phone.interface", "line", "", "Network interface on which phones and links to sessions are served; the first use fills in a VPN's."),
+    Setting("phone.port", "number", API_PORT + 1, "Port for phones and links to sessions.", 1, 65_535),
+    Setting("phone.certificate", "file", "", "PEM file with a certificate that the phone trusts, and its chain; without one, only a VPN is served."),
+    Setting("phone.key", "file", "", "PEM file with the key of phone.certificate; empty if that file holds it."),
+    Setting("phone.host", "line", "", "Host name in links; empty uses the first name of phone.certificate."),
     Setting("query.allowed_hosts", "places", [], "Further host names that requests to query serve may be for, such as that of a TLS proxy in front of it."),
     Setting("log.level", "choice", "info", "Lowest level of messages that are logged.", choices=("debug", "info", "warning", "error")),
     Setting("log.bytes_max", "number", 32 << 20, "Total size of all log files, in bytes.", 1 << 20, _GIB),
@@ -234,6 +239,11 @@ class Settings:
     limits_quota_pause_7d_percent: int
     limits_quota_fresh_s: int
     limits_resume: str
+    phone_interface: str
+    phone_port: int
+    phone_certificate: str
+    phone_key: str
+    phone_host: str
     query_allowed_hosts: tuple[str, ...]
     log_level: str
     log_bytes_max: int

@@ -81,7 +81,7 @@ PRIVILEGED = frozenset(
         *("terminal.restart", "terminal.rename", "terminal.attach", "terminal.type", "terminal.view", "terminal.close_all"),
         *("open", "open.port", "put", "move", "move.fork"),
         *("hold.off", "report"),
-        *("dashboard", "api.token", "api.revoke", "phone", "phone.revoke", "share.watch", "share.unwatch", "update", "backup", "debug.bundle"),
+        *("dashboard", "api.token", "api.revoke", "phone", "phone.list", "phone.push", "phone.revoke", "share.watch", "update", "backup", "debug.bundle"),
     }
 )
 """Operations of the control socket that grant access, remove caution, change what the hive believes, or speak for the user."""
@@ -104,6 +104,8 @@ TYPED = {
     "terminal.view": "a live view of a terminal",
     "terminal.close_all": "down --terminals",
     "open.port": "open --port",
+    "phone.push": "phone --push",
+    "share.watch": "share --watch",
     "move.fork": "new --fork",
     "gate.mode": "a change of the gate's mode",
     "invite.answer": "invite --approve",

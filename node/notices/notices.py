@@ -137,6 +137,10 @@ class Notices:
             found.append({"number": number, "rule": number and masked(trigger.line), "kind": trigger.kind, "sent": not error, "error": error})
         return found
 
+    async def try_line(self, line: str, name: str) -> str | None:
+        """Send a test notice from the machine of this name by a line that need not be in force; returns the cause of a failure."""
+        return await self._send(Notice(Trigger(parse_rule_untrusted(line)), {"name": name}))
+
     async def run(self, *sources: Changes) -> None:
         """Send notices until cancelled; each source reports that rows may have changed."""
         async with trio.open_nursery() as nursery:
