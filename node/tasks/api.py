@@ -510,9 +510,9 @@ async def open_tasks(
     queue = TaskQueue(context, inbox)
     tracker = TaskTracker(context, ended)
     input_sender, server = InputSender(context, tracker), TaskServer(context, queue, inbox)
-    await remove_orphans(context)
     await end_without_variables(context, queue)
     async with trio.open_nursery() as nursery:
+        await nursery.start(remove_orphans, context)
         services = (queue, context.sleep_inhibitor, tracker, server, EnvReceiver(context), InputReceiver(context), input_sender, CapacityServer(context))
         for service in services:
             nursery.start_soon(service.run)

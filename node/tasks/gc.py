@@ -1,4 +1,4 @@
-"""Garbage collection of tasks: deletes old tasks after ``tasks.keep_d`` days, unused caches, and orphaned directories at the start.
+"""Garbage collection of tasks: deletes old tasks after ``tasks.keep_d`` days, unused caches, and orphaned directories after the start.
 
 A result that its requester has not fetched is kept longer; ``keep_d`` counts from the time it was fetched. Work
 that could not be collected is kept in the same way. A directory whose lock is held by an executor is never deleted,
@@ -16,6 +16,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import MeshError
+from mesh.base.names import base32
 from node.system.cache import kept_at, remove_aside, superfluous
 from node.system.remove import remove_folder, remove_parts
 from node.tasks.apply.apply import Results
@@ -32,6 +33,8 @@ SWEEP_S = 3_600.0
 DAY_MS = 86_400_000
 BATCH = 100
 """Number of tasks that are deleted from the database in one transaction."""
+ORPHAN_S = 10.0
+"""Longest wait for the content of a directory that may be an orphan; then it is left for the next start."""
 UNUSED_D = 30
 """Days after which an unused repository or dependency cache is deleted."""
 
@@ -98,22 +101,45 @@ async def sweep_caches(context: TaskContext) -> None:
     await remove_aside(mirrors.folder)
 
 
-async def remove_orphans(context: TaskContext) -> None:
+async def remove_orphans(context: TaskContext, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
     """Delete directories of tasks that were never recorded, and working files of ended tasks that a crash left behind.
 
-    Call this before channels are served: a task that is just being received has a directory but no record yet.
+    Start this before channels are served: a task that is just being received has a directory but no record yet. It has
+    started once the directories are listed, so neither their number nor one on a disk that hangs delays the node.
     """
     live = {folder_name(task.key) for side in (REQUESTED, WORKED) for task in context.store.live(side)}
     live |= {folder_name(task.key) for task in context.store.terminals(WORKED)}
-    for name in _folder_names(context.folder):
-        folder = context.folder / name
-        if name in live or has_executor(folder):
-            continue
-        known = [task for task in context.store.find(name[:FOLDER_CHARS]) if folder_name(task.key) == name]
-        if known:
-            await remove_parts(folder, [name for name in ("repo", *OWN_FOLDERS) if name not in WORK or not is_kept(folder)], known[0].inode)
-        else:
-            await remove_folder(folder)
+    names = [name for name in _folder_names(context.folder) if name not in live]
+    context.orphans.update(names)
+    task_status.started()
+    for name in names:
+        try:
+            await _remove_orphan(context, name)
+        except (MeshError, OSError, trio.TooSlowError) as fault:
+            _log.warning("%s was not cleaned up: %s", context.folder / name, str(fault) or "its disk does not answer")
+        context.orphans.discard(name)
+
+
+async def _remove_orphan(context: TaskContext, name: str) -> None:
+    folder = context.folder / name
+    with trio.fail_after(ORPHAN_S):
+        left = await trio.to_thread.run_sync(_leftovers, folder, abandon_on_cancel=True)
+    if left is None or name not in context.orphans:
+        return
+    known = [task for task in context.store.find(name[:FOLDER_CHARS]) if folder_name(task.key) == name]
+    if not known:
+        # The task may be offered again during the deletion, and then needs its name.
+        await remove_folder(folder.rename(folder.with_name(base32(context.entropy(16))[:FOLDER_CHARS])))
+    elif left:
+        await remove_parts(folder, left, known[0].inode)
+
+
+def _leftovers(folder: Path) -> list[str] | None:
+    """List the working files in a task's directory; None if it is gone, or its executor runs."""
+    if has_executor(folder) or not folder.exists():
+        return None
+    found = {name for name in ("repo", *OWN_FOLDERS) if os.path.lexists(folder / name)}
+    return sorted(found.difference(WORK) if is_kept(folder) else found)
 
 
 def _folder_names(folder: Path) -> list[str]:

@@ -103,6 +103,7 @@ class TaskContext:
         mirrors: Repositories that cache received trees.
         env_values: Environment values of tasks that have not started.
         brakes: Reasons for which tasks wait.
+        orphans: Names of directories from before the start that are still to be cleaned up.
     """
 
     read_settings: Callable[[], RunSettings]
@@ -130,6 +131,7 @@ class TaskContext:
     mirrors: Mirrors
     env_values: EnvValues = field(default_factory=EnvValues)
     brakes: Brakes = field(default_factory=Brakes)
+    orphans: set[str] = field(default_factory=set)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)
 

@@ -272,6 +272,7 @@ class TaskServer:
     async def _receive_tree(self, channel: Channel, task: Task) -> None:
         """Make the task's folder and receive its tree."""
         folder = self._context.folder_of(task.key)
+        self._context.orphans.discard(folder.name)
         await self._queue.discard(task.key)
         async with nullcontext() if task.spec.tree is None or self._context.is_mine(task.key.requester) else self._trees_of_others:
             prepare_folder(folder)

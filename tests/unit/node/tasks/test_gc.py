@@ -82,7 +82,11 @@ async def test_orphaned_directories_are_deleted_at_the_start(tmp_path: Path):
         for part in ("tree", "repo", "home", "log"):
             (folder / name / part).mkdir(parents=True)
     (folder / "a-file").touch()
-    async with mini.up():
+    async with mini.up() as works:
+        with trio.fail_after(60):
+            while works._context.orphans:  # noqa: ASYNC110
+                await trio.sleep(0.01)
+        assert len(list(folder.iterdir())) == 4
         assert {path.name for path in (folder / folder_name(over.key)).iterdir()} == {"log"}
         assert {"tree", "repo", "home", "log"} <= {path.name for path in (folder / folder_name(live.key)).iterdir()}
         assert not (folder / ("n" * 16)).exists()
