@@ -45,6 +45,8 @@ JOIN_DIAL_S = 10.0
 """Time limit for connecting to a machine whose mesh this one wants to join."""
 ADDRESS_CHARS_MAX = 280
 """The longest text that is accepted as an address."""
+NOT_TRIED = "is not tried now"
+"""End of the message for an address that the policy does not allow at present."""
 RESOLVED_MAX = 4
 """Maximum number of addresses of one host name that are tried, one after the other."""
 
@@ -247,7 +249,7 @@ class _Race:
         """
         if self._policy is None:
             return await _connect(host, port)
-        fault: MeshError = _NotTried(f"{_shown(host, port)} is not tried now")
+        fault: MeshError = _NotTried(f"{_shown(host, port)} {NOT_TRIED}")
         for address in await _resolve(host, port):
             if self._policy.allows(_shown(address, port)):
                 try:

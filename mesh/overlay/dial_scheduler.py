@@ -20,7 +20,7 @@ from mesh.base.db import Database
 from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
-from mesh.link.dial import ADDRESSES_MAX, HandshakeInitiator, run_dial
+from mesh.link.dial import ADDRESSES_MAX, NOT_TRIED, HandshakeInitiator, run_dial
 from mesh.link.handshake import HandshakeRefused
 from mesh.link.link import Link
 from mesh.link.ticks import next_tick
@@ -173,6 +173,8 @@ class DialScheduler:
         self._order: tuple[frozenset[NodeId], list[NodeId]] = (frozenset(), [])
         self._connecting: set[object] = set()
         self._sighted: dict[str, tuple[str, ...]] = {}
+        self.failures: dict[NodeId, MeshError] = {}
+        """Why the last attempt to connect to a member failed, until there is a link to it."""
         self._look_now = trio.Event()
         self._want, self._wanted = trio.open_memory_channel[_Wanted](0)
 
@@ -422,6 +424,8 @@ class DialScheduler:
             link = await self._dial(nursery, addresses, expected, self._policy_for(expected))
         except MeshError as error:
             log.debug("dialling %s failed: %s", ", ".join(addresses), error.message)
+            if expected is not None and (NOT_TRIED not in error.message or expected not in self.failures):
+                self.failures[expected] = error.with_traceback(None)
             await self._take_proof(error)
             schedule.failed(what, self._read_clock().steady_s, self._draw())
         else:

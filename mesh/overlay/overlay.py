@@ -16,7 +16,7 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.crypto import Entropy
 from mesh.base.db import Database
-from mesh.base.errors import Unreachable
+from mesh.base.errors import MeshError, Unreachable
 from mesh.base.names import NodeId, suffix
 from mesh.base.ports import NOT_SERVED, Channel, Incoming, Member
 from mesh.link.link import Link
@@ -167,6 +167,10 @@ class Overlay:
         """
         return await self._scheduler.connect(addresses, expected)
 
+    def dial_failure(self, node: NodeId) -> MeshError | None:
+        """Return why the last attempt to connect to a machine failed; None if none has since the last link."""
+        return self._scheduler.failures.get(node)
+
     def network_changed(self) -> None:
         """Publish this machine's new addresses and reconnect. Links that no longer work end by themselves."""
         self._scheduler.network_changed()
@@ -225,6 +229,7 @@ class Overlay:
             return
         fresh.reduced = fresh.exchange.reduced
         self.links[peer] = fresh
+        self._scheduler.failures.pop(peer, None)
         way = f", {link.remote}" if via else f", connected at {fresh.address}" if fresh.address else ""
         log.info("link to %s is up%s", suffix(peer), way)
         self._links_changed()

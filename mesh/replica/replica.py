@@ -114,6 +114,7 @@ class Replica:
         """Lesson records since the start that were forged or dated far ahead, by the machine that sent them."""
         self.own_came_back = False
         """True if a peer sent back a record of this machine that is missing here, so the database is an old copy."""
+        self._held_back: dict[NodeId, tuple[int, float]] = {}
         self._watchers = KindWatchers()
         self._revisions: Counter[tuple[int, NodeId]] = Counter()
         self._common_revision = 0
@@ -187,6 +188,18 @@ class Replica:
             if node in linked
         ]
         return int(statistics.median(peers_ms)) if peers_ms else None
+
+    def presence_lead_ms(self, node: NodeId, since_s: float) -> int | None:
+        """Estimate by how much a machine's clock is ahead of this one's, from the date of its last presence.
+
+        A presence that is held back counts too. None if none has arrived since this time on the steady clock.
+        """
+        heard, now = self.heard.get(node), self._read_clock()
+        arrivals = [one for one in (self._held_back.get(node), heard and (heard.version, heard.at_s)) if one and one[1] >= since_s]
+        if not arrivals:
+            return None
+        version, at_s = max(arrivals, key=lambda one: one[1])
+        return version_ms(version) + int(1000 * (now.steady_s - at_s)) - now.wall_ms
 
     @property
     def clock_difference_ms(self) -> int:
@@ -334,6 +347,8 @@ class Replica:
     def _note_refused(self, record: Record, source: NodeId, verdict: Verdict) -> None:
         if record.kind == LESSON and verdict in (Verdict.FORGED, Verdict.HOLD):
             self.refused_lessons[source, verdict] += 1
+        if record.kind == PRESENCE and verdict is Verdict.HOLD and record.author == source:
+            self._held_back[source] = record.version, self._read_clock().steady_s
 
     async def _compare(self, held: Record, record: Record) -> None:
         if self._judge(record, self._read_clock().wall_ms) is Verdict.ADMIT:
