@@ -258,15 +258,18 @@ class _Stores:
     grants: Register
     sessions: Database
 
+    def databases(self) -> tuple[Database, ...]:
+        return self.mesh, self.hive, self.tasks, self.journal, self.sessions
+
 
 @contextmanager
 def _open_stores(home: Home, mesh_db: Database) -> Iterator[_Stores]:
     with ExitStack() as stack:
 
         def kept(path: Path, schema: Sequence[str]) -> Database:
-            return stack.enter_context(closes(open_kept(mesh_db, path, partial(Database, path, schema))))
+            return stack.enter_context(closes(open_kept(mesh_db, path, partial(Database, path, schema, check_later=True))))
 
-        sessions = partial(Database, home.sessions_db, sessions_store.SCHEMA, durable=False)
+        sessions = partial(Database, home.sessions_db, sessions_store.SCHEMA, durable=False, check_later=True)
         yield _Stores(
             mesh=mesh_db,
             hive=kept(home.hive_db, hive_store.SCHEMA),
@@ -367,7 +370,7 @@ async def open_node(
                 nursery.start_soon(run)
             itself = NodeHandlers(home, machines, sessions.parts.watcher, runs.refresh_sandbox, partial(live.reload, overlay.speak), ending.set)
             verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)
-            parts = OperateParts(sessions.parts, sessions.fleet, machines, partial(sessions.parts.callers.admit, guard), ending.set, {**verbs, **sessions.verbs}, warnings)
+            parts = OperateParts(sessions.parts, sessions.fleet, machines, partial(sessions.parts.callers.admit, guard), ending.set, {**verbs, **sessions.verbs}, warnings, sessions.limits, stores.databases())
             await start_operating(parts, nursery)
             yield Inside(parts.verbs, parts.admit, partial(_facts, machines), over)
             overlay.close_nowait("the node is stopping")
@@ -473,6 +476,7 @@ class _Sessions:
 
     parts: NodeParts
     fleet: FleetHandlers
+    limits: LimitParts
     verbs: Mapping[str, VerbHandler]
     warnings: Callable[[], tuple[str, ...]]
 
@@ -524,7 +528,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             open_limits(LimitParts(parts, fleet, terminals, sender, say.delivery)) as limits,
         ):
             warnings = _joined([rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings, *limits.warnings])
-            yield _Sessions(parts, fleet, {**verbs, **learning.verbs, **of_terminals, **limits.verbs}, warnings)
+            yield _Sessions(parts, fleet, limits, {**verbs, **learning.verbs, **of_terminals, **limits.verbs}, warnings)
         nursery.cancel_scope.cancel()
 
 

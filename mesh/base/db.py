@@ -11,7 +11,7 @@ import os
 import stat
 import threading
 from collections.abc import Callable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -34,6 +34,12 @@ BUSY_TIMEOUT_MS = 5_000
 JOURNAL_BYTES_MAX = 16 << 20
 """A write-ahead log that is larger than this is truncated at the next checkpoint."""
 CACHE_KIB = 4_096
+"""Pages that a connection for work in bulk keeps in memory. The others keep less, since a node has sixteen and all fill up in time."""
+_WRITER_CACHE_KIB, _READER_CACHE_KIB = 1_024, 512
+CHECKED_AT_OPEN_BYTES_MAX = 8 << 20
+"""Size up to which a database with ``check_later`` is checked when it is opened, since that takes time in proportion to it."""
+WASTED_BYTES_MAX = 8 << 20
+"""Free space in a file that does not shrink by itself, as earlier versions made them; with more, and a quarter of the file, it is rewritten."""
 _NETWORK_FILE_SYSTEMS: dict[int | str, str] = {
     0x6969: "NFS", 0xFF534D42: "CIFS", 0xFE534D42: "SMB2", 0x517B: "SMB",
     0x5346414F: "AFS", 0x6B414653: "AFS", 0x73757245: "Coda", 0x7461636F: "OCFS2",
@@ -70,11 +76,11 @@ def fault_of(error: apsw.Error, path: Path) -> Exception:
     return error
 
 
-def _connect(path: Path, schema: Sequence[str], *, durable: bool) -> apsw.Connection:
+def _connect(path: Path, schema: Sequence[str], *, durable: bool, check_later: bool) -> apsw.Connection:
     """Open, check and migrate a database; the caller translates errors. A file that is refused stays unchanged."""
     connection = apsw.Connection(str(path))
     try:
-        _prepare(connection, path, schema, durable=durable)
+        _prepare(connection, path, schema, durable=durable, check_later=check_later)
     except BaseException:
         connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
         connection.close()
@@ -82,23 +88,37 @@ def _connect(path: Path, schema: Sequence[str], *, durable: bool) -> apsw.Connec
     return connection
 
 
-def _prepare(connection: apsw.Connection, path: Path, schema: Sequence[str], *, durable: bool) -> None:
+def _prepare(connection: apsw.Connection, path: Path, schema: Sequence[str], *, durable: bool, check_later: bool) -> None:
     connection.set_busy_timeout(BUSY_TIMEOUT_MS)
+    if not connection.execute("PRAGMA auto_vacuum").get:
+        connection.execute("PRAGMA auto_vacuum=FULL")  # Holds for a new file, and for an older one from its next VACUUM on.
     connection.execute("PRAGMA journal_mode=WAL")
     connection.execute(f"PRAGMA synchronous={'FULL' if durable else 'NORMAL'}")
     connection.execute(f"PRAGMA fullfsync={int(durable)}")  # On macOS, a plain fsync leaves data in the disk's cache.
     connection.execute(f"PRAGMA journal_size_limit={JOURNAL_BYTES_MAX}")
-    connection.execute(f"PRAGMA cache_size=-{CACHE_KIB}")
+    connection.execute(f"PRAGMA cache_size=-{_WRITER_CACHE_KIB if durable else CACHE_KIB}")
     connection.execute("PRAGMA temp_store=MEMORY")  # Otherwise the pages that a savepoint changes are copied to a file.
     connection.execute("PRAGMA foreign_keys=ON")
     connection.execute("PRAGMA trusted_schema=OFF")
     connection.execute("PRAGMA secure_delete=ON")
-    if connection.execute("PRAGMA quick_check(1)").get != "ok":
-        raise apsw.CorruptError("quick_check")
     version = connection.execute("PRAGMA user_version").get
+    if not (check_later and _is_large(connection) and version == len(schema)) or _suspect_mark(path).exists():
+        if connection.execute("PRAGMA quick_check(1)").get != "ok":
+            raise apsw.CorruptError("quick_check")
+        if check_later:
+            _suspect_mark(path).unlink(missing_ok=True)
     if durable and 0 < version < len(schema):
         _keep_copy(connection, path, version)
     _migrate(connection, path, schema)
+
+
+def _is_large(connection: apsw.Connection) -> bool:
+    return bool(connection.execute("PRAGMA page_count").get * connection.execute("PRAGMA page_size").get > CHECKED_AT_OPEN_BYTES_MAX)
+
+
+def _suspect_mark(path: Path) -> Path:
+    """Return the file whose presence has a database checked when it is opened, whatever its size."""
+    return path.with_name(f"{path.name}.suspect")
 
 
 def _migrate(connection: apsw.Connection, path: Path, schema: Sequence[str]) -> None:
@@ -203,6 +223,7 @@ class Database:
         path: The file; created with mode 0600 in an existing directory.
         schema: One script per version, oldest first. Scripts are never edited, only added.
         durable: True: a commit waits for the disk (FULL). False: it survives a crash of the process only (NORMAL).
+        check_later: A large file is opened without reading all of it, unless it is migrated; the caller runs :meth:`check`.
 
     Raises:
         Damaged: The file is not a valid database.
@@ -210,7 +231,7 @@ class Database:
         OurFault: It cannot be opened or written.
     """
 
-    def __init__(self, path: Path, schema: Sequence[str], *, durable: bool = True) -> None:
+    def __init__(self, path: Path, schema: Sequence[str], *, durable: bool = True, check_later: bool = False) -> None:
         self.path = path
         _refuse_network_disk(path)
         try:
@@ -218,10 +239,10 @@ class Database:
                 raise Damaged(f"{path} is not a file", path=str(path), hint="move it away")
             if not path.exists():
                 os.close(os.open(path, os.O_CREAT | os.O_RDWR, 0o600))
-            self._writer = _connect(path, schema, durable=durable)
+            self._writer = _connect(path, schema, durable=durable, check_later=check_later)
             self.reader = apsw.Connection(str(path))
             self.reader.set_busy_timeout(BUSY_TIMEOUT_MS)
-            self.reader.execute(f"PRAGMA cache_size=-{CACHE_KIB}")
+            self.reader.execute(f"PRAGMA cache_size=-{_READER_CACHE_KIB}")
             self.reader.execute("PRAGMA query_only=ON")
         except apsw.Error as error:
             raise fault_of(error, path) from error
@@ -298,6 +319,54 @@ class Database:
         assert entry.result is not None
         return entry.result.unwrap()  # type: ignore[no-any-return]
 
+    @property
+    def is_large(self) -> bool:
+        """True if the file is too large to be checked when it is opened; raises Damaged or OurFault."""
+        return self.read(_is_large)
+
+    async def check(self) -> None:
+        """Check the structure of the whole file in a thread, while reads and writes go on.
+
+        Raises:
+            Damaged: It is damaged, and is checked when it is next opened.
+            OurFault: It cannot be read.
+        """
+        import trio
+
+        cancelled = threading.Event()
+        try:
+            await trio.to_thread.run_sync(check_readable, self.path, cancelled.is_set, abandon_on_cancel=True)
+        except Damaged:
+            with suppress(OSError):
+                _suspect_mark(self.path).touch(0o600)
+            raise
+        finally:
+            cancelled.set()
+
+    async def compact(self) -> None:
+        """Give the space of deleted rows back to the file system; writes wait meanwhile.
+
+        Raises:
+            StorageFull, Damaged, OurFault: The file keeps its size.
+        """
+        import trio
+
+        await trio.to_thread.run_sync(self._compact)
+
+    def _compact(self) -> None:
+        with self._turn:
+            try:
+                self._writer.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()  # The file is cut only by a checkpoint.
+                free, pages, page_bytes = (self._writer.execute(f"PRAGMA {name}").get for name in ("freelist_count", "page_count", "page_size"))
+                room = os.statvfs(self.path)
+            except apsw.Error as error:
+                raise fault_of(error, self.path) from error
+            except OSError as error:
+                raise OurFault(f"{self.path} cannot be found: {error.strerror}") from None
+        # The rewrite needs room for a temporary copy and for the log, and must leave some to other writers.
+        if free * page_bytes > WASTED_BYTES_MAX and 4 * free > pages and room.f_bavail * room.f_frsize > 3 * (pages - free) * page_bytes:
+            self._erase_deleted()
+
     async def erase_deleted(self) -> None:
         """Remove what was deleted from the files too: SQLite keeps it in free space and in the write-ahead log.
 
@@ -361,8 +430,12 @@ class Database:
         writer.execute("RELEASE entry")
 
 
-def check_readable(path: Path) -> None:
+def check_readable(path: Path, is_cancelled: Callable[[], bool] | None = None) -> None:
     """Check the structure of a database without changing it; another process may have it open.
+
+    Args:
+        path: The file.
+        is_cancelled: Asked now and then; if it returns True, the check ends with an error.
 
     Raises:
         Damaged, OurFault: It cannot be read.
@@ -370,6 +443,7 @@ def check_readable(path: Path) -> None:
     try:
         with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
             connection.set_busy_timeout(BUSY_TIMEOUT_MS)
+            connection.set_progress_handler(is_cancelled, 1_000_000)
             if connection.execute("PRAGMA quick_check(1)").get != "ok":
                 raise apsw.CorruptError("quick_check")
     except apsw.Error as error:

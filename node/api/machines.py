@@ -86,7 +86,7 @@ class MachineHandlers:
             "links": self._links(now),
             "runs": self.runs(),
             **self.place(),
-            "warnings": self._warnings(),
+            "warnings": self.warnings(),
         }
 
     def _discovery_state(self) -> dict[str, object]:
@@ -116,7 +116,8 @@ class MachineHandlers:
         member = self.replica.member(node)
         return base32(node) if member is None else member.name
 
-    def _warnings(self) -> list[str]:
+    def warnings(self) -> list[str]:
+        """Return the warnings of ``status``."""
         found = [*self.settings_warnings(), *self._standing()]
         if self.discovery is not None and self.discovery.state[0] != "on" and self.discovery.state[1] != "starting":
             found.append(f"discovery is off: {self.discovery.state[1]}")

@@ -100,7 +100,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
 """Every command, with its module in ``node.cli`` and its line of help."""
 SHOWN = ("up", "join", "invite", "fleet", "run", "delegate", "inbox", "doctor")
 """Commands that ``hivemesh --help`` describes, in this order; it only names the others."""
-TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "access", "ls", "tree")
+TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "supervisor", "access", "ls", "tree")
 """First words of command lines that may be those of another program."""
 DEFAULT_SUBCOMMANDS = {"gate": "status", "stats": "impact", "lessons": "list"}
 """Subcommands that run when none is named, also with options."""

@@ -19,7 +19,7 @@ from node.tasks.state.task import FOLDER_PATTERN
 from node.terminals.host.server import TmuxServer
 
 _ANY = r"(?s).*"
-_DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.version-\d+)?"
+_DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.suspect|\.version-\d+)?"
 _OF_INIT = rf"plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
 _OF_NODE = (
     r"moving|moved|\.?grants\.pepper(\.\d+\.new)?|grants\.head|notices\.json(\.\d+)?|(quota|attendance)\.json(\.\w+\.tmp)?"

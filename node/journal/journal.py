@@ -54,6 +54,8 @@ class Journal:
         self.path = database.path
         self.counts = Counter[str]()
         """Events since the start, by name."""
+        self.observers: list[Callable[[Entry], None]] = []
+        """Called with each new event, before it is written."""
         self._database = database
         self._clock = clock
         self._queued: list[Entry] = []
@@ -177,7 +179,10 @@ class Journal:
     def _entry(self, event: str, fields: Mapping[str, object]) -> Entry:
         assert event in EVENTS, f"{event} is not in the list of events"
         self.counts[event] += 1
-        return Entry(self._clock().wall_ms, event, stored(fields))
+        entry = Entry(self._clock().wall_ms, event, stored(fields))
+        for observe in self.observers:
+            observe(entry)
+        return entry
 
     async def _write(self, *more: Entry) -> None:
         async with self._writing:

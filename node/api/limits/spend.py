@@ -107,7 +107,7 @@ async def _run(ledger: FleetLedger, exchange: Exchange, meter: TaskMeter, sandbo
 def start_spend(parts: LimitParts, nursery: trio.Nursery) -> None:
     """Start the ledger, and add the handler of ``spend``."""
     node = parts.node
-    database = open_rebuilt(node.home.spend_db, partial(Database, node.home.spend_db, store.SCHEMA))
+    database = open_rebuilt(node.home.spend_db, partial(Database, node.home.spend_db, store.SCHEMA, check_later=True))
     ledger = FleetLedger(database, node.watcher, PriceFile(node.home.prices_file), read_clock, Calendar())
     exchange = Exchange(ledger, node.replica, node.channels, node.sealer)
     handlers, earlier = SpendHandlers(ledger, exchange, node.replica, node.watcher), node.watcher.on_read

@@ -1,11 +1,120 @@
-"""Connects metrics to the node."""
+"""Reads the node's numbers for ``/metrics`` and ``hivemesh metrics``."""
 
 from __future__ import annotations
 
+import os
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
 import trio
 
+from mesh.base.clock import read_clock
+from mesh.base.names import base32
+from node import VERSION
+from node.agents.catalog import KNOWN
 from node.api.operate.parts import OperateParts
+from node.control.call import Call
+from node.home.log import BACKUPS
+from node.limits.spend import store as spend_store
+from node.limits.spend.ledger import FleetLedger
+from node.messages.hold import SCOPES
+from node.metrics.event_counts import count_event
+from node.metrics.series import Values, add
+from node.system.free_space import free_bytes
+
+STORES = ("mesh", "hive", "tasks", "sessions", "journal", "spend", "say", "grants")
+PEER_CHARS = 8
+
+
+@dataclass(frozen=True, slots=True)
+class MetricHandlers:
+    """Collects the samples at each scrape; only ``counted`` is kept in between."""
+
+    parts: OperateParts
+    counted: Values = field(default_factory=dict)
+
+    async def body(self) -> bytes:
+        """Return the text of ``/metrics``.
+
+        Raises:
+            Damaged, OurFault: A database cannot be read.
+        """
+        values = {name: dict(samples) for name, samples in self.counted.items()}
+        for collect in (self._machines, self._work, self._limits, self._disk):
+            collect(values)
+            await trio.lowlevel.checkpoint()
+        return await trio.to_thread.run_sync(_render, values)
+
+    async def metrics(self, call: Call) -> object:
+        """Return the same text to a command."""
+        call.check_read(None, "the use of the whole fleet")
+        return {"text": (await self.body()).decode()}
+
+    def _machines(self, values: Values) -> None:
+        machines = self.parts.machines
+        add(values, "hivemesh_build_info", VERSION)
+        add(values, "hivemesh_warnings", amount=len(machines.warnings()))
+        for member in machines.replica.members():
+            if not machines.forgotten.hides(member):
+                add(values, "hivemesh_machines", member.state)
+        for node, held in machines.overlay.links.items():
+            kind = "direct" if held.is_direct else "circuit"
+            add(values, "hivemesh_links", kind)
+            if held.link.rtt_ms is not None:
+                add(values, "hivemesh_link_round_trip_seconds", base32(node)[:PEER_CHARS], kind, amount=round(held.link.rtt_ms / 1000, 6))
+
+    def _work(self, values: Values) -> None:
+        node, now_ms = self.parts.node, read_clock().wall_ms
+        me, items = base32(node.replica.me.node), [item.body for item in node.runs.inbox()]
+        for row in self.parts.fleet.rows():
+            if not row["stale"]:
+                add(values, "hivemesh_sessions", "here" if row["node"] == me else "elsewhere", row["status"])
+        for item in items:
+            add(values, "hivemesh_inbox_items", item.kind)
+        add(values, "hivemesh_inbox_oldest_age_seconds", amount=max([0, *(now_ms - item.since_ms for item in items if item.kind != "proposal")]) / 1000)
+        for (side, state), count in node.runs.context.store.count_by_state().items():
+            add(values, "hivemesh_tasks", side, state, amount=count)
+        add(values, "hivemesh_task_slots", amount=node.runs.context.settings.slots)
+        for event, count in node.journal.counts.items():
+            add(values, "hivemesh_events_total", event, amount=count)
+
+    def _limits(self, values: Values) -> None:
+        ledger, quota = self.parts.limits.ledger, self.parts.limits.quota
+        assert isinstance(ledger, FleetLedger)
+        assert quota is not None
+        for where in ("here", "elsewhere"):
+            micro, tokens = ledger.database.read(partial(spend_store.totals, here=where == "here"))
+            add(values, "hivemesh_cost_usd_total", where, amount=micro / 1_000_000)
+            add(values, "hivemesh_tokens_total", where, amount=tokens)
+        rows: list[dict[str, Any]] = quota.rows()
+        fullest = {(row["agent"] if row["agent"] in KNOWN else None, row["window"]): row for row in sorted(rows, key=lambda row: row["used_pct"])}
+        for labels, row in fullest.items():
+            add(values, "hivemesh_quota_used_ratio", *labels, amount=row["used_pct"] / 100)
+            add(values, "hivemesh_quota_braked", *labels, amount=row["braked_until"] is not None)
+        for hold in self.parts.node.runs.context.store.holds().in_force:
+            add(values, "hivemesh_holds", SCOPES.get(hold.scope))
+
+    def _disk(self, values: Values) -> None:
+        home = self.parts.node.home
+        files = {name: [f"{home.data_dir}/{name}.db{ending}" for ending in ("", "-wal")] for name in STORES}
+        files["log"] = [f"{home.log_file}{ending}" for ending in ("", *(f".{number + 1}" for number in range(BACKUPS)))]
+        for name, paths in files.items():
+            for path in paths:
+                with suppress(OSError):
+                    add(values, "hivemesh_store_bytes", name, amount=os.stat(path).st_size)
+        add(values, "hivemesh_disk_free_bytes", amount=free_bytes(home.tasks_dir))
+
+
+def _render(values: Values) -> bytes:
+    from node.metrics.exposition import render
+
+    return render(values)
 
 
 async def start_metrics(parts: OperateParts, nursery: trio.Nursery) -> None:
-    """Start metrics."""
+    """Begin to count, and add the handler of ``metrics``."""
+    handlers = MetricHandlers(parts)
+    parts.node.journal.observers.append(partial(count_event, handlers.counted))
+    parts.metrics, parts.verbs["metrics"] = handlers.body, handlers.metrics

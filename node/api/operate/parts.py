@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
+from mesh.base.db import Database
 from node.api.fleet import FleetHandlers
 from node.api.learning import NodeParts
+from node.api.limits.parts import LimitParts
 from node.api.machines import MachineHandlers
 from node.control.server import Admit, VerbHandler
 
@@ -20,6 +22,7 @@ class OperateParts:
         end: Stops the node.
         verbs: The handlers of all operations by name; receives further ones.
         warnings: Receives the sources of warnings in ``status``.
+        databases: The open databases, without those of grants, messages and the ledger.
         metrics: Returns the body of ``/metrics``; set by ``start_metrics``.
     """
 
@@ -30,4 +33,6 @@ class OperateParts:
     end: Callable[[], None]
     verbs: dict[str, VerbHandler]
     warnings: list[Callable[[], Sequence[str]]]
+    limits: LimitParts
+    databases: Sequence[Database]
     metrics: Callable[[], Awaitable[bytes]] | None = None

@@ -1,11 +1,17 @@
-"""Connects the regular clean-up of the stores to the node."""
+"""Connects the regular care of the databases to the node."""
 
 from __future__ import annotations
 
 import trio
 
 from node.api.operate.parts import OperateParts
+from node.daemon.upkeep import Upkeep
+from node.limits.spend.ledger import FleetLedger
 
 
 async def start_upkeep(parts: OperateParts, nursery: trio.Nursery) -> None:
-    """Start the regular clean-up of the stores."""
+    """Start checking and compacting the databases."""
+    assert isinstance(parts.limits.ledger, FleetLedger)
+    upkeep = Upkeep([*parts.databases, parts.limits.ledger.database])
+    parts.warnings.append(upkeep.warnings)
+    nursery.start_soon(upkeep.run)

@@ -198,6 +198,9 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "init": Row("init", {"--non-interactive": "--yes", "--budget": "--weekly-usd {}", "--skip-budget": "--weekly-usd 0"}),
         "doctor": Row("doctor"),
         "coord events": Row("events"),
+        "supervisor metrics": Row("metrics --serve"),
+        "supervisor drain": Row("hold on"),
+        "supervisor undrain": Row("hold off"),
         "relay invite": Row("invite"),
         "relay join": Row("join"),
         "relay discover": Row("discover"),
@@ -290,7 +293,7 @@ def translate(words: list[str], console: Console, parser_of: Callable[[str], arg
     is_old_grant = old[1:2] == ["grant"] and _GRANT.keys() & old
     if words[0] == "access" and not is_old_grant:
         return None
-    if (words[1:] in (["-h"], ["--help"], ["help"]) and words[0] not in _OWN_TOO) or old == ["relay"]:
+    if (words[1:] in (["-h"], ["--help"], ["help"]) and words[0] not in _OWN_TOO) or old in (["relay"], ["supervisor"]):
         return [program, "--help"]
     old = _common_to_anthrex(old, console) if words[0] == "anthrex" else old
     row, rest = _find(program, old)

@@ -33,6 +33,17 @@ SCHEMA = (
     CREATE TABLE serials(node BLOB PRIMARY KEY, serial INTEGER NOT NULL) STRICT, WITHOUT ROWID;
     CREATE TABLE zone(fingerprint TEXT NOT NULL) STRICT;
     """,
+    """
+    CREATE TABLE totals(here INTEGER PRIMARY KEY, micro REAL NOT NULL, tokens REAL NOT NULL) STRICT;
+    INSERT INTO totals SELECT 0, total(micro), total(tokens) FROM entries WHERE node!=x'';
+    INSERT INTO totals SELECT 1, total(micro), total(tokens) FROM entries WHERE node=x'';
+    CREATE TRIGGER entry_added AFTER INSERT ON entries BEGIN
+        UPDATE totals SET micro=micro+new.micro, tokens=tokens+new.tokens WHERE here=(new.node=x'');
+    END;
+    CREATE TRIGGER entry_raised AFTER UPDATE ON entries BEGIN
+        UPDATE totals SET micro=micro+new.micro-old.micro, tokens=tokens+new.tokens-old.tokens WHERE here=(new.node=x'');
+    END;
+    """,
 )
 _PUT = (
     "INSERT INTO entries VALUES(?,?,?,?,?,?,?,?,?,?) ON CONFLICT DO UPDATE SET micro=max(micro, excluded.micro), "
@@ -135,6 +146,12 @@ def prune(connection: Connection, calendar: Calendar) -> None:
     if (slot := connection.execute("SELECT slot FROM entries ORDER BY slot DESC LIMIT 1 OFFSET ?", (ENTRIES_MAX,)).get) is not None:
         connection.execute("DELETE FROM entries WHERE slot<=?; DELETE FROM sessions WHERE id NOT IN (SELECT session FROM entries)", (slot,))
         sum_all_days(connection, calendar)
+
+
+def totals(connection: Connection, *, here: bool) -> tuple[float, float]:
+    """Return all millionths of dollars and tokens that were ever stored, of this machine or of the others; pruning lowers neither."""
+    micro, tokens = connection.execute("SELECT micro, tokens FROM totals WHERE here=?", (here,)).get
+    return micro, tokens
 
 
 def of_sessions(connection: Connection, agent: str, first: str, last: str) -> Sum:

@@ -6,6 +6,7 @@ transaction, so a state always has its time.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
@@ -71,6 +72,11 @@ SCHEMA = (
     CREATE INDEX task_terminal ON task (side, created_ms) WHERE terminal <> x'';
     """,
     HOLD_SCHEMA,
+    """
+    ALTER TABLE task ADD COLUMN is_terminal INTEGER NOT NULL DEFAULT 0;
+    UPDATE task SET is_terminal = 1 WHERE terminal <> x'';
+    CREATE INDEX task_totals ON task (side, requester, is_terminal, state, output_bytes, result_bytes);
+    """,
 )
 SPEC_BYTES_MAX = 60 * 1024
 """Upper bound for a stored task specification; a longer one cannot be read back."""
@@ -112,7 +118,7 @@ def put_task(connection: Connection, task: Task) -> list[str]:
     """Write a task and its transitions; returns the states that it has entered since it was last written."""
     key = task.key
     connection.execute(
-        f"INSERT INTO task ({_COLUMNS}, text_id, spec_digest, final) VALUES ({', '.join('?' * 32)})"
+        f"INSERT INTO task ({_COLUMNS}, text_id, spec_digest, final, is_terminal) VALUES ({', '.join('?' * 33)})"
         " ON CONFLICT DO UPDATE SET state = excluded.state, final = excluded.final, cancel_asked = excluded.cancel_asked,"
         " exit_code = excluded.exit_code, reason = excluded.reason, detail = excluded.detail,"
         " started_ms = excluded.started_ms, ended_ms = excluded.ended_ms, output_bytes = excluded.output_bytes,"
@@ -130,7 +136,7 @@ def put_task(connection: Connection, task: Task) -> list[str]:
             *(task.result_bytes, task.fetched_ms, b"" if task.result is None else encode(task.result), task.origin, task.agent_depth, task.agent_caller),
             encode(_Answers(task.answers)) if task.answers else b"",
             b"" if task.terminal is None else encode(task.terminal),
-            *(task.text_id, spec_digest(task.spec), int(task.final)),
+            *(task.text_id, spec_digest(task.spec), int(task.final), int(task.spec.terminal is not None)),
         ),
     )
     if task.terminal is not None:
@@ -219,7 +225,7 @@ def live_tasks(connection: Connection, side: str) -> list[Task]:
     """
     rows = connection.execute(
         f"SELECT {_TASK_COLUMNS}, hop.state, hop.at_ms"
-        " FROM task LEFT JOIN hop USING (side, requester, task, attempt)"
+        " FROM task INDEXED BY task_live LEFT JOIN hop USING (side, requester, task, attempt)"
         " WHERE side = ? AND final = 0 AND terminal = x'' ORDER BY created_ms, task.task, attempt, place",
         (side,),
     )
@@ -242,7 +248,8 @@ def terminal_tasks(connection: Connection, side: str) -> list[Task]:
 def recent_tasks(connection: Connection, since_ms: int) -> list[Task]:
     """Read the newest tasks of both sides, at most a thousand: unfinished ones and those created since a given time."""
     rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task WHERE (final = 0 OR created_ms >= ?) AND spec_digest <> ? ORDER BY created_ms DESC, task LIMIT ?",
+        f"SELECT * FROM (SELECT {_COLUMNS} FROM task INDEXED BY task_age WHERE created_ms >= ?1 AND spec_digest <> ?2 ORDER BY created_ms DESC, task LIMIT ?3)"
+        f" UNION ALL SELECT {_COLUMNS} FROM task INDEXED BY task_live WHERE final = 0 AND created_ms < ?1 ORDER BY created_ms DESC, task LIMIT ?3",
         (since_ms, _EARLY_CANCEL, LISTED_MAX),
     )
     return [_task(connection, row) for row in rows]
@@ -309,7 +316,7 @@ def put_early_cancel(connection: Connection, task: Task, *, before_ms: int, coun
 def count_unfinished(connection: Connection, requester: NodeId) -> tuple[int, int]:
     """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""
     row = connection.execute(
-        "SELECT count(*), coalesce(sum(state = 'asking'), 0) FROM task WHERE side = ? AND final = 0 AND terminal = x'' AND requester = ?",
+        "SELECT count(*), coalesce(sum(state = 'asking'), 0) FROM task INDEXED BY task_live WHERE side = ? AND final = 0 AND terminal = x'' AND requester = ?",
         (WORKED, requester),
     ).fetchone()
     assert row is not None
@@ -321,6 +328,15 @@ def count_tasks(connection: Connection, side: str, requester: NodeId) -> int:
     row = connection.execute("SELECT count(*) FROM task WHERE side = ? AND requester = ?", (side, requester)).fetchone()
     assert row is not None
     return int(row[0])
+
+
+def count_by_state(connection: Connection) -> Counter[tuple[str, str]]:
+    """Count the stored attempts at tasks by side and state, without terminals."""
+    counts = Counter[tuple[str, str]]()
+    rows = connection.execute("SELECT side, is_terminal, state, count(*) FROM task INDEXED BY task_totals GROUP BY side, requester, is_terminal, state")
+    for side, is_terminal, state, count in rows:
+        counts[side, state] += 0 if is_terminal else count
+    return counts
 
 
 def count_stored_bytes(connection: Connection, requester: NodeId) -> int:
@@ -519,6 +535,10 @@ class TaskStore:
     def count(self, side: str, requester: NodeId) -> int:
         """Count every recorded task of one side and one requester."""
         return self._database.read(lambda connection: count_tasks(connection, side, requester))
+
+    def count_by_state(self) -> Counter[tuple[str, str]]:
+        """Count the stored attempts at tasks by side and state, without terminals."""
+        return self._database.read(count_by_state)
 
     def stored_bytes(self, requester: NodeId) -> int:
         """Return the size of all output and results that this worker stores for a requester."""

@@ -194,7 +194,7 @@ async def test_every_operation_is_listed_as_privileged_or_harmless(tmp_path, mon
     reading = "expel.plan mesh.rotate.plan mesh.approve.plan mesh.promote.plan status peers mesh.show mesh.identity invite.state invite.list"
     reading += " discover inbox.hooks hive.status hive.stats hive.people gate.status gate.insights.new access.list doctor"
     own_project = "fleet session.show session.recent session.turns session.wait tasks task logs wait diff inbox events share.list query.ask"
-    own_project += " hive.lessons hive.curriculum hive.show hive.advise gate.ask gate.lines gate.decisions terminal.screen worktrees spend hold.status"
+    own_project += " hive.lessons hive.curriculum hive.show hive.advise gate.ask gate.lines gate.decisions terminal.screen worktrees spend metrics hold.status"
     working = "run run_with_input run_with_tty input delegate say retry cancel apply rules.add terminal.new terminal.kill terminal.rm hold.on"
     assert verbs - PRIVILEGED == {*reading.split(), *own_project.split(), *working.split()}
 

@@ -1,0 +1,19 @@
+"""Counters of tasks and decisions since the node started. They are kept in memory, so deleting old history lowers none."""
+
+from __future__ import annotations
+
+from node.journal.store import Entry
+from node.metrics.series import Values, add
+from node.tasks.state.task import FINAL, REQUESTED
+
+
+def count_event(values: Values, entry: Entry) -> None:
+    """Count an event of the journal."""
+    kind, _, state = entry.event.partition(".")
+    field = entry.fields.get
+    if entry.event == "gate.decided":
+        add(values, "hivemesh_gate_decisions_total", field("verdict") or "none", field("source") or "none")
+    elif kind == "task" and state in FINAL:
+        add(values, "hivemesh_tasks_ended_total", field("side"), state)
+    elif entry.event == "task.queued" and field("side") == REQUESTED and field("attempt") != 1:
+        add(values, "hivemesh_task_retries_total")
