@@ -1,0 +1,45 @@
+// Numbers, times and names as the page shows them.
+
+import { now } from "./state.js";
+
+export function duration(seconds) {
+  const s = Math.max(0, Math.floor(seconds));
+  if (s < 60) return `${s}s`;
+  if (s < 3600) return `${Math.floor(s / 60)}m`;
+  return s < 2 * 86400 ? `${Math.floor(s / 3600)}h` : `${Math.floor(s / 86400)}d`;
+}
+
+export const age = (time) => (time ? duration((now() - Date.parse(time)) / 1000) : "");
+export const clock = (time) => new Date(time).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" });
+export const counted = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
+export const compact = (number) => number.toLocaleString("en", { notation: "compact", maximumFractionDigits: 1 });
+export const words = (name) => name.replaceAll("_", " ");
+export const roundTrip = (ms) => (ms == null ? "" : ms < 1 ? "<1 ms" : `${Math.round(ms)} ms`);
+export const cut = (text, max) => (text.length > max ? `${text.slice(0, max - 1).replace(/[\ud800-\udbff]$/, "")}…` : text);
+
+export function dollars(usd) {
+  if (usd == null) return "";
+  return usd > 0 && usd < 0.005 ? "<$0.01" : usd.toLocaleString("en", { style: "currency", currency: "USD" });
+}
+
+export function bytes(number) {
+  const power = Math.min(3, Math.floor(Math.log10(Math.max(1, number)) / 3));
+  return `${+(number / 1000 ** power).toFixed(1)} ${["B", "kB", "MB", "GB"][power]}`;
+}
+
+/** Join arguments as a shell would read them. */
+export const commandLine = (argv) => argv.map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(" ");
+
+/** Build an address of this page. */
+export const link = (...parts) => `#/${parts.map((part) => encodeURIComponent(part.toWellFormed?.() ?? part)).join("/")}`;
+
+export const sessionId = (row) => row.session ?? row.terminal;
+export const sessionLink = (row, ...more) => link("sessions", row.node, sessionId(row), ...more);
+export const sessionTitle = (row) => row.title || row.terminal_name || `${row.agent ?? "Session"} ${sessionId(row).slice(0, 8)}`;
+
+export const isOver = (task) => ["done", "failed", "cancelled", "timed_out", "refused", "lost"].includes(task.state);
+
+export function taskTitle(task) {
+  const argv = task.argv ?? [];
+  return task.prompt || task.title || (argv.length === 3 && argv[0] === "sh" && argv[1] === "-c" ? argv[2] : commandLine(argv));
+}

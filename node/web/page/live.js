@@ -1,0 +1,95 @@
+// Keeps the state equal to the node's by its stream of events, and connects again when that breaks.
+
+import { forget, get, path, request } from "./api.js";
+import { redraw, state } from "./state.js";
+
+const LISTS = ["sessions", "inbox", "tasks", "peers"];
+const TOPICS = [...LISTS, "status", "topology", "lessons"];
+const SILENCE_MS = 25_000;
+const RETRY_MS_MAX = 5000;
+const HIDDEN_MS = 5000;
+const POLL_MS = 10_000;
+let running = null;
+
+/** Apply a change to a list. Rows that did not change stay the same objects. */
+export function merged(list, { reset, put, drop, order }) {
+  const rows = new Map(reset ? [] : (list ?? []).map((row) => [row.key, row]));
+  for (const key of drop) rows.delete(key);
+  for (const row of put) rows.set(row.key, row);
+  return order ? order.map((key) => rows.get(key)).filter(Boolean) : [...rows.values()];
+}
+
+function take(event, data) {
+  if (LISTS.includes(event)) state[event] = merged(state[event], data);
+  else if (event === "status" || event === "topology") state[event] = data;
+  else if (event === "lessons") state.lessonChanges += 1;
+  else if (event === "ready") state.connection = "live";
+  else if (event === "end") forget();
+}
+
+async function listen(stop) {
+  const line = new AbortController();
+  const cut = () => line.abort();
+  let silence = setTimeout(cut, SILENCE_MS);
+  stop.addEventListener("abort", cut, { signal: line.signal });
+  try {
+    state.me = await get(path("me"), line.signal);
+    const response = await request(`${path("events")}?topics=${TOPICS}`, { signal: line.signal });
+    const skewMs = Date.parse(response.headers.get("Date")) - Date.now();
+    state.skewMs = Math.abs(skewMs) > 5000 ? skewMs : 0;
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+    for (let rest = "", read; !(read = await reader.read()).done; ) {
+      clearTimeout(silence);
+      silence = setTimeout(cut, SILENCE_MS);
+      state.heardAt = Date.now() + state.skewMs;
+      const messages = (rest + read.value).split("\n\n");
+      rest = messages.pop();
+      for (const message of messages) {
+        const lines = message.split("\n");
+        const value = (name) => lines.find((one) => one.startsWith(`${name}:`))?.slice(name.length + 1).trim();
+        if (value("event")) take(value("event"), JSON.parse(value("data")));
+      }
+      redraw();
+    }
+  } finally {
+    clearTimeout(silence);
+    cut();
+  }
+}
+
+const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+async function follow(stop) {
+  for (let waitMs = 250; ; waitMs = Math.min(2 * waitMs, RETRY_MS_MAX)) {
+    const error = await listen(stop).catch((error) => error);
+    if (stop.aborted || state.connection === "out") return;
+    if (state.connection === "live") waitMs = 250;
+    Object.assign(state, { connection: "lost", refusal: error?.status ? error : null });
+    redraw();
+    await pause(waitMs);
+    if (stop.aborted) return;
+  }
+}
+
+// A browser has six connections to a host for all its tabs. So a hidden tab gives up its stream, and asks only for its title's count.
+async function poll(stop) {
+  while (!stop.aborted && state.connection !== "out") {
+    const inbox = await get(path("inbox")).catch(() => null);
+    if (stop.aborted || state.connection === "out") return;
+    Object.assign(state, { inbox: inbox ?? state.inbox, connection: inbox ? "starting" : "lost" });
+    redraw();
+    await pause(POLL_MS);
+  }
+}
+
+function start(job) {
+  running?.stop.abort();
+  running = { job, stop: new AbortController() };
+  state.connection = "starting";
+  job(running.stop.signal);
+}
+
+export const connect = () => start(follow);
+
+setInterval(() => running?.job === follow && state.connection !== "out" && document.hidden && start(poll), HIDDEN_MS);
+document.addEventListener("visibilitychange", () => running?.job === poll && state.connection !== "out" && !document.hidden && connect());

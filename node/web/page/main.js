@@ -1,0 +1,123 @@
+// Entry of the page: login, the frame around the views, and the choice of a view by the address.
+
+import { findToken, logIn, logOut, stored } from "./api.js";
+import { h, patch } from "./dom.js";
+import { clock } from "./format.js";
+import { guarded } from "./guard.js";
+import { help, onKey, showHelp } from "./keys.js";
+import { connect } from "./live.js";
+import { onRedraw, redraw, redrawNow, state } from "./state.js";
+import { inboxView } from "./views/inbox.js";
+import { sessionsView } from "./views/sessions.js";
+import { action, button, dot, icon, lazy, loading, problem } from "./widgets.js";
+
+const THEME = "hivemesh.theme";
+const VIEWS = {
+  sessions: ["Sessions", sessionsView],
+  inbox: ["Inbox", inboxView],
+  tasks: ["Tasks", lazy("tasks", "tasksView")],
+  machines: ["Machines", lazy("machines", "machinesView")],
+  spend: ["Spend", lazy("spend", "spendView")],
+  hive: ["Hive", lazy("hive", "hiveView")],
+};
+const logo = h("img", { src: "/page/icon.svg", alt: "" });
+
+function switchTheme() {
+  const { dataset } = document.documentElement;
+  const dark = dataset.theme ? dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+  dataset.theme = dark ? "light" : "dark";
+  stored(() => localStorage.setItem(THEME, dataset.theme));
+}
+
+function side() {
+  const tool = (name, label, onclick, key) => button(icon(name), onclick, { class: "quiet", "aria-label": label, title: label, "data-key": key });
+  const entry = ([name, [label]], at) =>
+    h("a", { href: `#/${name}`, "data-key": at + 1, "aria-current": name === state.route[0] && "page" },
+      icon(name), label, name === "inbox" && state.inbox?.length > 0 && h("span.count", state.inbox.length));
+  const [colour, word] = { live: ["live", "live"], lost: ["lost", "offline"] }[state.connection] ?? ["", "connecting"];
+  return h("header.side",
+    h("p.brand", logo, "HiveMesh"),
+    h("nav", { "aria-label": "Views" }, Object.entries(VIEWS).map(entry)),
+    h("div.foot",
+      h("p", dot(colour), h("span.line", [state.status?.node.name, word].filter(Boolean).join(" · "))),
+      tool("theme", "Dark or light", switchTheme, "t"),
+      tool("help", "Keyboard help", showHelp, "?"),
+      tool("out", "Log out", () => confirm("Log out? To log in again you need a new link.") && action("logout").run(logOut))));
+}
+
+function banners() {
+  const banner = (colour, label, text) => h("p.banner", { key: text, class: colour }, h("strong", label), text);
+  const since = state.heardAt ? ` This is the state of ${clock(state.heardAt)}.` : "";
+  const found = [
+    state.connection === "lost" && banner("red", "Connection lost", `Reconnecting…${since} ${state.refusal?.message ?? ""}`),
+    action("logout").error && banner("red", "Not logged out", action("logout").error.message),
+    ...[...new Set(state.status?.warnings)].map((text) => banner("amber", /is on hold/.test(text) ? "On hold" : "Warning", text)),
+  ].filter(Boolean);
+  return h("div.banners", { role: "status", tabindex: found.length > 0 && 0 }, found);
+}
+
+function loggedOut() {
+  const onPhone = state.me ? state.me.kind === "device" : !["127.0.0.1", "localhost", "[::1]"].includes(location.hostname);
+  return h("main.gate",
+    logo,
+    h("h1", "You are logged out"),
+    problem(state.refusal),
+    h("p.dim", "For a new link, run this on the machine:"),
+    h("pre", onPhone ? "hivemesh phone" : "hivemesh dashboard"));
+}
+
+function draw() {
+  const [name, ...rest] = state.route;
+  const [label, view] = VIEWS[name];
+  const waiting = state.inbox?.length ?? 0;
+  const mark = { lost: "(offline) ", out: "" }[state.connection] ?? (waiting ? `(${waiting}) ` : "");
+  const title = `${mark}${state.connection === "out" ? "Logged out" : label} · HiveMesh`;
+  if (document.title !== title) document.title = title;
+  const ready = state.sessions && state.inbox && state.tasks && state.peers && state.status;
+  const frame = () =>
+    h("div.frame", { class: state.connection },
+      side(),
+      h("main", banners(), h("div.view", { key: name }, ready ? view(...rest) : h("div.pane", h("h1.unseen", label), loading()))),
+      h("p.unseen", { role: "status" }, waiting > 0 && `${waiting} in the inbox`),
+      help());
+  guarded(() => patch(document.getElementById("page"), [state.connection === "out" ? loggedOut() : frame()]));
+}
+
+function readRoute() {
+  try {
+    const parts = location.hash.replace(/^#\/?/, "").split("/").map(decodeURIComponent);
+    return Object.hasOwn(VIEWS, parts[0]) ? parts : ["sessions"];
+  } catch {
+    return ["sessions"];
+  }
+}
+
+async function start() {
+  const code = new URLSearchParams(location.hash.slice(1)).get("code");
+  if (code !== null) history.replaceState(null, "", location.pathname);
+  state.route = readRoute();
+  state.refusal = code === null ? null : await logIn(code).then(() => null, (error) => error);
+  if ((code !== null && !state.refusal) || findToken()) connect();
+  else state.connection = "out";
+  redraw();
+}
+
+// The focus follows a person's step: into the detail that opens, and back to its row when it closes.
+function navigate() {
+  if (location.hash.startsWith("#code=")) return start();
+  const row = document.querySelector("[data-row][aria-current]");
+  const view = state.route[0];
+  state.route = readRoute();
+  redrawNow();
+  const back = state.route.length === 1 && state.route[0] === view && row?.isConnected;
+  (back ? row : (document.querySelector(".detail h2") ?? document.querySelector("h1")))?.focus({ preventScroll: true });
+}
+
+const theme = stored(() => localStorage.getItem(THEME));
+if (theme) document.documentElement.dataset.theme = theme;
+state.route = readRoute();
+onRedraw(draw);
+addEventListener("hashchange", navigate);
+addEventListener("keydown", onKey);
+setInterval(() => document.hidden || redraw(), 1000);
+start();

@@ -1,0 +1,50 @@
+// The page's copy of the fleet, and the request for a redraw.
+
+export const state = {
+  /** "starting", "live", "lost" or "out" (no valid token). */
+  connection: "starting",
+  /** Time of the last word from the node. */
+  heardAt: null,
+  /** The node's last refusal of a login or of the stream. */
+  refusal: null,
+  /** The token's kind and rights. */
+  me: null,
+  /** The parts of the address, as in ["tasks", ID, "diff"]. */
+  route: [],
+  /** Lists that the node sends at each change; null until the first. */
+  status: null,
+  sessions: null,
+  inbox: null,
+  tasks: null,
+  peers: null,
+  topology: null,
+  /** Counts the node's notices that lessons have changed. */
+  lessonChanges: 0,
+  /** Milliseconds that the node's clock is ahead of the browser's. */
+  skewMs: 0,
+};
+
+/** Typed text by the name of its field; it outlives the field, but not the tab. */
+export const drafts = new Map();
+
+export const now = () => Date.now() + state.skewMs;
+export const may = (right) => Boolean(state.me?.rights.includes(right));
+
+let draw = () => {};
+let due = false;
+
+export function onRedraw(callback) {
+  draw = callback;
+}
+
+/** Redraw soon, once for any number of calls. */
+export function redraw() {
+  if (due) return;
+  due = true;
+  setTimeout(() => {
+    due = false;
+    draw();
+  });
+}
+
+export const redrawNow = () => draw();

@@ -1,0 +1,98 @@
+// The diff of a task or session, with notes on its lines that go to the agent as one message.
+
+import { get } from "../api.js";
+import { h } from "../dom.js";
+import { counted, cut } from "../format.js";
+import { resource } from "../resource.js";
+import { drafts, redraw, redrawNow } from "../state.js";
+import { action, button, draft, empty, field, form, loading, problem } from "../widgets.js";
+import { notesMessage, parseDiff } from "./patch.js";
+
+const LINES_SHOWN = 1500;
+const LINE_CHARS = 2000;
+/** For each agent: its notes, how many lines are drawn, and how often the person asked for a new diff. It never changes under their notes by itself. */
+const reviews = new Map();
+const drawn = new WeakMap();
+
+const noteName = (to, path, line) => JSON.stringify(["note", to.name, path, line.before, line.after, cut(line.text, 200)]);
+
+function lineRow(line, write) {
+  const props = write && line.kind !== "hunk" && {
+    tabindex: -1,
+    "data-row": true,
+    onclick: () => getSelection().isCollapsed && write(),
+    onkeydown: (event) => event.key === "Enter" && (event.preventDefault(), write()),
+  };
+  const label = `Note on ${line.after == null ? "removed " : ""}line ${line.after ?? line.before}`;
+  const gutter = [h("span", line.before), h("span", line.after)];
+  return h("div.code", { class: line.kind, ...props },
+    props ? h("span.gutter", { role: "button", "aria-label": label }, gutter) : h("span.gutter", gutter),
+    h("code", cut(line.text, LINE_CHARS)));
+}
+
+function noteBox(review, name, place) {
+  const remove = () => (review.notes.delete(name), drafts.delete(name), redraw());
+  return h("div.note", { key: name },
+    place && h("p.hint", place),
+    field("textarea", name, { rows: 2, placeholder: "Your note on this line", "aria-label": "Your note on this line" }),
+    button("Remove", remove, { class: "quiet" }));
+}
+
+function fileView(to, review, file, count, placed) {
+  const rows = file.lines.slice(0, count).map((line) => {
+    const write = (name) => {
+      review.notes.set(name, { path: file.path, line });
+      redrawNow();
+      document.activeElement.closest(".code")?.nextElementSibling?.querySelector("textarea")?.focus();
+    };
+    if (drawn.get(line)?.refused !== to.refused) {
+      const name = noteName(to, file.path, line);
+      drawn.set(line, { refused: to.refused, name, row: lineRow(line, to.refused === "" && (() => write(name))) });
+    }
+    const { name, row } = drawn.get(line);
+    return [row, review.notes.has(name) && placed.add(name) && noteBox(review, name)];
+  });
+  const sums = h("span.number", h("span.toned.green", `+${file.added} `), h("span.toned.red", `−${file.removed}`));
+  return h("section.panel.file", { key: file.path }, h("header", h("h3.mono", file.path), sums), rows);
+}
+
+export function diffView(to, url) {
+  if (!reviews.has(to.name)) reviews.set(to.name, { notes: new Map(), lines: LINES_SHOWN, version: 0 });
+  const review = reviews.get(to.name);
+  const load = () => get(url).then((found) => ({ ...found, files: parseDiff(found.diff) }));
+  const { value, error } = resource(`diff ${to.name}`, load, { version: review.version });
+  const sending = action(`notes ${to.name}`);
+  const notes = [...review.notes].map(([name, note]) => ({ ...note, name, text: draft(name) })).filter((note) => note.text.trim());
+  const off = sending.blocked || !notes.length || to.refused !== "";
+  const send = () => off || sending.run(async () => {
+    const said = await to.send(notesMessage(notes));
+    for (const { name, text } of notes) if (draft(name) === text) (review.notes.delete(name), drafts.delete(name));
+    return said;
+  });
+  const placed = new Set();
+  let left = review.lines;
+  const files = (value?.files ?? []).map((file) => {
+    const count = left;
+    left -= file.lines.length + 5;
+    return count > 0 && fileView(to, review, file, count, placed);
+  });
+  const adrift = [...review.notes].filter(([name]) => value && !placed.has(name));
+  const hint = to.refused === "" ? "Click a line to write a note on it." : to.refused;
+  return form("review", send,
+    problem(error),
+    (value?.notes ?? []).map((note) => h("p.hint", note)),
+    value ? (files.length ? files : empty("No changes")) : !error && loading(),
+    left < -5 && button("Show more lines", () => ((review.lines += LINES_SHOWN), redraw())),
+    value?.cut && h("p.banner.amber", "This is only the start of the diff. ", h("code", "hivemesh diff"), " shows all of it."),
+    adrift.map(([name, { path, line }]) => noteBox(review, name, `${path}, line ${line.after ?? line.before}, which has changed since`)),
+    h("footer",
+      problem(sending.error),
+      notes.length > 0 && h("details", h("summary", "The message"), h("pre", notesMessage(notes))),
+      h("div.tools",
+        h("span.dim.grow", { role: "status" }, !notes.length && (sending.result || hint)),
+        button("Refresh", () => ((review.version += 1), redraw()), { class: "quiet" }),
+        to.refused === "" && h("button.primary", { "aria-disabled": String(off) }, notes.length ? `Send ${counted(notes.length, "note")}` : "Send notes"))));
+}
+
+// A diff is fetched anew each time it is opened.
+addEventListener("hashchange", () => reviews.forEach((review) => (review.version += 1)));

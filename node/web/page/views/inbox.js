@@ -1,0 +1,134 @@
+// The inbox: requests in full, and the answers to them.
+
+import { path, post } from "../api.js";
+import { h } from "../dom.js";
+import { age, counted, duration, link, sessionLink, sessionTitle } from "../format.js";
+import { isArmed } from "../guard.js";
+import { drafts, may, now, redraw, state } from "../state.js";
+import { action, badge, button, draft, empty, field, heading, meta, paged, problem, refusal } from "../widgets.js";
+
+const SETTLED_MS = 4000;
+const LONG_LINES = 12;
+const VERBS = { proposal: ["Accept", "Reject"], problem: [null, "Dismiss"] };
+/** Requests in the order in which they came into sight. One that is over keeps its place for a moment, so that the others do not jump. */
+const places = new Map();
+
+export function listed() {
+  const waiting = new Set(state.inbox.map((item) => item.id));
+  for (const item of state.inbox) places.set(item.id, { item, seenAt: performance.now() });
+  for (const [id, place] of places) {
+    if (waiting.has(id)) continue;
+    place.overAt ??= performance.now();
+    if (performance.now() - place.overAt > SETTLED_MS || place.overAt - place.seenAt > SETTLED_MS) places.delete(id);
+  }
+  return [...places.values()];
+}
+
+/** Split a question's text into questions with their options; without options if the text has another form. */
+export function questionsOf(item) {
+  const count = item.questions ?? 1;
+  const found = [];
+  for (const line of item.command.split("\n")) {
+    const option = /^ {2}- (.+?)(?:: .*)?$/.exec(line);
+    if (option) found.at(-1)?.options.push(option[1]);
+    else if (count > 1 ? line.startsWith(`${found.length + 1}. `) : !found.length) found.push({ several: line.endsWith(" (one or more)"), options: [] });
+  }
+  return found.length === count ? found : Array.from({ length: count }, () => ({ options: [] }));
+}
+
+function questionFields(item) {
+  return questionsOf(item).map(({ several, options }, at, all) => {
+    const name = `answer ${item.id} ${at}`;
+    const label = all.length > 1 ? `Answer ${at + 1}` : "Your answer";
+    const chosen = several ? draft(name).split(", ").filter(Boolean) : [draft(name)];
+    const pick = (option) => {
+      const others = chosen.filter((one) => one !== option);
+      drafts.set(name, !several ? option : (others.length < chosen.length ? others : [...others, option]).join(", "));
+      redraw();
+    };
+    return h("div.tools.options",
+      options.map((option) => button(option, () => pick(option), { "aria-pressed": String(chosen.includes(option)) })),
+      field("input", name, { placeholder: label, "aria-label": label }));
+  });
+}
+
+function text(item) {
+  if (!item.command) return null;
+  if (item.form !== "diff") return h("pre.command", { class: item.kind === "question" && "prose" }, item.command);
+  const colour = (line, at) => (at === 0 || line.startsWith("@@") ? "dim" : { "+": "added", "-": "removed" }[line[0]]);
+  const lines = item.command.split("\n");
+  return h("pre.command", lines.length > 2000 ? item.command : lines.map((line, at) => h("span.block", { class: colour(line, at) }, `${line}\n`)));
+}
+
+function advice({ advice: word, because }) {
+  const reasons = (because ?? []).slice(0, 3).map((one) => h("span.hint", `From ${one.owner}: ${one.text}`));
+  return word !== "none" && h("div", h("span.dim", "The hive advises "), badge(word), reasons);
+}
+
+function controls(item, over, answering) {
+  const [yes, no] = VERBS[item.kind] ?? ["Allow", item.kind === "question" ? "Decline" : "Deny"];
+  const asks = item.kind === "question";
+  const off = over || answering.blocked || Boolean(answering.result);
+  const offered = (name) => !refusal(item, name);
+  const canAllow = yes && item.can_answer && item.complete && offered(asks ? "answer" : "allow") && (item.kind !== "proposal" || may("always"));
+  const canDeny = item.mode !== "there" && item.reachable && offered("deny");
+  const send = (body) => answering.run(() => post(path("inbox", item.id), { digest: item.digest, ...body }), body);
+  const deny = () => send({ answer: "deny", reason: draft(`reason ${item.id}`) || undefined });
+  const answers = asks ? questionsOf(item).map((_, at) => draft(`answer ${item.id} ${at}`).trim()) : ["allow"];
+  const guardedButton = (label, act, props) => {
+    const name = `${item.id} ${item.digest} ${label}`;
+    const inert = () => off || props.unready || !isArmed(name);
+    return button(label, () => inert() || act(), { key: label, "data-guard": name, "aria-disabled": String(inert()), class: props.class, "data-answer": props.key });
+  };
+  const allow = (more) => send({ answer: answers.join("\n"), ...more });
+  const always = () => confirm("Allow exactly this request from now on, without asking?") && allow({ always: true });
+  const secret = answering.error?.reason === "needs_yes";
+  const again = () => send({ ...answering.sent, secret: true });
+  if (!may("answer")) return h("p.hint", "This login may look, but not answer.");
+  return [
+    asks && canAllow && questionFields(item),
+    !canAllow && h("p.hint", item.can_answer && item.kind === "proposal" ? "A proposal is accepted on its machine." : (item.how ?? refusal(item, "allow"))),
+    h("div.tools.answers",
+      canAllow && guardedButton(asks ? "Answer" : yes, allow, { class: "primary", key: "y", unready: !answers.every(Boolean) }),
+      canDeny && button(no, () => off || deny(), { "aria-disabled": String(off), "data-answer": "N" }),
+      canAllow && may("always") && refusal(item, "always") === "" && guardedButton("Always allow", always, { class: "quiet" }),
+      canDeny && !asks && may("say") && !VERBS[item.kind] && field("input.reason", `reason ${item.id}`, { placeholder: "Reason, if you deny", "aria-label": "Reason, if you deny" })),
+    problem(secret ? { message: answering.error.message } : answering.error),
+    secret && h("div", guardedButton("Send it anyway", again, {})),
+  ];
+}
+
+function outcome({ result }) {
+  if (!result) return "No longer waits";
+  return [{ allow: "Allowed", deny: "Denied" }[result.answer] ?? "Answered", result.note].filter(Boolean).join(": ");
+}
+
+/** One request. All of its text stands above its buttons, and none of it is folded or scrolls by itself. */
+export function request({ item, overAt }, level = "h3") {
+  const answering = action(`answer ${item.id} ${item.digest}`);
+  const session = state.sessions.find((row) => row.node === item.node && item.session && row.session === item.session);
+  const lines = item.command.split("\n").length;
+  const over = overAt !== undefined;
+  const left = item.until && duration((Date.parse(item.until) - now()) / 1000);
+  return h("article.request", { key: item.id, class: over && "over", tabindex: -1, "data-row": true },
+    h("header",
+      badge(item.kind, over ? "grey" : "amber"),
+      h(`${level}.line`, session ? h("a", { href: sessionLink(session) }, sessionTitle(session)) : item.task ? h("a", { href: link("tasks", item.task) }, `Task ${item.task.slice(0, 8)}`) : item.project ?? item.name),
+      h("span.dim.number", age(item.since))),
+    h("p.dim", item.what.replace(` (${item.cwd})`, "")),
+    text(item),
+    item.why && h("p", h("span.dim", "Reason of the gate: "), item.why),
+    item.advice && advice(item.advice),
+    h("p.where", "on ", h("b", item.name), item.cwd && [" in ", h("code", item.cwd)], item.session && ` · session ${item.session.slice(0, 8)}`,
+      lines > LONG_LINES && [" · ", h("b", counted(lines, "line"))], !item.complete && [" · ", h("b", "not shown in full")], left && item.mode === "pass" && ` · ${left} left`),
+    controls(item, over, answering),
+    over && h("p.outcome", { role: "status" }, outcome(answering)));
+}
+
+export function inboxView() {
+  const all = listed();
+  return h("div.pane.narrow",
+    heading("Inbox", meta(state.inbox.length > 0 && `${state.inbox.length} waiting`)),
+    all.length ? paged("inbox", all, (shown) => h("div.requests", shown.map((place) => request(place, "h2"))))
+      : empty("Nothing waits for you", "Permission prompts, questions and tasks that need a yes appear here, from all your machines."));
+}

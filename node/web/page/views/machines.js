@@ -1,0 +1,38 @@
+// Machines: the map, and the same as a table.
+
+import { h } from "../dom.js";
+import { counted, duration, isOver, roundTrip } from "../format.js";
+import { state } from "../state.js";
+import { badge, empty, heading, meta, paged, table } from "../widgets.js";
+import { map } from "./map.js";
+
+const COLUMNS = ["Machine", "State", "Person", "Link", ">Round trip", ">Sessions", ">Tasks", ">Last seen", "Version"];
+
+function cells(machine) {
+  const link = state.status.links.find((one) => one.node === machine.node);
+  const way = machine.self ? "this machine" : link?.kind === "circuit" ? `via ${link.via.join(", ")}` : (machine.link ?? (machine.state === "live" ? "by others" : ""));
+  return [
+    h("b", machine.name),
+    badge(machine.state),
+    machine.owner,
+    way,
+    roundTrip(machine.rtt_ms),
+    state.sessions.filter((row) => row.node === machine.node && row.status !== "ended").length,
+    state.tasks.filter((task) => task.node === machine.node && !isOver(task)).length,
+    machine.state === "live" ? "now" : machine.last_seen_s == null ? "never" : `${duration(machine.last_seen_s)} ago`,
+    machine.version,
+  ];
+}
+
+export function machinesView() {
+  const { node } = state.status;
+  const all = [{ ...node, node: node.id, self: true, state: "live" }, ...state.peers];
+  const key = (kind, text) => h("span", h("svg.map", { viewBox: "0 0 28 4", "aria-hidden": true }, h("path.edge.own", { class: kind, d: "M1 2h26" })), text);
+  return h("div.pane",
+    heading("Machines", meta(`${all.filter((one) => one.state === "live").length} of ${counted(all.length, "machine")} live`)),
+    h("div.panel.atlas",
+      state.topology && map(state.topology, innerWidth < 760 ? 340 : 820),
+      all.length > 1 ? h("p.legend", key("direct", "direct"), key("circuit", "relayed"), h("span", "The number counts sessions; an amber dot means that something waits."))
+        : empty("This machine is alone", "To add another one, run ", h("code", "hivemesh invite"), ".")),
+    paged("machines", all, (shown) => h("div.panel.unbroken", table("Machines", COLUMNS, shown.map(cells)))));
+}

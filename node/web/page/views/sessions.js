@@ -1,0 +1,83 @@
+// The first view: who needs me, then all sessions by status. On a wide screen the machines, the cost and the tasks stand beside them.
+
+import { get, path } from "../api.js";
+import { h } from "../dom.js";
+import { age, dollars, sessionId, sessionLink, sessionTitle, words } from "../format.js";
+import { resource } from "../resource.js";
+import { redraw, state } from "../state.js";
+import { badge, button, dot, draft, empty, heading, lazy, matching, meta, paged, problem, search } from "../widgets.js";
+import { listed, request } from "./inbox.js";
+
+const ORDER = ["needs_you", "stuck", "limited", "your_turn", "working", "unknown", "ended"];
+const REQUESTS_SHOWN = 2;
+const NO_ALARM = ["stuck", "no_growth", "tool_or_permission"];
+const wide = matchMedia("(width >= 1200px)");
+const sessionDetail = lazy("session", "sessionDetail");
+const overview = lazy("overview", "overview", () => h("div.pane.overview"));
+let withEnded = false;
+
+wide.addEventListener("change", redraw);
+
+const rank = (row) => (ORDER.includes(row.status) ? ORDER.indexOf(row.status) : ORDER.indexOf("unknown"));
+const texts = (row) => [sessionTitle(row), row.name, row.project, row.branch, row.agent, words(row.status), row.cwd, sessionId(row), row.waiting_for, row.doing];
+
+function sessionRow(row, chosen) {
+  const says = row.waiting_for ?? row.doing ?? row.last_words;
+  return h("li", { key: `${row.node} ${sessionId(row)}` },
+    h("a.row.session", { href: sessionLink(row), "data-row": true, "aria-current": chosen && "true", class: row.stale && "stale" },
+      dot(row.stale ? "" : row.status),
+      h("span.what",
+        h("span.title", h("span.line", sessionTitle(row)), row.stale && badge("machine away"), row.health.filter((word) => !NO_ALARM.includes(word)).slice(0, 2).map((word) => badge(word, "red"))),
+        meta(row.project, row.branch, says)),
+      h("span.machine.line", row.name),
+      h("span.extra.dim.line", row.agent),
+      h("span.extra.dim.number", { title: "Context used" }, row.context_pct != null && `${Math.round(row.context_pct)}%`),
+      h("span.cost.number", dollars(row.cost_usd)),
+      h("span.dim.number", age(row.since))));
+}
+
+function groups(shown, all, chosen) {
+  return h("div.panel.list", ORDER.map((status, at) => {
+    const rows = shown.filter((row) => rank(row) === at);
+    const title = status === "unknown" ? "open or unknown" : words(status);
+    return rows.length > 0 && h("section",
+      h("h2.group", title, h("span.dim", all.filter((row) => rank(row) === at).length)),
+      h("ul", rows.map((row) => sessionRow(row, row === chosen))));
+  }));
+}
+
+function waiting() {
+  const all = listed();
+  return all.length > 0 && [
+    h("h2.unseen", "Requests"),
+    h("div.requests.pair", all.slice(0, REQUESTS_SHOWN).map((place) => request(place))),
+    all.length > REQUESTS_SHOWN && h("a.button", { href: "#/inbox" }, `${all.length - REQUESTS_SHOWN} more in the inbox`),
+  ];
+}
+
+function tally() {
+  const count = (status) => state.sessions.filter((row) => row.status === status && !row.stale).length;
+  return h("p.tally", ["needs_you", "your_turn", "working"].map((status) => h("span", dot(count(status) ? status : ""), h("b", count(status)), words(status))));
+}
+
+export function sessionsView(node, id, part) {
+  const isChosen = (row) => row.node === node && sessionId(row) === id;
+  const everything = () => resource("ended", () => get(`${path("sessions")}?all=1`), { version: state.sessions.length, maxAgeMs: 30_000 });
+  const older = withEnded || (id && !state.sessions.some(isChosen)) ? everything() : {};
+  const live = new Set(state.sessions.map((row) => `${row.node} ${sessionId(row)}`));
+  const ended = (older.value ?? []).filter((row) => row.status === "ended" && !live.has(`${row.node} ${sessionId(row)}`));
+  const known = [...state.sessions, ...ended];
+  const chosen = known.find(isChosen);
+  const rows = matching("sessions", withEnded ? known : state.sessions, texts).toSorted((a, b) => rank(a) - rank(b));
+  const none = draft("sessions") ? empty("No session matches", "Try fewer words.")
+    : empty("No sessions yet", "Start Claude Code or Codex on one of your machines. To answer their prompts here, run ", h("code", "hivemesh init"), " there.");
+  const toggle = button("Ended", () => ((withEnded = !withEnded), redraw()), { class: "toggle", "aria-pressed": String(withEnded) });
+  return [
+    h("div.pane.master",
+      heading("Sessions", tally(), search("sessions", "Search sessions"), toggle),
+      !id && !draft("sessions") && waiting(),
+      problem(older.error),
+      rows.length ? paged("sessions", rows, (shown) => groups(shown, rows, chosen)) : none),
+    id ? sessionDetail(chosen, id, part, !older.value && !older.error) : wide.matches && overview(),
+  ];
+}

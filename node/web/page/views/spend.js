@@ -1,0 +1,58 @@
+// Spend: cost and sessions over time, and where the cost comes from.
+
+import { h } from "../dom.js";
+import { compact, dollars } from "../format.js";
+import { choice, heading, loading, panel, problem, table } from "../widgets.js";
+import { bars, dayName, days, spendBy } from "./plot.js";
+
+const PERIODS = [7, 14, 30, 90].map((count) => [count, `${count} days`]);
+const SHARES_SHOWN = 8;
+let period = 14;
+
+function share(name, value, part, colour) {
+  const filled = h("rect", { width: `${100 * Math.min(1, part || 0)}%`, height: "100%" });
+  return h("li.share", h("span.line", name), h("span.number", value), h("svg", { class: colour, "aria-hidden": true }, filled));
+}
+
+function shares(title, by) {
+  const { value, error } = spendBy(by, period);
+  const rows = value?.rows.slice(0, SHARES_SHOWN) ?? [];
+  return panel(title, value?.rows.length > rows.length && h("span", `${rows.length} of ${value.rows.length}`), problem(error),
+    rows.length ? h("ul", rows.map((row) => share(row.key, dollars(row.usd), row.usd / value.total_usd, "amber"))) : h("p.legend", value ? "No use." : "Loading…"));
+}
+
+function limits(all) {
+  const used = (limit) => (limit.limit_usd == null ? `${Math.round(limit.used_pct ?? 0)}%` : `${dollars(limit.used_usd)} of ${dollars(limit.limit_usd)}`);
+  return all.length > 0 && panel("Limits", null, h("ul", all.map((limit) => share(limit.rule, used(limit), limit.used_pct / 100, limit.used_pct >= 80 ? "red" : "green"))));
+}
+
+function report(spend) {
+  const rows = days(spend, period);
+  const figure = (name, value) => h("div.panel", h("dt", name), h("dd", value));
+  const size = { rows, width: innerWidth < 760 ? 340 : 580, height: 210 };
+  const doubts = [
+    spend.unheard.length > 0 && `The latest use of ${spend.unheard.join(", ")} is not known.`,
+    spend.unpriced.length > 0 && `There is no price for ${spend.unpriced.join(", ")}.`,
+    ...spend.warnings,
+  ];
+  return [
+    doubts.map((text) => text && h("p.banner.amber", text)),
+    h("dl.figures",
+      figure("Today", dollars(rows.at(-1).usd)),
+      figure(`${period} days${spend.approximate ? ", at least" : ""}`, dollars(spend.total_usd)),
+      figure("A day", dollars(spend.total_usd / period)),
+      figure("Tokens", compact(spend.tokens))),
+    h("div.columns",
+      panel("Cost per day", null, bars({ ...size, label: "Cost per day; the table below has the values", measure: "usd" })),
+      panel("Sessions per day", null, bars({ ...size, label: "Sessions per day; the table below has the values", measure: "sessions" }))),
+    limits(spend.limits),
+    h("div.columns.three", shares("Projects", "project"), shares("Machines", "node"), shares("Models", "model")),
+    h("details", h("summary", "The plots as a table"),
+      h("div.panel", table("Spend by day", ["Day", ">Cost", ">Sessions", ">Tokens"], rows.toReversed().map((row) => [dayName(row.key), dollars(row.usd), row.sessions, compact(row.tokens)])))),
+  ];
+}
+
+export function spendView() {
+  const { value, error } = spendBy("day", period);
+  return h("div.pane", heading("Spend", choice("Period", PERIODS, period, (count) => (period = count))), problem(error), value ? report(value) : !error && loading());
+}

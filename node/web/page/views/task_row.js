@@ -1,0 +1,19 @@
+// A task as a row of a list.
+
+import { h } from "../dom.js";
+import { age, counted, cut, dollars, isOver, link, taskTitle, words } from "../format.js";
+import { dot, meta, tone } from "../widgets.js";
+
+export const stateWord = (task) => (task.cancel_requested && !isOver(task) ? "cancelling" : words(task.state));
+
+export function taskRow(task, chosen) {
+  const changed = task.result?.files_changed;
+  return h("li", { key: task.task },
+    h("a.row.task", { href: link("tasks", task.task), "data-row": true, "aria-current": chosen && "true" },
+      dot(task.state),
+      h("span.what",
+        h("span.line", { class: task.prompt ? "title" : "mono" }, cut(taskTitle(task), 200)),
+        meta(task.name, task.project, task.agent, task.exit_code > 0 && `exit ${task.exit_code}`, changed > 0 && counted(changed, "file"), dollars(task.cost_usd))),
+      h("span.toned.number", { class: tone(task.state) }, stateWord(task)),
+      h("span.dim.number", age(task.ended_at ?? task.started_at ?? task.created_at))));
+}

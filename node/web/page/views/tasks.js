@@ -1,0 +1,77 @@
+// Tasks: the list, and one task with its output or its diff.
+
+import { get, path, post } from "../api.js";
+import { h } from "../dom.js";
+import { counted, cut, dollars, duration, isOver, link, taskTitle } from "../format.js";
+import { resource } from "../resource.js";
+import { may, now, redraw, state } from "../state.js";
+import { action, badge, button, detail, draft, empty, facts, heading, lazy, loading, matching, meta, paged, problem, refusal, search, tabs, tone } from "../widgets.js";
+import { listed, request } from "./inbox.js";
+import { newTask } from "./new_task.js";
+import { outputView } from "./output.js";
+import { recipient, sayBox } from "./say.js";
+import { stateWord, taskRow } from "./task_row.js";
+
+const TITLE_CHARS = 120;
+const diffView = lazy("diff", "diffView", (text) => text);
+let withOlder = false;
+
+function about(task) {
+  const { result } = task;
+  const endMs = task.ended_at ? Date.parse(task.ended_at) : now();
+  return facts({
+    Took: task.started_at && duration((endMs - Date.parse(task.started_at)) / 1000),
+    "Exit code": task.exit_code != null && String(task.exit_code),
+    Cost: dollars(task.cost_usd),
+    Result: result && (result.files_changed ? `${counted(result.files_changed, "file")}, +${result.insertions} −${result.deletions}` : "no change"),
+    "Sent by": task.requester_name,
+    Queue: task.ahead > 0 && `${counted(task.ahead, "task")} ahead`,
+    Continues: task.continues && h("a", { href: link("tasks", task.continues) }, task.continues.slice(0, 12)),
+  });
+}
+
+function taskDetail(id, shown) {
+  const listedTask = state.tasks.find((one) => one.task === id);
+  const { value: task, error } = listedTask ? { value: listedTask } : resource(`task ${id}`, () => get(path("tasks", id)), { maxAgeMs: 10_000 });
+  if (!task) return detail({ key: id, title: "Task", close: "#/tasks" }, problem(error) ?? loading());
+  const to = recipient("tasks", id, task);
+  const title = taskTitle(task);
+  const cancelling = action(`cancel ${id}`);
+  const cancel = () => confirm("End this task and all its processes?") && cancelling.run(() => post(path("tasks", id, "cancel")));
+  const requests = listed().filter(({ item }) => item.task === id);
+  const top = h("div.tools", badge(stateWord(task), tone(task.state)), meta(task.name, task.project, task.agent, id.slice(0, 12)));
+  const hasDiff = task.result?.files_changed > 0 || (task.kind === "terminal" && refusal(task, "diff") === "");
+  return detail({ key: id, title: cut(title, TITLE_CHARS), close: "#/tasks", top },
+    title.length > TITLE_CHARS && h("details", h("summary", "All of it"), h("pre", title)),
+    task.detail && task.state !== "done" && h("p.banner", { class: tone(task.state) }, task.detail),
+    !isOver(task) && task.unheard_s > 30 && h("p.banner.grey", `${task.name} has not been heard for ${duration(task.unheard_s)}.`),
+    (action("start").result?.task === id ? action("start").result.notes : []).map((note) => h("p.hint", note)),
+    about(task),
+    (hasDiff || !isOver(task)) && h("div.tools",
+      hasDiff && tabs(["Output", link("tasks", id), shown !== "diff", "c"], ["Diff", link("tasks", id, "diff"), shown === "diff", "d"]),
+      !isOver(task) && may("work") && !refusal(task, "cancel") && button("Cancel task", cancel, { class: "danger", disabled: cancelling.blocked || task.cancel_requested })),
+    problem(cancelling.error),
+    shown === "diff" ? diffView(to, path("tasks", id, "diff")) : [
+      outputView(task),
+      requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
+      task.agent && isOver(task) && sayBox(to),
+    ]);
+}
+
+export function tasksView(id, part) {
+  const older = withOlder ? resource("older tasks", () => get(`${path("tasks")}?all=1`), { maxAgeMs: 60_000 }) : {};
+  const recent = new Set(state.tasks.map((task) => task.task));
+  const all = [...state.tasks, ...(older.value ?? []).filter((task) => !recent.has(task.task))];
+  const rows = matching("tasks", all, (task) => [taskTitle(task), task.name, task.project, task.state, task.task]);
+  const none = draft("tasks") ? empty("No task matches", "Try fewer words.") : empty("No tasks yet", "A task is a command or a prompt that runs on one of your machines.");
+  return [
+    h("div.pane.master",
+      heading("Tasks",
+        search("tasks", "Search tasks"),
+        button("Older", () => ((withOlder = !withOlder), redraw()), { class: "toggle", "aria-pressed": String(withOlder) }),
+        may("work") && h("a.button.primary", { href: "#/tasks/new", "data-key": "n" }, "New task")),
+      problem(older.error),
+      rows.length ? paged("tasks", rows, (shown) => h("ul.panel.list", shown.map((task) => taskRow(task, task.task === id)))) : none),
+    id === "new" ? newTask() : id && taskDetail(id, part),
+  ];
+}

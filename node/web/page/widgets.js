@@ -1,0 +1,144 @@
+// Small parts that several views use.
+
+import { h } from "./dom.js";
+import { words } from "./format.js";
+import { drafts, redraw, state } from "./state.js";
+
+const ICONS = {
+  sessions: "M3 5h18v14H3zM7 10l3 2.5L7 15M13 15h4",
+  inbox: "M3 13l3-8h12l3 8v6H3zM3 13h5l1.5 3h5l1.5-3h5",
+  tasks: "M4 6l1.5 1.5L8 5M4 12l1.5 1.5L8 11M4 18h3M12 6h8M12 12h8M12 18h8",
+  machines: "M9.5 3h5v5h-5zM3 16h5v5H3zM16 16h5v5h-5zM10.5 8l-4.5 8M13.5 8l4.5 8M8 18.5h8",
+  spend: "M4 20h16M7 16v-4M12 16V5M17 16V9",
+  hive: "M12 3l7.8 4.5v9L12 21l-7.8-4.5v-9zM12 9l2.6 1.5v3L12 15l-2.6-1.5v-3z",
+  close: "M6 6l12 12M18 6L6 18",
+  theme: "M12 4a8 8 0 100 16 8 8 0 000-16v16M12 9h7M12 15h7",
+  help: "M3 6h18v12H3zM7 10h.1M12 10h.1M17 10h.1M8 14h8",
+  out: "M10 4H5v16h5M15 8l4 4-4 4M19 12H9",
+};
+const TONES = {
+  amber: ["needs_you", "asking", "contested", "held", "ask"],
+  green: ["working", "running", "starting", "live", "approve", "allow"],
+  blue: ["your_turn", "done", "mine", "accepted"],
+  red: ["stuck", "failed", "lost", "refused", "timed_out", "expelled", "expired", "deny"],
+  violet: ["limited", "suggested"],
+};
+
+export const tone = (word) => Object.keys(TONES).find((name) => TONES[name].includes(word)) ?? "grey";
+export const icon = (name) => h("svg.icon", { viewBox: "0 0 24 24", "aria-hidden": true }, h("path", { d: ICONS[name] }));
+export const dot = (word) => h("span.dot", { class: tone(word), "aria-hidden": true });
+export const badge = (word, colour = tone(word)) => h("span.badge", { class: colour }, words(word));
+export const empty = (title, ...text) => h("div.empty", h("p.strong", title), h("p", text));
+export const loading = () => h("p.empty", { "aria-busy": true }, "Loading…");
+export const problem = (error) => error && h("p.problem", { role: "alert" }, error.message, error.hint && h("span.hint", error.hint));
+export const button = (label, onclick, props) => h("button", { type: "button", onclick, ...props }, label);
+
+/** A line of short facts; empty ones are left out. */
+export const meta = (...parts) => h("span.meta", parts.map((part) => part && h("span", part)));
+
+/** Pairs of name and value; those without a value are left out. */
+export const facts = (pairs) => h("dl.facts", Object.entries(pairs).map(([name, value]) => value && h("div", h("dt", name), h("dd", value))));
+
+export const heading = (title, ...tools) => h("header.heading", h("h1", { tabindex: -1 }, title), h("div.tools", tools));
+export const panel = (title, aside, ...body) => h("section.panel", h("header", h("h2", title), aside), body);
+
+/** A block that scrolls by itself, and so must be reachable by keyboard. */
+export const scroller = (label, ...body) => h("div.scroller", { tabindex: 0, role: "group", "aria-label": label }, body);
+
+/** A table; a column whose name begins with ">" is set to the right. */
+export function table(label, columns, rows) {
+  const side = (at) => columns[at].startsWith(">") && "number";
+  return scroller(label, h("table",
+    h("thead", h("tr", columns.map((name, at) => h("th", { scope: "col", class: side(at) }, name.replace(">", ""))))),
+    h("tbody", rows.map((cells) => h("tr", cells.map((cell, at) => h("td", { class: side(at) }, cell)))))));
+}
+
+/** Buttons of which one is chosen; `options` are pairs of value and label. */
+export function choice(label, options, chosen, choose) {
+  const one = ([value, text]) => button(text, () => (choose(value), redraw()), { "aria-pressed": String(value === chosen) });
+  return h("div.choice", { role: "group", "aria-label": label }, options.map(one));
+}
+
+export const draft = (name) => drafts.get(name) ?? "";
+
+/** A field whose text is kept under a name. In a text area Ctrl-Enter sends its form. */
+export function field(tag, name, props) {
+  const oninput = (event) => (drafts.set(name, event.target.value), redraw());
+  const onkeydown = (event) => {
+    if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && !event.repeat) event.target.form?.requestSubmit();
+  };
+  return h(tag, { key: name, value: draft(name), autocomplete: "off", oninput, onkeydown, ...props });
+}
+
+export const form = (name, submit, ...body) => h(`form.${name}`, { onsubmit: (event) => (event.preventDefault(), submit()) }, body);
+
+export function search(name, label) {
+  return field("input.search", name, { type: "search", placeholder: label, "aria-label": label, "data-key": "/" });
+}
+
+/** Keep the rows in whose texts all typed words occur. */
+export function matching(name, rows, texts) {
+  const wanted = draft(name).toLowerCase().split(/\s+/).filter(Boolean);
+  return wanted.length ? rows.filter((row) => wanted.every((word) => texts(row).join(" ").toLowerCase().includes(word))) : rows;
+}
+
+const PAGE_ROWS = 100;
+const shownRows = new Map();
+
+/** Draw the first rows of a long list, and a button for more. */
+export function paged(name, rows, draw) {
+  const shown = shownRows.get(name) ?? PAGE_ROWS;
+  const more = () => (shownRows.set(name, shown + 2 * PAGE_ROWS), redraw());
+  return [draw(rows.slice(0, shown)), rows.length > shown && button(`Show more (${rows.length - shown} left)`, more, { class: "more" })];
+}
+
+const actions = new Map();
+
+/** The state of a request that changes something: `busy`, `error`, `result` and what was `sent`. `run` starts it, unless it runs already. */
+export function action(name) {
+  const last = actions.get(name) ?? {};
+  async function run(request, sent) {
+    if (actions.get(name)?.busy) return;
+    actions.set(name, { busy: true });
+    redraw();
+    const outcome = await request().then((result) => ({ result }), (error) => ({ error }));
+    actions.set(name, { ...outcome, sent });
+    if (actions.size > 500) actions.delete(actions.keys().next().value);
+    redraw();
+  }
+  return { ...last, run, blocked: Boolean(last.busy) || state.connection !== "live" };
+}
+
+const modules = new Map();
+
+/** A function of a file in views/ that is fetched when it is first drawn, so that the first view stays small. */
+export function lazy(file, name, meanwhile = (text) => h("div.pane", text)) {
+  return (...args) => {
+    if (!modules.has(file)) {
+      modules.set(file, {});
+      const failed = () => ({ error: { message: "This part of the page could not be loaded.", hint: "Reload the page." } });
+      import(`./views/${file}.js`).catch(failed).then((module) => (modules.set(file, module), redraw()));
+    }
+    const module = modules.get(file);
+    return module[name] ? module[name](...args) : meanwhile(problem(module.error) ?? loading());
+  };
+}
+
+/** The pane beside a list, with a link that closes it. */
+export function detail({ key, title, close, top }, ...body) {
+  const closer = h("a.button.quiet", { href: close, "aria-label": "Close", "data-key": "Escape" }, icon("close"));
+  const created = (pane) => pane.contains(document.activeElement) || document.activeElement.matches("input, textarea") || pane.querySelector("h2").focus();
+  return h("section.pane.detail", { key, "aria-label": "Detail", created }, h("header", h("div", h("h2", { tabindex: -1 }, title), top), closer), body);
+}
+
+/** Links to the parts of a detail; `parts` are label, address, whether it is shown, and its key. */
+export function tabs(...parts) {
+  const one = ([label, href, shown, key]) => h("a.button", { href, "aria-current": shown && "true", "data-key": key }, label);
+  return h("div.choice", parts.filter(Boolean).map(one));
+}
+
+/** Whether a row lists an action, and if so the node's reason against it, or "". */
+export function refusal(row, name) {
+  const found = row.actions?.find((one) => one.do === name);
+  return found ? (found.refused ?? "") : null;
+}
