@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import http.client
 import json
 import os
 import re
+import shutil
 import subprocess
 import time
+from collections.abc import Sequence
 from pathlib import Path
+
+import pytest
+
+ENTER, ESCAPE, TAB, CONTROL = "\ue007", "\ue00c", "\ue004", "\ue009"
+needs_browser = pytest.mark.skipif(not (shutil.which("chromium") and shutil.which("chromedriver")), reason="needs chromium and chromedriver")
 
 
 class Browser:
@@ -24,14 +32,37 @@ class Browser:
         assert response.status == 200, value
         return value
 
-    def evaluate(self, expression: str):
-        return self.call("/execute/sync", script=f"return {expression}", args=[])
+    def evaluate(self, expression: str, *arguments: object):
+        """Return the value of a JavaScript expression, or of its promise."""
+        return self.call("/execute/sync", script=f"return {expression}", args=arguments)
+
+    def devtools(self, command: str, **params: object):
+        return self.call("/goog/cdp/execute", cmd=command, params=params)
+
+    def emulate(self, width: int, height: int, scheme: str = "dark", scale: float = 1) -> None:
+        """Set the size of the window, and the colour scheme that the system prefers."""
+        self.devtools("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=scale, mobile=width < 500)
+        self.devtools("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}, {"name": "prefers-reduced-motion", "value": "reduce"}])
+
+    def screenshot(self) -> bytes:
+        return base64.b64decode(self.call("/screenshot", "GET"))
+
+    def keys(self, text: str, holding: str = "") -> None:
+        """Press keys, wherever the focus is."""
+        steps = [{"type": kind, "value": key} for key in text for kind in ("keyDown", "keyUp")]
+        if holding:
+            steps = [{"type": "keyDown", "value": holding}, *steps, {"type": "keyUp", "value": holding}]
+        self.call("/actions", actions=[{"type": "key", "id": "keys", "actions": steps}])
+
+    def console(self) -> list[str]:
+        """Return the console's errors since the last call."""
+        return [entry["message"] for entry in self.call("/se/log", type="browser") if entry["level"] == "SEVERE"]
 
     def enter(self, name: str, text: str) -> str:
         """Type into a field and press Enter; returns the text of the next page."""
         field = self._find(f"//input[@name='{name}' and not(@type='hidden')]")
         self.call(f"{field}/clear")
-        return self._leave(f"{field}/value", text=text + "\ue007")
+        return self._leave(f"{field}/value", text=text + ENTER)
 
     def click(self, label: str) -> str:
         return self._leave(self._find(f"//button[.='{label}']") + "/click")
@@ -49,15 +80,19 @@ class Browser:
 
 
 @contextlib.contextmanager
-def open_browser(home: Path, *flags: str):
+def open_browser(home: Path, *flags: str, through: Sequence[str] = ()):
+    """Start a browser; ``through`` is a command that starts its driver."""
+    if os.geteuid() == 0:
+        flags = (*flags, "--no-sandbox")  # Chromium's sandbox refuses to start as root.
     arguments = [
-        "--headless", "--no-sandbox", "--no-proxy-server", "--disable-dev-shm-usage", "--disable-background-networking", f"--user-data-dir={home}/chromium",
+        "--headless", "--no-proxy-server", "--disable-dev-shm-usage", "--disable-background-networking", f"--user-data-dir={home}/chromium",
         "--host-resolver-rules=MAP *.example.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", *flags,
     ]  # fmt: skip
-    with subprocess.Popen(["chromedriver", "--port=0"], stdout=subprocess.PIPE, text=True, env={**os.environ, "HOME": str(home)}) as driver:
+    with subprocess.Popen([*through, "chromedriver", "--port=0"], stdout=subprocess.PIPE, text=True, env={**os.environ, "HOME": str(home)}) as driver:
         try:
             browser = Browser(next(int(found[1]) for line in driver.stdout if (found := re.search(r"successfully on port (\d+)", line))))
-            browser.session += "/" + browser.call("", capabilities={"alwaysMatch": {"goog:chromeOptions": {"args": arguments}}})["sessionId"]
+            wanted = {"goog:chromeOptions": {"args": arguments}, "goog:loggingPrefs": {"browser": "SEVERE"}}
+            browser.session += "/" + browser.call("", capabilities={"alwaysMatch": wanted})["sessionId"]
             try:
                 yield browser
             finally:

@@ -1,0 +1,81 @@
+"""The dashboard in a browser, used as a person uses it: by what it shows, with real clicks and keys."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.fakes.browser import Browser
+from tests.process.nodes import Node, until
+
+AXE = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), "node_modules/axe-core/axe.min.js")
+needs_axe = pytest.mark.skipif(not AXE.exists(), reason="needs axe-core in the npm folder that HIVEMESH_AGENTS names")
+_FIND = "[...document.querySelectorAll(arguments[0])].find(one => one.checkVisibility({visibilityProperty: true}) && one.textContent.includes(arguments[1])) ?? null"
+_USABLE = ':not(:disabled, [aria-disabled="true"])'
+
+
+class Page:
+    def __init__(self, browser: Browser) -> None:
+        self.browser = browser
+
+    def open(self, url: str) -> None:
+        self.browser.call("/url", url=url)
+
+    def log_in(self, node: Node) -> str:
+        """Follow the link of ``dashboard``; returns it."""
+        url = str(node.ask("dashboard")["url"])
+        self.open("about:blank")
+        self.open(url)
+        self.find(".live .heading")
+        return url
+
+    def go(self, place: str) -> None:
+        self.browser.evaluate("void (location.hash = arguments[0])", f"#/{place}")
+        self.find("nav [aria-current]", place.split("/")[0].title())
+
+    def has(self, selector: str, text: str = "") -> Any:
+        """Return the first visible element that has a text, or None."""
+        return self.browser.evaluate(_FIND, selector, text)
+
+    def find(self, selector: str, text: str = "") -> Any:
+        """Wait for an element."""
+        try:
+            return until(f"the page shows {selector} {text!r}", lambda: self.has(selector, text))
+        except AssertionError as error:
+            raise AssertionError(f"{error}\n{self.text()[:3000]}\n{self.browser.console()}") from None
+
+    def lacks(self, selector: str, text: str = "") -> None:
+        until(f"the page no longer shows {selector} {text!r}", lambda: not self.has(selector, text))
+
+    def click(self, selector: str, text: str = "") -> None:
+        """Click an element as soon as it can be used."""
+        [element] = self.find(f":is({selector}){_USABLE}", text).values()
+        self.browser.call(f"/element/{element}/click")
+
+    def type(self, selector: str, text: str) -> None:
+        self.click(selector)
+        self.browser.keys(text)
+
+    def confirm(self) -> None:
+        self.browser.call("/alert/accept")
+
+    def text(self, selector: str = "body") -> str:
+        return str(self.browser.evaluate("document.querySelector(arguments[0]).innerText", selector))
+
+    def count(self, selector: str) -> int:
+        return int(self.browser.evaluate("document.querySelectorAll(arguments[0]).length", selector))
+
+    def settle(self) -> None:
+        """Wait until nothing loads, and no answer is held back."""
+        self.lacks("main", "Loading…")
+        self.lacks('.request:not(.over) .primary[data-guard][aria-disabled="true"]', "Allow")
+
+    def violations(self) -> list[str]:
+        """Return what axe-core finds, of any impact."""
+        if not self.browser.evaluate("Boolean(window.axe)"):
+            self.browser.devtools("Runtime.evaluate", expression=AXE.read_text())
+        found = self.browser.evaluate("axe.run({resultTypes: ['violations'], preload: false}).then(result => result.violations)")
+        return [f"{one['impact']} {one['id']}: {one['nodes'][0]['html'][:200]} {one['nodes'][0]['failureSummary']}" for one in found]
