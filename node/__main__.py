@@ -2,7 +2,7 @@
 
 In the wheel it is ``hivemesh/__main__.py``, next to the directory ``packages`` with ``mesh``, ``node``, ``hive`` and ``query``, so that
 these names cannot collide with other packages in site-packages. An editable install has a copy there, and uses the packages in the
-repository. It imports only modules that Python has loaded before it runs a program.
+repository. Except during an update, it imports only modules that Python has loaded before it runs a program.
 """
 
 import os
@@ -21,9 +21,12 @@ def main() -> int:
         # The directory of the script, or with ``python -m`` the current directory.
         del sys.path[0]
     here = os.path.dirname(os.path.abspath(__file__))
+    words = _hook_arguments(sys.argv[1:])
+    if words is None and os.path.exists(f"{here}/.update/plan.json"):
+        _end_update(here)
     # Last the directory of this installation: with ``pip install --target`` it has the dependencies, and only PYTHONPATH names it.
     sys.path[:] = [_find_packages(here), *sys.path, os.path.dirname(here)]
-    if (words := _hook_arguments(sys.argv[1:])) is not None:
+    if words is not None:
         sys.dont_write_bytecode = False  # As with -I: compiling at every call would take several times as long as the hook.
         from node.hooks.program import Hook
 
@@ -43,6 +46,32 @@ def main() -> int:
             return code
         os._exit(code & 0xFF)
     return code
+
+
+def _end_update(here: str) -> None:
+    """Wait for the end of an update's trial; if its process was killed, finish the update or take it back. Then start again."""
+    import fcntl
+
+    if not os.access(f"{here}/.update", os.W_OK) or os.stat(here).st_uid != os.getuid():
+        return
+    lock = os.open(here, os.O_RDONLY)
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        import signal
+
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+        print("hivemesh: a new version is being tried; waiting for the result, two minutes at most", file=sys.stderr)
+        fcntl.flock(lock, fcntl.LOCK_EX)
+    if os.path.exists(f"{here}/.update/plan.json") and os.path.exists(swap := f"{here}/.update/swap.py"):
+        if os.spawnv(os.P_WAIT, sys.executable, [sys.executable, "-I", swap]):
+            sys.exit(1)
+    elif os.path.exists(f"{here}/.update/plan.json"):
+        sys.path[:] = [f"{here}/packages", *sys.path, os.path.dirname(here)]
+        from node.update.trial import take_back
+
+        take_back()
+    os.execv(sys.executable, [sys.executable, "-E", "-P", f"{here}/__main__.py", *sys.argv[1:]])
 
 
 def _hook_arguments(words: list[str]) -> list[str] | None:

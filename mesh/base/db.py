@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import stat
 import threading
+import time
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
@@ -38,6 +39,8 @@ CACHE_KIB = 4_096
 _WRITER_CACHE_KIB, _READER_CACHE_KIB = 1_024, 512
 CHECKED_AT_OPEN_BYTES_MAX = 8 << 20
 """Size up to which a database with ``check_later`` is checked when it is opened, since that takes time in proportion to it."""
+COPY_KEPT_S = 30 * 86_400
+"""Age from which the copy that a migration kept is deleted, when the database is next opened."""
 WASTED_BYTES_MAX = 8 << 20
 """Free space in a file that does not shrink by itself, as earlier versions made them; with more, and a quarter of the file, it is rewritten."""
 _NETWORK_FILE_SYSTEMS: dict[int | str, str] = {
@@ -109,7 +112,9 @@ def _prepare(connection: apsw.Connection, path: Path, schema: Sequence[str], *, 
             _suspect_mark(path).unlink(missing_ok=True)
     if durable and 0 < version < len(schema):
         _keep_copy(connection, path, version)
-    _migrate(connection, path, schema)
+    _migrate(connection, path, schema, durable=durable)
+    if durable:
+        _remove_old_copies(path)
 
 
 def _is_large(connection: apsw.Connection) -> bool:
@@ -121,7 +126,7 @@ def _suspect_mark(path: Path) -> Path:
     return path.with_name(f"{path.name}.suspect")
 
 
-def _migrate(connection: apsw.Connection, path: Path, schema: Sequence[str]) -> None:
+def _migrate(connection: apsw.Connection, path: Path, schema: Sequence[str], *, durable: bool) -> None:
     """Bring the schema up to date: one script per version, all in one transaction."""
     if connection.execute("PRAGMA user_version").get == len(schema):
         return
@@ -129,7 +134,7 @@ def _migrate(connection: apsw.Connection, path: Path, schema: Sequence[str]) -> 
     try:
         version = connection.execute("PRAGMA user_version").get
         if version > len(schema):
-            raise Refused(f"{path.name} was written by a newer version of hivemesh", hint="update hivemesh on this machine")
+            raise _too_new(path, len(schema), durable=durable)
         for script in schema[version:]:
             connection.execute(script)
         connection.execute(f"PRAGMA user_version={len(schema)}")
@@ -150,27 +155,80 @@ def sync(path: Path) -> None:
         os.close(handle)
 
 
-def _keep_copy(connection: apsw.Connection, path: Path, version: int) -> None:
-    """Back up a database before its schema changes.
+def _too_new(path: Path, known: int, *, durable: bool) -> Refused:
+    """Describe a database of a newer format, and the way back to one that this version reads."""
+    copies = [copy for version in range(known, 0, -1) if (copy := path.with_name(f"{path.name}.version-{version}")).exists()]
+    away = f"move {path} and its -wal and -shm files away"
+    back = f"{away}, and rename {copies[0].name}; changes since the upgrade are lost" if copies else "restore a backup that this version made"
+    hint = f"update hivemesh on this machine; or {back if durable else f'{away}; it is rebuilt'}"
+    return Refused(f"{path.name} was written by a newer version of hivemesh", reason="newer_database", hint=hint)
 
-    The checked copy gets its name in one step and replaces the previous backup.
-    """
+
+def _keep_copy(connection: apsw.Connection, path: Path, version: int) -> None:
+    """Back up a database before its schema changes; the copy replaces the previous one."""
     kept = path.with_name(f"{path.name}.version-{version}")
-    aside = path.with_name(f".{path.name}.{os.getpid()}.copy")
+    if _write_copy(connection, kept, path.with_name(f".{path.name}.{os.getpid()}.copy"), version):
+        for older in path.parent.glob(f"{path.name}.version-*"):
+            if older != kept:
+                older.unlink(missing_ok=True)
+        sync(path.parent)
+
+
+def _write_copy(connection: apsw.Connection, target: Path, aside: Path, version: int) -> bool:
+    """Write a copy, check it, and give it its name in one step; returns False if another process has migrated the database meanwhile."""
     try:
         os.close(os.open(aside, os.O_CREAT | os.O_TRUNC | os.O_RDWR, 0o600))
         connection.execute("VACUUM INTO ?", (str(aside),))
-        found = _on_its_own(aside, lambda copy: (copy.execute("PRAGMA quick_check(1)").get, copy.execute("PRAGMA user_version").get))
-        if found != ("ok", version):
-            return  # Another process has migrated it meanwhile, and made the backup.
+        state, found = _on_its_own(aside, lambda copy: (copy.execute("PRAGMA quick_check(1)").get, copy.execute("PRAGMA user_version").get))
+        if state != "ok":
+            raise OurFault(f"the copy {target} is damaged, so nothing was changed", hint="check the disk")
+        if found != version:
+            return False
         sync(aside)
-        os.replace(aside, kept)
-        for older in path.parent.glob(f"{path.name}.version-*"):
-            if older != kept:
-                older.unlink()
-        sync(path.parent)
+        os.replace(aside, target)
+        sync(target.parent)
+        return True
     finally:
         aside.unlink(missing_ok=True)
+
+
+def _remove_old_copies(path: Path) -> None:
+    """Delete the copy from a migration long ago, and what a killed migration left of one."""
+    with suppress(OSError):
+        for name in os.listdir(path.parent):
+            is_kept, is_left = name.startswith(f"{path.name}.version-"), name.startswith(f".{path.name}.") and ".copy" in name
+            if (is_kept or is_left) and time.time() - os.stat(path.parent / name).st_mtime > (COPY_KEPT_S if is_kept else 60):
+                os.unlink(path.parent / name)
+
+
+def read_schema_version(path: Path) -> int:
+    """Read the number of a database's format; raises Damaged or OurFault."""
+    return _on_its_own(path, lambda connection: int(connection.execute("PRAGMA user_version").get))
+
+
+def copy_database(path: Path, target: Path) -> None:
+    """Write a checked copy of a database, durably; raises StorageFull, Damaged, OurFault or OSError."""
+    _on_its_own(path, lambda connection: _write_copy(connection, target, target.with_name(f".{target.name}.{os.getpid()}.copy"), connection.execute("PRAGMA user_version").get))
+
+
+def restore_database(copy: Path, path: Path) -> None:
+    """Give a database the content of a copy in one transaction, so that other processes may have it open; a damaged one is replaced.
+
+    Raises:
+        StorageFull, Damaged, OurFault, OSError: It is unchanged, or still damaged.
+    """
+
+    def work(connection: Connection) -> None:
+        connection.execute("PRAGMA synchronous=FULL; PRAGMA fullfsync=1")
+        with closing(apsw.Connection(str(copy), flags=apsw.SQLITE_OPEN_READONLY)) as source, connection.backup("main", source, "main") as backup:
+            backup.step()
+
+    with suppress(Damaged):
+        if path.exists():
+            return _on_its_own(path, work)
+    for ending in ("-wal", "-shm", ""):
+        path.with_name(path.name + ending).unlink(missing_ok=True)
+    return copy_database(copy, path)
 
 
 def _refuse_network_disk(path: Path) -> None:

@@ -39,6 +39,10 @@ SETTINGS: tuple[Setting, ...] = (
         stops=True,
     ),
     Setting(
+        "updates", "choice", "ask", "Updates from your own machines: mine (install at once), ask (a person here accepts each) or off.",
+        choices=("mine", "ask", "off"), stops=True,
+    ),
+    Setting(
         "policy",
         "policy",
         [],
@@ -181,6 +185,7 @@ class Settings:
     relay_on_battery: bool
     api_listen: Endpoint | None
     runs: str
+    updates: str
     policy: tuple[PolicyRule, ...]
     answer_from: tuple[str, ...]
     rules: tuple[str, ...]

@@ -36,6 +36,8 @@ def read_build() -> str:
 
 BUILD = read_build()
 """The build that this process runs."""
+IS_TRIAL = PACKAGES.parts[-4:-2] == (".update", "new")
+"""This process runs a version that an update is trying. It takes no work, because its databases may be put back."""
 
 
 def label(version: str, build: str) -> str:

@@ -10,12 +10,13 @@ import io
 import tomllib
 import zipfile
 from base64 import urlsafe_b64encode
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from importlib import metadata
 from typing import Any, NamedTuple
 
 from mesh.base.errors import OurFault
 from node import VERSION
+from node.system.build import FOLDERS, LAUNCHER, build_of
 from node.system.program import PACKAGES, find_launcher
 
 _DIST_INFO = f"hivemesh-{VERSION}.dist-info"
@@ -48,25 +49,28 @@ def build_wheel() -> Wheel:
         about = {f"{_DIST_INFO}/{name}": text.encode() for name, text in _read_metadata().items()}
     except (OSError, KeyError, metadata.PackageNotFoundError) as error:
         raise OurFault(f"this installation of hivemesh is incomplete: {error}", hint="install it again") from None
-    rows = [_record_row(name, content) for name, content in (code | about).items()]
-    record = f"{_DIST_INFO}/RECORD"
-    files = code | about | {record: "".join([*rows, f"{record},,\n"]).encode()}
+    return pack_wheel(VERSION, code | about)
+
+
+def pack_wheel(version: str, files: Mapping[str, bytes]) -> Wheel:
+    """Pack files into a wheel, and add the list of them."""
+    rows = [record_row(name, content) for name, content in files.items()]
+    record = f"hivemesh-{version}.dist-info/RECORD"
     packed = io.BytesIO()
     with zipfile.ZipFile(packed, "w", zipfile.ZIP_DEFLATED) as archive:
-        for name, content in files.items():
+        for name, content in {**files, record: "".join([*rows, f"{record},,\n"]).encode()}.items():
             entry = zipfile.ZipInfo(name)
             entry.compress_type = zipfile.ZIP_DEFLATED
             entry.external_attr = 0o100644 << 16
             archive.writestr(entry, content)
-    build = hashlib.sha256("".join(rows[: len(code)]).encode()).hexdigest()[:16]
-    return Wheel(f"hivemesh-{VERSION}-py3-none-any.whl", packed.getvalue(), build)
+    return Wheel(f"hivemesh-{version}-py3-none-any.whl", packed.getvalue(), build_of(rows))
 
 
 def _read_code() -> Iterator[tuple[str, bytes]]:
     """Yield the launcher and the files of the four packages and the documentation, by their names in the wheel."""
     launcher = find_launcher()
-    yield "hivemesh/__main__.py", launcher.read_bytes()
-    for package in ("mesh", "node", "hive", "query", "docs"):
+    yield LAUNCHER, launcher.read_bytes()
+    for package in FOLDERS:
         for path in (PACKAGES / package).rglob("*"):
             inner = path.relative_to(PACKAGES)
             hidden = any(part == "__pycache__" or part.startswith(".") for part in inner.parts)
@@ -97,6 +101,7 @@ def _metadata_of(project: dict[str, Any]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _record_row(name: str, content: bytes) -> str:
+def record_row(name: str, content: bytes) -> str:
+    """Return a file's line in the ``RECORD`` of a wheel or an installation."""
     digest = urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=").decode()
     return f"{name},sha256={digest},{len(content)}\n"

@@ -750,3 +750,62 @@ async def test_deleted_content_can_be_erased_from_the_files(tmp_path: Path) -> N
         reading.close()
     other.close()
     database.close()
+
+
+def test_o_b8_no_migration_without_a_sound_copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    path = tmp_path / "x.db"
+    filled(path)
+    with monkeypatch.context() as failing:
+        failing.setattr(db, "_on_its_own", lambda path, work: ("row 1 missing from index", 1))
+        with pytest.raises(OurFault, match="so nothing was changed"):
+            Database(path, (*SCHEMA, "CREATE TABLE later (x)"))
+    assert db.read_schema_version(path) == 1
+    assert not list(tmp_path.glob("*version*"))
+
+
+def test_o_b8_a_newer_database_is_refused_with_a_way_back_that_works(tmp_path: Path):
+    path = tmp_path / "x.db"
+    filled(path)
+    Database(path, (*SCHEMA, "CREATE TABLE later (x)")).close()
+    with pytest.raises(Refused) as refused:
+        Database(path, SCHEMA)
+    assert (refused.value.reason, "rename x.db.version-1" in refused.value.hint) == ("newer_database", True)
+    with pytest.raises(Refused) as refused:
+        Database(path, SCHEMA, durable=False)
+    assert refused.value.hint.endswith("it is rebuilt")
+    for ending in ("", "-wal", "-shm"):
+        (tmp_path / f"x.db{ending}").unlink(missing_ok=True)
+    (tmp_path / "x.db.version-1").rename(path)
+    Database(path, SCHEMA).close()
+
+
+def test_o_b8_old_copies_and_those_of_a_killed_migration_are_deleted(tmp_path: Path):
+    path = tmp_path / "x.db"
+    filled(path)
+    ages_s = {"x.db.version-0": db.COPY_KEPT_S + 9, ".x.db.7.copy": 3600, ".x.db.8.copy": -3600, "x.db.version-1": 3600, "y.db.version-1": 10**8}
+    for name, age_s in ages_s.items():
+        (tmp_path / name).touch()
+        os.utime(tmp_path / name, (0, path.stat().st_mtime - age_s))
+    Database(path, SCHEMA).close()
+    assert [name for name in ages_s if not (tmp_path / name).exists()] == ["x.db.version-0", ".x.db.7.copy"]
+
+
+@pytest.mark.parametrize("state", ["open", "damaged", "missing"])
+def test_o_b8_a_restored_database_equals_its_copy_whatever_log_lies_beside_it(tmp_path: Path, state: str):
+    path, copy = tmp_path / "x.db", tmp_path / "copy.db"
+    filled(path)
+    db.put_stamp(path, 7)
+    db.copy_database(path, copy)
+    later = Database(path, (*SCHEMA, "DELETE FROM blob"))
+    if state != "open":
+        log = (tmp_path / "x.db-wal").read_bytes()
+        later.close()
+        path.unlink() if state == "missing" else path.write_bytes(b"no database" * 999)
+        (tmp_path / "x.db-wal").write_bytes(log if state == "missing" else log[::-1])
+    db.restore_database(copy, path)
+    if state == "open":
+        assert later.reader.execute("SELECT count(*) FROM blob").get > 0
+        later.close()
+    found = [db._on_its_own(one, lambda connection: connection.execute("SELECT * FROM blob").fetchall()) for one in (path, copy)]
+    assert found[0] == found[1] != []
+    assert (db.read_schema_version(path), db.read_stamp(path)) == (1, 7)
