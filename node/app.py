@@ -14,7 +14,7 @@ import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from contextlib import closing as closes
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
@@ -43,6 +43,7 @@ from mesh.replica.forgotten import ForgottenMachines
 from mesh.replica.group_keys import GroupKeys
 from mesh.replica.join_credentials import decide_move, finish_move, founding, is_fresh
 from mesh.replica.keystore import Identity, read_identity
+from mesh.replica.kind_watchers import KindWatchers
 from mesh.replica.promotion import PURPOSE as PROMOTION_PURPOSE
 from mesh.replica.promotion import OwnerKeyReceiver
 from mesh.replica.replica import Replica
@@ -109,11 +110,12 @@ from node.system.port_owner import port_taken
 from node.tasks.api import Tasks, open_tasks
 from node.tasks.inbox.notify import Notifier
 from node.tasks.state import store as task_store
-from node.tasks.state.task import WORKED
+from node.tasks.state.task import WORKED, Task
 from query.access.grant_store import Register
 
 ARRIVALS_WAITING_MAX = 16
 """Accepted links that wait for the overlay; if there are more, the next handshake waits."""
+_ANY_TASK = (0,)
 
 log = logging.getLogger(__name__)
 
@@ -293,6 +295,8 @@ class _Base:
     sealer: FleetSealer
     addressed: AddressedSealer
     shares: ShareTable
+    task_changes: KindWatchers = field(default_factory=KindWatchers)
+    on_resume: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
 
 
 @asynccontextmanager
@@ -349,7 +353,7 @@ async def open_node(
             nursery.start_soon(reach.run_look, overlay.network_changed)
             nursery.start_soon(_run_ending, ending, over)
             access = AccessHandlers(replica, stores.grants, sealer, home, pairing.open)
-            recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(_signed_until, replica, boot, started), partial(_resume, access, base.shares))
+            recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(_signed_until, replica, boot, started), partial(_resume, access, base.shares, base.on_resume))
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
             indexes = IndexUpdates(home.index_dir)
@@ -370,9 +374,12 @@ async def open_node(
                 nursery.start_soon(run)
             itself = NodeHandlers(home, machines, sessions.parts.watcher, runs.refresh_sandbox, partial(live.reload, overlay.speak), ending.set)
             verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)
-            parts = OperateParts(sessions.parts, sessions.fleet, machines, partial(sessions.parts.callers.admit, guard), ending.set, {**verbs, **sessions.verbs}, warnings, sessions.limits, stores.databases())
+            parts = OperateParts(
+                sessions.parts, sessions.fleet, machines, partial(sessions.parts.callers.admit, guard), ending.set, {**verbs, **sessions.verbs}, warnings, sessions.limits, stores.databases(),
+                partial(base.task_changes.watch, _ANY_TASK), lambda: keeper.restored, base.on_resume,
+            )  # fmt: skip
             await start_operating(parts, nursery)
-            yield Inside(parts.verbs, parts.admit, partial(_facts, machines), over)
+            yield Inside(parts.verbs, parts.admit, partial(_facts, machines, parts.api_warnings), over)
             overlay.close_nowait("the node is stopping")
             nursery.cancel_scope.cancel()
 
@@ -397,10 +404,12 @@ def _lesson_sharing(base: _Base) -> LessonSharing:
     return LessonSharing(base.replica, base.shares, base.identity.node, settings)
 
 
-async def _resume(access: AccessHandlers, shares: ShareTable) -> None:
-    """Prepare grants and shares for the end of the suspension after a restore."""
+async def _resume(access: AccessHandlers, shares: ShareTable, others: Sequence[Callable[[], Awaitable[None]]]) -> None:
+    """Prepare grants, shares and tokens for the end of the suspension after a restore."""
     await access.apply()
     await shares.suspend()
+    for prepare in others:
+        await prepare()
 
 
 def _joined(sources: Sequence[Callable[[], Sequence[str]]]) -> Callable[[], tuple[str, ...]]:
@@ -424,6 +433,11 @@ async def _open_runs(base: _Base, journal: Journal) -> AsyncIterator[tuple[Tasks
     """Open the task system, with desktop notifications for tasks that end while no command follows them."""
     home, live, identity, replica = base.home, base.live, base.identity, base.replica
     notices = Notifier(live.notify, os.environ, replica)
+
+    def entered(task: Task, state: str) -> None:
+        record_task(journal, replica, task, state)
+        base.task_changes.wake(_ANY_TASK)
+
     async with (
         open_tasks(
             read_settings=live.run_settings,
@@ -443,7 +457,7 @@ async def _open_runs(base: _Base, journal: Journal) -> AsyncIterator[tuple[Tasks
             clock=read_clock,
             entropy=secrets.token_bytes,
             ended=notices.notify,
-            entered=partial(record_task, journal, replica),
+            entered=entered,
         ) as runs,
         trio.open_nursery() as nursery,
     ):
@@ -532,15 +546,15 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         nursery.cancel_scope.cancel()
 
 
-def _facts(machines: MachineHandlers) -> dict[str, object]:
+def _facts(machines: MachineHandlers, warnings: Sequence[str]) -> dict[str, object]:
     me = machines.replica.me
     return {
         "name": me.name,
         "fingerprint": fingerprint_text(me.public_key),
         "listen": list(machines.listening),
         "advertise": list(machines.advertised()),
-        "api": None,
-        "warnings": [],
+        "api": next(iter(machines.api), None),
+        "warnings": list(warnings),
     }
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from mesh.base.clock import Now, parse_duration_s, rfc3339
 from mesh.base.db import Database
@@ -40,6 +40,7 @@ class MachineHandlers:
         listening: Addresses on which this machine listens.
         runs: Returns the setting ``runs`` in effect.
         place: Returns the fields of ``status`` about the sandbox, agents and sleep.
+        api: Receives the addresses of the HTTP interface.
     """
 
     identity: Identity
@@ -58,6 +59,7 @@ class MachineHandlers:
     place: Callable[[], dict[str, object]]
     read_clock: Callable[[], Now]
     forgotten: ForgottenMachines
+    api: list[str] = field(default_factory=list)
 
     # Reading ---------------------------------------------------------------------------------------------------
 
@@ -81,7 +83,7 @@ class MachineHandlers:
             },
             "listen": list(self.listening),
             "advertise": list(self.advertised()),
-            "api": None,
+            "api": next(iter(self.api), None),
             "discovery": self._discovery_state(),
             "links": self._links(now),
             "runs": self.runs(),

@@ -327,8 +327,10 @@ class TaskHandlers:
         return self.runs.json(self._task(call))
 
     async def tasks(self, call: Call) -> object:
-        """List the tasks, newest first; for an agent, those that it may read."""
-        return [self.runs.json(task) for task in self.runs.tasks(all_=call.flag("all")) if may_read_task(call, self.runs, task)]
+        """List the tasks, newest first; for an agent, those that it may read. Of the finished ones at most ``finished_max``."""
+        found = [task for task in self.runs.tasks(all_=call.flag("all")) if may_read_task(call, self.runs, task)]
+        kept = set([task.key for task in found if task.final][: call.optional_integer("finished_max", low=0, high=1 << 31)])
+        return [self.runs.json(task) for task in found if not task.final or task.key in kept]
 
     async def cancel(self, call: Call) -> object:
         """Cancel a task; returns its present state, which may not be final yet."""

@@ -81,7 +81,7 @@ PRIVILEGED = frozenset(
         *("terminal.restart", "terminal.rename", "terminal.attach", "terminal.type", "terminal.view", "terminal.close_all"),
         *("open", "open.port", "put", "move", "move.fork"),
         *("hold.off", "report"),
-        *("dashboard", "api.token", "api.revoke", "phone", "phone.list", "phone.push", "phone.revoke", "share.watch", "update", "backup", "debug.bundle"),
+        *("dashboard", "api.token", "api.tokens", "api.revoke", "phone", "phone.list", "phone.push", "phone.revoke", "share.watch", "update", "backup", "debug.bundle"),
     }
 )
 """Operations of the control socket that grant access, remove caution, change what the hive believes, or speak for the user."""
@@ -107,6 +107,9 @@ TYPED = {
     "phone.push": "phone --push",
     "share.watch": "share --watch",
     "move.fork": "new --fork",
+    "api.token": "dashboard token",
+    "api.tokens": "dashboard tokens",
+    "api.revoke": "dashboard revoke",
     "gate.mode": "a change of the gate's mode",
     "invite.answer": "invite --approve",
     "join.open": "join",

@@ -164,6 +164,21 @@ class Home:
         """File with the access token of the HTTP interface."""
         return self._data("run", "api.token")
 
+    @property
+    def chosen_token_file(self) -> Path:
+        """File by which ``up`` hands the node a token that the user has chosen."""
+        return self._data("run", "api.chosen")
+
+    @property
+    def dashboard_file(self) -> Path:
+        """File that leads a browser to the page, with a single-use code."""
+        return self._data("run", "dashboard.html")
+
+    @property
+    def tokens_dir(self) -> Path:
+        """Folder of the hashes of those tokens of the HTTP interface that outlast the node's process."""
+        return self._data("tokens")
+
 
 def find_home(option: str | None, environ: Mapping[str, str]) -> Home:
     """Determine which home a command uses.

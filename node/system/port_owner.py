@@ -36,7 +36,7 @@ def port_holder(port: int, *, proc: str = "/proc") -> PortOwner | None:
         return None
     targets = {f"socket:[{inode}]" for inode in inodes}
     for name in os.listdir(proc):
-        if name.isdigit() and _has_open(f"{proc}/{name}/fd", targets):
+        if name.isdigit() and has_open(f"{proc}/{name}/fd", targets):
             return PortOwner(int(name), _program(f"{proc}/{name}/comm"))
     return None
 
@@ -71,7 +71,8 @@ def _listening_inodes(port: int, proc: str) -> set[str]:
     return inodes
 
 
-def _has_open(folder: str, targets: set[str]) -> bool:
+def has_open(folder: str, targets: set[str]) -> bool:
+    """Return whether a process, given by the folder of its descriptors, has one of these files open."""
     try:
         handles = os.listdir(folder)
     except OSError:

@@ -33,7 +33,7 @@ CLOSE_HEADER = "hivemesh-close"
 passed on, because the HTTP library would then write ``connection: close`` in another position than in a 404, which
 would reveal the difference."""
 
-_REQUEST_LINE = re.compile(rb"([A-Z]{1,16}) (/[\x21-\x7e]*) HTTP/1\.([01])\Z")
+REQUEST_LINE = re.compile(rb"([A-Z]{1,16}) (/[\x21-\x7e]*) HTTP/1\.([01])\Z")
 _HEADER = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]{1,128}):([\x20-\x7e\t\x80-\xff]*)\Z")
 _DOCUMENT = rb"/v1/projects/[a-z0-9._-]+/docs/[^?#]+"
 """The only path that may have escapes and punctuation, because it ends in a file's name."""
@@ -147,7 +147,7 @@ def admit_untrusted(data: bytes, hosts: Hosts) -> Admitted | Rejected | None:
     if end < 0:
         if len(data) >= HEAD_BYTES_MAX:
             return Rejected("too_large")
-        return None if _may_begin(data) else Rejected()
+        return None if may_begin(data) else Rejected()
     head = _read_head(data[:end], hosts)
     if isinstance(head, Rejected):
         return head
@@ -157,7 +157,7 @@ def admit_untrusted(data: bytes, hosts: Hosts) -> Admitted | Rejected | None:
     return Admitted(head.rewritten + data[start : start + head.length], start + head.length)
 
 
-def _may_begin(data: bytes) -> bool:
+def may_begin(data: bytes) -> bool:
     """Return whether incomplete headers can still become valid: a method first, and lines that end with CRLF."""
     if not data[:1].isupper() or b"\n" in data.replace(b"\r\n", b""):
         return False
@@ -177,10 +177,10 @@ def _read_head(head: bytes, hosts: Hosts) -> _Head | Rejected:
     HTTP/1.0, which some reverse proxies use, becomes HTTP/1.1 with a connection that closes.
     """
     first, *lines = head.split(b"\r\n")
-    request = _REQUEST_LINE.match(first)
+    request = REQUEST_LINE.match(first)
     if not request or len(request[2]) > TARGET_BYTES_MAX or not _TARGET.match(request[2]) or len(lines) > HEADERS_MAX:
         return Rejected()
-    headers = _headers(lines)
+    headers = read_headers(lines)
     if isinstance(headers, Rejected):
         return headers
     host = headers.get(b"host", b"").decode("latin-1")
@@ -215,7 +215,7 @@ def _check_origin(request_line: bytes, headers: dict[bytes, bytes], hosts: Hosts
     return None if authority == headers[b"host"].lower() or found["name"].rstrip(".") in hosts.public else Rejected("origin", found["name"])
 
 
-def _headers(lines: list[bytes]) -> dict[bytes, bytes] | Rejected:
+def read_headers(lines: list[bytes]) -> dict[bytes, bytes] | Rejected:
     """Parse header lines; each must be well-formed and allowed, and some must not be repeated."""
     headers: dict[bytes, bytes] = {}
     for line in lines:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from mesh.base.db import Database
 from node.api.fleet import FleetHandlers
@@ -11,6 +11,7 @@ from node.api.learning import NodeParts
 from node.api.limits.parts import LimitParts
 from node.api.machines import MachineHandlers
 from node.control.server import Admit, VerbHandler
+from node.web.server import Changes, WebServer
 
 
 @dataclass(slots=True)
@@ -24,6 +25,11 @@ class OperateParts:
         warnings: Receives the sources of warnings in ``status``.
         databases: The open databases, without those of grants, messages and the ledger.
         metrics: Returns the body of ``/metrics``; set by ``start_metrics``.
+        task_changes: Notifies of new tasks and states.
+        is_restored: Returns whether the home was restored from a backup and has not resumed.
+        on_resume: Receives what has to be done before it resumes.
+        api_warnings: Receives the warnings about the HTTP interface, which ``up`` prints too.
+        web: The HTTP interface; set by ``start_web``.
     """
 
     node: NodeParts
@@ -35,4 +41,9 @@ class OperateParts:
     warnings: list[Callable[[], Sequence[str]]]
     limits: LimitParts
     databases: Sequence[Database]
+    task_changes: Changes
+    is_restored: Callable[[], bool]
+    on_resume: list[Callable[[], Awaitable[None]]]
     metrics: Callable[[], Awaitable[bytes]] | None = None
+    api_warnings: list[str] = field(default_factory=list)
+    web: WebServer = field(init=False)

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.node.api_token import hide_token
 from node.gate.rules.claudectl_import import status_of, webhook_lines
 from node.gate.rules.grammar import format_rule, masked
 from node.home.lock import lock_holder
@@ -204,7 +205,7 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "relay invite": Row("invite"),
         "relay join": Row("join"),
         "relay discover": Row("discover"),
-        "relay serve": Row("up", {"--port": "--listen :{}"}),
+        "relay serve": Row("up", {"--port": "--listen :{}", "--http-port": "--api 127.0.0.1:{}", "--auth-token": None}, hide_token),
         "relay connect": Row("connect", finish=_with_machine),
         "relay peers": Row("peers"),
         "relay fleet": Row("fleet", _FLEET),

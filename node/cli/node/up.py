@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import argparse
+import re
 from functools import partial
 from typing import Any
 
 from mesh.base.errors import NotRunning, Refused
 from node.cli.client import call
 from node.cli.console import Console, OutputLost, shown
+from node.cli.node.api_token import offered_token
 from node.cli.node.daemonize import check_overrides, run_in_foreground, stop_node
 from node.cli.node.service import find_service, offer_service, start_in_background
 from node.cli.terminals.orders import confirm_terminals
 from node.config.file import Value
+from node.control.caller import refuse_agents_here
 from node.home.lock import lock_holder
 
 
@@ -28,7 +31,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--advertise", metavar="HOST:PORT", action="append", help="address to announce instead of the detected ones; repeatable")
     parser.add_argument("--no-discovery", action="store_true", help="do not announce this machine on the LAN or look for others")
     parser.add_argument("--runs", metavar="mine|ask|off", help="tasks of your other machines: run them, ask you first, or refuse them")
-    parser.add_argument("--api", metavar="HOST:PORT|off", help="reserved for the HTTP interface, which does not exist yet")
+    parser.add_argument("--api", metavar="HOST:PORT|off", help="address of the page and the HTTP interface")
+    parser.add_argument("--api-token-file", metavar="FILE", help="take the token for scripts from a file instead of making one")
     parser.set_defaults(act=_up)
 
 
@@ -43,12 +47,15 @@ def _up(arguments: argparse.Namespace, console: Console) -> int:
     }
     overrides: dict[str, Value] = {key: value for key, value in options.items() if value is not None}
     check_overrides(console, overrides)
+    if not re.fullmatch(r"off|(127(\.\d+){3}|localhost|\[::1\]):\d+", arguments.api or "off"):
+        refuse_agents_here("up --api beyond this machine", console.home, creates=False)
     if lock_holder(console.home) is None:
         offer_service(console)
-    if not arguments.detach:
-        run_in_foreground(console, overrides, partial(_show_ready_if_possible, console))
-        return 0
-    show_ready(console, start_in_background(console, overrides))
+    with offered_token(console.home, arguments.api_token_file):
+        if arguments.detach:
+            show_ready(console, start_in_background(console, overrides))
+        else:
+            run_in_foreground(console, overrides, partial(_show_ready_if_possible, console))
     return 0
 
 

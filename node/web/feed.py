@@ -1,0 +1,175 @@
+"""Server-sent events of ``/api/events``: each topic is read once for all listeners, and only while it has one."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import trio
+
+from mesh.base.errors import MeshError
+from node.web.actions import with_item_actions, with_task_actions
+from node.web.operations import Operations
+from node.web.route import Send, sse
+from node.web.server import Changes
+from node.web.tokens import RIGHTS
+
+TOPICS = ("status", "sessions", "inbox", "tasks", "peers", "workers", "topology", "hold", "lessons")
+BACKLOG_MAX = 256
+"""Events that wait for one listener; with more it is dropped, and gets all rows anew when it connects again."""
+REFRESH_S = 10.0
+"""Seconds after which a topic is read without a notification, and fields that only count time are sent."""
+RETRY_S = 5.0
+TASKS_MAX = 50
+"""Finished tasks in the topic ``tasks``, the newest."""
+WHOLE_BYTES = 1 << 20
+"""Longest text of an inbox item that is fetched in full; a longer one stays cut, and cannot be allowed."""
+_GAPS_S = {"tasks": 0.1, "status": 1.0, "lessons": 2.0}
+_CLOCKS = frozenset({"age_s", "last_seen_s", "rtt_ms", "uptime_s", "unheard_s"})
+_KEYS = {"sessions": ("node", "agent", "session", "terminal"), "inbox": ("node", "id"), "tasks": ("task", "attempt"), "peers": ("node",), "workers": ("node",)}
+
+_log = logging.getLogger(__name__)
+
+
+def _timeless(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {name: _timeless(one) for name, one in value.items() if name not in _CLOCKS}
+    return [_timeless(one) for one in value] if isinstance(value, list) else value
+
+
+@dataclass(slots=True)
+class Topic:
+    """The state of one topic as its listeners have it: rows by their keys, or one object."""
+
+    name: str
+    sent: Any = None
+    refreshed_s: float = 0.0
+
+    def whole(self) -> bytes:
+        """Return the event for a listener that has nothing yet."""
+        return sse(self.name, {"reset": True, "put": list(self.sent.values()), "drop": [], "order": list(self.sent)} if self.name in _KEYS else self.sent)
+
+    def update(self, found: Any, now_s: float) -> bytes | None:
+        """Take the present value, and return the event that tells the difference; None if there is none."""
+        is_due = now_s - self.refreshed_s >= REFRESH_S
+        if is_due or self.sent is None:
+            self.refreshed_s = now_s
+
+        def differs(old: object, new: object) -> bool:
+            return old != new and (is_due or _timeless(old) != _timeless(new))
+
+        before = self.sent
+        if self.name not in _KEYS:
+            self.sent = found if differs(before, found) else before
+            return None if self.sent is before else self.whole()
+        rows = {(key := "/".join(str(row.get(part) or "") for part in _KEYS[self.name])): {**row, "key": key} for row in found}
+        self.sent = {key: row if differs((before or {}).get(key), row) else before[key] for key, row in rows.items()}
+        if before is None:
+            return self.whole()
+        put = [row for key, row in self.sent.items() if row is not before.get(key)]
+        order = None if list(rows) == list(before) else list(rows)
+        return None if not put and order is None else sse(self.name, {"reset": False, "put": put, "drop": [key for key in before if key not in rows], "order": order})
+
+
+@dataclass(eq=False, slots=True)
+class _Listener:
+    topics: Collection[str]
+    missing: set[str]
+    post: trio.MemorySendChannel[bytes]
+    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
+
+    def tell(self, topic: str, event: bytes) -> None:
+        is_ready = self.missing == {topic}
+        self.missing.discard(topic)
+        try:
+            self.post.send_nowait(event + sse("ready", {}) if is_ready else event)
+        except trio.WouldBlock:
+            self.scope.cancel()
+
+
+class Feed:
+    """The topics and their listeners. It reads as a person does, so only a person may listen."""
+
+    def __init__(self, operations: Operations, changes: Mapping[str, Changes]) -> None:
+        self._operations = operations
+        self._changes = changes
+        self._listeners: set[_Listener] = set()
+        self._topics: dict[str, tuple[Topic, trio.CancelScope]] = {}
+        self._to_start, self._starts = trio.open_memory_channel[tuple[Topic, trio.CancelScope]](float("inf"))
+
+    async def run(self) -> None:
+        """Read the topics that have listeners, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            async for topic, scope in self._starts:
+                nursery.start_soon(self._run_topic, topic, scope)
+
+    async def listen(self, topics: Sequence[str], send: Send) -> None:
+        """Send the events of some topics until cancelled; returns if the listener falls behind."""
+        post, events = trio.open_memory_channel[bytes](BACKLOG_MAX)
+        listener = _Listener(topics, set(topics), post)
+        self._listeners.add(listener)
+        try:
+            for name in topics:
+                if name not in self._topics:
+                    self._topics[name] = Topic(name), trio.CancelScope()
+                    self._to_start.send_nowait(self._topics[name])
+                elif (topic := self._topics[name][0]).sent is not None:
+                    listener.tell(name, topic.whole())
+            with listener.scope:
+                async for event in events:
+                    await send(event + b"".join(events.receive_nowait() for _ in range(events.statistics().current_buffer_used)))
+        finally:
+            self._listeners.remove(listener)
+            for name in self._topics.keys() - {name for other in self._listeners for name in other.topics}:
+                self._topics.pop(name)[1].cancel()
+
+    def _publish(self, topic: Topic, found: object) -> None:
+        if self._topics.get(topic.name, (None,))[0] is topic and (event := topic.update(found, trio.current_time())):
+            for listener in self._listeners:
+                if topic.name in listener.topics:
+                    listener.tell(topic.name, event)
+
+    async def _run_topic(self, topic: Topic, scope: trio.CancelScope) -> None:
+        with scope:
+            while True:
+                try:
+                    await self._follow(topic.name, partial(self._publish, topic))
+                except MeshError as error:
+                    _log.warning("%s cannot be sent to the open pages: %s", topic.name, error.message)
+                await trio.sleep(RETRY_S)
+
+    async def _follow(self, name: str, publish: Callable[[object], None]) -> None:
+        run = partial(self._operations.run, pids=())
+
+        def of_watch(event: Mapping[str, Any]) -> None:
+            if event["kind"] == "fleet":
+                publish(event["fleet"])
+            elif event["kind"] == "inbox":
+                publish([with_item_actions(row, RIGHTS["page"]) for row in event["inbox"]])
+
+        async def tasks() -> object:
+            return [with_task_actions(row) for row in await run("tasks", {"finished_max": TASKS_MAX})]
+
+        if name == "sessions":
+            await run("fleet", {"watch": True, "table": True}, on_event=of_watch)
+        elif name == "inbox":
+            await run("inbox", {"watch": True, "whole_bytes": WHOLE_BYTES}, on_event=of_watch)
+        elif name == "lessons":
+            with self._changes[name]() as changes:
+                for number in range(1 << 62):
+                    publish({"change": number})
+                    await trio.sleep(_GAPS_S[name])
+                    await changes.receive()
+        else:
+            await self._poll(name, tasks if name == "tasks" else partial(run, "hold.status" if name == "hold" else name, {}), publish)
+
+    async def _poll(self, name: str, read: Callable[[], Awaitable[object]], publish: Callable[[object], None]) -> None:
+        with self._changes[name]() as changes:
+            while True:
+                publish(await read())
+                await trio.sleep(_GAPS_S.get(name, 0.25))
+                with trio.move_on_after(REFRESH_S):
+                    await changes.receive()

@@ -1,0 +1,87 @@
+"""Routes of the HTTP interface: a row of the table, the request that its handler gets, and the replies."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from node.web.operations import OnEvent, Operations
+from node.web.tokens import Token
+
+Send = Callable[[bytes], Awaitable[None]]
+
+
+@dataclass(frozen=True, slots=True)
+class Raw:
+    """A reply that is not JSON."""
+
+    body: bytes
+    content_type: str
+
+
+@dataclass(frozen=True, slots=True)
+class Stream:
+    """A reply of server-sent events; ``run`` is cancelled when the client leaves or its token ends."""
+
+    run: Callable[[Send], Awaitable[None]]
+
+
+def encode(value: object) -> bytes:
+    """Encode JSON values in ASCII, which has room for a lone surrogate too."""
+    return json.dumps(value, separators=(",", ":")).encode()
+
+
+def sse(event: str, data: object) -> bytes:
+    """Encode one server-sent event."""
+    return b"event: %s\ndata: %s\n\n" % (event.encode(), encode(data))
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """A request whose token has the right of its route.
+
+    Attributes:
+        rights: The token's rights that are in effect on this connection.
+        args: Parts of the path, and the fields of the query or body, of the declared types.
+        pids: Processes at the other end of the connection; none if it comes from another machine.
+    """
+
+    token: Token
+    rights: frozenset[str]
+    args: Mapping[str, Any]
+    pids: tuple[int, ...]
+    operations: Operations
+
+    async def call(self, verb: str, args: Mapping[str, object] | None = None, on_event: OnEvent | None = None) -> Any:
+        """Run an operation of the control socket, with its caller check.
+
+        Raises:
+            MeshError: The operation was refused or failed.
+        """
+        return await self.operations.run(verb, args or {}, self.pids, on_event)
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """One row of the table from which the server and its OpenAPI document are made.
+
+    Attributes:
+        path: With ``{name}`` for each variable part.
+        right: The right that the token needs; empty if any token will do, None if there need be none.
+        handler: Returns JSON values, ``Raw`` or ``Stream``; a route without a token has none.
+        fields: Types of the fields of the query, or of a POST's body: ``str``, ``int``, ``float``, ``bool`` or ``list`` (of texts).
+        required: Fields that must be given.
+        reply: Name of the reply's schema in ``node.web.openapi``, with ``[]`` for a list of such.
+    """
+
+    method: str
+    path: str
+    right: str | None
+    handler: Callable[[Request], Awaitable[object]] | None
+    summary: str
+    fields: Mapping[str, type] = field(default_factory=dict)
+    required: tuple[str, ...] = ()
+    reply: str = "Object"
+    status: int = 200

@@ -1,0 +1,223 @@
+"""Table of the routes that need a token. Each passes its request on to an operation of the control socket."""
+
+from __future__ import annotations
+
+import base64
+import codecs
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import trio
+
+from mesh.base.clock import read_clock
+from mesh.base.errors import Refused, Usage
+from node.tasks.state.task import FINAL
+from node.web.actions import answer_refusal, with_item_actions, with_lesson_actions, with_task_actions
+from node.web.feed import TOPICS, WHOLE_BYTES, Feed
+from node.web.route import Raw, Request, Route, Stream
+from node.web.server import WebParts
+
+OUTPUT_BYTES_MAX = 256 << 10
+"""Bytes of output in one reply; the client asks again from ``next``."""
+PIECES_MAX = 2_000
+"""Pieces of output in one reply; the client asks again from ``next``."""
+WAIT_S_MAX = 25
+"""Longest wait for a task's output; a longer one is shortened."""
+DAYS_MAX = 3_660
+
+Handler = Callable[[Request], Awaitable[object]]
+
+
+def _passed(verb: str, finish: Callable[[Any], object] | None = None, **fixed: object) -> Handler:
+    """Make the handler that runs an operation with the request's fields; ``finish`` completes its row, or each of its rows."""
+
+    async def handler(request: Request) -> object:
+        found = await request.call(verb, {**request.args, **fixed})
+        return found if finish is None else [finish(row) for row in found] if isinstance(found, list) else finish(found)
+
+    return handler
+
+
+async def _inbox(request: Request) -> object:
+    return [with_item_actions(row, request.rights) for row in await request.call("inbox", {"whole_bytes": WHOLE_BYTES})]
+
+
+async def _answer(request: Request) -> object:
+    args = request.args
+    request.operations.check("answer", args, request.pids)
+    do = "always" if args.get("always") else "answer" if args["answer"] not in ("allow", "deny") else args["answer"]
+    rows = await request.call("inbox", {"id": args["id"], "whole_bytes": 0})
+    # An item that is not listed needs every right; the operation then says what became of it.
+    row = rows[0] if len(rows) == 1 else {"id": args["id"], "kind": ""}
+    if refusal := answer_refusal(request.rights, row["kind"], do, has_words=bool(args.get("reason"))):
+        raise Refused(refusal, reason="rights") if rows else Usage("there is no such open request", hint="it may have been answered or have expired")
+    return await request.call("answer", {**args, "id": row["id"]})
+
+
+async def _say_to_session(request: Request) -> object:
+    request.operations.check("session.say", {}, request.pids)
+    row = (await request.call("session.show", {"session": request.args["session"]}))["state"]
+    if row is None or not row["session"] or "shared_by" in row:
+        raise Usage("no session of yours with this id is listed", hint="see hivemesh fleet")
+    if row["task"]:
+        raise Usage("this is the agent of a task", hint=f"when it has ended, use /api/tasks/{row['task'][:12]}/say")
+    return await request.call("session.say", {"node": row["node"], "agent": row["agent"], "session": row["session"], "text": request.args["text"]})
+
+
+async def _start_task(request: Request) -> object:
+    args = dict(request.args)
+    if ("prompt" in args) == ("argv" in args):
+        raise Usage("a task needs either prompt, for an agent, or argv, for a command")
+    if "argv" in args and (extra := sorted(args.keys() & {"agent", "model", "effort", "budget_usd"})):
+        raise Usage(f"{extra[0]} applies only to a task with a prompt")
+    if "budget_usd" in args:
+        args["budget_usd"] = str(args["budget_usd"])
+    if (named := args.pop("project", None)) is not None:
+        projects = [row for row in await request.call("projects") if named in (row["key"], row["project"])]
+        if len(projects) != 1:
+            raise Usage("several folders have this project; name one by its key" if projects else "there is no such project here", hint="see /api/projects")
+        args |= {"cwd": projects[0]["folder"], "tree": True}
+    notes: list[str] = []
+
+    def note(event: Mapping[str, Any]) -> None:
+        if event["kind"] in ("note", "untracked"):
+            notes.append(event.get("text") or f"untracked files that were sent along: {event['count']}")
+
+    return with_task_actions(await request.call("run" if "argv" in args else "delegate", {**args, "detach": True}, note)) | {"notes": notes}
+
+
+@dataclass(slots=True)
+class Output:
+    """Collects the events of ``logs`` into one reply, and cancels ``scope`` when that is full."""
+
+    next: int
+    scope: trio.CancelScope
+    pieces: list[tuple[str, int, bytearray]] = field(default_factory=list)
+    gaps: list[dict[str, int]] = field(default_factory=list)
+    left_bytes: int = OUTPUT_BYTES_MAX
+
+    def take(self, event: Mapping[str, Any]) -> None:
+        """Add an event."""
+        if self.scope.cancel_called or event["kind"] not in ("output", "gap"):
+            return
+        if event["kind"] == "gap":
+            self.gaps.append({"from": event["from"], "to": event["to"]})
+            self.next = event["to"]
+            return
+        data = event["data"][: self.left_bytes]
+        if not (self.pieces and self.pieces[-1][0] == event["stream"] and self.pieces[-1][1] + len(self.pieces[-1][2]) == event["offset"]):
+            self.pieces.append((event["stream"], event["offset"], bytearray()))
+        self.pieces[-1][2].extend(data)
+        self.next, self.left_bytes = event["offset"] + len(data), self.left_bytes - len(data)
+        if not self.left_bytes or len(self.pieces) >= PIECES_MAX:
+            self.scope.cancel()
+
+    def json(self, task: Mapping[str, Any]) -> dict[str, object]:
+        """Return the reply. A character that the limit has cut is left to the next one."""
+        if not self.left_bytes:
+            with suppress(UnicodeDecodeError):
+                data = self.pieces[-1][2]
+                whole = codecs.utf_8_decode(data, "strict", False)[1]
+                self.next -= len(data) - whole
+                del data[whole:]
+        pieces = [{"stream": stream, "offset": offset, **_data(data)} for stream, offset, data in self.pieces if data]
+        return {"pieces": pieces, "gaps": self.gaps, "next": self.next, "done": task["state"] in FINAL and self.next >= task["output_bytes"]}
+
+
+def _data(data: bytearray) -> dict[str, str]:
+    try:
+        return {"data": data.decode()}
+    except UnicodeDecodeError:
+        return {"data_b64": base64.b64encode(data).decode()}
+
+
+async def _output(request: Request) -> object:
+    named, offset = {"task": request.args["task"]}, request.args.get("offset", 0)
+    task = await request.call("output.wait", {**named, "since": offset, "wait_s": min(request.args.get("wait", 0), WAIT_S_MAX)})
+    with trio.CancelScope() as scope:
+        output = Output(offset, scope)
+        await request.call("logs", {**named, "since": offset}, output.take)
+    return output.json(task)
+
+
+async def _spend(request: Request) -> object:
+    since_ms = read_clock().wall_ms - min(request.args.get("days", 7), DAYS_MAX) * 86_400_000
+    return await request.call("spend", {"by": request.args.get("by"), "since_ms": since_ms})
+
+
+async def _lessons(request: Request) -> object:
+    return [with_lesson_actions(row) for row in (await request.call("hive.lessons", request.args))[: request.args.get("limit")]]
+
+
+async def _lesson(verb: str, request: Request) -> object:
+    args = {"lessons": [request.args["lesson"]], "contents": [request.args.get("content", "")]}
+    return with_lesson_actions((await request.call(verb, args))[0])
+
+
+async def _events(feed: Feed, request: Request) -> object:
+    topics = list(dict.fromkeys(request.args["topics"].split(","))) if "topics" in request.args else list(TOPICS)
+    if not set(topics) <= set(TOPICS):
+        raise Usage(f"the topics are {', '.join(TOPICS)}")
+    request.operations.refuse_agents("the stream of all events", request.pids)
+    return Stream(partial(feed.listen, topics))
+
+
+def me(request: Request) -> dict[str, object]:
+    """Describe a request's token, with the rights that are in effect."""
+    return request.token.json() | {"rights": sorted(request.rights)}
+
+
+def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
+    """Return the table."""
+
+    async def metrics(request: Request) -> object:
+        return Raw(await parts.metrics(), "text/plain; version=0.0.4; charset=utf-8")
+
+    async def who(request: Request) -> object:
+        return me(request)
+
+    async def logout(request: Request) -> object:
+        if request.token.kind not in ("page", "device"):
+            raise Usage("only a page or a device logs out", hint="to end another token: hivemesh dashboard revoke ID")
+        await parts.tokens.revoke(request.token.id)
+        return {}
+
+    get, post, text = partial(Route, "GET"), partial(Route, "POST"), {"text": str}
+    task = {"node": str, "prompt": str, "argv": list, "project": str, "agent": str, "model": str, "effort": str, "budget_usd": float, "timeout": str, "yes": bool}
+    answer = {"answer": str, "digest": str, "reason": str, "always": bool, "secret": bool}
+    sessions = {"all": bool, "project": str, "node": str, "status": str}
+    return [
+        get("/api/me", "", who, "The token of this request.", reply="Token"),
+        post("/api/logout", "", logout, "Revoke the token of this page or device."),
+        get("/api/status", "read", _passed("status"), "This node, as `status` shows it."),
+        get("/api/peers", "read", _passed("peers"), "The other machines.", reply="Peer[]"),
+        get("/api/workers", "read", _passed("workers"), "All machines, this one first, with their sessions and tasks counted.", reply="Worker[]"),
+        get("/api/topology", "read", _passed("topology"), "Machines and the links between them.", reply="Topology"),
+        get("/api/hold", "read", _passed("hold.status"), "The holds in force."),
+        get("/api/spend", "read", _spend, "Cost, tokens and sessions by project, node, model or day.", {"by": str, "days": int}),
+        get("/api/projects", "read", _passed("projects"), "Repositories whose tree a task can take along.", reply="Project[]"),
+        get("/api/sessions", "read", _passed("fleet"), "The sessions of all machines.", sessions, reply="Session[]"),
+        get("/api/sessions/{session}", "read", _passed("session.show"), "One session."),
+        get("/api/sessions/{session}/turns", "read", _passed("session.turns"), "The last turns of a session.", {"count": int}, reply="Object[]"),
+        get("/api/sessions/{session}/diff", "read", _passed("session.diff"), "The uncommitted changes in a session's work tree.", reply="Diff"),
+        post("/api/sessions/{session}/say", "say", _say_to_session, "Send a message to a session.", text, ("text",)),
+        get("/api/tasks", "read", _passed("tasks", with_task_actions), "The tasks, newest first.", {"all": bool}, reply="Task[]"),
+        post("/api/tasks", "work", _start_task, "Start a command or an agent on another machine.", task, ("node",), "Task", 201),
+        get("/api/tasks/{task}", "read", _passed("task", with_task_actions), "One task.", reply="Task"),
+        get("/api/tasks/{task}/output", "read", _output, "A task's output from an offset on.", {"offset": int, "wait": int}, reply="Output"),
+        get("/api/tasks/{task}/diff", "read", _passed("diff.text"), "The changes that a task made.", reply="Diff"),
+        post("/api/tasks/{task}/cancel", "work", _passed("cancel", with_task_actions), "Cancel a task.", reply="Task"),
+        post("/api/tasks/{task}/say", "work", _passed("say", with_task_actions, detach=True), "Continue an agent's task as a new one.", text, ("text",), "Task", 201),
+        get("/api/inbox", "read", _inbox, "The requests that wait for a person.", reply="InboxItem[]"),
+        post("/api/inbox/{id}", "answer", _answer, "Answer the request that has this digest.", answer, ("answer", "digest")),
+        get("/api/hive/lessons", "read", _lessons, "The lessons, strongest first.", {"category": str, "project": str, "limit": int}, reply="Lesson[]"),
+        get("/api/hive/lessons/{lesson}", "read", partial(_lesson, "hive.contents"), "One lesson, with the hash of its content.", reply="Lesson"),
+        post("/api/hive/lessons/{lesson}/accept", "teach", partial(_lesson, "hive.accept"), "Accept the lesson that has this content.", {"content": str}, ("content",), "Lesson"),
+        post("/api/hive/lessons/{lesson}/forget", "teach", partial(_lesson, "hive.forget"), "Forget a lesson on all own machines.", reply="Lesson"),
+        get("/api/events", "read", partial(_events, feed), "Changes, as server-sent events.", {"topics": str}, reply="Events"),
+        get("/metrics", "metrics", metrics, "Metrics in the text format of Prometheus.", reply="Text"),
+        *parts.routes,
+    ]

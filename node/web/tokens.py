@@ -1,0 +1,291 @@
+"""Bearer tokens of the HTTP interface, their rights, and the single-use codes that a page exchanges for one.
+
+Only hashes are kept. Tokens of pages and the token in ``run/api.token`` end with the process, so a program that takes the
+port while the node is down gains nothing by them. The others are stored in a file that names the change time of a second,
+empty file. No copy keeps that time, so a token that was revoked does not come back with an older copy of the home.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import logging
+import math
+import os
+import secrets
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import astuple, dataclass
+from pathlib import Path
+
+import trio
+
+from mesh.base.clock import Now, rfc3339
+from mesh.base.errors import OurFault, Refused, Usage
+from node.daemon.restore_mark import ACCEPT_HINT
+from node.system.files import read_plain
+
+RIGHTS: Mapping[str, frozenset[str]] = {
+    "page": frozenset({"read", "metrics", "work", "say", "answer", "always", "teach"}),
+    "script": frozenset({"read", "metrics", "work"}),
+    "read": frozenset({"read", "metrics"}),
+    "device": frozenset({"read", "answer"}),
+    "watch": frozenset({"watch"}),
+}
+"""Rights by the kind of token."""
+PERSONS_RIGHTS = frozenset({"say", "answer", "always", "teach"})
+"""Rights that speak for the user; they are not in effect on a connection that others can read."""
+TOKENS_MAX = 128
+"""Tokens of one kind; a further page replaces the oldest, and a further one of another kind is refused."""
+CODES_MAX = 64
+"""Codes that wait to be used; a further one replaces the oldest."""
+NAME_CHARS_MAX = 64
+"""Characters of a token's name; a longer one is a usage error."""
+FILE_BYTES_MAX = 1 << 20
+"""Bytes of the file of tokens; a larger one counts as empty."""
+LOOK_S = 10.0
+"""Longest time between two looks at the clock for a token in use, which may jump, as after a sleep."""
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Ticket:
+    """Description of a token to make.
+
+    Attributes:
+        life_s: Seconds for which it is valid; None for no limit.
+        subject: The only thing that it gives access to, such as a session; its routes decide the form.
+    """
+
+    kind: str
+    name: str
+    life_s: float | None = None
+    subject: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Token:
+    """A token without its secret.
+
+    Attributes:
+        digest: SHA-256 of the secret, hexadecimal.
+        stored: It outlasts the node's process.
+    """
+
+    id: str
+    digest: str
+    kind: str
+    name: str
+    subject: str
+    created_ms: int
+    expires_ms: int | None
+    stored: bool = True
+
+    def json(self) -> dict[str, object]:
+        """Convert the token to the JSON object that scripts rely on."""
+        times = {"created_at": rfc3339(self.created_ms), "expires_at": rfc3339(self.expires_ms)}
+        return {"id": self.id, "kind": self.kind, "name": self.name, "rights": sorted(RIGHTS[self.kind]), "subject": self.subject or None, **times}
+
+
+def _digest(secret: str) -> str:
+    return hashlib.sha256(secret.encode(errors="surrogatepass")).hexdigest()
+
+
+def parse_tokens_untrusted(data: bytes) -> tuple[str, int, list[Token]]:
+    """Parse the file of tokens into the name of its anchor, the anchor's change time and the tokens; an invalid file has none."""
+    try:
+        found = json.loads(data)
+        tokens = [
+            Token(str(id_), str(digest), str(kind), str(name), str(subject), int(created_ms), None if expires_ms is None else int(expires_ms))
+            for id_, digest, kind, name, subject, created_ms, expires_ms in found["tokens"]
+        ]
+        return os.path.basename(found["anchor"]), int(found["changed_ns"]), [token for token in tokens if token.kind in RIGHTS]
+    except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+        return "", 0, []
+
+
+def _read(folder: Path) -> list[Token]:
+    anchor, changed_ns, tokens = parse_tokens_untrusted(read_plain(folder / "tokens.json", FILE_BYTES_MAX) or b"")
+    with suppress(OSError, ValueError):
+        if (folder / anchor).lstat().st_ctime_ns == changed_ns:
+            return tokens
+    if tokens:
+        _log.warning("%d tokens of the HTTP interface are void, because %s is a copy", len(tokens), folder)
+    return []
+
+
+def _write(folder: Path, tokens: Iterable[Token]) -> None:
+    anchor, part = folder / f"anchor-{secrets.token_hex(8)}", folder / "tokens.json.new"
+    try:
+        folder.mkdir(mode=0o700, exist_ok=True)
+        anchor.touch(0o600)
+        _sync(anchor)
+        content = {"anchor": anchor.name, "changed_ns": anchor.stat().st_ctime_ns, "tokens": [astuple(token)[:-1] for token in tokens]}
+        with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "w", encoding="ascii") as file:
+            json.dump(content, file)
+        _sync(part)
+        part.replace(folder / "tokens.json")
+        _sync(folder)
+        for old in set(folder.glob("anchor-*")) - {anchor}:
+            old.unlink()
+        _sync(folder)
+        _sync(folder.parent)
+    except OSError as error:
+        raise OurFault(f"the tokens in {folder} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk") from None
+
+
+def _sync(path: Path) -> None:
+    handle = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(handle)
+    finally:
+        os.close(handle)
+
+
+class TokenStore:
+    """The valid tokens and codes of one node.
+
+    Args:
+        folder: Holds the stored tokens; it is made with the first.
+        clock: Reads the time.
+        is_restored: Returns whether the home was restored and has not resumed; stored tokens are not valid then.
+        record: Writes an event to the journal.
+
+    Attributes:
+        changed: Set and replaced whenever a token is made or revoked.
+        used_ms: Time of the last use since the node started, by the id of the token.
+    """
+
+    def __init__(self, folder: Path, clock: Callable[[], Now], is_restored: Callable[[], bool], record: Callable[..., None]) -> None:
+        self.changed = trio.Event()
+        self.used_ms: dict[str, int] = {}
+        self._folder = folder
+        self._clock = clock
+        self._is_restored = is_restored
+        self._record = record
+        self._tokens = {token.digest: token for token in _read(folder)}
+        self._codes: dict[str, tuple[Ticket, int]] = {}
+        self._writing = trio.Lock()
+
+    def is_valid(self, token: Token) -> bool:
+        """Return whether a token has neither been revoked nor expired."""
+        return token.digest in self._tokens and self._left_s(token) > 0 and not (token.stored and self._is_restored())
+
+    def _left_s(self, token: Token) -> float:
+        return math.inf if token.expires_ms is None else (token.expires_ms - self._clock().wall_ms) / 1000
+
+    def find_untrusted(self, secret: str) -> Token | None:
+        """Return the valid token with a secret."""
+        token = self._tokens.get(_digest(secret))
+        if token is None or not self.is_valid(token):
+            return None
+        self.used_ms[token.id] = self._clock().wall_ms
+        return token
+
+    def listed(self, kind: str | None = None) -> list[Token]:
+        """List the valid tokens, all or those of one kind, oldest first."""
+        return [token for token in self._tokens.values() if kind in (None, token.kind) and self.is_valid(token)]
+
+    async def wait_ended(self, token: Token) -> None:
+        """Wait until a token is revoked or expires."""
+        while self.is_valid(token):
+            with trio.move_on_after(max(0.0, min(self._left_s(token), LOOK_S))):
+                await self.changed.wait()
+
+    def new_code(self, ticket: Ticket, valid_s: float) -> str:
+        """Return a code that can be exchanged for a token once, within ``valid_s``.
+
+        Raises:
+            Usage, Refused: As for :meth:`mint`.
+        """
+        self._check(ticket)
+        code = secrets.token_urlsafe(24)
+        self._codes[_digest(code)] = ticket, self._clock().wall_ms + int(1000 * valid_s)
+        if len(self._codes) > CODES_MAX:
+            del self._codes[next(iter(self._codes))]
+        return code
+
+    def has_code(self, kind: str) -> bool:
+        """Return whether a code for a token of this kind can still be used."""
+        return any(ticket.kind == kind and self._clock().wall_ms < until_ms for ticket, until_ms in self._codes.values())
+
+    def take_code_untrusted(self, code: str) -> Ticket | None:
+        """Use up a code; None if it is unknown, used or too old."""
+        ticket, until_ms = self._codes.pop(_digest(code), (None, 0))
+        return ticket if self._clock().wall_ms < until_ms else None
+
+    def _check(self, ticket: Ticket) -> None:
+        if not 0 < len(ticket.name) <= NAME_CHARS_MAX or not ticket.name.isprintable():
+            raise Usage(f"a token's name must have 1 to {NAME_CHARS_MAX} printable characters")
+        if ticket.kind != "page" and self._is_restored():
+            raise Refused("this home was restored from a backup, and makes no tokens for now", reason="restored", hint=ACCEPT_HINT)
+        if ticket.kind != "page" and len(self.listed(ticket.kind)) >= TOKENS_MAX:
+            raise Refused(f"there are already {TOKENS_MAX} tokens of this kind", reason="limit", hint="revoke some; see: hivemesh dashboard tokens")
+
+    def _make(self, ticket: Ticket, secret: str, *, stored: bool) -> Token:
+        now_ms = self._clock().wall_ms
+        expires_ms = None if ticket.life_s is None else now_ms + int(1000 * ticket.life_s)
+        return Token(secrets.token_hex(4), _digest(secret), ticket.kind, ticket.name, ticket.subject, now_ms, expires_ms, stored)
+
+    def accept_for_run(self, ticket: Ticket, secret: str) -> None:
+        """Accept a secret as a token until the node stops."""
+        self._tokens[_digest(secret)] = self._make(ticket, secret, stored=False)
+
+    async def mint(self, ticket: Ticket) -> tuple[str, Token]:
+        """Make a token; returns its secret, which is kept nowhere, and the token. All but a page's are on disk then.
+
+        Raises:
+            Usage: The name is invalid.
+            Refused: There are too many, or the home was restored.
+            OurFault: The disk failed.
+        """
+        async with self._writing:
+            self._check(ticket)
+            secret = new_secret()
+            token = self._make(ticket, secret, stored=ticket.kind != "page")
+            surplus = self.listed("page")[: 1 - TOKENS_MAX] if ticket.kind == "page" else []
+            await self._keep([*(one for one in self._tokens.values() if one not in surplus), token], write=token.stored)
+        self._record("token.issued", token=token.id, kind=token.kind, name=token.name)
+        return secret, token
+
+    async def revoke(self, named: str, kinds: Collection[str] = RIGHTS) -> list[Token]:
+        """Revoke the tokens of these kinds with an id or a name, and return them.
+
+        Raises:
+            Usage: There is none.
+            OurFault: The disk failed; the tokens stay valid.
+        """
+        found = [token for token in self.listed() if token.kind in kinds and named in (token.id, token.name)]
+        if not found:
+            raise Usage(f"no token has the id or name {named[:NAME_CHARS_MAX]!r}", hint="list them: hivemesh dashboard tokens")
+        await self._remove(found)
+        return found
+
+    async def void_stored(self) -> None:
+        """Revoke all stored tokens, because a restore may have brought revoked ones back.
+
+        Raises:
+            OurFault: The disk failed.
+        """
+        await self._remove([token for token in self._tokens.values() if token.stored])
+
+    async def _remove(self, tokens: list[Token]) -> None:
+        async with self._writing:
+            await self._keep([token for token in self._tokens.values() if token not in tokens], write=any(token.stored for token in tokens))
+        for token in tokens:
+            self._record("token.revoked", token=token.id, kind=token.kind, name=token.name)
+
+    async def _keep(self, tokens: list[Token], *, write: bool) -> None:
+        tokens = [token for token in tokens if self._left_s(token) > 0]
+        if write:
+            await trio.to_thread.run_sync(_write, self._folder, [token for token in tokens if token.stored])
+        self._tokens = {token.digest: token for token in tokens}
+        self.used_ms = {token.id: self.used_ms[token.id] for token in tokens if token.id in self.used_ms}
+        self.changed.set()
+        self.changed = trio.Event()
+
+
+def new_secret() -> str:
+    """Return the secret of a new token."""
+    return f"hmt_{secrets.token_urlsafe(32)}"
