@@ -372,7 +372,7 @@ async def open_node(
             nursery.start_soon(AuditAnchor(replica, stores.grants, sealer).run)
             for run in (machines.forgotten.run, recovery.run, access.run, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
                 nursery.start_soon(run)
-            itself = NodeHandlers(home, machines, sessions.parts.watcher, runs.refresh_sandbox, partial(live.reload, overlay.speak), ending.set)
+            itself = NodeHandlers(home, machines, partial(live.reload, overlay.speak), ending.set)
             verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)
             parts = OperateParts(
                 sessions.parts, sessions.fleet, machines, partial(sessions.parts.callers.admit, guard), ending.set, {**verbs, **sessions.verbs}, warnings, sessions.limits, stores.databases(),
@@ -595,7 +595,6 @@ def _verbs(
         "access.revoke": access.revoke,
         "config.set": itself.config_set,
         "config.reload": itself.config_reload,
-        "doctor": itself.doctor,
         "doctor.accept_restore": recovery.accept,
         "down": itself.down,
     }

@@ -30,6 +30,7 @@ from node.control.call import (
 )
 from node.control.caller import CallingAgent
 from node.control.protocol import OUTPUT_BYTES_MAX, REQUEST_BYTES_MAX, SIGNAL_BYTES_MAX, peer_of
+from node.home.preflight import sql_fault_in
 
 CONNECTIONS_MAX = 64
 """Commands served at one time; a further one gets an error. Each may open a second connection to send data."""
@@ -214,7 +215,7 @@ class _Connections:
         known = mesh_error_in(failure)
         if known is None:
             _log.error("%s failed", call.verb, exc_info=failure)
-            known = OurFault(f"{call.verb} failed because of an error in the node", hint="see its log; hivemesh doctor shows the file")
+            known = sql_fault_in(failure) or OurFault(f"{call.verb} failed because of an error in the node", hint="see its log; hivemesh doctor shows the file")
         elif isinstance(known, Refused):
             _log.info("%s refused (%s): %s", call.verb, known.reason, known.message)
         return error_line(known), _nothing

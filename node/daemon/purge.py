@@ -51,7 +51,7 @@ def own_paths(home: Home) -> list[Path]:
     if not of_node and not os.path.exists(f"{home.gate_dir}/rules.json"):
         return []
     paths = _matching(home.config_dir, r"config\.toml(\.\d+\.part)?|prices\.txt") + _matching(home.mark_file.parent, r"hivemesh\.(mark(\.\d+)?|revoked(\.part)?)")
-    paths += _matching(home.log_dir, r"node\.log(\.\d+)?|stderr\.log")
+    paths += _matching(home.log_dir, r"node\.log(\.\d+)?|stderr\.log|stacks\.log")
     paths += _matching(home.data_dir, f"{_OF_INIT}|{_OF_NODE}" if of_node else _OF_INIT)
     for name, pattern in (_FOLDERS_OF_INIT | _FOLDERS_OF_NODE if of_node else _FOLDERS_OF_INIT).items():
         paths += _own_part(Path(home.data_dir, name), pattern if home.one_folder else _ANY)

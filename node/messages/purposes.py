@@ -50,6 +50,7 @@ PURPOSES = {
     220: Purpose("spending"),
     230: Purpose("hold"),
     240: Purpose("report"),
+    245: Purpose("clock"),
     250: Purpose("update", role="member"),
 }
 

@@ -13,7 +13,7 @@ import pytest
 
 from mesh.base.errors import Refused
 from node.cli.client import NodeError
-from node.cli.setup.doctor import check_tmux
+from node.cli.setup.machine_checks import check_tmux
 from node.home.paths import find_home
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.terminals.host.server import TmuxServer

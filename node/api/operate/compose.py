@@ -1,10 +1,11 @@
-"""Connects the HTTP interface, metrics, updates and backups to the node."""
+"""Connects the HTTP interface, metrics, updates, backups and ``doctor`` to the node."""
 
 from __future__ import annotations
 
 import trio
 
 from node.api.operate.backup import start_backup
+from node.api.operate.doctor import start_doctor
 from node.api.operate.metrics import start_metrics
 from node.api.operate.parts import OperateParts
 from node.api.operate.update import start_update
@@ -14,5 +15,5 @@ from node.api.operate.web import start_web
 
 async def start_operating(parts: OperateParts, nursery: trio.Nursery) -> None:
     """Start the services; the HTTP interface is last, because it serves the operations of the others."""
-    for start in (start_metrics, start_update, start_backup, start_upkeep, start_web):
+    for start in (start_doctor, start_metrics, start_update, start_backup, start_upkeep, start_web):
         await start(parts, nursery)

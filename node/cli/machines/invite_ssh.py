@@ -325,7 +325,7 @@ class RemoteMachine:
         """Ask whether the node there shall start at boot; without a terminal, print how to do it."""
         found = self._offer("Start its node at every boot?", "to start its node at every boot", ("service", "install", "--yes"), default=True)
         if found is not None:
-            state, problem, fix = judge(found)
+            _, state, problem, fix, _ = judge(found)
             if state != "ok":
                 self._console.warn(f"warning: {shown(problem)}; to fix it, there: {shown(fix)}")
 

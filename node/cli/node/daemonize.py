@@ -2,25 +2,29 @@
 
 from __future__ import annotations
 
+import faulthandler
 import gc
 import json
 import logging
 import os
 import select
+import signal
 import sys
 import time
 import traceback
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Any, NoReturn
 
-from mesh.base.errors import MeshError, NotRunning, OurFault, mesh_error_in, outside
+from mesh.base.errors import Damaged, MeshError, NotRunning, OurFault, mesh_error_in, outside
 from node.cli.client import answered, call
 from node.cli.console import Console
 from node.config.file import Value
 from node.config.settings import Settings, load_settings, set_setting
 from node.control.caller import CallerGuard, ProcessKey, agents_behind_me, open_guard, refuse_agents_here
 from node.gate.compiled import read_compiled
+from node.home.last_run import CRASHED, FAILED, HINT, STACKS_FILE, STARTING, STOPPED
 from node.home.lock import lock_holder, lock_home, make_home
 from node.home.log import open_log
 from node.home.paths import Home
@@ -29,6 +33,8 @@ READY_S = 30.0
 """Longest wait for a start in the background; then the command fails, while the node may still start."""
 REPORT_BYTES_MAX = 64 * 1024
 """Bytes of the line with which the node reports its start to the command; a longer one is cut."""
+STACKS_BYTES_MAX = 256 * 1024
+"""Size from which a start empties the file of stacks."""
 DOWN_S = 15.0
 """Longest wait for the end of a stopped node; then the command fails."""
 
@@ -199,12 +205,14 @@ def _be_node(
         guard = open_guard(home, behind, fresh=fresh)
         with open_log(home.log_file, settings.log_level, settings.log_bytes_max):
             log = logging.getLogger(__name__)
+            log.setLevel(logging.INFO)  # At every level the log tells how each run ended.
+            _keep_stacks(home)
             warnings.extend(settings.warnings)
             for warning in warnings:
                 log.warning("%s", warning)
-            log.info("starting, pid %d", os.getpid())
+            log.info("%s%d", STARTING, os.getpid())
             _run_loop(home, settings, overrides, guard, lambda facts: on_ready(_with_warnings(facts, warnings)))
-            log.info("stopped")
+            log.info(STOPPED)
 
 
 def _keep_name(home: Home, overrides: Mapping[str, Value]) -> dict[str, Value]:
@@ -219,6 +227,17 @@ def _keep_stderr(home: Home) -> None:
     handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600)
     os.dup2(handle, 2)
     os.close(handle)
+
+
+def _keep_stacks(home: Home) -> None:
+    """Let the interpreter write the stacks of all threads to a file if it crashes, and before SIGUSR1 ends a node that hangs."""
+    with suppress(OSError):  # A node starts with a full disk too.
+        handle = os.open(home.log_file.with_name(STACKS_FILE), os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
+        if os.fstat(handle).st_size > STACKS_BYTES_MAX:
+            os.ftruncate(handle, 0)
+        faulthandler.enable(handle)
+        faulthandler.register(signal.SIGUSR1, handle, chain=True)
+        os.write(handle, f"{STARTING}{os.getpid()}\n".encode())
 
 
 def _with_warnings(facts: dict[str, object], warnings: list[str]) -> dict[str, object]:
@@ -240,9 +259,15 @@ def _run_loop(home: Home, settings: Settings, overrides: Mapping[str, Value], gu
     try:
         trio.run(partial(run_node, home, settings, overrides, guard=guard, on_ready=on_ready))
     except (MeshError, BaseExceptionGroup) as error:
+        from node.home.preflight import explain_crash
+
         known = mesh_error_in(error)
+        if known is None or isinstance(known, Damaged):
+            known = explain_crash(error, home) or known
         if known is None:
-            log.exception("the node failed")
+            log.exception(CRASHED)
             raise
-        log.error("stopped: %s", known.message)
+        if known.hint:
+            log.info("%s%s", HINT, known.hint)
+        log.error("%s%s", FAILED, known.message)
         raise known from None

@@ -19,6 +19,7 @@ from node.cli.console import Console, shown
 from node.cli.node.daemonize import READY_S, run_in_background, stop_node
 from node.config.file import Value
 from node.control.caller import refuse_agents_here
+from node.control.checks import Check
 from node.home.lock import lock_holder, make_home, write_note
 from node.home.paths import Home
 from node.system.launchd import LaunchdService
@@ -224,7 +225,7 @@ def _show(console: Console, service: Service) -> None:
     if console.as_json:
         console.json(facts)
         return
-    state, found, mend = judge(facts)
+    _, state, found, mend, _ = judge(facts)
     console.line(console.advice(shown(found)))
     if facts["installed"]:
         console.line(f"  file  {shown(facts['file'])}")
@@ -241,29 +242,22 @@ def _missing(definition: Definition, environ: Mapping[str, str]) -> list[str]:
     return gone + [tool for tool in TOOLS if shutil.which(tool, path=environ.get("PATH")) and not shutil.which(tool, path=path)]
 
 
-def judge(facts: Mapping[str, Any]) -> tuple[str, str, str]:
-    """Judge a service for ``doctor``.
-
-    Args:
-        facts: From ``service status``.
-
-    Returns:
-        ``ok`` or ``warn``, what was found, and how to fix it or an empty text.
-    """
+def judge(facts: Mapping[str, Any]) -> Check:
+    """Judge a service for ``doctor``, by the facts of ``service status``."""
     if not facts["installed"]:
-        return "ok", "the node does not start at login; `hivemesh service install` changes that", ""
+        return Check("service", "ok", "the node does not start at login; `hivemesh service install` changes that")
     if facts["missing"]:
-        return "warn", f"the service does not find {', '.join(facts['missing'])}", "hivemesh service install, in a terminal that finds them"
+        return Check("service", "warn", f"the service does not find {', '.join(facts['missing'])}", "in a terminal that finds them: hivemesh service install", "service")
     if not facts["enabled"]:
-        return "warn", f"{facts['file']} exists, but {facts['manager']} does not start it at login", "hivemesh service install"
+        return Check("service", "warn", f"{facts['file']} exists, but {facts['manager']} does not start it at login", "hivemesh service install", "service")
     if facts["linger"] is False:
-        return "warn", "the node starts at login, and ends with its tasks when you log out", LINGER
-    return "ok", "the node starts at boot" if facts["linger"] else "the node starts at login", ""
+        return Check("service", "warn", "the node starts at login, and ends with its tasks when you log out", LINGER, "logout")
+    return Check("service", "ok", "the node starts at boot" if facts["linger"] else "the node starts at login")
 
 
-def check_service(console: Console) -> tuple[str, str, str]:
+def check_service(console: Console) -> Check:
     """Check the service of this home; see :func:`judge`. The service manager is called only if one is installed."""
     try:
         return judge(_facts(console, find_service(console.home, console.environ)))
     except MeshError as error:
-        return "warn", error.message, error.hint
+        return Check("service", "warn", error.message, error.hint, "service")

@@ -30,11 +30,11 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
     try:
         found: Any = call(console.home, "status", timeout_s=STATUS_S)
     except NotRunning as error:
-        from node.home.last_run import read_failure
+        from node.home.last_run import read_last_run
 
-        if not (why := read_failure(console.home.log_file)):
+        if (last := read_last_run(console.home)) is None:
             raise
-        raise NotRunning(f"{error.message}; the last run {why}. Its log is {console.home.log_file}", hint=error.hint) from None
+        raise NotRunning(f"{error.message}; {last}", hint=error.hint) from None
     if console.as_json:
         console.json(found)
         return 0

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from node import VERSION
 from node.cli.console import Console, age
 from node.config.settings import Settings
+from node.control.checks import Check
 from node.gate.compiled import read_compiled
 from node.hooks.heard import last_heard
 from node.hooks.plugins.content import TITLES
@@ -16,8 +17,7 @@ from node.hooks.plugins.verify import UPGRADE, Problem, check_consent, check_fil
 from node.hooks.protocol import CLAUDE, CODEX
 from node.hooks.replies import TESTED
 
-Row = tuple[str, str, str, str]
-"""A row of ``doctor``: check, state, what was found, and how to fix it."""
+_TROUBLES = {"plugin": "plugin", "gate": "plugin", "trust": "trust"}
 
 
 class Missing(NamedTuple):
@@ -52,12 +52,12 @@ def list_missing(console: Console, plugins: list[Plugin]) -> list[Missing]:
     return missing
 
 
-def check_hooks(console: Console, settings: Settings) -> list[Row]:
+def check_hooks(console: Console, settings: Settings) -> list[Check]:
     """Make the rows of ``doctor``; an agent without the plugin gets advice, and a guard that is installed but off fails."""
-    rows: list[Row] = []
+    rows: list[Check] = []
     for plugin in plugins_of(console, settings):
         if not plugin.is_installed():
-            rows.append(("plugin", "ok", f"{plugin.agent}: none in {plugin.folder}, so no rules hold and no prompts reach the inbox", "hivemesh init"))
+            rows.append(Check("plugin", "ok", f"{plugin.agent}: none in {plugin.folder}, so no rules hold and no prompts reach the inbox", "hivemesh init"))
             continue
         rows.append(_row("plugin", plugin, "warn", check_files(plugin), f"version {VERSION} in {plugin.root}"))
         consent = check_consent(plugin, console.environ)
@@ -70,16 +70,18 @@ def check_hooks(console: Console, settings: Settings) -> list[Row]:
     return rows
 
 
-def _row(check: str, plugin: Plugin, state: str, problem: Problem | None, good: str) -> Row:
-    return (check, state, f"{plugin.agent}: {problem.found}", problem.mend) if problem else (check, "ok", f"{plugin.agent}: {good}", "")
+def _row(check: str, plugin: Plugin, state: str, problem: Problem | None, good: str) -> Check:
+    if problem is None:
+        return Check(check, "ok", f"{plugin.agent}: {good}")
+    return Check(check, state, f"{plugin.agent}: {problem.found}", problem.mend, _TROUBLES[check])
 
 
-def _heard(console: Console, plugin: Plugin) -> Row:
+def _heard(console: Console, plugin: Plugin) -> Check:
     heard = last_heard(console.home).get(plugin.agent)
     if heard is None or heard["at_ms"] < plugin.receipt.since_ms:
         mend = f"send a prompt in a new session of {TITLES[plugin.agent]} {TESTED[plugin.agent][0]} or newer"
-        return "hooks", "warn", f"{plugin.agent}: no event heard since the plugin was installed", mend
-    return "hooks", "ok", f"{plugin.agent}: last heard {heard['event']}, {age(time.time() - heard['at_ms'] / 1000)} ago", ""
+        return Check("hooks", "warn", f"{plugin.agent}: no event heard since the plugin was installed", mend, "unheard")
+    return Check("hooks", "ok", f"{plugin.agent}: last heard {heard['event']}, {age(time.time() - heard['at_ms'] / 1000)} ago")
 
 
 def _check_rules(console: Console) -> Problem | None:

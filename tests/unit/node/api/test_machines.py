@@ -1,4 +1,4 @@
-"""The list of nodes on the local network, and the comparison of clocks in `doctor`."""
+"""The list of nodes on the local network, and the warnings about the clock."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ import trio
 
 from mesh.discovery.announcements import Sighting
 from node.api.machines import MachineHandlers
-from node.api.node import NodeHandlers
 
 
 async def test_a_node_that_crashed_several_times_is_listed_once():
@@ -25,16 +24,6 @@ async def test_a_node_that_crashed_several_times_is_listed_once():
     call: Any = SimpleNamespace(optional_text=lambda name, bytes_max: None)
     rows: Any = await MachineHandlers.discover(handlers, call)
     assert [row["instance"] for row in rows] == ["new", "other"]
-
-
-def test_doctor_compares_the_clock_with_the_linked_machines():
-    def found(ahead_ms: int) -> list[str]:
-        node: Any = SimpleNamespace(machines=SimpleNamespace(replica=SimpleNamespace(clock_difference_ms=ahead_ms)))
-        return [f"{check['state']} {check['found']}" for check in NodeHandlers._check_clock(node)]
-
-    assert found(15 * 60_000) == []
-    assert found(24 * 3_600_000) == ["warn 24.0 h ahead of the machines that this one is linked to"]
-    assert found(-3_600_000) == ["warn 1.0 h behind the machines that this one is linked to"]
 
 
 def test_a_clock_that_is_right_again_need_not_be_set():

@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 import pytest
 
-from node.home.last_run import read_failure
+from node.home.last_run import read_last_run
 from node.home.log import open_log
 from node.home.paths import find_home
 from tests.fakes.commands import call_here
@@ -41,7 +41,8 @@ def test_status_and_doctor_show_why_the_last_run_ended(tmp_path: Path, texts: tu
     log_file.parent.mkdir(parents=True)
     run(log_file, "stopped")
     run(log_file, *texts, broken=broken)
-    assert read_failure(log_file).replace("\ud83d", r"\ud83d") == why
+    last = read_last_run(find_home(str(tmp_path), {}))
+    assert (last.why if last else "").replace("\ud83d", r"\ud83d") == why
     for command in ("status", "doctor"):
         out = "".join(call_here(tmp_path, command)[1:])
         assert (f"the last run {why}" in out) == bool(why)
@@ -49,6 +50,14 @@ def test_status_and_doctor_show_why_the_last_run_ended(tmp_path: Path, texts: tu
 
 
 def test_without_a_readable_log_nothing_is_reported(tmp_path: Path):
-    assert read_failure(tmp_path / "none") == ""
-    (tmp_path / "log").write_bytes(b"\xff\n[]\n{}\nnull\n")
-    assert read_failure(tmp_path / "log") == ""
+    home = find_home(str(tmp_path), {})
+    assert read_last_run(home) is None
+    home.log_file.parent.mkdir()
+    home.log_file.write_bytes(b"\xff\n[]\n{}\nnull\n" + b"[" * 60_000)
+    assert read_last_run(home) is None
+
+
+def test_a_kill_is_seen_also_when_the_start_has_left_the_log(tmp_path: Path):
+    (tmp_path / "run").mkdir()
+    (tmp_path / "run/lock").write_text("12")
+    assert read_last_run(find_home(str(tmp_path), {})).how == "killed"

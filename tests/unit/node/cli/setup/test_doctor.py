@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 from mesh.base.errors import OurFault
-from node.cli.setup import doctor
+from node.cli.setup import doctor, machine_checks, node_checks
 from node.config.settings import load_settings
 from node.home.lock import make_home
 from node.home.paths import find_home
@@ -35,7 +35,7 @@ def test_with_the_node_down_everything_local_is_checked(tmp_path):
     environ = {"CLAUDE_CONFIG_DIR": str(tmp_path), "CODEX_HOME": str(tmp_path / "none")}
     ran = call_here(tmp_path / "h", "doctor", "--json", environ=environ)
     found = checks_of(ran)
-    assert set(found) == {"python", "git", "tmux", "home", "disk", "clock", "config", "kept", "claude", "codex", "plugin", "node", "port", "sandbox", "service"}
+    assert set(found) - {"agent"} == {"databases", "window", "python", "git", "tmux", "home", "disk", "clock", "config", "kept", "claude", "codex", "plugin", "node", "port", "sandbox", "service"}
     assert (found["node"]["state"], found["node"]["mend"]) == ("warn", "hivemesh up -d")
     assert (found["claude"]["state"], found["codex"]["state"]) == ("ok", "warn")
     assert not (tmp_path / "h").exists(), "looking makes nothing"
@@ -44,7 +44,7 @@ def test_with_the_node_down_everything_local_is_checked(tmp_path):
     stated = call_here("/elsewhere", "--home", str(tmp_path / "h"), "doctor", environ=environ)
     lines = stated.out.splitlines()
     at = next(at for at, line in enumerate(lines) if line.startswith("node "))
-    assert lines[at + 1] == f"    to fix: hivemesh --home {tmp_path}/h up -d"
+    assert lines[at + 2] == f"    to fix: hivemesh --home {tmp_path}/h up -d"
 
 
 def test_on_a_narrow_terminal_no_advice_is_cut(tmp_path):
@@ -53,7 +53,7 @@ def test_on_a_narrow_terminal_no_advice_is_cut(tmp_path):
     process = subprocess.Popen([*PROGRAM, "doctor"], env=environ, stdin=theirs, stdout=theirs, stderr=theirs)
     os.close(theirs)
     drawn = b""
-    while b"port " not in drawn:
+    while b" up -d" not in drawn:
         drawn += os.read(ours, 1000)
     process.wait(10)
     os.close(ours)
@@ -71,7 +71,7 @@ def test_a_running_node_adds_its_own_checks(home):
 
 
 def test_a_node_that_fails_is_a_failed_check_and_exit_1(home):
-    with FakeDaemon(home, {"doctor": OurFault("broken inside")}):
+    with FakeDaemon(home, {**MANY, "doctor": OurFault("broken inside")}):
         ran = call_here(home.data_dir, "doctor", "--json")
     assert ran.code == 1
     assert "broken inside" in checks_of(ran)["node"]["found"]
@@ -92,10 +92,10 @@ def test_open_keys_are_found_and_the_recommended_command_mends_them(home):
     key = home.identity_dir / "node.key"
     key.write_text("x")
     key.chmod(0o644)
-    check = doctor.check_home(home)
+    check = machine_checks.check_home(home)
     assert (check.state, str(key) in check.found) == ("fail", True)
     assert os.system(check.mend) == 0
-    assert doctor.check_home(home).state == "ok"
+    assert machine_checks.check_home(home).state == "ok"
 
 
 def test_a_taken_port_names_its_holder(home):
@@ -103,18 +103,18 @@ def test_a_taken_port_names_its_holder(home):
         taken.bind(("127.0.0.1", 0))
         taken.listen()
         settings = load_settings(home, {}, {"listen": f"127.0.0.1:{taken.getsockname()[1]}"})
-        check = doctor.check_port(settings)
+        (check,) = node_checks.check_ports(settings)
     assert check.state == "fail"
     assert f"pid {os.getpid()}" in check.found
-    assert doctor.check_port(load_settings(home, {}, {"listen": "127.0.0.1:0"})).state == "ok"
+    assert node_checks.check_ports(load_settings(home, {}, {"listen": "127.0.0.1:0"}))[0].state == "ok"
 
 
 def test_a_clock_that_went_back_is_seen(home):
-    assert doctor.check_clock(home).state == "ok"
+    assert machine_checks.check_clock(home).state == "ok"
     late = home.mesh_db
     late.write_text("")
     os.utime(late, (4_000_000_000, 4_000_000_000))
-    assert doctor.check_clock(home).state == "warn"
+    assert machine_checks.check_clock(home).state == "warn"
 
 
 @pytest.mark.parametrize(("script", "state"), [("echo git version 2.47.1", "ok"), ("echo git version 2.11.0", "fail"), ("exit 1", "fail"), (None, "fail")])
@@ -123,6 +123,6 @@ def test_git_is_found_and_old_enough(tmp_path, monkeypatch, script, state):
         (tmp_path / "git").write_text(f"#!/bin/sh\n{script}\n")
         (tmp_path / "git").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    check = doctor.check_git()
+    check = machine_checks.check_git()
     assert check.state == state
     assert bool(check.mend) == (state != "ok")

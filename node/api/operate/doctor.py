@@ -1,0 +1,121 @@
+"""Handler of ``doctor``: the checks that only a running node can do."""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from dataclasses import dataclass
+from typing import Any
+
+import trio
+
+from mesh.base.ports import Member
+from node.api.learning import NodeParts
+from node.api.machines import MachineHandlers
+from node.api.operate.parts import OperateParts
+from node.control.call import Call
+from node.control.checks import Check
+from node.daemon.diagnosis import (
+    NAMED_MAX,
+    judge_absence,
+    judge_certificate,
+    judge_clocks,
+    judge_versions,
+    judge_warning,
+)
+from node.daemon.machine_names import title
+from node.daemon.peer_clocks import measure_leads, run_answers
+from node.system.build import software
+
+
+async def start_doctor(parts: OperateParts, nursery: trio.Nursery) -> None:
+    """Add the handler of ``doctor``, and answer other machines' questions for the clock."""
+    parts.verbs["doctor"] = DoctorHandler(parts.node, parts.machines, software()).doctor
+    nursery.start_soon(run_answers, parts.machines.overlay, parts.machines.read_clock)
+    await trio.lowlevel.checkpoint()
+
+
+@dataclass(frozen=True, slots=True)
+class DoctorHandler:
+    """Handler of ``doctor``.
+
+    Attributes:
+        software: The version that this node runs, as other machines see it.
+    """
+
+    node: NodeParts
+    machines: MachineHandlers
+    software: str
+
+    async def doctor(self, call: Call) -> object:
+        """Return the checks."""
+        sandbox = await self.node.runs.refresh_sandbox()
+        status: Any = await self.machines.status(call)
+        found = sandbox.reason or str(status["sandbox_reason"] or status["sandbox"])
+        checks = [self._discovery(), *await self._members(), self._sessions()]
+        checks.append(Check("sandbox", "ok", found) if sandbox.works else Check("sandbox", "warn", found, sandbox.mend, "sandbox"))
+        for agent, why_not in status["agents"].items():
+            why, _, mend = why_not.partition("; ")
+            checks.append(Check("work", "warn", why, mend, "login") if why else Check("work", "ok", f"other machines can delegate to {agent} here"))
+        checks += [*self._admins(), *self._root()]
+        checks += [judge_warning(text) for text in status["warnings"] if not text.startswith("discovery is off")]
+        return [check._asdict() for check in checks]
+
+    def _discovery(self) -> Check:
+        if self.machines.discovery is None:
+            return Check("discovery", "ok", "off: disabled by the settings")
+        word, reason = self.machines.discovery.state
+        if word == "on" or reason == "starting":
+            return Check("discovery", "ok", reason or "on")
+        mend = "let UDP port 5353 through the firewall, or connect to members by address: hivemesh connect NODE HOST:PORT"
+        return Check("discovery", "warn", f"off: {reason}", mend, "multicast")
+
+    async def _members(self) -> list[Check]:
+        """Check links, clocks and versions. Other people's machines come and go, so they are missed only if nobody is reached."""
+        machines, replica = self.machines, self.machines.replica
+        leads = await measure_leads(machines.overlay, replica, machines.read_clock)
+        others = [member for member in replica.members() if member.is_in and not machines.forgotten.hides(member)]
+        alike = Counter(member.name for member in (replica.me, *replica.members()))
+
+        def name_of(member: Member) -> str:
+            return title(member) if alike[member.name] > 1 else member.name
+
+        named = {name_of(member): member for member in others}
+        away = [member for member in others if member.state in ("stale", "gone") and (member.mine or not machines.overlay.links)]
+        live = sum(member.state == "live" for member in others)
+        checks = [Check("links", "ok", f"{live} of {len(others)} other machines")]
+        if replica.me.is_in:
+            checks += [judge_absence(one, name_of(one), machines.overlay.dial_failure(one.node)) for one in away[:NAMED_MAX]]
+        checks += judge_clocks({name: leads[one.node] for name, one in named.items() if one.node in leads}, sys.platform)
+        checks += judge_versions(named, name_of(replica.me), self.software)
+        if (own := replica.members_now.certificates.get(replica.me.node)) is not None and replica.me.is_in:
+            checks += judge_certificate(own, name_of(replica.me), machines.read_clock().wall_ms // 1000)
+        return checks
+
+    def _sessions(self) -> Check:
+        watcher = self.node.watcher
+        if not watcher.trouble:
+            return Check("sessions", "ok", f"{len(watcher.listed())} listed")
+        mend = "check the disk and the permissions of the directories" if watcher.disk_trouble else "the other sessions are not affected; node.log has the error"
+        return Check("sessions", "warn", watcher.trouble, mend)
+
+    def _admins(self) -> list[Check]:
+        """Check that another machine of the owner is an admin too, in case this one is lost."""
+        replica = self.machines.replica
+        own = [member for member in replica.members() if member.mine and member.is_in]
+        if "admin" not in replica.me.roles:
+            return []
+        if not own:
+            found = "this is your only machine; if it is lost, no other one of yours can invite, approve, expel and renew"
+            return [Check("admins", "ok", found, "when a second one has joined: hivemesh mesh promote NODE")]
+        if names := [member.name for member in own if "admin" in member.roles]:
+            return [Check("admins", "ok", f"{', '.join(names)} can also invite, approve, expel and renew")]
+        found = "only this machine can invite, approve, expel and renew; if it is lost, the others cannot replace it"
+        return [Check("admins", "warn", found, f"hivemesh mesh promote {own[0].name}")]
+
+    def _root(self) -> list[Check]:
+        """Replace the command's warning about the root key by advice while there is no other machine that a thief could expel."""
+        if any(member.is_in for member in self.machines.replica.members()) or not (self.node.home.identity_dir / "root.key").exists():
+            return []
+        found = "the key that overrules all admins is here; a thief of this machine could take over the mesh"
+        return [Check("root", "ok", found, "after `mesh promote`, move it to paper: hivemesh mesh root export")]

@@ -1,0 +1,88 @@
+"""Checks of the coding agents for ``doctor``: their programs, their folders, and the terminal in which the user runs them."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Mapping
+
+from node.agents.catalog import CLAUDE, CODEX, KNOWN
+from node.config.settings import Settings
+from node.control.checks import Check
+from node.hooks.replies import TESTED
+
+VERSION_S = 20.0
+"""Longest wait for an agent's ``--version``; then it counts as broken."""
+_UPDATE = {CLAUDE: "claude update", CODEX: KNOWN[CODEX].install}
+_FOCUSED = {"WezTerm": "WezTerm", "iTerm.app": "iTerm2", "Apple_Terminal": "Terminal"}
+"""Terminals whose windows ``open`` can focus, by their ``TERM_PROGRAM``; tmux and kitty have variables of their own."""
+
+
+def _folders(settings: Settings) -> dict[str, list[str]]:
+    return {CLAUDE: list(map(str, settings.sessions_claude_dir)), CODEX: list(map(str, settings.sessions_codex_dir))}
+
+
+def check_folders(settings: Settings, environ: Mapping[str, str]) -> list[Check]:
+    """Check the directories in which the agents store their sessions; that of an agent which is not used need not exist."""
+    checks: list[Check] = []
+    for name, folders in _folders(settings).items():
+        key = f"sessions.{name}_dir"
+        for folder in folders:
+            if os.path.isdir(folder):
+                readable = os.access(folder, os.R_OK | os.X_OK)
+                checks.append(Check(name, "ok", folder) if readable else Check(name, "fail", f"{folder} cannot be read", f"chmod u+rx {shlex.quote(folder)}", "folder"))
+            elif key in settings.stated or environ.get(KNOWN[name].folder_variable):
+                found = f"{folder} does not exist, so no sessions of {name} are shown"
+                checks.append(Check(name, "warn", found, f"if it is elsewhere: hivemesh config set {key} DIR", "folder"))
+            else:
+                checks.append(Check(name, "ok", f"not used here: {folder} does not exist"))
+    return checks
+
+
+def check_agents(settings: Settings, environ: Mapping[str, str]) -> list[Check]:
+    """Check that each agent that was used here is installed, and no older than the versions that HiveMesh is tested with."""
+    from node.tasks.agent.setup import find_executable
+
+    checks: list[Check] = []
+    for name, folders in _folders(settings).items():
+        agent = KNOWN[name]
+        if program := find_executable(name, environ):
+            checks.append(_check_version(name, program, environ))
+        elif any(os.path.isdir(os.path.join(folder, kept)) for folder in folders for kept in ("projects", "sessions")):
+            found = f"{agent.title} has sessions here, but its program is not found, so nothing can be delegated to it"
+            checks.append(Check("agent", "warn", found, agent.install, "agent"))
+    return checks
+
+
+def _check_version(name: str, program: str, environ: Mapping[str, str]) -> Check:
+    agent, (oldest, newest) = KNOWN[name], TESTED[name]
+    try:
+        with tempfile.TemporaryDirectory() as folder:  # Codex fills its folder at every start.
+            own = {**environ, agent.folder_variable: folder}
+            said = subprocess.run([program, "--version"], stdin=subprocess.DEVNULL, env=own, cwd="/", capture_output=True, timeout=VERSION_S, check=False).stdout
+    except (OSError, subprocess.SubprocessError):
+        said = b""
+    if not (found := re.search(rb"\d{1,9}\.\d{1,9}\.\d{1,9}", said)):
+        return Check("agent", "warn", f"{program} does not tell its version", agent.install, "agent")
+    version = found[0].decode()
+    if _numbers(version) < _numbers(oldest):
+        return Check("agent", "warn", f"{agent.title} {version} is older than {oldest}", _UPDATE[name], "old agent")
+    return Check("agent", "ok", f"{agent.title} {version} at {program}" + f"; tested up to {newest}" * (_numbers(version) > _numbers(newest)))
+
+
+def _numbers(version: str) -> list[int]:
+    return [int(part) for part in version.split(".")]
+
+
+def check_window(environ: Mapping[str, str]) -> Check:
+    """Say whether ``open`` can focus the windows of this terminal; all else works in every terminal."""
+    name = "tmux" if environ.get("TMUX") else "" if environ.get("SSH_CONNECTION") else _FOCUSED.get(environ.get("TERM_PROGRAM", ""), "")
+    if not name and environ.get("KITTY_WINDOW_ID") and not environ.get("SSH_CONNECTION"):
+        return Check("window", "ok", "`open` focuses sessions in kitty, if kitty.conf has `allow_remote_control yes`")
+    if name == "WezTerm" and not shutil.which("wezterm", path=environ.get("PATH")):
+        return Check("window", "ok", "`open` cannot focus sessions in WezTerm", "to change that, put wezterm on PATH")
+    return Check("window", "ok", f"`open` focuses sessions in {name}" if name else "`open` cannot focus this terminal's windows; answers and `say` work in every terminal")
