@@ -15,7 +15,7 @@ from enum import Enum
 from nacl import bindings
 from nacl.exceptions import CryptoError
 
-from mesh.base.errors import PeerFault
+from mesh.base.errors import OurFault, PeerFault
 
 Entropy = Callable[[int], bytes]
 """A source of randomness: returns the requested number of unpredictable bytes."""
@@ -296,3 +296,57 @@ class StreamOpener(_Stream):
             return bindings.crypto_aead_aegis256_decrypt(sealed, associated, self._nonce(), self._key)
         except (CryptoError, ValueError, TypeError):
             return None
+
+
+SALT_BYTES: int = bindings.crypto_pwhash_SALTBYTES
+FILE_HEADER_BYTES: int = bindings.crypto_secretstream_xchacha20poly1305_HEADERBYTES
+FILE_OVERHEAD_BYTES: int = bindings.crypto_secretstream_xchacha20poly1305_ABYTES
+_TAG_FINAL = bindings.crypto_secretstream_xchacha20poly1305_TAG_FINAL
+
+
+def passphrase_key(passphrase: bytes, salt: bytes, *, passes: int, memory_bytes: int) -> bytes:
+    """Derive a 32-byte key from a passphrase with Argon2id (RFC 9106).
+
+    Raises:
+        OurFault: The memory is not available.
+    """
+    try:
+        return bindings.crypto_pwhash_alg(KEY_BYTES, passphrase, salt, passes, memory_bytes, bindings.crypto_pwhash_ALG_ARGON2ID13)
+    except CryptoError:
+        raise OurFault(f"the passphrase needs {memory_bytes >> 20} MiB of memory, which are not free", hint="end some programs and try again") from None
+
+
+class FileSealer:
+    """Encrypts the frames of a file in order, as libsodium's secret stream (XChaCha20-Poly1305).
+
+    Attributes:
+        header: Random bytes from libsodium, which :class:`FileOpener` needs.
+    """
+
+    def __init__(self, key: bytes) -> None:
+        self._state = bindings.crypto_secretstream_xchacha20poly1305_state()
+        self.header = bindings.crypto_secretstream_xchacha20poly1305_init_push(self._state, key)
+
+    def push(self, plain: bytes, *, final: bool = False) -> bytes:
+        """Encrypt the next frame. ``final`` marks the last one, so that the reader detects a truncated file."""
+        return bindings.crypto_secretstream_xchacha20poly1305_push(self._state, plain, None, _TAG_FINAL if final else 0)
+
+
+class FileOpener:
+    """Decrypts the frames of :class:`FileSealer`, in order."""
+
+    def __init__(self, key: bytes, header: bytes) -> None:
+        self._state = bindings.crypto_secretstream_xchacha20poly1305_state()
+        bindings.crypto_secretstream_xchacha20poly1305_init_pull(self._state, header, key)
+
+    def pull(self, sealed: bytes) -> tuple[bytes, bool]:
+        """Decrypt the next frame; returns its content, and whether it is the last one.
+
+        Raises:
+            BadSeal: Wrong key, or the frame was changed, moved or repeated.
+        """
+        try:
+            plain, tag = bindings.crypto_secretstream_xchacha20poly1305_pull(self._state, sealed, None)
+        except (CryptoError, ValueError):
+            raise BadSeal("a frame cannot be decrypted with this key") from None
+        return plain, tag == _TAG_FINAL

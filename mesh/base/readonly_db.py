@@ -15,7 +15,7 @@ from typing import TypeVar
 
 import apsw
 
-from mesh.base.db import CACHE_KIB, Connection, StorageFull, fault_of, sync
+from mesh.base.db import BUSY_TIMEOUT_MS, CACHE_KIB, Connection, StorageFull, fault_of, sync
 from mesh.base.errors import Damaged, OurFault, Refused
 
 T = TypeVar("T")
@@ -70,6 +70,53 @@ def change_whole(path: Path, change: Callable[[Connection], T]) -> T:
         copy.unlink()
         _put_in_place(aside, path)
     return result
+
+
+def copy_checked(path: Path, copy: Path) -> None:
+    """Copy a database that others may be writing, with all that was committed before, and check every page and index of the copy.
+
+    Args:
+        path: The database; it is not changed.
+        copy: A new file, created with mode 0600. It needs no ``-wal`` beside it.
+
+    Raises:
+        Damaged: The database is damaged.
+        StorageFull, OurFault: It cannot be read, or the copy cannot be written.
+        OSError: The copy cannot be created.
+    """
+    os.close(os.open(copy, os.O_CREAT | os.O_EXCL | os.O_RDWR, 0o600))
+    try:
+        with _readable(path) as source, _writable(copy) as target, target.backup("main", source, "main") as backup:
+            backup.step(-1)  # One step is one read transaction, which no writer can make start over.
+        with closing(apsw.Connection(str(copy))) as connection:
+            connection.execute("PRAGMA trusted_schema=OFF")
+            if connection.execute("PRAGMA integrity_check(1)").get != "ok":
+                raise apsw.CorruptError("integrity_check")
+    except apsw.Error as error:
+        fault = fault_of(error, path)
+        raise (fault_of(apsw.CorruptError(), path) if fault is error else fault) from error
+
+
+def read_once(path: Path, work: Callable[[Connection], T]) -> T:
+    """Read from a database of any version, without migrating or changing it; others may be writing it.
+
+    Raises:
+        Damaged, OurFault: It cannot be read, or lacks a table.
+    """
+    try:
+        with _readable(path) as connection:
+            return work(connection)
+    except apsw.Error as error:
+        fault = fault_of(error, path)
+        raise (Damaged(f"{path} cannot be read: {error}", path=str(path)) if fault is error else fault) from error
+
+
+@contextmanager
+def _readable(path: Path) -> Iterator[Connection]:
+    with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
+        connection.set_busy_timeout(BUSY_TIMEOUT_MS)
+        connection.execute("PRAGMA trusted_schema=OFF")
+        yield connection
 
 
 def remove_leftovers(path: Path) -> None:

@@ -56,7 +56,7 @@ class RestoreRecovery:
         """Return the warning to show while the node is suspended."""
         if not self.suspended:
             return []
-        old = ", ".join(self.keeper.old) or "a database"
+        old = "this machine" if len(self.keeper.old) > 1 else "".join(self.keeper.old) or "a database"
         return [f"{old} was restored from a backup; grants are refused and no machine can join for now. To resume, {ACCEPT_HINT}"]
 
     async def run(self) -> None:

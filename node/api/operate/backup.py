@@ -1,11 +1,40 @@
-"""Connects backups to the node."""
+"""The node's part in ``backup`` and ``debug bundle``. Both commands work without it; it checks the caller and adds what only it knows."""
 
 from __future__ import annotations
+
+import threading
+from collections import Counter
+from collections.abc import Iterator
 
 import trio
 
 from node.api.operate.parts import OperateParts
+from node.control.call import Call
+
+PLACES_MAX = 200
+"""Places in the code at which the node's tasks wait that a bundle lists; the most frequent ones."""
 
 
 async def start_backup(parts: OperateParts, nursery: trio.Nursery) -> None:
-    """Start backups."""
+    """Add the operations ``backup`` and ``debug.bundle``."""
+
+    async def backup(call: Call) -> object:
+        if type(count := call.args.get("bytes")) is int:
+            await parts.node.journal.commit("backup.made", bytes=count, owner_key=call.flag("owner_key"), root_key=call.flag("root_key"))
+        return {"name": parts.machines.replica.me.name}
+
+    async def bundle(call: Call) -> object:
+        root = trio.lowlevel.current_root_task()
+        assert root is not None
+        return {"threads": threading.active_count(), "waiting": Counter(_places(root)).most_common(PLACES_MAX)}
+
+    parts.verbs |= {"backup": backup, "debug.bundle": bundle}
+
+
+def _places(task: trio.lowlevel.Task) -> Iterator[tuple[str, int]]:
+    """Yield the innermost line outside trio at which a task and each of its children wait."""
+    frames = [(frame.f_code.co_filename, line) for frame, line in task.iter_await_frames() if not frame.f_globals.get("__name__", "").startswith("trio.")]
+    yield from frames[-1:]
+    for nursery in task.child_nurseries:
+        for child in nursery.child_tasks:
+            yield from _places(child)

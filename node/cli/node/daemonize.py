@@ -23,6 +23,7 @@ from node.cli.console import Console
 from node.config.file import Value
 from node.config.settings import Settings, load_settings, set_setting
 from node.control.caller import CallerGuard, ProcessKey, agents_behind_me, open_guard, refuse_agents_here
+from node.daemon.restore_swap import finish_restore
 from node.gate.compiled import read_compiled
 from node.home.last_run import CRASHED, FAILED, HINT, STACKS_FILE, STARTING, STOPPED
 from node.home.lock import lock_holder, lock_home, make_home
@@ -196,6 +197,7 @@ def _be_node(
     os.umask(0o077)
     warnings = make_home(home)
     with lock_home(home):
+        finish_restore(home)
         if detached:
             _keep_stderr(home)
         fresh = not home.identity_dir.exists()
