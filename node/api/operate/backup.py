@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections import Counter
 from collections.abc import Iterator
 
@@ -10,9 +9,6 @@ import trio
 
 from node.api.operate.parts import OperateParts
 from node.control.call import Call
-
-PLACES_MAX = 200
-"""Places in the code at which the node's tasks wait that a bundle lists; the most frequent ones."""
 
 
 async def start_backup(parts: OperateParts, nursery: trio.Nursery) -> None:
@@ -26,7 +22,7 @@ async def start_backup(parts: OperateParts, nursery: trio.Nursery) -> None:
     async def bundle(call: Call) -> object:
         root = trio.lowlevel.current_root_task()
         assert root is not None
-        return {"threads": threading.active_count(), "waiting": Counter(_places(root)).most_common(PLACES_MAX)}
+        return {"waiting": Counter(_places(root)).most_common()}
 
     parts.verbs |= {"backup": backup, "debug.bundle": bundle}
 
