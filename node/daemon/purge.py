@@ -37,6 +37,7 @@ _FOLDERS_OF_NODE = {
     "checkouts": r"tree-[0-9a-f]{32}|git-[0-9a-f]{16}",
     "checkpoints": NAME_PATTERN,
     "moves": r"tmp\w{8}",
+    "restore": r"staged|ready|replaced-[0-9-]+",
     "put": r"[0-9a-f]{8}",
     "claude-changes": r"[0-9a-f-]+\.(export|offer|backup)|\.hivemesh-\w+\.tmp",
     "index": rf".+({_DATABASE}|\.(head|vectors)(\.\d+\.new)?)",
