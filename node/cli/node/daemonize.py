@@ -214,16 +214,12 @@ def _be_node(
                 log.warning("%s", warning)
             log.info("%s%d", STARTING, os.getpid())
             _run_loop(home, settings, overrides, guard, lambda facts: on_ready(_with_warnings(facts, warnings)))
-<<<<<<< ours
             log.info(STOPPED)
-=======
-            log.info("stopped")
     if os.path.exists(f"{home.data_dir}/run/restart"):
         from node.update.restart import restart_if_asked
 
         console.flush()
         restart_if_asked(home, overrides, as_json=console.as_json)
->>>>>>> theirs
 
 
 def _keep_name(home: Home, overrides: Mapping[str, Value]) -> dict[str, Value]:
