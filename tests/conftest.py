@@ -7,11 +7,14 @@ import os
 import random
 import signal
 import subprocess
+import sys
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, is_hypothesis_test, settings
+
+from tests.process import preloaded
 
 AGENTS = {
     "older": ("@anthropic-ai/claude-code@2.1.332", "@openai/codex@0.171.0"),
@@ -60,6 +63,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    preloaded.is_on = sys.platform == "linux" and not config.getoption("--soak")
     if (which := config.getoption("--agents")) and not hasattr(config, "workerinput"):
         folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", f"hivemesh-agents-{which}")
         subprocess.run(["npm", "install", "--prefix", folder, "--no-audit", "--no-fund", "--loglevel", "error", *AGENTS[which]], check=True)

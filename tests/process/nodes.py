@@ -1,6 +1,6 @@
 """Whole nodes for tests: each a real process with a home of its own on loopback, spoken to by the real command line.
 
-Nodes run in the foreground as children of the test and end by their pid. Whatever any command of a network says is
+Nodes run in the foreground below the test and end by their pid. Whatever any command of a network says is
 kept, and at its end no log and no stderr may hold a secret that was handed out meanwhile.
 """
 
@@ -27,6 +27,7 @@ from node.cli.client import call
 from node.home.paths import find_home
 from tests.fakes.commands import PYTHONPATH
 from tests.fakes.files import at_rest
+from tests.process import preloaded
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = (sys.executable, "-m", "node.cli.entry")
@@ -67,7 +68,9 @@ class Node:
         self.home = network.folder / name
         self.user = network.folder / f"{name}-user"
         self.user.mkdir()
-        self.process: subprocess.Popen[bytes] | None = None
+        self.process: subprocess.Popen[bytes] | preloaded.Forked | None = None
+        self.may_fork = True
+        """False where a test needs the node's own entry in ``/proc``, or its memory without that of a fork server."""
         self.facts: dict[str, Any] = {}
         self.settings = '[tasks]\nsandbox = "off"\n'
         """Of its file at the first start: what these tests run speaks to them through files outside; ``test_sandbox`` has others."""
@@ -118,9 +121,10 @@ class Node:
         if through:
             words[1:3] = through
         with (self.network.folder / f"{self.name}.stderr").open("ab") as said:
-            self.process = subprocess.Popen(
-                words, env=self.environ, cwd=self.user, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=said
-            )
+            if preloaded.is_on and self.may_fork and tuple(words[:3]) == PROGRAM:
+                self.process = preloaded.Forked(words[3:], self.environ, self.user, said)
+            else:
+                self.process = subprocess.Popen(words, env=self.environ, cwd=self.user, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=said)
         if wait:
             self.facts = self.first_line()
             assert "fingerprint" in self.facts, self.facts
