@@ -58,6 +58,11 @@ class MoveContext:
         """Return the id that a machine has after all rotations of its key."""
         return self.terminals.present_key(NodeId(machine))
 
+    def is_member(self, machine: bytes) -> bool:
+        """Tell whether a machine is still in the mesh."""
+        member = self.tasks.directory.member(self.present(machine))
+        return member is not None and member.is_in
+
     def name(self, machine: bytes) -> str:
         """Return the display name of a machine."""
         return self.terminals.machine_name(self.present(machine))

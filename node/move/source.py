@@ -63,7 +63,7 @@ class Source:
         context.check_right(asker)
         if order.fork:
             return await self._fork(order, asker, tell)
-        self._check_here(key)
+        self._check_claim(self._check_here(key))
         if key in self.leaving:
             raise Refused(f"the session is being moved to {context.name(self.leaving[key])}", reason="moving")
         self.leaving[key] = target
@@ -116,6 +116,14 @@ class Source:
         if record.custody.state != state.HERE:
             raise Refused(f"the session has moved to {context.name(record.custody.peer)}", reason="moved")
         return record
+
+    def _check_claim(self, record: Record) -> None:
+        """Keep a claimed session until its peer has heard: a further move would forget the claim, and the peer might write too."""
+        context = self.context
+        if record.custody.claimed and context.is_member(record.custody.peer):
+            peer = context.name(record.custody.peer)
+            message = f"{peer} has not heard yet that the session goes on here, so it cannot move on"
+            raise Refused(message, reason="claimed", hint=f"try again when {peer} is back; if it is gone for good: hivemesh expel {peer}")
 
     async def _describe(self, key: Key) -> Record:
         """Describe a session that can leave, with the folder in which it works now."""

@@ -332,6 +332,9 @@ def test_terminals_move_after_the_mark_a_person_says_which(fleet: list[Machine],
     assert keeps.node.fault("move", session, "--here", code=5)["reason"] == "needs_yes"
     keeps.node.run("move", session, "--here", "--yes")
     keeps.node.run(*resume)
+    if keeps is laptop:  # Only it may move sessions to the third machine.
+        onward = laptop.node.fault("move", session, "box", code=5)
+        assert (onward["reason"], "mini" in onward["message"], len(laptop.running(session))) == ("claimed", True, 1)
     dead.up()
     linked(*fleet)
     until("the other has heard", lambda: dead.state("claude", session) == "away")
