@@ -1,0 +1,362 @@
+"""``update`` between real nodes, one of which runs a real installation."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import zipfile
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from mesh.base.db import read_schema_version
+from node import VERSION
+from node.system.processes import parents, stat_fields
+from node.system.wheel import build_wheel
+from tests.fakes.service_managers import ServiceManagers
+from tests.process.nodes import Node, free_port, open_network, until
+from tests.process.ssh_host import SshHost
+from tests.released.installation import RELEASED, Installation
+from tests.released.updates import (
+    MIGRATING,
+    WAIT_S,
+    Pair,
+    at_start,
+    open_pair,
+    pid_of,
+    replacing,
+    status,
+    variant,
+)
+
+CRASHING = at_start('raise RuntimeError("on purpose")')
+HANGING = at_start("__import__('time').sleep(3600)")
+WAITING = "echo before; echo once >> {0}/starts; until [ -e {0}/go ]; do sleep 0.1; done; echo after"
+
+
+def versions(node: Node) -> dict[str, int]:
+    return {path.name: read_schema_version(path) for path in node.home.glob("*.db")}
+
+
+def begin_task(pair: Pair, folder: Path) -> str:
+    task = pair.laptop.ask("run", "mini", "--no-tree", "--detach", "--", "sh", "-c", WAITING.format(folder))["task"]
+    until("the task runs", (folder / "starts").exists)
+    return str(task)
+
+
+def end_task(pair: Pair, folder: Path, task: str) -> None:
+    (folder / "go").touch()
+    pair.laptop.run("wait", task)
+    assert (pair.laptop.run("logs", task).out, (folder / "starts").read_text()) == ("before\nafter\n", "once\n")
+
+
+def test_o_b8_a_version_that_crashes_is_taken_back_with_its_databases_and_a_sound_one_stays(tmp_path: Path) -> None:
+    """A node in the foreground keeps its process, its options and its task through both."""
+    with open_pair(tmp_path) as pair:
+        laptop, mini = pair.laptop, pair.mini
+        task, build, formats = begin_task(pair, tmp_path), pair.build(), versions(mini)
+
+        back = pair.offer(variant("0.3.0", MIGRATING, CRASHING))
+        assert back["state"] == "taken_back"
+        assert back["reason"].endswith("RuntimeError: on purpose; mesh.db, tasks.db went back too")
+        assert (pair.build(), versions(mini), pair.leftovers()) == (build, formats, [])
+        for node in (laptop, mini):
+            assert any("was taken back" in warning for warning in status(node)["warnings"])
+
+        good = variant("0.3.0", MIGRATING)
+        assert pair.offer(good)["state"] == "updated"
+        now = status(mini)
+        assert (now["node"]["version"], now["node"]["build"], now["update"]["state"], now["runs"]) == ("0.3.0", good.build, "updated", "mine")
+        assert mini.process is not None
+        assert pid_of(mini) == mini.process.pid
+        until("the laptop knows the version", lambda: laptop.peer(mini)["version"] == f"hivemesh 0.3.0+{good.build[:8]}")
+        until("no warning is left", lambda: status(laptop)["warnings"] == status(mini)["warnings"] == [])
+        assert [path.name for path in pair.root.parent.glob("hivemesh*") if path != pair.root] == ["hivemesh-0.3.0.dist-info"]
+        end_task(pair, tmp_path, task)
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
+    """Its tests work with whichever version mini has."""
+    with open_pair(tmp_path_factory.mktemp("update")) as pair:
+        yield pair
+
+
+@pytest.mark.soak
+def test_next_13_only_a_person_on_the_machine_accepts_an_offer(tmp_path: Path) -> None:
+    with open_pair(tmp_path, {"node/app.py": lambda text: text + "# another build\n"}, updates="ask") as pair:
+        laptop, mini, before = pair.laptop, pair.mini, pair.build()
+        mini.ask("config", "set", "sessions.answer_from", "laptop")
+        offered = laptop.ask("update", "--all")
+        item = offered["machines"][0]["item"]
+        shown = mini.run("inbox", item).out
+        for part in ("laptop", offered["sha256"], offered["version"], f"{VERSION}+{before[:8]}", "without a sandbox"):
+            assert part in shown
+        until("the laptop lists it", lambda: laptop.ask("inbox"))
+        assert "only on mini" in laptop.fault("allow", item, code=5)["message"]
+        from_a_task = laptop.run("run", "mini", "--no-tree", "--", *mini.words("allow", item), code=5)
+        assert "delegated task" in from_a_task.err
+        mini.ask("deny", item)
+        until("the laptop has heard of it", lambda: '"declined"' in laptop.run("--json", "events", "--since", "1h").out)
+        assert (pair.build(), list(mini.home.glob("update/offer*"))) == (before, [])
+
+        replaced = pair.offer(variant("0.3.0"))["item"]
+        item = laptop.ask("update", "mini")["machines"][0]["item"]
+        assert mini.run("allow", replaced, code=None).code != 0
+        mini.end()
+        mini.up()
+        until("the offer is back after a restart", lambda: [one["id"][:12] for one in mini.ask("inbox")] == [item] and mini.sees(laptop))
+        mini.ask("allow", item)
+        until("the laptop has the report", lambda: '"update.done"' in laptop.run("--json", "events", "--since", "1h").out, WAIT_S)
+        assert pair.build() == build_wheel().build != before
+        assert laptop.run("update", "mini").out.endswith("mini has this version\n")
+
+
+@pytest.mark.soak
+def test_refusals_say_why(shared: Pair) -> None:
+    laptop, mini = shared.laptop, shared.mini
+    assert "--older" in shared.offer(variant("0.1.9"))["reason"]
+    mini.ask("config", "set", "updates", "off")
+    assert "config set updates ask" in shared.offer(variant("8.0.0"))["reason"]
+    mini.ask("config", "set", "updates", "mine")
+    mode = shared.root.stat().st_mode
+    os.chown(shared.root, 1, -1) if os.getuid() == 0 else shared.root.chmod(0o555)
+    try:
+        assert "read-only or another user's" in shared.offer(variant("8.0.0"))["reason"]
+    finally:
+        os.chown(shared.root, os.getuid(), -1)
+        shared.root.chmod(mode)
+    assert "runs from the checkout" in mini.ask("update", "laptop", code=5)["machines"][0]["reason"]
+    assert laptop.fault("update", "laptop", code=2)["hint"] == "hivemesh update --all"
+    laptop.fault("update", code=2)
+    assert "delegated task" in laptop.run("run", "mini", "--no-tree", "--", *mini.words("update", "--all"), code=5).err
+    tower = shared.network.node("tower").up()
+    shared.network.pair(laptop, tower, "--for", "ben")
+    assert "only its owner" in tower.fault("update", "mini", code=5)["message"]
+    assert tower.ask("update", "--all")["machines"] == []
+    tower.end()
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    ("edit", "said"), [("import missing_on_purpose", "No module named 'missing_on_purpose'"), ("def (", "does not compile")], ids=["import", "syntax"]
+)
+def test_a_version_that_does_not_import_never_stops_the_node(shared: Pair, edit: str, said: str) -> None:
+    boot = status(shared.mini)["node"]["boot"]
+    failed = shared.offer(variant("8.0.0", {"node/hooks/program.py": lambda text: f"{text}\n{edit}\n"}))
+    assert (failed["state"], said in failed["reason"]) == ("failed", True), failed
+    assert (status(shared.mini)["node"]["boot"], shared.leftovers()) == (boot, [])
+    assert said in shared.mini.run("doctor", code=None).out.replace("\n", "")
+
+
+@pytest.mark.soak
+def test_an_older_version_comes_when_asked_for_unless_the_databases_are_too_new(tmp_path: Path) -> None:
+    with open_pair(tmp_path, MIGRATING) as pair:
+        back = pair.offer(variant("0.1.9"), older=True)
+        assert (back["state"], "mesh.db was written by a newer version" in back["reason"]) == ("taken_back", True), back
+        assert pair.offer(variant("0.1.9", MIGRATING), older=True)["state"] == "updated"
+
+
+@pytest.mark.soak
+def test_a_version_that_hangs_or_cannot_link_is_taken_back(tmp_path: Path) -> None:
+    deaf = {"node/app.py": replacing("nursery.start_soon(overlay.run, arrivals)", "pass")}
+    short = {"node/update/trial.py": lambda text: text.replace("TRIAL_S = 120.0", "TRIAL_S = 25.0").replace("STOP_S = 15.0", "STOP_S = 8.0")}
+    with open_pair(tmp_path, short) as pair:
+        build = pair.build()
+        assert pair.offer(variant("0.3.0", HANGING))["reason"] == "it did not answer within 25 s"
+        assert pair.offer(variant("0.3.0", deaf))["reason"] == "it did not link to another machine within 25 s"
+        assert (pair.build(), pair.leftovers()) == (build, [])
+
+
+def killed_before(path: str, line: str) -> dict[str, object]:
+    """Have the installed version kill its process once before a line; the script of the swap counts too."""
+    once = "__import__('os').path.exists(m := __import__('os').path.expanduser('~/killed')) or (open(m, 'w').close(), __import__('os').kill(__import__('os').getpid(), 9))"
+    indent = line[: len(line) - len(line.lstrip())]
+    return {f"node/update/{path}": replacing(f"\n{line}", f"\n{indent}{once}\n{line}")}
+
+
+NO_EXCHANGE = {"node/update/swap.py": lambda text: text.replace('hasattr(libc, "rename', 'hasattr(libc, "no_rename')}
+POINTS = {
+    "staged": ("receiver.py", "            write_plan(", "failed"),
+    "planned": ("receiver.py", "            ask_restart(self.home, lock)", "taken_back"),
+    "copying": ("databases.py", "    sync(folder.parent)", "taken_back"),
+    "linked": ("trial.py", '            return ""', "taken_back"),
+    "tried": ("trial.py", "        if not failure:", "taken_back"),
+    "restoring": ("databases.py", "            restored.append(", "taken_back"),
+    "restored": ("trial.py", "        installation.plan_file.unlink()", "taken_back"),
+    "decided": ("swap.py", "    if not mark.exists()", "updated"),
+    "no-packages": ("swap.py", "    new.rename(present)", "updated"),
+    "old-launcher": ("swap.py", "    if (launcher :=", "updated"),
+    "no-metadata": ("swap.py", "        about.rename(", "updated"),
+    "swapped": ("swap.py", "    shutil.rmtree(work,", "updated"),
+}
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("point", POINTS)
+def test_a_kill_at_any_point_leaves_one_whole_version(tmp_path: Path, point: str) -> None:
+    """The next start is that of a service after a reboot: it knows nothing of the update."""
+    path, line, end = POINTS[point]
+    with open_pair(tmp_path, killed_before(path, line), NO_EXCHANGE if point == "no-packages" else {}) as pair, ThreadPoolExecutor() as threads:
+        mini, task = pair.mini, begin_task(pair, tmp_path)
+        build, formats = pair.build(), versions(mini)
+        wheel = variant("0.3.0", MIGRATING, CRASHING if point.startswith("restor") else {})
+        offered = threads.submit(pair.offer, wheel)
+        until("it is killed", (mini.user / "killed").exists, WAIT_S)
+        assert mini.end(None) == -signal.SIGKILL
+        mini.up("--runs", "mine")
+        assert offered.result()["state"] == end
+        assert pair.build() == (wheel.build if end == "updated" else build)
+        assert (versions(mini) == formats) == (end != "updated")
+        assert [name for name in pair.leftovers() if end != "updated" or ".version-" not in name] == []
+        assert len(list(pair.root.parent.glob("hivemesh-*.dist-info"))) == 1
+        end_task(pair, tmp_path, task)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM], ids=["kill", "stop"])
+def test_commands_wait_for_a_trial_and_hooks_do_not(tmp_path: Path, number: int) -> None:
+    """A trial whose process ends leaves no hanging node behind."""
+    with open_pair(tmp_path) as pair, ThreadPoolExecutor() as threads:
+        mini, build = pair.mini, pair.build()
+        (mini.user / ".claude").mkdir()
+        mini.run("init", "--yes")
+        offered = threads.submit(pair.offer, variant("0.3.0", MIGRATING, HANGING))
+        until("the new version has migrated", lambda: list(mini.home.glob("tasks.db.version-*")), WAIT_S)
+        hanging = pid_of(mini)
+        assert hook_verdict(mini) == "ask"
+        waiting = mini.begin("--version")
+        assert waiting.stderr is not None
+        assert b"waiting for the result" in waiting.stderr.readline()
+        mini.end(number)
+        assert mini.finish(waiting).out == f"hivemesh {VERSION}\n"
+        assert stat_fields(hanging or 0)[:1] in ([], [b"Z"])
+        mini.up()
+        assert (offered.result()["state"], pair.build(), pair.leftovers()) == ("taken_back", build, [])
+
+
+def hook_verdict(node: Node) -> str:
+    """Run the installed plugin's hook for a force push, as Claude Code does."""
+    hooks = json.loads((node.user / ".claude/skills/hivemesh/hooks/hooks.json").read_text())["hooks"]
+    call = {"session_id": "s", "hook_event_name": "PreToolUse", "cwd": "/", "tool_name": "Bash", "tool_input": {"command": "git push --force origin main"}}
+    done = subprocess.run(hooks["PreToolUse"][0]["hooks"][0]["command"], shell=True, input=json.dumps(call), env=node.environ, capture_output=True, text=True, check=True)
+    return str(json.loads(done.stdout)["hookSpecificOutput"]["permissionDecision"])
+
+
+@pytest.mark.soak
+@pytest.mark.skipif(shutil.which("tmux") is None, reason="needs tmux")
+@pytest.mark.parametrize("how", ["daemon", "service"])
+def test_o_v4_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path: Path, how: str) -> None:
+    with open_pair(tmp_path) as pair:
+        mini, managers = pair.mini, ServiceManagers(tmp_path / "managers")
+        (mini.user / ".claude").mkdir()
+        mini.run("init", "--yes")
+        for key, value in {"listen": f"127.0.0.1:{free_port()}", "discovery": "false", "api.listen": "off", "runs": "mine"}.items():
+            mini.ask("config", "set", key, value)
+        mini.end()
+        mini.environ["PATH"] = managers.path
+        mini.run(*(("up", "-d", "--name", "mini") if how == "daemon" else ("service", "install")))
+        try:
+            until("they are linked", lambda: pair.laptop.sees(mini))
+            pid, task = pid_of(mini), begin_task(pair, tmp_path)
+            terminal = mini.ask("new")["terminal"]
+            mini.run("type", terminal, "kept=42", "--enter")
+            managers.calls()
+            assert pair.offer(variant("0.3.0", CRASHING))["state"] == "taken_back"
+            assert pair.offer(variant("0.3.0"))["state"] == "updated"
+            assert (pid_of(mini), managers.calls(), hook_verdict(mini)) == (pid, [], "ask")
+            assert how == "daemon" or mini.ask("service", "status")["pid"] == pid
+            mini.run("type", terminal, "echo is$kept", "--enter")
+            until("the same shell answers", lambda: "is42" in mini.run("screen", terminal).out)
+            end_task(pair, tmp_path, task)
+            until("its executor is no zombie", lambda: not [child for child, parent in parents().items() if parent == pid and stat_fields(child)[:1] == [b"Z"]])
+        finally:
+            mini.run("down", "--terminals", "--yes", code=None)
+
+
+@pytest.mark.soak
+def test_a_second_home_of_the_installation_follows(tmp_path: Path) -> None:
+    with open_pair(tmp_path) as pair:
+        twin = pair.network.node("twin")
+        twin.program, twin.environ = pair.mini.program, pair.mini.environ | {"HOME": str(twin.user)}
+        pair.network.pair(pair.laptop, twin.up("--runs", "mine"))
+        wheel = variant("0.3.0", MIGRATING)
+        assert [pair.offer(wheel, to=name)["state"] for name in ("mini", "twin")] == ["updated", "same"]
+        assert twin.process is not None
+        assert (status(twin)["node"]["build"], status(twin)["runs"], pid_of(twin)) == (wheel.build, "mine", twin.process.pid)
+
+
+def write_index(folder: Path) -> None:
+    """Make a folder with the wheels of ``only-new``, which needs ``only-below``."""
+    folder.mkdir()
+    for name, needs in (("only_new", "Requires-Dist: only-below\n"), ("only_below", "")):
+        with zipfile.ZipFile(folder / f"{name}-1.0-py3-none-any.whl", "w") as archive:
+            archive.writestr(f"{name}/__init__.py", "import only_below\n")
+            archive.writestr(f"{name}-1.0.dist-info/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: 1.0\n{needs}")
+            archive.writestr(f"{name}-1.0.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+            archive.writestr(f"{name}-1.0.dist-info/RECORD", "")
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("tool", ["pip", "pipx", "uv"])
+def test_each_installer_brings_new_dependencies_from_its_own_index_and_can_uninstall_afterwards(tmp_path: Path, tool: str) -> None:
+    """The first installation downloads the present dependencies, so it needs what pip needs."""
+    if tool != "pip" and shutil.which(tool) is None:
+        pytest.skip(f"needs {tool}")
+    bin_dir, index, venv = tmp_path / "bin", tmp_path / "index", tmp_path / "tools" / "hivemesh"
+    places = {"PIPX_HOME": tmp_path, "PIPX_BIN_DIR": bin_dir, "PIPX_MAN_DIR": tmp_path, "UV_TOOL_DIR": venv.parent, "UV_TOOL_BIN_DIR": bin_dir}
+    environ = os.environ | {name: str(place) for name, place in places.items()} | {"PIPX_DEFAULT_BACKEND": "pip"}
+    venv = tmp_path / "venvs" / "hivemesh" if tool == "pipx" else venv
+    start = {"pip": [str(venv / "bin" / "pip")], "pipx": ["pipx"], "uv": ["uv", "tool"]}[tool]
+
+    def install(mini: Node, wheel: Path) -> Path:
+        if tool == "pip":
+            subprocess.run([sys.executable, "-m", "venv", str(venv)], check=True)
+        subprocess.run([*start, "install", *(["--python", sys._base_executable] * (tool != "pip")), str(wheel)], env=environ, check=True, capture_output=True)
+        mini.program = (str((venv / "bin" if tool == "pip" else bin_dir) / "hivemesh"),)
+        mini.environ = {name: value for name, value in mini.environ.items() if not name.startswith(("PIP_", "UV_", "PYTHONPATH"))}
+        mini.environ |= {"PIP_CONFIG_FILE": os.devnull, "PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(index), "UV_OFFLINE": "1", "UV_FIND_LINKS": str(index)}
+        return next(venv.glob("lib/*/site-packages"))
+
+    write_index(index)
+    needing = {"node/app.py": lambda text: text + "import only_new\n"}
+    with open_pair(tmp_path, install=install) as pair:
+        site, boot = pair.root.parent, status(pair.mini)["node"]["boot"]
+        others = {path.name for path in site.iterdir() if not path.name.startswith("hivemesh")}
+        failed = pair.offer(variant("0.3.0", requires="not-there"))
+        assert (failed["state"], "not-there" in failed["reason"]) == ("failed", True), failed
+        assert (status(pair.mini)["node"]["boot"], pair.leftovers()) == (boot, [])
+        assert pair.offer(variant("0.3.0", needing, requires="only-new>=1"))["state"] == "updated"
+        shutil.rmtree(index)
+        assert pair.offer(variant("0.4.0", needing, requires="only-new>=1"))["state"] == "updated"
+        assert pair.mini.run("--version").out == "hivemesh 0.4.0\n"
+        assert {path.name for path in site.iterdir()} == {*others, "hivemesh", "hivemesh-0.4.0.dist-info"}
+        assert "file://" in (site / "hivemesh-0.4.0.dist-info/direct_url.json").read_text()
+    subprocess.run([*start, "uninstall", *(["--yes"] * (tool == "pip")), "hivemesh"], env=environ, check=True, capture_output=True)
+    assert not list(site.glob("hivemesh*"))
+    assert not os.path.lexists(pair.mini.program[0])
+
+
+@pytest.mark.soak
+def test_the_first_release_is_told_apart_and_updated_over_ssh(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop = network.node("laptop").up()
+        installed = Installation(tmp_path / "installed", RELEASED[0])
+        network.pair(laptop, installed.given_to(network.node("old")).up())
+        assert "  hivemesh update --ssh USER@old\n" in laptop.run("update", "--all", code=5).out
+        host = SshHost(laptop, tmp_path / "mini")
+        try:
+            assert "invite --ssh mini" in laptop.fault("update", "--ssh", "mini", code=2)["hint"]
+            host.command.parent.mkdir(parents=True, exist_ok=True)
+            host.command.symlink_to(installed.program)
+            assert host.run("up", "-d").returncode == 0
+            assert laptop.ask("update", "--ssh", "mini")["installed"]
+            assert json.loads(host.run("--json", "status").stdout)["node"]["version"] == VERSION
+        finally:
+            host.close()
