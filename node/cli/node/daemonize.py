@@ -272,8 +272,11 @@ def _run_loop(home: Home, settings: Settings, overrides: Mapping[str, Value], gu
         if known is None or isinstance(known, Damaged):
             known = explain_crash(error, home) or known
         if known is None:
-            log.exception(CRASHED)
-            raise
+            first: BaseException = error
+            while isinstance(first, BaseExceptionGroup):  # A traceback shows ten levels of groups, and the node has more.
+                first = first.exceptions[0]
+            log.error(CRASHED, exc_info=first)
+            raise first from first.__cause__
         if known.hint:
             log.info("%s%s", HINT, known.hint)
         log.error("%s%s", FAILED, known.message)
