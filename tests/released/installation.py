@@ -30,9 +30,11 @@ class Installation:
     Args:
         folder: Where it is made.
         wheel: The version.
+        compiles: pip writes its byte code.
     """
 
-    def __init__(self, folder: Path, wheel: Path) -> None:
+    def __init__(self, folder: Path, wheel: Path, *, compiles: bool = True) -> None:
+        self._options = [] if compiles else ["--no-compile"]
         self._python = folder / "bin" / "python"
         self.program = folder / "bin" / "hivemesh"
         venv.create(folder, symlinks=True)
@@ -44,7 +46,7 @@ class Installation:
 
     def install(self, wheel: Path) -> None:
         """Install this version over the one that is there."""
-        words = ["--python", str(self._python), "install", "--quiet", "--no-index", "--no-deps", "--force-reinstall", str(wheel)]
+        words = ["--python", str(self._python), "install", "--quiet", "--no-index", "--no-deps", "--force-reinstall", *self._options, str(wheel)]
         environ = os.environ | {"PIP_DISABLE_PIP_VERSION_CHECK": "1"}
         subprocess.run([sys.executable, "-m", "pip", *words], env=environ, check=True, timeout=120)
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import functools
 import io
 import os
+import shutil
 import zipfile
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from importlib.util import cache_from_source
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +20,7 @@ from node.cli.client import call
 from node.home.lock import lock_holder
 from node.home.paths import find_home
 from node.system.wheel import Wheel, build_wheel, pack_wheel
-from tests.process.nodes import Network, Node, open_network, until
+from tests.process.nodes import ROOT, Network, Node, open_network, until
 from tests.released.installation import Installation
 
 Edits = Mapping[str, Callable[[str], str]]
@@ -55,6 +57,17 @@ def variant(version: str = VERSION, *edits: Edits, requires: str = "") -> Wheel:
     about = f"hivemesh-{version}.dist-info/METADATA"
     files[about] = files[about].replace(f"Version: {VERSION}\n".encode(), f"Version: {version}\n".encode()) + (f"Requires-Dist: {requires}\n" * bool(requires)).encode()
     return pack_wheel(version, files)
+
+
+def _borrow_byte_code(packages: Path) -> None:
+    """Give unchanged modules the checkout's byte code, which saves compiling them."""
+    for new in packages.rglob("*.py"):
+        old = ROOT / new.relative_to(packages)
+        with suppress(FileNotFoundError):
+            if old.read_bytes() == new.read_bytes():
+                (new.parent / "__pycache__").mkdir(exist_ok=True)
+                shutil.copyfile(cache_from_source(str(old)), cache_from_source(str(new)))
+                shutil.copystat(old, new)
 
 
 def saved(wheel: Wheel, folder: Path) -> Path:
@@ -105,7 +118,8 @@ def open_pair(folder: Path, *edits: Edits, install: Callable[[Node, Path], Path]
         laptop, mini = network.node("laptop").up(wait=False), network.node("mini")
         wheel = saved(variant(VERSION, *edits), folder)
         if install is None:
-            installed = Installation(folder / "installed", wheel)
+            installed = Installation(folder / "installed", wheel, compiles=False)
+            _borrow_byte_code(installed.packages / "hivemesh" / "packages")
             installed.given_to(mini)
         site = installed.packages if install is None else install(mini, wheel)
         mini.settings = f'updates = "{updates}"\n{mini.settings}'
@@ -118,5 +132,5 @@ def open_pair(folder: Path, *edits: Edits, install: Callable[[Node, Path], Path]
             if (pid := pid_of(mini)) and mini.process is not None and pid != mini.process.pid:
                 os.kill(pid, 15)
                 until("mini's daemon has ended", lambda: pid_of(mini) is None)
-            for log in mini.home.glob("log/node.log*"):  # The versions that were made to crash have said so.
-                log.write_text("".join(line for line in log.read_text().splitlines(keepends=True) if "on purpose" not in line))
+            log = mini.home / "log/node.log"  # The versions that were made to crash have said so.
+            log.write_text("".join(line for line in log.read_text().splitlines(keepends=True) if "on purpose" not in line))
