@@ -10,7 +10,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.fakes.transcripts import Claude, claude_usage, fake_uuid, process_note, start_of
+from node.home.paths import find_home
+from node.hooks.command import hook_argv
+from tests.fakes.transcripts import Claude, claude_usage, process_note, start_of
 from tests.process.nodes import Network, Node, git, repository, until
 from tests.process.prompts import NOWHERE, Session, name_answerers, verb
 
@@ -46,7 +48,6 @@ class Agent(Session):
 
     def __init__(self, node: Node, cwd: Path | str, title: str, *, branch: str = "main", age_s: float = 60, prompt: str = "", model: str = "claude-sonnet-4-5") -> None:
         super().__init__(node, Path(cwd))
-        self.id = fake_uuid(f"{node.name} {title} {age_s}")
         self.transcript = Claude(self.id, str(cwd), at_ms=int(1000 * (time.time() - age_s)), branch=branch, model=model)
         self.transcript.title(title)
         self.transcript.prompt(prompt or title)
@@ -77,9 +78,6 @@ class Agent(Session):
 
     def event(self, name: str, **fields: object) -> subprocess.Popen[bytes]:
         """Start the hook for an event that is no tool call."""
-        from node.home.paths import find_home
-        from node.hooks.command import hook_argv
-
         given = json.dumps({"session_id": self.id, "cwd": str(self.cwd), "hook_event_name": name, **fields})
         words = ["sh", "-c", 'given=$1; shift; printf %s "$given" | "$@"', "sh", given, *hook_argv(find_home(str(self.node.home), {}), "claude", name)]
         hook = subprocess.Popen(words, env={"HOME": str(self.node.user), "CLAUDE_CODE_ENTRYPOINT": "cli"}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
@@ -129,10 +127,10 @@ def working_day(network: Network) -> tuple[list[Node], dict[str, str]]:
     cache = Agent(tower, f"{src}/storefront", "Cache the product pages", branch="page-cache", age_s=50)
     question = {"question": "How long may a cached price be out of date?", "options": [{"label": "1 minute"}, {"label": "1 hour"}]}
     cache.step("One thing is for you to decide.", "AskUserQuestion", None, questions=[question], tokens=70_000).write("busy")
-    Agent(laptop, f"{src}/shop", "Fix VAT rounding in invoices", branch="vat", age_s=420, model=opus).step("Testing.", "Bash", command="pytest -q", tokens=110_000).reply("Totals now round half up. All tests pass.", 120_000).write("idle")
+    Agent(laptop, f"{src}/shop", "Fix VAT rounding in invoices", branch="vat", age_s=420, model=opus).step("Testing.", "Bash", command="pytest -q", tokens=70_000).reply("Totals now round half up. All tests pass.", 82_000).write("idle")
     Agent(mini, f"{src}/infra", "Upgrade Postgres to 17", branch="pg17", age_s=1500).reply("The plan changes 3 resources and destroys none.", 64_000).write("idle")
     for node, project, title, branch, command, tokens in (
-        (tower, "storefront", "Speed up the checkout page", "checkout", "npm run bench", 142_000),
+        (tower, "storefront", "Speed up the checkout page", "checkout", "npm run bench", 102_000),
         (builder, "shop", "Find the flaky refund test", "main", "pytest --count 200 -k refund", 38_000),
         (laptop, "docs", "Write the API guide", "api-guide", "mkdocs build --strict", 56_000),
     ):

@@ -1,0 +1,43 @@
+"""Two machines and a browser for each file of tests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.browser.fleet import start_machines
+from tests.browser.page import Page
+from tests.fakes.browser import Browser, open_browser
+from tests.process.nodes import Network, Node, open_network
+
+
+@pytest.fixture(scope="module")
+def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
+    with open_network(tmp_path_factory.mktemp("page")) as opened:
+        yield opened
+
+
+@pytest.fixture(scope="module")
+def machines(network: Network) -> list[Node]:
+    return start_machines(network, ("laptop", "mini"))
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+    with open_browser(tmp_path_factory.mktemp("browser")) as opened:
+        yield opened
+
+
+@pytest.fixture
+def page(browser: Browser, machines: list[Node], network: Network) -> Iterator[Page]:
+    """A logged-in page. At the end its console has no error but those of refused requests, and the test's hooks and sessions are ended."""
+    begun, opened = len(network.begun), Page(browser)
+    browser.emulate(1440, 900)
+    opened.log_in(machines[0])
+    yield opened
+    opened.open("about:blank")
+    for process in network.begun[begun:]:
+        process.kill()
+        process.wait()
+    assert [line for line in browser.console() if "Failed to load resource" not in line] == []

@@ -1,0 +1,164 @@
+"""Answers on the page, and what keeps a yes from going to the wrong request."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.browser.fleet import Agent
+from tests.browser.page import Page
+from tests.fakes.browser import CONTROL, ENTER, ESCAPE, needs_browser
+from tests.process.nodes import Node, repository, until
+from tests.process.prompts import Session, answer, name_answerers, reply, verb
+
+pytestmark = [needs_browser, pytest.mark.soak]
+ALLOW = {"behavior": "allow"}
+# The page's clock stands still from here on, so a button that is held back stays so, however slow the machine is.
+FREEZE = "void (performance.now = (at => () => at)(performance.now()))"
+THAW = "delete performance.now"
+
+
+@pytest.fixture(autouse=True)
+def _empty_inbox(machines: list[Node]) -> None:
+    until("the inbox is empty", lambda: not verb(machines[0], "inbox"))
+
+
+def session(node: Node) -> Session:
+    return Session(node, node.user)
+
+
+def press_allow(page: Page, command: str) -> None:
+    """Click a request's Allow, whether or not it can be used."""
+    [element] = page.browser.evaluate("arguments[0].querySelector('.primary')", page.find(".request", command)).values()
+    page.browser.call(f"/element/{element}/click")
+
+
+def posts(page: Page) -> int:
+    return int(page.browser.evaluate("window.posts"))
+
+
+def count_posts(page: Page) -> None:
+    page.browser.evaluate("void (window.posts = 0, window.fetch = (real => (url, more) => (posts += more.method === 'POST', real(url, more)))(fetch))")
+
+
+def test_a_request_that_has_just_come_cannot_be_allowed(page: Page, machines: list[Node]):
+    page.go("inbox")
+    count_posts(page)
+    page.browser.evaluate(FREEZE)
+    hook = session(machines[1]).prompt(command="make new")
+    press_allow(page, "make new")
+    page.browser.keys(f"y{ENTER} ")
+    assert posts(page) == 0
+    page.browser.evaluate(THAW)
+    page.click(".request button", "Allow")
+    assert reply(hook) == ALLOW
+
+
+def test_a_request_keeps_its_place_when_another_ends_and_cannot_be_allowed_just_after_it_moved(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    page.go("inbox")
+    first, second = session(mini), session(mini)
+    first.prompt(command="make first")
+    page.find(".request", "make first")
+    hook = second.prompt(command="make second")
+    page.find(".request", "make second")
+    page.settle()
+    page.browser.keys("j")
+    top = "[...document.querySelectorAll('.request')].at(-1).getBoundingClientRect().top"
+    before = page.browser.evaluate(top)
+    count_posts(page)
+    page.browser.evaluate(FREEZE)
+    answer(laptop, first.item(laptop), "deny")
+    page.find(".outcome", "No longer waits")
+    assert page.browser.evaluate(top) == before
+    page.browser.keys("y")
+    page.browser.evaluate("void (performance.now = (at => () => at)(performance.now() + 5000))")
+    page.lacks(".outcome")
+    assert page.browser.evaluate(top) < before
+    page.browser.keys("y")
+    press_allow(page, "make second")
+    assert posts(page) == 0
+    page.browser.evaluate(THAW)
+    page.click(".request button", "Allow")
+    assert reply(hook) == ALLOW
+
+
+def test_next_15_all_of_a_command_and_its_folder_stand_above_allow(page: Page, machines: list[Node]):
+    command = "echo harmless" + "\n" * 300 + "x" * 9000 + "; rm -rf build"
+    hook = session(machines[1]).prompt(command=command)
+    page.browser.emulate(360, 740)
+    page.go("inbox")
+    page.find(".request .command", "rm -rf build")
+    page.settle()
+    assert page.browser.evaluate("document.querySelector('.command').textContent") == command
+    assert page.browser.evaluate("(box => box.scrollHeight <= box.clientHeight && box.scrollWidth <= box.clientWidth)(document.querySelector('.command'))")
+    assert str(machines[1].user) in page.text(".where")
+    assert "301 lines" in page.text(".where")
+    count_posts(page)
+    page.browser.keys("jy")
+    assert posts(page) == 0, "the first y only brings the button into sight"
+    page.settle()
+    page.browser.keys("y")
+    assert reply(hook) == ALLOW
+
+
+def test_typed_text_and_focus_outlive_updates_and_the_reason_reaches_the_agent(page: Page, machines: list[Node]):
+    mini = machines[1]
+    hook = session(mini).prompt(command="make deploy")
+    page.go("inbox")
+    page.type(".reason", "not before ")
+    session(mini).prompt(command="make other")
+    Agent(mini, "/srv/shop", "Another session").write("busy")
+    page.find(".request", "make other")
+    page.browser.keys(f"Monday{ESCAPE}N")
+    assert reply(hook)["message"].endswith("Their reason: not before Monday")
+
+
+def test_questions_take_options_or_text_and_a_secret_needs_a_second_yes(page: Page, machines: list[Node]):
+    options = [{"label": "Red", "description": "warm: very"}, {"label": "Blue"}]
+    questions = [{"question": "Colours?", "multiSelect": True, "options": options}, {"question": "Token?"}]
+    hook = session(machines[1]).prompt("AskUserQuestion", questions=questions)
+    page.go("inbox")
+    page.click(".options button", "Red")
+    page.click(".options button", "Blue")
+    token = "ghp_" + "a1B2c3D4e5F6" * 3
+    page.type('[aria-label="Answer 2"]', token)
+    page.click(".answers button", "Answer")
+    page.find(".problem", "looks like a secret")
+    assert hook.poll() is None
+    page.click("button", "Send it anyway")
+    assert reply(hook)["updatedInput"]["answers"] == {"Colours?": "Red, Blue", "Token?": token}
+
+
+def test_always_adds_a_rule_after_a_confirmation(page: Page, machines: list[Node]):
+    laptop = machines[0]
+    hook = Session(laptop, repository(laptop)).prompt(command="make docs")
+    page.click("button", "Always allow")
+    page.confirm()
+    assert reply(hook) == ALLOW
+    assert "make docs" in laptop.run("rules").out
+
+
+def test_a_machine_that_is_not_named_can_only_deny_and_is_told_what_to_type(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    name_answerers(mini)
+    try:
+        hook = session(mini).prompt(command="make deploy")
+        page.find(".request", "sessions.answer_from")
+        assert not page.has(".request button", "Allow")
+        page.click(".request button", "Deny")
+        assert reply(hook)["behavior"] == "deny"
+    finally:
+        name_answerers(mini, laptop)
+
+
+def test_a_message_reaches_a_session(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    agent = Agent(mini, "/srv/shop", "Write the changelog").write("busy")
+    agent.event("UserPromptSubmit", prompt="Write the changelog").wait()
+    page.click("a.session", "Write the changelog")
+    page.find(".say")
+    page.browser.keys("iand the README")
+    page.browser.keys(ENTER, holding=CONTROL)
+    page.find(".say", "Queued")
+    assert [message["text"] for message in laptop.ask("say", "list")] == ["and the README"]
+    assert page.browser.evaluate("document.querySelector('.say textarea').value") == ""
