@@ -22,13 +22,13 @@ ROUND_HALF_UP = "sed -i 's|net . percent // 100|(net * percent + 50) // 100|' pr
 _TESTS = r"""for name in cart checkout invoices prices refunds search; do printf 'tests/test_%s.py \033[32m........\033[0m\n' $name; done"""
 
 
-def start_machines(network: Network, names: Sequence[str], *, hidden: Sequence[str] = ()) -> list[Node]:
+def start_machines(network: Network, names: Sequence[str | Node], *, hidden: Sequence[str] = ()) -> list[Node]:
     """Start Ana's machines. The first serves the page and may answer for all; the ``hidden`` ones reach each other only through a relay."""
-    nodes = [network.node(name) for name in names]
+    nodes = [network.node(name) if isinstance(name, str) else name for name in names]
     for node in nodes:
         node.environ |= {"USER": "ana", "LOGNAME": "ana"}
-        (node.user / ".claude/sessions").mkdir(parents=True)
-        (node.user / ".claude/projects").mkdir()
+        (node.user / ".claude/sessions").mkdir(parents=True, exist_ok=True)
+        (node.user / ".claude/projects").mkdir(exist_ok=True)
         api = ("--api", "127.0.0.1:0") if node is nodes[0] else ()
         node.up("--runs", "mine", *api, *(("--advertise", NOWHERE) if node.name in hidden else ()), wait=False)
     for node in nodes:

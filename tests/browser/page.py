@@ -13,7 +13,7 @@ from tests.process.nodes import Node, until
 
 AXE = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), "node_modules/axe-core/axe.min.js")
 needs_axe = pytest.mark.skipif(not AXE.exists(), reason="needs axe-core in the npm folder that HIVEMESH_AGENTS names")
-_FIND = "[...document.querySelectorAll(arguments[0])].find(one => one.checkVisibility({visibilityProperty: true}) && one.textContent.includes(arguments[1])) ?? null"
+_FIND = "[...document.querySelectorAll(arguments[0])].find(one => (one.closest('select') ?? one).checkVisibility({visibilityProperty: true}) && one.textContent.includes(arguments[1])) ?? null"
 _USABLE = ':not(:disabled, [aria-disabled="true"])'
 
 

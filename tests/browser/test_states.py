@@ -1,0 +1,101 @@
+"""The page when something is away, held, forbidden or very large."""
+
+from __future__ import annotations
+
+import signal
+
+import pytest
+
+from tests.browser.fleet import Agent
+from tests.browser.page import Page
+from tests.fakes.browser import needs_browser
+from tests.process.nodes import Node, until
+from tests.process.prompts import Session, verb
+
+pytestmark = [needs_browser, pytest.mark.soak]
+
+
+def test_empty_views_say_what_to_do(page: Page):
+    for place, text in (("sessions", "hivemesh init"), ("inbox", "Nothing waits"), ("tasks", "No tasks yet"), ("hive", "hivemesh hive learn"), ("sessions/x/y", "not listed")):
+        page.go(place)
+        page.find(".empty", text)
+    page.browser.evaluate("void (location.hash = '#inbox')")
+    page.find("h1", "Inbox")
+    page.browser.evaluate("void (location.hash = '#/%E0/constructor')")
+    page.find("h1", "Sessions")
+
+
+def test_a_hold_is_shown_until_it_ends(page: Page, machines: list[Node]):
+    machines[1].run("hold", "on")
+    page.find(".banner", "the fleet is on hold")
+    machines[1].run("hold", "off")
+    page.lacks(".banner", "on hold")
+
+
+def test_a_token_that_may_only_read_gets_no_buttons(page: Page, machines: list[Node]):
+    laptop = machines[0]
+    token = laptop.ask("dashboard", "token", "wall")["token"]
+    Session(laptop, laptop.user).prompt(command="make release")
+    page.browser.evaluate("sessionStorage.setItem('hivemesh.token', arguments[0])", token)
+    page.browser.call("/refresh")
+    page.find(".request", "may look, but not answer")
+    assert not page.has(".request button")
+    page.go("tasks")
+    page.find("h1", "Tasks")
+    assert not page.has("a", "New task")
+
+
+def test_a_hidden_tab_gives_up_its_stream_and_still_counts(page: Page, machines: list[Node]):
+    laptop = machines[0]
+    until("the inbox is empty", lambda: not verb(laptop, "inbox"))
+    page.browser.evaluate("void Object.defineProperty(document, 'hidden', {value: true, configurable: true})")
+    page.find(".frame.starting")
+    Session(laptop, laptop.user).prompt(command="make release")
+    until("the title counts", lambda: page.browser.evaluate("document.title").startswith("(1)"))
+    page.browser.evaluate("(delete document.hidden, document.dispatchEvent(new Event('visibilitychange')))")
+    page.find(".live .request", "make release")
+
+
+def test_a_silent_node_is_noticed_and_the_page_comes_back_with_its_typed_text(page: Page, machines: list[Node]):
+    process = machines[0].process
+    page.type(".search", "kept")
+    process.send_signal(signal.SIGSTOP)
+    try:
+        page.find(".banner", "Connection lost")
+        assert page.browser.evaluate("document.title").startswith("(offline)")
+    finally:
+        process.send_signal(signal.SIGCONT)
+    page.find(".live .heading")
+    assert page.browser.evaluate("document.activeElement.value") == "kept"
+
+
+def test_500_sessions_are_drawn_in_pages_and_all_are_searched(page: Page, machines: list[Node]):
+    laptop = machines[0]
+    for number in range(500):
+        Agent(laptop, "/srv/many", f"Number {number}.", age_s=10).reply("Done.").write()
+    until("the node lists them", lambda: len(verb(laptop, "fleet", project="many")) == 500)
+    page.find("button.more", "400 left")
+    assert page.count("a.session") == 100
+    page.type(".search", "number 499.")
+    page.find("a.session", "Number 499.")
+
+
+def test_sessions_of_a_machine_that_is_away_are_marked(page: Page, machines: list[Node]):
+    mini = machines[1]
+    until("they are linked", lambda: machines[0].sees(mini))
+    Agent(mini, "/srv/shop", "Far away").write("busy")
+    page.type(".search", "far away")
+    page.find("a.session", "Far away")
+    mini.end()
+    page.find("a.session.stale", "machine away")
+    page.go("machines")
+    page.find(".map .away", "mini")
+
+
+def test_after_a_restart_of_the_node_the_page_says_how_to_log_in(page: Page, machines: list[Node]):
+    laptop, address = machines[0], page.browser.evaluate("location.host")
+    laptop.end()
+    page.find(".banner", "Connection lost")
+    laptop.up("--api", address)
+    page.find(".gate", "hivemesh dashboard")
+    assert page.browser.evaluate("sessionStorage.length") == 0

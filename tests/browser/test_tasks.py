@@ -1,0 +1,107 @@
+"""Tasks on the page: output, cancelling, and notes on a diff."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.browser.fleet import Agent, run_task, shop, start_machines, wait_task
+from tests.browser.page import Page
+from tests.fakes.agents import needs, open_agents
+from tests.fakes.browser import ENTER, ESCAPE, needs_browser
+from tests.process.nodes import Network, Node, until
+from tests.process.prompts import verb
+
+pytestmark = [needs_browser, pytest.mark.soak]
+
+
+@pytest.fixture(scope="module")
+def agents(network: Network):
+    made = network.node("mini")
+    with open_agents(made) as opened:
+        yield made, opened
+
+
+@pytest.fixture(scope="module")
+def machines(network: Network, agents) -> list[Node]:
+    return start_machines(network, ("laptop", agents[0]))
+
+
+def test_output_comes_live_with_colours_and_a_task_is_cancelled(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    script = rf"printf '10%%\r99%%\r\033[31mred\033[0m \377\n'; until [ -e {mini.user}/go ]; do sleep 0.1; done; echo later >&2; sleep 600"
+    task = run_task(laptop, mini, "sh", "-c", script)
+    page.go(f"tasks/{task}")
+    page.find(".output .red", "red")
+    (mini.user / "go").touch()
+    page.find(".output", "later")
+    assert page.text(".output").split() == ["red", "\ufffd", "later"]
+    page.click("button", "Cancel task")
+    page.confirm()
+    page.find(".detail .badge", "cancelled")
+
+
+def test_of_100_mb_of_output_the_page_holds_one_window(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    for node in machines:
+        verb(node, "config.set", key="tasks.output_bytes_max", value="200000000")
+    task = run_task(laptop, mini, "sh", "-c", "echo the-start; seq -f %099.0f 1000000; echo the-end")
+    page.go(f"tasks/{task}")
+    until("the end is shown", lambda: page.has(".output", "the-end"), 300)
+    assert len(page.text(".output")) < 1_000_000
+    assert page.browser.evaluate("document.querySelector('.output').scrollTop") == 0, "a reversed column at its end"
+    page.click("button", "Start")
+    page.find(".output", "the-start")
+    page.click("button", "Latest")
+    page.find(".output", "the-end")
+
+
+@needs("claude")
+def test_notes_on_a_diff_go_to_the_agent_as_one_message(page: Page, machines: list[Node], agents):
+    laptop, models = machines[0], agents[1].models
+    folder = shop(laptop)
+    Agent(laptop, folder, "Work in the shop").write("idle")
+    page.find("a.session", "Work in the shop")
+    page.browser.keys("3")
+    page.find("h1", "Tasks")
+    page.browser.keys("n")
+    page.click(".choice button", "Claude Code")
+    page.type("textarea", f"DO printf 'two\\nthree\\n' > a.txt{ENTER}SAY changed")
+    page.click("[name=machine] option", "mini")
+    page.click("[name=project] option", "shop")
+    page.click("button", "Start task")
+    until("the agent has ended", lambda: page.has(".detail .badge", "done") or (page.has(".detail .request:not(.over)") and page.click(".detail .request button", "Allow")))
+    page.click(".detail a", "Diff")
+    page.click(".code.removed", "one")
+    page.browser.keys(f"keep this{ESCAPE}")
+    page.click(".code.added", "three")
+    page.browser.keys("say 3")
+    page.click("button", "Send 2 notes")
+    page.find(".detail .facts", "Continues")
+    newest, first = verb(laptop, "tasks")[:2]
+    assert newest["continues"] == first["task"]
+    assert newest["prompt"].split("\n\n")[1:] == [
+        'File "a.txt", removed line 1, which reads "one"\nMy note: keep this',
+        'File "a.txt", line 2, which reads "three"\nMy note: say 3',
+    ]
+    wait_task(laptop, newest["task"])
+    assert models.heard("My note: say 3")
+
+
+def test_a_refused_task_says_why_and_keeps_what_was_typed(page: Page):
+    page.go("tasks/new")
+    page.type("textarea", "true")
+    page.type("input[placeholder*='30m']", "soon")
+    page.click("button", "Start task")
+    page.find(".problem", "soon")
+    assert page.browser.evaluate("document.querySelector('textarea').value") == "true"
+
+
+def test_a_diff_is_read_whatever_its_lines_and_names_look_like(page: Page):
+    diff = (
+        "diff --git a/a b/c.txt b/a b/c.txt\nindex 1..2 100644\n--- a/a b/c.txt\t\n+++ b/a b/c.txt\t\n@@ -7,2 +7 @@ def f\n--- a/x\n-diff --git a/y b/y\n+++ b/x\r\n\\ No newline at end of file\n"
+        "diff --git a/old b/longer name\nrename from old\nrename to longer name\n"
+        'diff --git "a/\\303" "b/\\303"\nBinary files differ\n'
+    )
+    files = page.browser.evaluate("import('/page/views/patch.js').then(module => module.parseDiff(arguments[0]))", diff)
+    assert [(file["path"], file["added"], file["removed"]) for file in files] == [("a b/c.txt", 1, 2), ("longer name", 0, 0), ('"\\303"', 0, 0)]
+    assert [(line.get("before"), line.get("after")) for line in files[0]["lines"]] == [(None, None), (7, None), (8, None), (None, 7), (None, None)]

@@ -1,0 +1,95 @@
+"""Every view of a busy fleet: accessibility, sizes and the keyboard."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.browser.fleet import working_day
+from tests.browser.page import Page, needs_axe
+from tests.fakes.browser import ENTER, ESCAPE, needs_browser
+from tests.process.nodes import Network, Node
+from tests.process.prompts import verb
+
+pytestmark = [needs_browser, pytest.mark.soak]
+OVERFLOWING = "[document.documentElement, ...document.querySelectorAll('.pane, .request, .side nav')].filter(one => one.scrollWidth > one.clientWidth).map(one => one.className)"
+
+
+@pytest.fixture(scope="module")
+def day(network: Network):
+    nodes, ids = working_day(network)
+    yield nodes, ids
+    nodes[0].run("cancel", ids["tests"])
+    nodes[0].run("wait", ids["tests"], code=130)
+
+
+@pytest.fixture(scope="module")
+def machines(day) -> list[Node]:
+    return day[0]
+
+
+def visit_all(page: Page, day):
+    """Open each view in turn, and yield its address."""
+    nodes, ids = day
+    places = {
+        "sessions": "a.session", f"sessions/{ids['session']}": ".turn", "inbox": ".request", "tasks": "a.task", "tasks/new": "select",
+        f"tasks/{ids['tests']}": ".output .toned", f"tasks/{ids['fixed']}/diff": ".code.added", "machines": ".map .trip", "spend": ".share",
+        "hive": "a.lesson", f"hive/{verb(nodes[0], 'hive.lessons')[0]['lesson']}": ".detail .command",
+    }  # fmt: skip
+    for place, selector in places.items():
+        page.go(place)
+        page.find(selector)
+        page.settle()
+        yield place
+
+
+@needs_axe
+@pytest.mark.parametrize(("width", "scheme"), [(1440, "dark"), (1440, "light"), (360, "dark"), (360, "light")])
+def test_axe_finds_nothing_in_any_view(page: Page, day, width: int, scheme: str):
+    page.browser.emulate(width, 900, scheme)
+    found = {place: page.violations() for place in visit_all(page, day)}
+    page.browser.keys("?")
+    page.find("dialog", "Keyboard")
+    found["help"] = page.violations()
+    page.browser.keys(ESCAPE)
+    page.click('[aria-label="Log out"]')
+    page.confirm()
+    page.find(".gate")
+    found["logged out"] = page.violations()
+    assert {place: faults for place, faults in found.items() if faults} == {}
+
+
+@pytest.mark.parametrize("width", [360, 768, 1024, 1200, 2560])
+def test_no_view_is_wider_than_the_screen(page: Page, day, width: int):
+    page.browser.emulate(width, 900)
+    assert {place: wide for place in visit_all(page, day) if (wide := page.browser.evaluate(OVERFLOWING))} == {}
+
+
+def test_the_map_shows_a_relay_and_the_plots_agree_with_spend(page: Page, machines: list[Node]):
+    page.go("machines")
+    page.find(".map .trip", "via ")
+    page.find(".map .role", "relay")
+    assert page.count(".atlas > .map .machine") == len(machines)
+    page.go("spend")
+    page.click("summary", "as a table")
+    rows = verb(machines[0], "spend", by="day")["rows"]
+    page.find("tbody tr", f"${rows[-1]['usd']:.2f}{rows[-1]['sessions']}")
+
+
+def test_the_keyboard_reaches_views_rows_search_and_theme(page: Page):
+    focused = "document.activeElement.textContent"
+    page.browser.keys("/vat")
+    page.lacks("a.session", "Postgres")
+    page.browser.keys(f"{ESCAPE}j")
+    assert "Fix VAT rounding" in page.browser.evaluate(focused)
+    page.browser.keys(ENTER)
+    page.find(".detail h2:focus", "Fix VAT rounding")
+    page.browser.keys(ESCAPE)
+    page.find("a.session:focus", "Fix VAT rounding")
+    for key, name in enumerate(("Sessions", "Inbox", "Tasks", "Machines", "Spend", "Hive"), 1):
+        page.browser.keys(str(key))
+        page.find("h1", name)
+    colour = "getComputedStyle(document.body).backgroundColor"
+    dark = page.browser.evaluate(colour)
+    page.browser.keys("t")
+    assert page.browser.evaluate(colour) != dark
+    page.browser.evaluate("localStorage.clear()")
