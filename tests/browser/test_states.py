@@ -26,10 +26,11 @@ def test_empty_views_say_what_to_do(page: Page):
 
 
 def test_a_hold_is_shown_until_it_ends(page: Page, machines: list[Node]):
-    machines[1].run("hold", "on")
-    page.find(".banner", "the fleet is on hold")
+    machines[1].run("hold", "on", "--reason", "over budget")
+    page.find(".banner", "over budget")
+    assert page.count(".banner") == 1
     machines[1].run("hold", "off")
-    page.lacks(".banner", "on hold")
+    page.lacks(".banner")
 
 
 def test_a_token_that_may_only_read_gets_no_buttons(page: Page, machines: list[Node]):

@@ -61,6 +61,6 @@ export async function logOut() {
 export function forget() {
   stored(() => [sessionStorage, localStorage].forEach((storage) => storage.getItem(TOKEN) === token && storage.removeItem(TOKEN)));
   token = null;
-  Object.assign(state, { connection: "out", status: null, sessions: null, inbox: null, tasks: null, peers: null, topology: null });
+  Object.assign(state, { connection: "out", status: null, sessions: null, inbox: null, tasks: null, peers: null, topology: null, hold: null });
   redraw();
 }

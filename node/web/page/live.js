@@ -4,7 +4,8 @@ import { forget, get, path, request } from "./api.js";
 import { redraw, state } from "./state.js";
 
 const LISTS = ["sessions", "inbox", "tasks", "peers"];
-const TOPICS = [...LISTS, "status", "topology", "lessons"];
+const OBJECTS = ["status", "topology", "hold"];
+const TOPICS = [...LISTS, ...OBJECTS, "lessons"];
 const SILENCE_MS = 25_000;
 const RETRY_MS_MAX = 5000;
 const HIDDEN_MS = 5000;
@@ -21,7 +22,7 @@ export function merged(list, { reset, put, drop, order }) {
 
 function take(event, data) {
   if (LISTS.includes(event)) state[event] = merged(state[event], data);
-  else if (event === "status" || event === "topology") state[event] = data;
+  else if (OBJECTS.includes(event)) state[event] = data;
   else if (event === "lessons") state.lessonChanges += 1;
   else if (event === "ready") state.connection = "live";
   else if (event === "end") forget();

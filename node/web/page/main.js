@@ -2,7 +2,7 @@
 
 import { findToken, logIn, logOut, stored } from "./api.js";
 import { h, patch } from "./dom.js";
-import { clock } from "./format.js";
+import { age, clock } from "./format.js";
 import { guarded } from "./guard.js";
 import { help, onKey, showHelp } from "./keys.js";
 import { connect } from "./live.js";
@@ -45,15 +45,23 @@ function side() {
       tool("out", "Log out", () => confirm("Log out? To log in again you need a new link.") && action("logout").run(logOut))));
 }
 
+function holdText({ scope, project, session, by, since, reason }) {
+  const what = { fleet: "No task starts in the fleet", machine: "No task starts on this machine", project: `No task of ${project} starts` }[scope];
+  return `${what ?? `Session ${session?.slice(0, 8)} is paused`}. Set on ${by} ${age(since)} ago${reason ? `, reason: “${reason}”` : ""}.`;
+}
+
 function banners() {
-  const banner = (colour, label, text) => h("p.banner", { key: text, class: colour }, h("strong", label), text);
+  const holds = state.hold?.holds ?? [];
+  const banner = (colour, label, text) => h("p.banner", { class: colour }, h("strong", label), text);
   const since = state.heardAt ? ` This is the state of ${clock(state.heardAt)}.` : "";
   const found = [
     state.connection === "lost" && banner("red", "Connection lost", `Reconnecting…${since} ${state.refusal?.message ?? ""}`),
     action("logout").error && banner("red", "Not logged out", action("logout").error.message),
-    ...[...new Set(state.status?.warnings)].map((text) => banner("amber", /is on hold/.test(text) ? "On hold" : "Warning", text)),
+    ...holds.map((hold) => banner("violet", "On hold", holdText(hold))),
+    ...(state.hold?.paused ?? []).map((one) => banner("violet", "Paused", `A rule has paused session ${one.session.slice(0, 8)}.`)),
+    ...[...new Set(state.status?.warnings)].map((text) => !(holds.length && text.includes("is on hold")) && banner("amber", "Warning", text)),
   ].filter(Boolean);
-  return h("div.banners", { role: "status", tabindex: found.length > 0 && 0 }, found);
+  return h("div.banners", { role: "group", "aria-label": "Notices", tabindex: found.length > 0 && 0 }, found);
 }
 
 function loggedOut() {
@@ -78,7 +86,7 @@ function draw() {
     h("div.frame", { class: state.connection },
       side(),
       h("main", banners(), h("div.view", { key: name }, ready ? view(...rest) : h("div.pane", h("h1.unseen", label), loading()))),
-      h("p.unseen", { role: "status" }, waiting > 0 && `${waiting} in the inbox`),
+      h("p.unseen", { role: "status" }, state.connection === "lost" ? "Connection lost" : waiting > 0 && `${waiting} in the inbox`),
       help());
   guarded(() => patch(document.getElementById("page"), [state.connection === "out" ? loggedOut() : frame()]));
 }

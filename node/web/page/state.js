@@ -18,6 +18,7 @@ export const state = {
   tasks: null,
   peers: null,
   topology: null,
+  hold: null,
   /** Counts the node's notices that lessons have changed. */
   lessonChanges: 0,
   /** Milliseconds that the node's clock is ahead of the browser's. */

@@ -9,6 +9,8 @@ import { action, badge, button, draft, empty, field, heading, meta, paged, probl
 
 const SETTLED_MS = 4000;
 const LONG_LINES = 12;
+/** The right that a yes needs; for other kinds it is "always". */
+const RIGHTS = { permission: "answer", task: "work", question: "say" };
 const VERBS = { proposal: ["Accept", "Reject"], problem: [null, "Dismiss"] };
 /** Requests in the order in which they came into sight. One that is over keeps its place for a moment, so that the others do not jump. */
 const places = new Map();
@@ -70,7 +72,11 @@ function controls(item, over, answering) {
   const asks = item.kind === "question";
   const off = over || answering.blocked || Boolean(answering.result);
   const offered = (name) => !refusal(item, name);
-  const canAllow = yes && item.can_answer && item.complete && offered(asks ? "answer" : "allow") && (item.kind !== "proposal" || may("always"));
+  const hasRight = may(RIGHTS[item.kind] ?? "always");
+  const canAllow = yes && hasRight && item.can_answer && item.complete && offered(asks ? "answer" : "allow");
+  const whyNot = !item.can_answer || !yes ? (item.how ?? refusal(item, "allow"))
+    : !hasRight ? "From this device it can only be declined. For more, use one of your machines."
+    : `This is not all of it. To read and allow it, on ${item.name}: hivemesh inbox ${item.id.slice(0, 12)}`;
   const canDeny = item.mode !== "there" && item.reachable && offered("deny");
   const send = (body) => answering.run(() => post(path("inbox", item.id), { digest: item.digest, ...body }), body);
   const deny = () => send({ answer: "deny", reason: draft(`reason ${item.id}`) || undefined });
@@ -87,7 +93,7 @@ function controls(item, over, answering) {
   if (!may("answer")) return h("p.hint", "This login may look, but not answer.");
   return [
     asks && canAllow && questionFields(item),
-    !canAllow && h("p.hint", item.can_answer && item.kind === "proposal" ? "A proposal is accepted on its machine." : (item.how ?? refusal(item, "allow"))),
+    !canAllow && h("p.hint", whyNot),
     h("div.tools.answers",
       canAllow && guardedButton(asks ? "Answer" : yes, allow, { class: "primary", key: "y", unready: !answers.every(Boolean) }),
       canDeny && button(no, () => off || deny(), { "aria-disabled": String(off), "data-answer": "N" }),

@@ -20,7 +20,8 @@ function select(name, options) {
 function wanted(kind) {
   const text = draft("new text").trim();
   const what = kind === "command" ? { argv: ["sh", "-c", text] } : { prompt: text, agent: kind };
-  const optional = { project: draft("project"), timeout: draft("new timeout").trim(), budget_usd: kind === "claude" && draft("new budget").trim() };
+  const budget = kind === "claude" && draft("new budget").trim();
+  const optional = { project: draft("project"), timeout: draft("new timeout").trim(), budget_usd: budget && (Number(budget) || budget) };
   return { node: draft("machine") || "any", ...what, ...Object.fromEntries(Object.entries(optional).filter(([, value]) => value)) };
 }
 

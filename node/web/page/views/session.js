@@ -48,7 +48,7 @@ function about(row) {
 export function sessionDetail(row, id, shown, searching) {
   if (!row) return detail({ key: id, title: "Session", close: "#/sessions" }, searching ? loading() : empty("This session is not listed", "It has ended long ago, or its machine has left."));
   const to = recipient("sessions", id, row);
-  const hasDiff = refusal(row, "diff") !== null || Boolean(row.git);
+  const hasDiff = refusal(row, "diff") !== null || (Boolean(row.git) && !row.task);
   const top = h("div.tools", badge(row.status), row.health.map((word) => badge(word, "red")), meta(age(row.since), row.name, row.project, row.agent));
   const requests = listed().filter(({ item }) => item.node === row.node && item.session && item.session === row.session);
   return detail({ key: id, title: sessionTitle(row), close: "#/sessions", top },

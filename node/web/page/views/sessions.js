@@ -71,7 +71,7 @@ export function sessionsView(node, id, part) {
   const rows = matching("sessions", withEnded ? known : state.sessions, texts).toSorted((a, b) => rank(a) - rank(b));
   const none = draft("sessions") ? empty("No session matches", "Try fewer words.")
     : empty("No sessions yet", "Start Claude Code or Codex on one of your machines. To answer their prompts here, run ", h("code", "hivemesh init"), " there.");
-  const toggle = button("Ended", () => ((withEnded = !withEnded), redraw()), { class: "toggle", "aria-pressed": String(withEnded) });
+  const toggle = button("Older", () => ((withEnded = !withEnded), redraw()), { class: "toggle", "aria-pressed": String(withEnded) });
   return [
     h("div.pane.master",
       heading("Sessions", tally(), search("sessions", "Search sessions"), toggle),

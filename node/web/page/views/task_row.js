@@ -8,7 +8,7 @@ export const stateWord = (task) => (task.cancel_requested && !isOver(task) ? "ca
 
 export function taskRow(task, chosen) {
   const changed = task.result?.files_changed;
-  return h("li", { key: task.task },
+  return h("li", { key: `${task.task} ${task.attempt}` },
     h("a.row.task", { href: link("tasks", task.task), "data-row": true, "aria-current": chosen && "true" },
       dot(task.state),
       h("span.what",
