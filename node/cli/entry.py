@@ -108,6 +108,7 @@ SHORT = frozenset("vqdfh")
 """Letters of all short options, which can be combined, as in ``-vq``."""
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
 PAGES = (
+    "two-machines", "team", "outsider",
     "cli", "sessions", "terminals", "tui", "move", "spend", "hold", "health", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "sharing",
     "index", "search", "server", "access", "migrating", "operating", "limits", "threats", "glossary",
 )  # fmt: skip
