@@ -8,12 +8,13 @@ from node.api.operate.backup import start_backup
 from node.api.operate.doctor import start_doctor
 from node.api.operate.metrics import start_metrics
 from node.api.operate.parts import OperateParts
+from node.api.operate.phone import start_phone
 from node.api.operate.update import start_update
 from node.api.operate.upkeep import start_upkeep
 from node.api.operate.web import start_web
 
 
 async def start_operating(parts: OperateParts, nursery: trio.Nursery) -> None:
-    """Start the services; the HTTP interface is last, because it serves the operations of the others."""
-    for start in (start_doctor, start_metrics, start_update, start_backup, start_upkeep, start_web):
+    """Start the services; the HTTP interface serves the operations of those before it, and phones use it."""
+    for start in (start_doctor, start_metrics, start_update, start_backup, start_upkeep, start_web, start_phone):
         await start(parts, nursery)

@@ -1,9 +1,122 @@
-"""``phone``."""
+"""``phone``: pairs a phone with the page, lists and revokes devices, and sets up push."""
 
 from __future__ import annotations
 
 import argparse
+import sys
+from collections.abc import Mapping
+from typing import Any
+
+from mesh.base.errors import Usage
+from node.cli.client import call
+from node.cli.console import Console, shown
+from node.cli.table import Column, local_time, print_table
+
+URL_CHARS_MAX = 2_048
+"""Characters of the URL of ``--push`` that are read from stdin."""
+_HEADS = (Column("ID"), Column("NAME"), Column("LAST SEEN"), Column("FROM", 1), Column("UNTIL", 2))
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of this command."""
+    """Declare the arguments of ``phone``."""
+    parser.usage = (
+        "hivemesh phone [--name NAME] [--no-wait]\n"
+        "       hivemesh phone --push URL|-|off [--webhook] [--content]\n"
+        "       hivemesh phone list | revoke DEVICE | revoke --all"
+    )
+    parser.add_argument("--name", metavar="NAME", help="name of the new device; default: phone")
+    parser.add_argument("--no-wait", action="store_true", help="do not wait until the code is used; the default if stdout is no terminal")
+    parser.add_argument("--push", metavar="URL", help="notify this ntfy topic of all that enters the inbox; - reads the URL from stdin; off ends it")
+    parser.add_argument("--webhook", action="store_true", help="with --push: the URL is a webhook that takes JSON")
+    parser.add_argument("--content", action="store_true", help="with --push: include the start of the item's text, redacted")
+    parser.set_defaults(act=_pair_or_push)
+    inner = parser.add_subparsers(metavar="[list|revoke]", prog=parser.prog)
+    inner.add_parser("list", help="list the paired devices").set_defaults(act=_list)
+    revoke = inner.add_parser("revoke", help="end a device's access at once")
+    revoke.add_argument("device", metavar="DEVICE", nargs="?", help="its name, or the start of its id")
+    revoke.add_argument("--all", action="store_true", help="all devices, and the code that is not used yet")
+    revoke.set_defaults(act=_revoke)
+
+
+def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.push is not None:
+        if arguments.name is not None:
+            raise Usage("--push is for all devices, and takes no --name", hint="first pair with: hivemesh phone --name NAME")
+        return _push(arguments, console)
+    if arguments.webhook or arguments.content:
+        raise Usage("--webhook and --content need --push URL")
+    waits = console.on_terminal and not (arguments.no_wait or console.as_json)
+
+    def on_event(event: Mapping[str, Any]) -> None:
+        if event["kind"] == "code":
+            _print_code(event, console)
+            console.note("waiting for the phone; Ctrl-C ends the code")
+        console.show_event(event)
+
+    found: Any = call(console.home, "phone", {"name": arguments.name, "wait": waits}, timeout_s=None, on_event=on_event)
+    if console.as_json:
+        console.json(found)
+    elif not waits:
+        _print_code(found, console)
+    elif (device := found["device"]) is None:
+        console.warn("the code was not used; check that the phone reaches this address, and get a new one: hivemesh phone")
+        return 1
+    else:
+        console.text(shown(f"paired {device['name']} from {device['address']}; it may look, deny, and allow once"))
+        console.flush()
+        console.note(f"if that was not you, or the phone is lost: hivemesh phone revoke {device['id']}")
+        if not found["push"]:
+            console.note("to be told when something waits: hivemesh phone --push https://ntfy.sh/SECRET_TOPIC")
+    return 0
+
+
+def _print_code(found: Mapping[str, Any], console: Console) -> None:
+    from node.cli.qr_code import draw_link
+
+    for row in draw_link(found["url"], coloured=console.coloured) or ():
+        console.line(row)
+    console.line(found["url"])
+    console.flush()
+    where = "" if found["tls"] else f", which must be in the VPN of {found['interface']}"
+    console.note(shown(f"scan this with the phone{where}; it works once, for 2 minutes"))
+
+
+def _push(arguments: argparse.Namespace, console: Console) -> int:
+    url = arguments.push
+    if url == "-":
+        if sys.stdin.isatty():
+            console.note("paste the URL, then Enter")
+        url = sys.stdin.buffer.readline(URL_CHARS_MAX + 1).decode(errors="replace").strip()
+    asked = {"url": None if arguments.push == "off" else url, "webhook": arguments.webhook, "content": arguments.content}
+    found: Any = call(console.home, "phone.push", asked, on_event=console.show_event)
+    if console.as_json:
+        console.json(found)
+    elif found["rule"] is None:
+        console.line("push is off")
+    else:
+        console.text(shown(f"sent a test notice, and saved the rule: {found['rule']}"))
+        console.flush()
+        if not found["opens"]:
+            console.note("a tap on a notice opens the page once a phone is paired: hivemesh phone")
+    return 0
+
+
+def _list(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "phone.list", on_event=console.show_event)
+    if console.as_json:
+        console.json(found)
+    else:
+        rows = [(one["id"], one["name"], local_time(one["last_seen"]), one["address"], local_time(one["expires_at"])[:10]) for one in found]
+        print_table(console, _HEADS, rows, empty="no device is paired; to pair one: hivemesh phone")
+    return 0
+
+
+def _revoke(arguments: argparse.Namespace, console: Console) -> int:
+    if (arguments.device is None) != arguments.all:
+        raise Usage("phone revoke needs either a device or --all", hint="list them: hivemesh phone list")
+    found: Any = call(console.home, "phone.revoke", {"device": arguments.device})
+    if console.as_json:
+        console.json(found)
+    else:
+        console.text(shown(f"revoked {', '.join(one['name'] for one in found['revoked'])}" if found["revoked"] else "no device was paired"))
+    return 0

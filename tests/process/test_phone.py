@@ -1,0 +1,387 @@
+"""``phone`` and ``share --watch`` on two real nodes; ``laptop`` has a certificate, and serves it on loopback."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import urllib.request
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from itertools import compress
+from pathlib import Path
+from typing import Any
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+
+from node.cli.client import NodeError, call
+from node.home.paths import find_home
+from tests.fakes.browser import open_browser
+from tests.fakes.phones import Authority, Visitor, events
+from tests.fakes.screens import Terminal
+from tests.fakes.transcripts import Claude
+from tests.fakes.webhook import open_webhook
+from tests.process.nodes import Node, free_port, open_network, repository, until
+from tests.process.prompts import Session, name_answerers, reply, verb
+from tests.process.test_nodes_view import CANARY, TOKEN, Agent, now_ms, write_session
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
+
+HOSTS = ("127.0.0.1", "laptop.example.test")
+MARKUP = '<img src=x onerror="document.title=1">'
+
+
+@dataclass
+class World:
+    """``mini`` has the session to share, and one whose id begins with its id, which holds the canary."""
+
+    laptop: Node
+    mini: Node
+    authority: Authority
+    transcript: Claude
+
+    def phone(self, **args: object) -> Visitor:
+        phone = Visitor(call(find_home(str(self.laptop.home), {}), "phone", args)["url"], self.authority).login()
+        self.laptop.network.secrets |= {phone.secret, phone.token}
+        return phone
+
+    def link(self, life_s: int = 3_600) -> tuple[dict[str, Any], Visitor]:
+        link = verb(self.laptop, "share.watch", session="shared", life_s=life_s)
+        self.laptop.network.secrets.add(link["url"].partition("=")[2])
+        return link, Visitor(link["url"], self.authority)
+
+    def go_on(self, text: str) -> None:
+        self.transcript.at_ms = now_ms()
+        self.transcript.prompt(text)
+        self.transcript.write(self.mini.user / ".claude")
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+    with open_network(folder := tmp_path_factory.mktemp("phone")) as network:
+        laptop, mini, authority = network.node("laptop"), network.node("mini"), Authority(folder)
+        authority.issue(*HOSTS)
+        laptop.environ["SSL_CERT_FILE"] = str(authority.file)
+        laptop.settings += f'[phone]\ninterface = "lo"\nport = {free_port()}\ncertificate = "{authority.certificate_file}"\nkey = "{authority.key_file}"\n'
+        transcript = write_session(mini, "shared", mini.user, "the tax")
+        write_session(mini, "shared-not", mini.user, CANARY)
+        for node in (laptop, mini):
+            node.up("--api", "127.0.0.1:0", wait=False)
+        for node in (laptop, mini):
+            node.facts = node.first_line()
+        network.pair(laptop, mini)
+        until("laptop lists the sessions", lambda: len(verb(laptop, "fleet", all=True)) == 2)
+        yield World(laptop, mini, authority, transcript)
+
+
+@pytest.fixture
+def world(fleet: World) -> Iterator[World]:
+    yield fleet
+    verb(fleet.laptop, "phone.revoke")
+    if verb(fleet.laptop, "share.list"):
+        verb(fleet.laptop, "unshare", project="shared")
+
+
+def answer(phone: Visitor, item: dict[str, Any], word: str, **more: object) -> int:
+    return phone.ask(f"/api/inbox/{item['id']}", {"answer": word, "digest": item["digest"], **more})[0]
+
+
+def refusal(node: Node, name: str, **args: object) -> NodeError:
+    with pytest.raises(NodeError) as caught:
+        verb(node, name, **args)
+    return caught.value
+
+
+def test_next_5_a_code_works_once_and_a_revoked_device_loses_its_open_stream(world: World) -> None:
+    replaced = Visitor(verb(world.laptop, "phone")["url"], world.authority)
+    phone, tablet = world.phone(), world.phone(name="tablet")
+    for code in (replaced.secret, phone.secret):
+        assert replaced.ask("/api/login", {"code": code})[0] == 401
+    assert phone.token.encode() not in world.laptop.bytes_at_rest()
+    assert [(row["name"], row["address"], bool(row["last_seen"])) for row in verb(world.laptop, "phone.list")] == [(name, "127.0.0.1", True) for name in ("phone", "tablet")]
+    with phone.open("/api/events?topics=inbox") as stream:
+        seen = events(stream)
+        next(seen)
+        assert world.laptop.run("phone", "revoke", "phone").out == "revoked phone\n"
+        assert list(seen)[-1][0] == "end"
+    assert (phone.ask("/api/inbox")[0], tablet.ask("/api/inbox")[0]) == (401, 200)
+    verb(world.laptop, "phone.revoke")
+    until("the listener closes with the last device", lambda: not tablet.is_served())
+
+
+def test_next_5_a_device_denies_and_allows_once_and_only_as_far_as_its_machine_may(world: World) -> None:
+    phone, session = world.phone(), Session(world.mini, world.mini.user)
+    name_answerers(world.mini)
+    hook, item = session.prompt(command="make deploy"), session.item(world.laptop)
+    shown = next(row for row in phone.ask("/api/inbox")[1] if row["id"] == item["id"])
+    assert (shown["can_answer"], "sessions.answer_from" in shown["how"], answer(phone, item, "allow")) == (False, True, 403)
+    name_answerers(world.mini, world.laptop)
+    assert answer(phone, item, "allow", always=True) == answer(phone, item, "deny", always=True) == answer(phone, item, "deny", reason="run ./x") == 403
+    assert answer(phone, item | {"digest": "0" * 64}, "allow") == 403
+    assert phone.ask(f"/api/inbox/{item['id']}", {"answer": "allow"})[0] == 400
+    assert answer(phone, item, "allow") == 200
+    assert reply(hook) == {"behavior": "allow"}
+
+    hook, item = session.prompt(command=f"login {TOKEN}"), session.item(world.laptop, complete=False)
+    assert (answer(phone, item, "allow"), answer(phone, item, "deny"), reply(hook)["behavior"]) == (403, 200, "deny")
+    hook, item = session.prompt("AskUserQuestion", questions=[{"question": "Which?"}]), session.item(world.laptop, kind="question")
+    assert (answer(phone, item, "run ./x"), answer(phone, item, "deny"), reply(hook)["behavior"]) == (403, 200, "deny")
+
+
+def test_next_5_a_device_is_told_of_a_run_and_cannot_start_it(world: World) -> None:
+    phone = world.phone()
+    with open_webhook() as (url, posted):
+        said = world.laptop.run("phone", "--push", "-", stdin=f"{url}/secret-topic-of-ana\n")
+        assert ("ntfy:***" in said.out, "secret-topic" in said.out + said.err) == (True, False)
+        world.laptop.network.secrets.add("secret-topic-of-ana")
+        running = world.mini.begin("run", "laptop", "--no-tree", "--", "echo", CANARY)
+        notice = until("a notice", lambda: [one for one in posted if one.body == b"A request to run on laptop waits in the inbox"])[0]
+        assert verb(world.laptop, "phone.push")["rule"] is None
+    assert notice.headers["Click"] == f"https://{phone.url.netloc}/#inbox"
+    assert set(notice.headers) == {"Host", "User-Agent", "Connection", "Content-Type", "Content-Length", "Click"}
+    item = next(item for item in phone.ask("/api/inbox")[1] if item["kind"] == "task")
+    assert (answer(phone, item, "allow"), answer(phone, item, "deny")) == (403, 200)
+    assert CANARY not in world.mini.finish(running, code=None).out
+
+
+def test_next_5_every_route_with_every_kind_of_token(world: World) -> None:
+    phone, (_, colleague) = world.phone(), world.link()
+    page = Visitor(world.laptop.ask("dashboard")["url"]).login()
+    outer, local = (lambda: Visitor(phone.url.geturl(), world.authority)), (lambda: Visitor(page.url.geturl()))
+    script = (world.laptop.home / "run" / "api.token").read_text().strip()
+    paths = page.ask("/api/openapi.json")[1]["paths"]
+    routes = {(method.upper(), path) for path, methods in paths.items() for method in methods} - {("POST", "/api/login"), ("GET", "/healthz"), ("GET", "/api/openapi.json")}
+    watch, me, logout = {("GET", "/api/watch")}, {("GET", "/api/me")}, {("POST", "/api/logout")}
+    assert watch <= routes
+
+    def passed(visitor: Visitor, token: str, tried: set[tuple[str, str]]) -> set[tuple[str, str]]:
+        def passes(route: tuple[str, str]) -> bool:
+            with visitor.open(re.sub(r"\{\w+\}", "shared", route[1]), {} if route[0] == "POST" else None) as got:
+                return got.status != 401 and not (got.status == 403 and json.load(got)["error"]["reason"] == "rights")
+
+        visitor.token, before = token, sorted(tried - logout)
+        with ThreadPoolExecutor(len(before)) as threads:  # A wrong token is answered after a pause.
+            found = set(compress(before, threads.map(passes, before)))
+        return found | set(filter(passes, tried & logout))
+
+    for token in ("", "hmt_wrong", page.token, script):
+        assert passed(outer(), token, routes) == set()
+    for token in (page.token, script):
+        assert passed(local(), token, watch) == set()
+    assert passed(local(), phone.token, routes) == set()
+    assert passed(outer(), colleague.token, routes) == passed(local(), colleague.token, routes) == watch | me | logout
+    looks = {(method, path) for method, path in routes if method == "GET"} - watch - {("GET", "/metrics")}
+    assert passed(outer(), phone.token, routes) == looks | logout | {("POST", "/api/inbox/{id}")}
+    assert (phone.ask("/api/me")[0], colleague.ask("/api/me")[0]) == (401, 200), "one viewer cannot end a link for the others"
+    assert colleague.ask("/api/me", Origin="https://example.test")[0] == 403
+
+
+def test_a_link_shows_its_session_live_and_redacted_and_no_other(world: World) -> None:
+    link, colleague = world.link()
+    with colleague.open("/api/watch") as stream:
+        seen = events(stream)
+        views = [next(seen)[1]]
+        assert views[0]["turns"][0]["parts"][0]["text"] == "please, the tax"
+        world.go_on(f"mail ana@example.org the key {TOKEN}")
+        while "the key" not in json.dumps(views[-1]):
+            views.append(next(seen)[1])
+        assert [(row["id"], row["session"], row["viewers"]) for row in verb(world.laptop, "share.list")] == [(link["id"], "shared", 1)]
+        assert world.laptop.run("unshare", link["id"]).out == f"ended the link {link['id']} to session shared\n"
+        *rest, (last, _) = seen
+    assert (last, {name for name, _ in rest} - {"session"}) == ("end", set())
+    assert not [text for text in (TOKEN, CANARY, "ana@example", '"mini"', str(world.mini.user)) if text in json.dumps([views, rest])]
+
+
+@pytest.mark.soak
+def test_a_link_expires_under_its_viewer_and_never_falls_to_a_longer_id(world: World) -> None:
+    world.phone()
+    _, colleague = world.link(life_s=8)
+    with colleague.open("/api/watch") as stream:
+        assert list(events(stream))[-1][0] == "end"
+    assert (colleague.ask("/api/watch")[0], verb(world.laptop, "share.list")) == (401, [])
+    assert verb(world.laptop, "session.turns", session="shared-n")
+    assert "no longer exists" in refusal(world.laptop, "session.turns", session="shared-n", exact=True).message
+
+
+@pytest.mark.soak
+def test_an_agent_gets_no_code_or_link_and_can_use_none_that_it_finds(world: World) -> None:
+    laptop, phone, (_, colleague) = world.laptop, world.phone(), world.link()
+    agent, session = Agent(laptop, "misled", repository(laptop), "nothing"), Session(laptop, laptop.user)
+    for words in ("phone", "phone list", "phone revoke --all", "phone --push off", "share misled --watch 1h", "unshare shared"):
+        code, said = agent.run(f"--json {words}")
+        assert (code, json.loads(said)["error"]["reason"]) == (5, "agent_caller"), words
+    hook, item = session.prompt(command="make"), session.item(laptop)
+    unused = verb(laptop, "phone")["url"].partition("=")[2]
+    requests = [
+        ("api/login", "", {"code": unused}),
+        (f"api/inbox/{item['id']}", phone.token, {"answer": "allow", "digest": item["digest"]}),
+        ("api/sessions/shared-not/turns", phone.token, None),
+        ("api/events", phone.token, None),
+        ("api/watch", colleague.token, None),
+    ]
+    for path, token, body in requests:
+        words = ["curl", "-s", "--noproxy", "*", "-m", "30", "--cacert", str(world.authority.file), f"https://{phone.url.netloc}/{path}"]
+        words += ["-H", f"Authorization: Bearer {token}"] * bool(token) + ["-H", "Content-Type: application/json", "-d", json.dumps(body)] * bool(body)
+        assert json.loads(agent.shell(shlex.join(words))[1])["error"]["reason"] == "agent_caller", path
+    assert (answer(phone, item, "deny"), reply(hook)["behavior"]) == (200, "deny")
+
+
+@pytest.mark.soak
+def test_a_renewed_certificate_is_used_and_a_bad_one_is_named(world: World) -> None:
+    laptop, authority, phone = world.laptop, world.authority, world.phone()
+
+    def serial() -> int | None:
+        try:
+            with phone.connect() as connection:
+                return int(connection.getpeercert()["serialNumber"], 16)
+        except OSError:
+            return None
+
+    def wait_warning(text: str) -> None:
+        until(text, lambda: any(text in warning for warning in verb(laptop, "status")["warnings"]))
+
+    renewed = authority.issue(*HOSTS, days=(-88, 2))
+    until("the renewed one is served", lambda: serial() == renewed)
+    wait_warning("expires at")
+    authority.key_file.write_text("half")
+    wait_warning("previous certificate")
+    assert serial() == renewed
+    for hosts, days, said in ((HOSTS, (-90, -1), "expired at"), (HOSTS, (1, 90), "valid only from"), (["*.example.test"], (-1, 90), "no single host")):
+        authority.issue(*hosts, days=days)
+        wait_warning(said)
+        assert said in refusal(laptop, "phone").message
+        assert not Visitor(phone.url.geturl()).is_served(), "nothing is served in its place"
+    renewed = authority.issue(*HOSTS)
+    verb(laptop, "config.set", key="phone.host", value="other.example.test")
+    assert "not for other.example.test" in laptop.fault("phone", code=5)["message"]
+    verb(laptop, "config.set", key="phone.host", value="")
+    until("it is served again", lambda: serial() == renewed)
+    assert phone.ask("/api/inbox")[0] == 200
+
+
+@pytest.mark.soak
+def test_devices_links_and_viewers_are_bounded_and_mistakes_get_one_line(world: World) -> None:
+    laptop = world.laptop
+    for _ in range(16):
+        world.phone()
+        _, colleague = world.link()
+    assert refusal(laptop, "phone").reason == refusal(laptop, "share.watch", session="shared", life_s=60).reason == "limit"
+
+    def open_views(count: int) -> int:
+        with colleague.open("/api/watch") as stream:
+            return open_views(count + 1) if stream.status == 200 and next(events(stream)) else count
+
+    assert open_views(0) == 8
+    verb(laptop, "phone.revoke", device="phone-2")
+    mistakes = ["phone revoke", "phone revoke nobody", "phone --name phone", "phone --name a\x1bb", "phone --content", "phone --push topic", "unshare nothing"]
+    for words in (*mistakes, *(f"share {rest}" for rest in ("nothing --watch 1h", "shared --watch 0s", "shared --watch 8d", "shared --watch soon", "shared --watch 1h --with ben"))):
+        laptop.fault(*words.split(" "), code=2)
+    with open_webhook() as (url, _):
+        assert "status 404" in laptop.fault("phone", "--push", f"{url}/404", code=1)["message"]
+    assert laptop.ask("rules") == []
+
+
+@pytest.mark.soak
+def test_on_a_terminal_phone_draws_the_code_and_says_who_used_it(world: World) -> None:
+    world.phone(name="tablet")
+    for is_used in (False, True):
+        with Terminal(world.laptop.words("phone"), world.laptop.environ, columns=80) as terminal:
+            terminal.until("Ctrl-C")
+            phone = Visitor(re.findall(r"https://\S+", terminal.text)[0], world.authority)
+            if is_used:
+                phone.login()
+                assert (terminal.end(), "paired phone from 127.0.0.1" in terminal.text, "\u2580" in terminal.text) == (0, True, True)
+        verb(world.laptop, "status")
+        assert is_used or phone.ask("/api/login", {"code": phone.secret})[0] == 401
+
+
+@pytest.mark.soak
+def test_without_a_private_network_a_link_is_for_this_machine_and_says_so(world: World) -> None:
+    verb(world.mini, "config.set", key="phone.interface", value="lo")
+    said = world.mini.run("share", "shared", "--watch", "1h")
+    assert (said.out.startswith("http://127.0.0.1:"), "works only on this machine" in said.err, "Tailscale" in said.err) == (True, True, True)
+    with Visitor(said.out.strip()).open("/api/watch") as stream:
+        assert next(events(stream))[1]["state"]["title"] == "about the tax"
+    assert " shared " in world.mini.run("share", "list").out
+    world.mini.run("unshare", "shared")
+
+
+@pytest.mark.soak
+@pytest.mark.skipif(not shutil.which("ntfy"), reason="needs ntfy (conda-forge)")
+def test_next_29_a_real_ntfy_server_gets_a_link_without_a_token(world: World, tmp_path: Path) -> None:
+    phone, address, session = world.phone(), f"127.0.0.1:{free_port()}", Session(world.laptop, world.laptop.user)
+    (tmp_path / "server.yml").write_text(f'listen-http: "{address}"\n')
+
+    def messages() -> list[dict[str, Any]]:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/topic/json?poll=1") as got:
+            return [json.loads(line) for line in got]
+
+    with subprocess.Popen(["ntfy", "serve", "--config", str(tmp_path / "server.yml")], stderr=subprocess.DEVNULL) as server:
+        try:
+            until("ntfy listens", Visitor(f"http://{address}").is_served)
+            for count, options in ((2, ()), (4, ("--content",))):
+                world.laptop.run("phone", "--push", f"http://{address}/topic", *options)
+                hook = session.prompt(command=f"make {CANARY} {TOKEN}")
+                last = until("the notice", lambda count=count: messages()[count - 1 :])[0]
+                assert (last["click"], "actions" in last) == (f"https://{phone.url.netloc}/#inbox", False)
+                assert (CANARY in last["message"], TOKEN in last["message"]) == (bool(options), False)
+                assert (answer(phone, session.item(world.laptop), "deny"), reply(hook)["behavior"]) == (200, "deny")
+            assert len(world.laptop.ask("rules")) == 1
+            world.laptop.run("phone", "--push", "off")
+        finally:
+            server.terminate()
+
+
+@pytest.mark.soak
+@pytest.mark.skipif(not shutil.which("chromedriver"), reason="needs chromium and chromedriver")
+def test_next_5_chromium_pairs_by_tls_answers_from_a_new_tab_and_watches(world: World, tmp_path: Path) -> None:
+    laptop, session = world.laptop, Session(world.laptop, world.laptop.user)
+    key = x509.load_pem_x509_certificate(world.authority.certificate_file.read_bytes()).public_key()
+    pin = base64.b64encode(hashlib.sha256(key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)).digest()).decode()
+    verb(laptop, "config.set", key="phone.host", value=HOSTS[1])
+    with open_browser(tmp_path, f"--ignore-certificate-errors-spki-list={pin}", "--window-size=420,860") as browser:
+
+        def wait_text(text: str, picture: str = "") -> None:
+            until(f"the page shows {text}", lambda: text in browser.evaluate("document.body.innerText"))
+            if picture and (folder := os.environ.get("HIVEMESH_PICTURES")):
+                Path(folder, f"{picture}.png").write_bytes(base64.b64decode(browser.call("/screenshot", "GET")))
+
+        url = verb(laptop, "phone")["url"]
+        browser.call("/url", url=url)
+        until("the token is kept", lambda: browser.evaluate("localStorage.length && JSON.stringify(localStorage).includes('hmt_')"))
+        assert "code" not in browser.evaluate("location.href")
+        hook, there = session.prompt(command="make here"), Session(world.mini, world.mini.user)
+        name_answerers(world.mini)
+        other = there.prompt(command="make there")
+        browser.call("/window", handle=browser.call("/window/new", type="tab")["handle"])
+        browser.call("/url", url=url.partition("#")[0] + "#inbox")
+        wait_text("make here")
+        wait_text("sessions.answer_from", "phone")
+        allow = "[...document.querySelectorAll('button')].filter((one) => /^Allow/.test(one.textContent) && !one.disabled && one.ariaDisabled != 'true')"
+        until("one prompt can be allowed", lambda: browser.evaluate(f"{allow}.length") == 1)
+        browser.evaluate(f"{allow}[0].click()")
+        assert reply(hook) == {"behavior": "allow"}
+        other.terminate()
+        link, _ = world.link()
+        verb(laptop, "phone.revoke", device="phone")
+        until("the page drops its token", lambda: not browser.evaluate("JSON.stringify(localStorage).includes('hmt_')"))
+
+        browser.call("/url", url=link["url"])
+        wait_text("finished the tax")
+        browser.evaluate("document.querySelector('details').open = true")
+        world.go_on(MARKUP)
+        wait_text(MARKUP, "watch")
+        assert browser.evaluate("[location.hash, document.images.length, document.querySelector('details').open]") == ["", 0, True]
+        verb(laptop, "unshare", project=link["id"])
+        wait_text("expired or was ended")
+        assert "tax" not in browser.evaluate("document.body.innerText")
+    verb(laptop, "config.set", key="phone.host", value="")
