@@ -91,8 +91,8 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "lessons": ("hive.lessons", "list, approve, reject and forget lessons"),
     "access": ("query.access", "create, audit and revoke tokens for outsiders"),
     "query": ("query.command", "index a project, search it, and answer outsiders"),
-    "share": ("query.share", "let another person see a project's sessions and ask its index"),
-    "unshare": ("query.share", "stop sharing a project"),
+    "share": ("query.share", "show another person a project, or one session by a link"),
+    "unshare": ("query.share", "stop sharing a project or a session"),
     "hook": ("agents.hook", "handle one event of an agent; its hooks call this"),
     "demo": ("node.demo", "show the product in a minute, with three nodes on this machine"),
     "completion": ("completion", "print a completion script for a shell"),
@@ -109,7 +109,7 @@ SHORT = frozenset("vqdfh")
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
 PAGES = (
     "two-machines", "team", "outsider",
-    "cli", "sessions", "terminals", "tui", "move", "spend", "hold", "health", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "sharing",
+    "cli", "sessions", "terminals", "tui", "move", "spend", "hold", "health", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "phone", "sharing",
     "index", "search", "server", "access", "migrating", "operating", "limits", "threats", "glossary",
 )  # fmt: skip
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""

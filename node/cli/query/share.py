@@ -43,6 +43,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _watch(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.base.clock import parse_duration_s
 
+    if arguments.watch is None:
+        raise Usage("--name needs --watch", hint="hivemesh share ID --watch 1h --name NAME")
     if arguments.person is not None or arguments.see is not None:
         raise Usage("--watch takes neither --with nor --see: anybody who has the link can watch", hint="hivemesh share ID --watch 1h")
     asked = {"session": arguments.project, "life_s": parse_duration_s(arguments.watch), "name": arguments.name}
@@ -62,10 +64,8 @@ def _watch(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _share(arguments: argparse.Namespace, console: Console) -> int:
-    if arguments.watch is not None:
+    if arguments.watch is not None or arguments.name is not None:
         return _watch(arguments, console)
-    if arguments.name is not None:
-        raise Usage("--name needs --watch", hint="hivemesh share ID --watch 1h --name NAME")
     if arguments.person is None:
         if arguments.project == "list" and arguments.see is None:
             return _list(console)
