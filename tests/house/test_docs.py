@@ -42,6 +42,7 @@ from node.messages.spend import SPEND_MESSAGES
 from node.messages.sync import SYNC_MESSAGES
 from node.messages.tasks import TASK_TAGS
 from node.messages.terminals import TERMINAL_MESSAGES
+from node.messages.update import UPDATE_MESSAGES
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
@@ -275,7 +276,7 @@ def test_every_record_kind_has_its_row_with_its_quota_size_and_life():
 def test_every_message_tag_has_its_row():
     told = {cells[0]: cells[1] for cells in rows(sections(read("PROTOCOL.md"))["5. Messages on a link"])}
     tags = {**MESSAGES.tags, **CIRCUIT_MESSAGES.tags, **ROTATION_MESSAGES.tags, **PROMOTION_MESSAGES.tags, **SESSION_MESSAGES.tags, **SAY_MESSAGES.tags, **SHARE_MESSAGES.tags, **SYNC_MESSAGES.tags, **INBOX_MESSAGES.tags, **TASK_TAGS}
-    for registry in (TERMINAL_MESSAGES, ATTACH_MESSAGES, SCREEN_MESSAGES, REACH_MESSAGES, MOVE_MESSAGES, LOOK_MESSAGES, SPEND_MESSAGES, HOLD_MESSAGES, REPORT_MESSAGES, CLOCK_MESSAGES):
+    for registry in (TERMINAL_MESSAGES, ATTACH_MESSAGES, SCREEN_MESSAGES, REACH_MESSAGES, MOVE_MESSAGES, LOOK_MESSAGES, SPEND_MESSAGES, HOLD_MESSAGES, REPORT_MESSAGES, UPDATE_MESSAGES, CLOCK_MESSAGES):
         assert not tags.keys() & registry.tags.keys()
         tags |= registry.tags
     assert {number for number in told if number.isdigit()} == {str(number) for number in tags}
