@@ -57,6 +57,14 @@ class Installation:
         """Return the id of the update that brought the installed files; empty if an installer did."""
         return read_note(str(self.root / "packages" / MARK))
 
+    def read_stamp(self) -> tuple[int, int] | None:
+        """Return numbers that change whenever an installer writes this installation."""
+        try:
+            found = os.stat(self.about / "RECORD")
+        except OSError:
+            return None
+        return found.st_ino, found.st_mtime_ns
+
     def check(self) -> None:
         """Check that an update may change this installation.
 
@@ -65,7 +73,7 @@ class Installation:
         """
         if self.root.name != "hivemesh" or not (self.root / "__main__.py").exists():
             raise Refused(f"it runs from the checkout {PACKAGES}; update that with git, and restart the node", reason="editable")
-        if not (self.about / "RECORD").exists():
+        if self.read_stamp() is None:
             raise Refused("its installation has changed since its node started; restart the node there", reason="changed")
         installer = read_note(str(self.about / "INSTALLER"))
         if installer not in ("pip", "uv"):

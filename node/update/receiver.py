@@ -23,7 +23,7 @@ from node.home.paths import Home
 from node.inbox.proposals import Proposal, Proposals
 from node.journal.journal import Journal
 from node.messages.update import WHEEL_BYTES_MAX, UpdateOffer, UpdateReply, UpdateReport
-from node.system.build import BUILD, compare, label
+from node.system.build import BUILD, compare, label, read_build
 from node.system.files import read_plain
 from node.update.attempt import (
     ENDS,
@@ -86,6 +86,7 @@ class Receiver:
         self.last = read_attempt(self.home)
         self._waiting = read_attempt(self.home, WAITING)
         self._mark = self.installation.read_mark()
+        self._stamp = self.installation.read_stamp() if BUILD else None
         self._turn = trio.Lock()
         self._changed = trio.Event()
         self._accepted: tuple[Attempt, Package, int] | None = None
@@ -122,6 +123,12 @@ class Receiver:
         if self._accepted is not None:
             raise Refused("another update is under way", reason="busy")
         self.installation.check()
+        if self._is_outdated():
+            raise Refused("its installation has changed since its node started; restart the node there", reason="changed")
+
+    def _is_outdated(self) -> bool:
+        """Tell whether an installer has put other files under this process."""
+        return self._stamp is not None and self.installation.read_stamp() != self._stamp and read_build() != BUILD
 
     async def take(self, sender: Member, offer: UpdateOffer, wheel: bytes) -> UpdateReply:
         """Start an update, or put it into the inbox in place of an earlier one."""
@@ -301,7 +308,9 @@ class Receiver:
         return True
 
     def warnings(self) -> list[str]:
-        """Say that an update did not work, until another version runs or a week has passed."""
+        """Say that the node needs a restart, or that an update did not work, until another version runs or a week has passed."""
+        if self._is_outdated():
+            return [f"the node still runs {RUNNING}, but another version is installed now; restart it: hivemesh down, then hivemesh up -d"]
         last = self.last
         if last is None or last.state not in ("taken_back", "failed") or last.before != RUNNING or _now_ms() > last.at_ms + KEPT_MS:
             return []

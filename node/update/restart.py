@@ -36,12 +36,15 @@ def _take_note(home: Home, name: str) -> list[int] | None:
 
 def ask_restart(home: Home, lock: int | None = None) -> None:
     """Have the node start again once it has stopped; with the installation's lock, the staged version gets its trial first."""
+    if token := read_note(str(home.api_token_file)):  # The user may have chosen it, for this run only.
+        write_note(_note(home, "restart.token"), token)
     write_note(_note(home, "restart"), json.dumps([os.getpid(), *([] if lock is None else [lock])]))
 
 
 def forget_restart(home: Home) -> None:
     """Drop a request of a node that was killed; after a reboot this process may have its id."""
     _take_note(home, "restart")
+    _take_note(home, "restart.token")
 
 
 def restart_if_asked(home: Home, overrides: Mapping[str, Value], *, as_json: bool) -> None:
@@ -68,6 +71,8 @@ def up_options(overrides: Mapping[str, Value]) -> list[str]:
 
 def become_node(home: Home, words: Sequence[str]) -> NoReturn:
     """Run the installed version in this process."""
+    with suppress(OSError):
+        os.replace(_note(home, "restart.token"), home.chosen_token_file)
     with suppress(OSError), open(_note(home, "inherited"), "w") as file:
         json.dump([os.getpid(), *process_table().children(os.getpid())[:50]], file)
     os.execv(sys.executable, [sys.executable, "-E", "-P", str(PACKAGES.parent / "__main__.py"), *words])

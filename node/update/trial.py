@@ -170,7 +170,7 @@ def take_back(reason: str = INTERRUPTED) -> None:
         installation.plan_file.unlink()
         sync(installation.work)
     except (MeshError, OSError) as error:
-        sys.exit(f"hivemesh: an update cannot be taken back yet: {error}\n  mend that; the next command of hivemesh tries again")
+        sys.exit(f"hivemesh: an update cannot be taken back yet: {error}\n  mend that, and the next command tries again; or, to leave the databases as they are, delete {installation.plan_file}")
     discard_copies(home)
     shutil.rmtree(installation.work, ignore_errors=True)
 

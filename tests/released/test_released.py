@@ -7,14 +7,17 @@ checkout's program on the same home, while mini stays behind; at the end the ins
 from __future__ import annotations
 
 import json
+import sqlite3
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from mesh.base.db import check_readable, read_schema_version
 from mesh.base.errors import MeshError
 from node.cli.client import call
 from node.home.paths import find_home
@@ -53,6 +56,7 @@ class Fleet:
         tasks: What the laptop had mini do before, by what became of it.
         said: What its home held then.
         token: An outsider's, from then.
+        formats: The number of each database's format then.
     """
 
     version: str
@@ -65,6 +69,7 @@ class Fleet:
     tasks: dict[str, str]
     said: dict[str, Any]
     token: str
+    formats: dict[str, int]
 
 
 def changes(node: Node, other: Node, script: str, shop: Path, code: int = 0) -> str:
@@ -153,10 +158,11 @@ def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         token = laptop.ask("access", "grant", "shop", "--label", "carol", "--expires", "1h")["token"]
         said = lasting(laptop)
         laptop.end()
+        formats = {path.name: read_schema_version(path) for path in laptop.home.glob("*.db")}
         laptop.program = PROGRAM
         laptop.environ["PYTHONPATH"] = str(ROOT)
         laptop.up("--runs", "mine")
-        yield Fleet(request.param.parent.name, network, released, laptop, mini, tower, shop, tasks, said, token)
+        yield Fleet(request.param.parent.name, network, released, laptop, mini, tower, shop, tasks, said, token, formats)
 
 
 def test_a_released_home_opens_whole(fleet: Fleet) -> None:
@@ -164,6 +170,48 @@ def test_a_released_home_opens_whole(fleet: Fleet) -> None:
     until("the others are there", lambda: laptop.sees(fleet.mini, fleet.tower))
     assert all(fleet.said.values())
     assert lost(fleet.said, lasting(laptop)) == []
+
+
+def layout(path: Path) -> set[tuple[str, str]]:
+    """List the tables with their columns, and the indexes."""
+    with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as connection:
+        return set(connection.execute("SELECT m.name, c.name FROM sqlite_master m LEFT JOIN pragma_table_info(m.name) c WHERE m.name NOT LIKE 'sqlite_stat%'"))
+
+
+def test_o_b8_every_released_database_is_migrated_with_a_checked_copy(fleet: Fleet) -> None:
+    assert {"mesh.db", "hive.db", "tasks.db", "grants.db", "sessions.db"} <= fleet.formats.keys()
+    for name, before in fleet.formats.items():
+        path = fleet.laptop.home / name
+        assert layout(path) == layout(fleet.tower.home / name)
+        copies = list(path.parent.glob(f"{name}.version-*"))
+        is_kept = read_schema_version(path) != before and name != "sessions.db"
+        assert [copy.name for copy in copies] == [f"{name}.version-{before}"] * is_kept
+        for copy in copies:
+            check_readable(copy)
+            assert read_schema_version(copy) == before
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("wheel", RELEASED, ids=lambda wheel: wheel.parent.name)
+def test_o_b8_the_documented_way_back_to_a_released_version_works(tmp_path: Path, wheel: Path) -> None:
+    with open_network(tmp_path) as network:
+        released, node = Installation(tmp_path / "installed", wheel), network.node("mini")
+        environ = dict(node.environ)
+        identity = released.given_to(node).up().id
+        node.end()
+        node.program, node.environ = PROGRAM, environ
+        node.up().end()
+        released.given_to(node)
+        while "error" in (first := node.up(wait=False).first_line()):
+            node.end(None)
+            name, _, rest = first["error"]["message"].partition(" ")
+            assert rest.startswith("was written by a newer version")
+            for ending in ("", "-wal", "-shm"):
+                (node.home / f"{name}{ending}").unlink(missing_ok=True)
+            for copy in node.home.glob(f"{name}.version-*"):
+                copy.rename(node.home / name)
+        node.ask("doctor", "--accept-restore")
+        assert (node.id, node.ask("status")["warnings"]) == (identity, [])
 
 
 def test_a_result_from_before_is_shown_applied_and_taken_back(fleet: Fleet) -> None:

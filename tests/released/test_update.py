@@ -36,6 +36,7 @@ from tests.released.updates import (
 )
 
 CRASHING = at_start('raise RuntimeError("on purpose")')
+BRIEF = {"node/update/trial.py": replacing("STEADY_S = 2.0", "STEADY_S = 0.0")}
 HANGING = at_start("__import__('time').sleep(3600)")
 WAITING = "echo before; echo once >> {0}/starts; until [ -e {0}/go ]; do sleep 0.1; done; echo after"
 
@@ -58,7 +59,7 @@ def end_task(pair: Pair, folder: Path, task: str) -> None:
 
 def test_o_b8_a_version_that_crashes_is_taken_back_with_its_databases_and_a_sound_one_stays(tmp_path: Path) -> None:
     """A node in the foreground keeps its process, its options and its task through both."""
-    with open_pair(tmp_path) as pair:
+    with open_pair(tmp_path, BRIEF) as pair:
         laptop, mini = pair.laptop, pair.mini
         task, build, formats = begin_task(pair, tmp_path), pair.build(), versions(mini)
 
@@ -153,6 +154,17 @@ def test_a_version_that_does_not_import_never_stops_the_node(shared: Pair, edit:
     assert (failed["state"], said in failed["reason"]) == ("failed", True), failed
     assert (status(shared.mini)["node"]["boot"], shared.leftovers()) == (boot, [])
     assert said in shared.mini.run("doctor", code=None).out.replace("\n", "")
+
+
+@pytest.mark.soak
+def test_a_node_says_that_an_installer_has_replaced_its_files(shared: Pair) -> None:
+    about = shared.root.parent / f"hivemesh-{VERSION}.dist-info"
+    about.rename(about.with_name("aside"))
+    try:
+        assert "another version is installed now" in status(shared.mini)["warnings"][0]
+        assert "restart the node there" in shared.offer(variant("8.0.0"))["reason"]
+    finally:
+        about.with_name("aside").rename(about)
 
 
 @pytest.mark.soak
@@ -257,7 +269,7 @@ def test_o_v4_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path
         mini, managers = pair.mini, ServiceManagers(tmp_path / "managers")
         (mini.user / ".claude").mkdir()
         mini.run("init", "--yes")
-        for key, value in {"listen": f"127.0.0.1:{free_port()}", "discovery": "false", "api.listen": "off", "runs": "mine"}.items():
+        for key, value in {"listen": f"127.0.0.1:{free_port()}", "discovery": "false", "api.listen": f"127.0.0.1:{free_port()}", "runs": "mine"}.items():
             mini.ask("config", "set", key, value)
         mini.end()
         mini.environ["PATH"] = managers.path
@@ -267,10 +279,12 @@ def test_o_v4_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path
             pid, task = pid_of(mini), begin_task(pair, tmp_path)
             terminal = mini.ask("new")["terminal"]
             mini.run("type", terminal, "kept=42", "--enter")
+            token = (mini.home / "run/api.token").read_text()
             managers.calls()
             assert pair.offer(variant("0.3.0", CRASHING))["state"] == "taken_back"
             assert pair.offer(variant("0.3.0"))["state"] == "updated"
             assert (pid_of(mini), managers.calls(), hook_verdict(mini)) == (pid, [], "ask")
+            assert (mini.home / "run/api.token").read_text() == token
             assert how == "daemon" or mini.ask("service", "status")["pid"] == pid
             mini.run("type", terminal, "echo is$kept", "--enter")
             until("the same shell answers", lambda: "is42" in mini.run("screen", terminal).out)
