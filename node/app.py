@@ -71,6 +71,7 @@ from node.api.promote import PromoteHandlers
 from node.api.results import EditGate
 from node.api.rules import RuleHandlers
 from node.api.say import open_say
+from node.api.session_diff import session_diff
 from node.api.sessions import SessionHandlers
 from node.api.share import ShareHandlers
 from node.api.tasks import TaskHandlers, busy
@@ -515,7 +516,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         last_look = LastLook(base.stores.mesh, replica, base.sealer)
         shared = ShareClient(replica, overlay, base.shares.sharing_people)
         fleet = FleetHandlers(replica, watcher, base.sealer, read_clock, last_look, shared, runs.agent_sessions, lambda: base.live.current.rules)
-        shown = SessionHandlers(fleet, Conversations(base.stores.sessions, watcher, redact), overlay, say.delivery)
+        shown = SessionHandlers(fleet, Conversations(base.stores.sessions, watcher, redact), overlay, say.delivery, partial(session_diff, base.home, watcher))
         hooks.observe(shown.conversations.hook_rows.observe)
         callers = Callers(watcher, replica, runs.task)
         sharing = ShareHandlers(replica, overlay, base.shares, fleet, journal, base.home.index_dir, callers.task_project)

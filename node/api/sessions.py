@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import reduce
 from typing import TypeVar
@@ -15,6 +15,7 @@ from mesh.base.codec import Struct
 from mesh.base.errors import Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Channels, Member
+from mesh.base.printable import one_line
 from mesh.records.kinds import PRESENCE, SESSION
 from node.agents.transcript import encodable
 from node.api.fleet import WATCH_S_MAX, WATCH_S_MIN, FleetHandlers, row_for
@@ -24,12 +25,15 @@ from node.control.server import VerbHandler
 from node.control.terminal_names import terminal_row
 from node.daemon.session_requests import ask_machine, run_answers
 from node.messages.sessions import (
+    DIFF_REVISION,
     NAME_BYTES_MAX,
     PARTS_MAX,
     PURPOSE_SESSION,
+    AskDiff,
     AskRecent,
     AskState,
     AskTurns,
+    DiffPart,
     PresentState,
     Recent,
     RecentEvent,
@@ -81,16 +85,18 @@ class SessionHandlers:
     Attributes:
         channels: Opens channels to the user's other machines.
         messages: Delivers the messages of ``say`` to this machine's sessions.
+        read_diff: Reads the changes in the work tree of an agent's session on this machine.
     """
 
     fleet: FleetHandlers
     conversations: Conversations
     channels: Channels
     messages: Delivery
+    read_diff: Callable[[str, str], Awaitable[Sequence[DiffPart]]]
 
     def by_name(self) -> dict[str, VerbHandler]:
         """Return the handlers by the name of their operation."""
-        return {f"session.{handler.__name__}": handler for handler in (self.show, self.recent, self.turns, self.wait)}
+        return {f"session.{handler.__name__}": handler for handler in (self.show, self.recent, self.turns, self.changes, self.wait)}
 
     async def run(self) -> None:
         """Answer the requests of the user's other machines, until cancelled."""
@@ -135,6 +141,18 @@ class SessionHandlers:
             hint = f"their ids are in: hivemesh session show {target.session} --turns"
             raise Usage(f"no sub-agent of this session, or several, have turns and an id that starts with {subagent[:40]!r}", hint=hint)
         return turns_json(parts)
+
+    async def changes(self, call: Call) -> object:
+        """Return the uncommitted changes in a session's work tree."""
+        target = self._readable(call)
+        heard = self.fleet.replica.heard.get(target.machine.node)
+        if not self._is_here(target) and heard and heard.presence.revision < DIFF_REVISION:
+            raise Refused(f"{target.machine.name} runs a version that does not send a work tree's changes", reason="version", hint="update hivemesh there")
+        parts = await self._ask(target, AskDiff(target.agent, target.session), DiffPart)
+        texts = {kind: [part.text for part in parts if part.kind == kind] for kind in ("text", "note", "cut", "error")}
+        if texts["error"]:
+            raise Usage(f"{target.machine.name} shows no changes: {one_line(texts['error'][0], 200)}")
+        return {"diff": "".join(texts["text"]), "cut": bool(texts["cut"]), "notes": texts["note"]}
 
     async def wait(self, call: Call) -> object:
         """Wait until a session is idle, needs somebody or has ended, and return its row."""
@@ -232,6 +250,8 @@ class SessionHandlers:
 
     async def _answer(self, request: SessionRequest) -> Sequence[Struct]:
         key = request.agent, request.session
+        if isinstance(request, AskDiff):
+            return await self.read_diff(*key)
         if isinstance(request, AskTurns):
             return await self.conversations.last_parts(*key, request.subagent, request.count)
         if isinstance(request, AskRecent):

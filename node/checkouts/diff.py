@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
+
 from node.checkouts.private_repository import CheckoutGit
 from node.gate.work_tree import WorkTree
+from node.tasks.requester.untracked import looks_secret
 
-DIFF_BYTES_MAX = 1 << 20
-"""Bytes of a diff that is shown; the rest is cut at the end of a line."""
 UNTRACKED_MAX = 200
 """Untracked files in a diff; further ones are counted in a note."""
 DIFF_S = 8.0
@@ -14,23 +15,26 @@ DIFF_S = 8.0
 DIFF_OPTIONS = ("--no-color", "--no-ext-diff", "--no-textconv")
 
 
-def cut_diff(diff: bytes, *notes: str) -> dict[str, object]:
-    """Return the start of a diff as JSON values."""
-    is_cut = len(diff) > DIFF_BYTES_MAX
-    shown = diff[: diff.rfind(b"\n", 0, DIFF_BYTES_MAX) + 1] if is_cut else diff
-    return {"diff": shown.decode(errors="replace"), "cut": is_cut, "notes": list(notes)}
+def cut_diff(diff: bytes, bytes_max: int) -> tuple[str, bool]:
+    """Return the whole lines at the start of a diff that fit into ``bytes_max`` of UTF-8, and whether there are more."""
+    valid = diff[: bytes_max + 1].decode(errors="replace").encode()
+    is_cut = len(valid) > bytes_max
+    return (valid[: valid.rfind(b"\n", 0, bytes_max) + 1] if is_cut else valid).decode(), is_cut
 
 
-async def read_diff(git: CheckoutGit, tree: WorkTree) -> dict[str, object]:
-    """Compare a checkout's files, untracked ones too, with HEAD.
+async def read_diff(git: CheckoutGit, tree: WorkTree) -> tuple[bytes, int]:
+    """Compare a checkout's files with HEAD; also untracked ones, unless their names are typical for secrets.
+
+    Returns:
+        The diff, and the number of untracked files that it leaves out.
 
     Raises:
         Refused, OurFault: Git cannot read it.
     """
     async with git.open_private(tree) as private:
-        new = [name for name in await private.paths("ls-files", "-o", "-z", "--exclude-standard") if not name.endswith(b"/")]
-        if new:
-            await private.run("--literal-pathspecs", "add", "-N", "--pathspec-from-file=-", "--pathspec-file-nul", feed=b"\0".join(new[:UNTRACKED_MAX]))
+        untracked = await private.paths("ls-files", "-o", "-z", "--exclude-standard")
+        shown = [name for name in untracked[: 10 * UNTRACKED_MAX] if not name.endswith(b"/") and not looks_secret(os.fsdecode(name))][:UNTRACKED_MAX]
+        if shown:
+            await private.run("--literal-pathspecs", "add", "-N", "--pathspec-from-file=-", "--pathspec-file-nul", feed=b"\0".join(shown))
         base = private.head or (await private.run("mktree")).decode().strip()
-        diff = await private.run("-c", "core.quotePath=false", "diff", *DIFF_OPTIONS, "--ignore-submodules=all", base, "--")
-    return cut_diff(diff, *[f"{len(new) - UNTRACKED_MAX} more untracked files are not shown"] * (len(new) > UNTRACKED_MAX))
+        return await private.run("-c", "core.quotePath=false", "diff", *DIFF_OPTIONS, "--ignore-submodules=all", base, "--"), len(untracked) - len(shown)

@@ -156,6 +156,11 @@ class CheckoutGit:
             copied[name] = self._home + path[1:] if path.startswith("~/") else path
         return {**copied, "core.bare": "false", "branch.main.remote": ".", "branch.main.merge": "refs/heads/upstream"}
 
+    def remove_spare(self) -> None:
+        """Delete the emptied folders, when no further repository is needed."""
+        while self._spare:
+            shutil.rmtree(self._spare.pop(), ignore_errors=True)
+
     def remove_leftovers(self) -> None:
         """Delete the private repositories of an earlier start; call it before any is in use."""
         for folder in self._folder.glob(f"{TEMPORARY}*"):

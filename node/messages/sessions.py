@@ -26,6 +26,8 @@ ARGUMENTS_MAX = 16
 """Arguments of one tool call in a turn; further ones are left out."""
 ARGUMENT_BYTES_MAX = 1_800
 """Bytes of one argument; the rest is cut off."""
+DIFF_PART_CHARS = 12_000
+DIFF_REVISION = 3
 NAME_BYTES_MAX = 128
 """Bytes of the name of a tool, argument or sub-agent; the rest is cut off."""
 TIME_MS_MAX = (1 << 47) - 1
@@ -138,7 +140,27 @@ class PresentState:
     message_pending: bool
 
 
-SessionRequest = AskRecent | AskTurns | AskState
+@dataclass(frozen=True, slots=True)
+class AskDiff:
+    """Request for the uncommitted changes in a session's work tree."""
 
-SESSION_MESSAGES = Registry({100: AskRecent, 101: Recent, 116: AskTurns, 117: TurnPart, 118: AskState, 119: PresentState})
+    agent: Annotated[str, Size(1, 32)]
+    session: Annotated[str, Size(1, 128)]
+
+
+@dataclass(frozen=True, slots=True)
+class DiffPart:
+    """Part of the answer to :class:`AskDiff`.
+
+    Attributes:
+        kind: ``text`` for the next piece of the diff, ``note`` for a remark, ``cut`` if it goes on, ``error`` if there is none.
+    """
+
+    kind: Annotated[str, Size(1, 16)]
+    text: Annotated[str, Size(0, 4 * DIFF_PART_CHARS)]
+
+
+SessionRequest = AskRecent | AskTurns | AskState | AskDiff
+
+SESSION_MESSAGES = Registry({100: AskRecent, 101: Recent, 116: AskTurns, 117: TurnPart, 118: AskState, 119: PresentState, 120: AskDiff, 121: DiffPart})
 """Messages on channels with purpose 100 only."""

@@ -21,6 +21,7 @@ from node.web.entrance import Entrance
 from node.web.peer import Peer, find_peer
 from node.web.request_filter import BODY_BYTES_MAX, Head, Invalid, read_head_untrusted
 from node.web.route import encode
+from node.web.tokens import Token
 
 CONNECTIONS_MAX = 192
 """Connections of one listener; a further one replaces the one that has waited longest for a request, or is closed."""

@@ -70,6 +70,9 @@ class _Exchange:
     stream: tuple[Stream, Token] | None = None
 
 
+_Run = Callable[[Route, _Exchange, dict[str, str]], Awaitable[object]]
+
+
 def rights_of(kind: str, peer: Peer, *, private: bool) -> frozenset[str]:
     """Return the rights of a token that are in effect on a connection."""
     if peer.place == "own" or (peer.place == "remote" and private):
@@ -87,13 +90,13 @@ class Service:
         self.app = app = QuartTrio(__name__, static_folder=None, template_folder=None)
         app.config.update(MAX_CONTENT_LENGTH=BODY_BYTES_MAX, BODY_TIMEOUT=None, RESPONSE_TIMEOUT=None, PROVIDE_AUTOMATIC_OPTIONS=False)
         app.url_map.merge_slashes = False
-        public = (
+        public: tuple[tuple[Route, _Run], ...] = (
             (Route("POST", "/api/login", None, None, "Exchange a single-use code for a token.", {"code": str}, ("code",), "Token"), self._login),
             (Route("GET", "/healthz", None, None, "A sign that the node runs."), partial(_constant, lambda: {"ok": True})),
             (Route("GET", "/api/openapi.json", None, None, "This document."), partial(_constant, lambda: openapi_document(self.routes))),
         )
-        served = [*((route, self._authorized) for route in make_routes(parts, self._feed)), *public]
-        self.routes = [route for route, _ in served]
+        served: list[tuple[Route, _Run]] = [*((route, self._authorized) for route in make_routes(parts, self._feed)), *public]
+        self.routes: list[Route] = [route for route, _ in served]
         for route, run in served:
             rule = route.path.replace("{", "<").replace("}", ">")
             app.add_url_rule(rule, f"{route.method} {route.path}", partial(_view, route, run), methods=[route.method])
@@ -225,7 +228,7 @@ async def _arguments(route: Route, in_path: dict[str, str]) -> dict[str, Any]:
     return given | in_path
 
 
-async def _view(route: Route, run: Callable[[Route, _Exchange, dict[str, str]], Awaitable[object]], /, **in_path: str) -> quart.Response:
+async def _view(route: Route, run: _Run, /, **in_path: str) -> quart.Response:
     scope: Any = quart.request.scope
     try:
         with trio.move_on_after(HANDLER_S):

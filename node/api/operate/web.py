@@ -146,7 +146,7 @@ async def start_web(parts: OperateParts, nursery: trio.Nursery) -> None:
     tokens = TokenStore(node.home.tokens_dir, read_clock, parts.is_restored, node.journal.record)
     listeners, trouble = await _listen(settings.api_listen, stated="api.listen" in settings.stated)
     bound = [Endpoint(*listener.socket.getsockname()[:2]) for listener in listeners]
-    handlers, machines, work = TokenHandlers(tokens, next(iter(bound), None), trouble), MachineViews(parts.machines, parts.fleet), WorkViews.of(node, parts.verbs)
+    handlers, machines, work = TokenHandlers(tokens, next(iter(bound), None), trouble), MachineViews(parts.machines, parts.fleet), WorkViews(node, parts.verbs)
     parts.verbs.update({"dashboard": handlers.dashboard, "api.token": handlers.token, "api.tokens": handlers.listed, "api.revoke": handlers.revoke})
     parts.verbs.update({"workers": machines.workers, "topology": machines.topology, "projects": work.projects, "output.wait": work.wait_output})
     parts.verbs.update({"diff.text": work.task_diff, "session.diff": work.session_diff})

@@ -11,14 +11,9 @@ from typing import Any
 
 import trio
 
-from hive.redaction.redact import redact
-from mesh.base.errors import Refused, Usage
-from mesh.base.names import base32
+from mesh.base.errors import Usage
 from node.api.learning import NodeParts
-from node.api.terminals.worktrees import checkouts_folder
-from node.checkouts.diff import DIFF_OPTIONS, DIFF_S, cut_diff, read_diff
-from node.checkouts.private_repository import CheckoutGit
-from node.checkouts.status import READ_BYTES_MAX
+from node.checkouts.diff import DIFF_OPTIONS, DIFF_S, cut_diff
 from node.checkouts.task_tree import TaskTree, find_checkout
 from node.control.call import Call
 from node.control.server import VerbHandler
@@ -27,6 +22,8 @@ from node.tasks.git.command import Git
 
 PROJECTS_MAX = 100
 """Folders that are looked at for ``projects``, the most recently used."""
+DIFF_BYTES_MAX = 1 << 20
+"""Bytes of the diff of a task that is shown; the rest is cut at the end of a line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,12 +36,6 @@ class WorkViews:
 
     node: NodeParts
     verbs: Mapping[str, VerbHandler]
-    git: CheckoutGit
-
-    @classmethod
-    def of(cls, node: NodeParts, verbs: Mapping[str, VerbHandler]) -> WorkViews:
-        """Make the handlers."""
-        return cls(node, verbs, CheckoutGit(checkouts_folder(node), os.environ, DIFF_S, allocation_bytes_max=READ_BYTES_MAX))
 
     async def _run(self, call: Call, verb: str, **args: object) -> Any:
         call.verb, call.args = verb, args
@@ -80,10 +71,11 @@ class WorkViews:
         """Return the changes of a task, or of a terminal with a tree of its own, as text."""
         found = await self._run(call, "diff", task=call.text("task", bytes_max=128))
         if not found["from"] or not found["to"]:
-            return cut_diff(b"")
+            return {"diff": "", "cut": False, "notes": []}
         git = Git(os.environ, time_limit_s=DIFF_S, trusted_home=False)
         words = ["diff-tree", "-p", "-M", *DIFF_OPTIONS, found["from"], found["to"]]
-        return cut_diff(await git.run(words, env={"GIT_DIR": found["repository"]}, config={"core.quotePath": "false"}))
+        text, is_cut = cut_diff(await git.run(words, env={"GIT_DIR": found["repository"]}, config={"core.quotePath": "false"}), DIFF_BYTES_MAX)
+        return {"diff": text, "cut": is_cut, "notes": []}
 
     async def session_diff(self, call: Call) -> object:
         """Return the uncommitted changes in the work tree of a session, without secrets."""
@@ -93,20 +85,4 @@ class WorkViews:
         if row["task"] or any(one["do"] == "diff" for one in row["actions"]):
             call.args = {"task": row["task"] or row["terminal"]}
             return await self.task_diff(call)
-        if row["node"] != base32(self.node.replica.me.node):
-            raise Refused(f"this work tree is on {row['name']}", reason="local_only", hint="open the page there")
-        return await self.diff_here(row["agent"], row["session"])
-
-    async def diff_here(self, agent: str, session: str) -> dict[str, object]:
-        """Read the changes of a session of this machine.
-
-        Raises:
-            Usage: It works in no repository.
-            Refused, OurFault: Git cannot read it.
-        """
-        folder = next((state.cwd for state in self.node.watcher.listed() if (state.body.agent, state.body.session) == (agent, session)), "")
-        tree = await trio.to_thread.run_sync(find_checkout, str(self.node.home.tasks_dir), folder) if folder else None
-        if tree is None:
-            raise Usage("this session works in no git repository")
-        found = await read_diff(self.git, tree)
-        return found | {"diff": await trio.to_thread.run_sync(redact, str(found["diff"]))}
+        return await self._run(call, "session.changes", session=row["session"] or row["terminal"])

@@ -1,0 +1,335 @@
+"""The HTTP interface of whole nodes, called by this process, by curl in an agent's shell, and by browsers."""
+
+from __future__ import annotations
+
+import http.server
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import threading
+from base64 import b64decode
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+from openapi_schema_validator import validate as validate_reply
+
+from tests.browser.fleet import Agent, shop, start_machines, wait_task
+from tests.fakes.browser import needs_browser, open_browser
+from tests.fakes.http_client import Client
+from tests.process.nodes import NEAR_S, Network, Node, free_port, git, open_network, repository, until
+from tests.process.prompts import Session, reply, verb
+
+needs_curl = pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
+KEY = "ghp_" + "aB3dE5fG7h" * 4
+
+
+@dataclass
+class World:
+    network: Network
+    laptop: Node
+    mini: Node
+    folder: Path
+    here: Agent
+    there: Agent
+    script: Client
+    page: Client
+
+    def curl(self, token: str, path: str, body: object = None, *, agent: bool) -> tuple[int, Any]:
+        """Call from a shell; an agent's is a child of a process that works in the project."""
+        words = ["curl", "-sS", "--noproxy", "*", "-w", "\n%{http_code}", "-H", f"Authorization: Bearer {token}", f"http://{self.page.api}{path}"]
+        words += [] if body is None else ["-H", "Content-Type: application/json", "-d", json.dumps(body)]
+        shell = ["sh", "-c", f'{"CLAUDECODE=1" * agent} "$@"; exit', "sh", *words]
+        text, _, status = subprocess.run(shell, cwd=self.folder, capture_output=True, text=True, timeout=NEAR_S, check=True).stdout.rpartition("\n")
+        return int(status), json.loads(text)
+
+    def prompt(self, command: str = "make deploy") -> tuple[subprocess.Popen[bytes], dict[str, Any]]:
+        session = Session(self.laptop, self.folder)
+        return session.prompt(command=command), session.item(self.laptop)
+
+
+def new_page(node: Node) -> Client:
+    return Client(node.facts["api"]).login(verb(node, "dashboard")["url"])
+
+
+@pytest.fixture(scope="module")
+def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+    with open_network(tmp_path_factory.mktemp("web")) as network:
+        laptop, mini = start_machines(network, ("laptop", "mini"))
+        folder, vault = shop(laptop), repository(mini, "vault")
+        here = Agent(laptop, folder, "Fix the rounding").reply("It rounds now.").write("idle")
+        there = Agent(mini, vault, "CANARY title").reply("CANARY words").write("idle")
+        script, page = Client(laptop.facts["api"], (laptop.home / "run/api.token").read_text()), new_page(laptop)
+        network.secrets |= {script.token, page.token}
+        until("both sessions are listed", lambda: [row["status"] for row in verb(laptop, "fleet")] == ["your_turn"] * 2)
+        yield World(network, laptop, mini, folder, here, there, script, page)
+
+
+def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(world: World):
+    document = Client(world.page.api).get("/api/openapi.json")
+    hook, _ = world.prompt()
+    verb(world.laptop, "hive.teach", text="Prices are whole cents.")
+    task = world.script.post("/api/tasks", node="mini", argv=["true"])["task"]
+    wait_task(world.laptop, task)
+    ids = {"session": world.here.id, "task": task, "lesson": verb(world.laptop, "hive.lessons")[0]["lesson"]}
+    for path, methods in document["paths"].items():
+        if "get" in methods and path not in ("/api/events", "/metrics", "/api/watch", "/api/tasks/{task}/diff"):
+            schema = methods["get"]["responses"]["200"]["content"]["application/json"]["schema"]
+            validate_reply(world.script.get(path.format(**ids)), schema | {"components": document["components"]})
+    for path, name in {"sessions": "fleet", "peers": "peers", "tasks": "tasks", "inbox": "inbox", "hive/lessons": "hive.lessons"}.items():
+        assert world.script.get(f"/api/{path}")[0].keys() | {"actions"} == verb(world.laptop, name)[0].keys() | {"actions"}
+    assert [(row["name"], row["self"], row["sessions"] > 0) for row in world.script.get("/api/workers")] == [("laptop", True, True), ("mini", False, True)]
+    assert [link["kind"] for link in world.script.get("/api/topology")["links"]] == ["direct"]
+    assert world.script.get("/api/status")["api"] == world.page.api
+    assert b"hivemesh_" in world.script.request("GET", "/metrics").body
+    hook.kill()
+
+
+def test_a_task_starts_in_a_project_and_its_output_and_diff_can_be_read(world: World):
+    page, (project,) = world.page, world.page.get("/api/projects")
+    assert (project["project"], project["folder"]) == ("shop", str(world.folder))
+    for named in ("/etc", str(world.folder), "../shop"):
+        assert page.request("POST", "/api/tasks", {"node": "mini", "argv": ["true"], "project": named}).status == 400
+    assert page.request("POST", "/api/tasks", {"node": "mini", "argv": ["true"], "cwd": "/etc"}).status == 400
+    program = "import os; open('a.txt', 'a').write('two\\n'); os.write(1, b'x' + 'ä'.encode() * 200_000); os.write(2, b'\\xff')"
+    with page.events("tasks") as events:
+        events.until("ready")
+        task = page.post("/api/tasks", node="mini", argv=[sys.executable, "-c", program], project=project["key"])["task"]
+        events.until("tasks", lambda data: any((row["task"], row["state"]) == (task, "done") for row in data["put"]))
+    streams, found = {"stdout": b"", "stderr": b""}, {"next": 0, "done": False}
+    while not found["done"]:
+        found = page.get(f"/api/tasks/{task}/output?offset={found['next']}&wait=20")
+        for piece in found["pieces"]:
+            streams[piece["stream"]] += piece["data"].encode() if "data" in piece else b64decode(piece["data_b64"])
+    assert streams == {"stdout": b"x" + "ä".encode() * 200_000, "stderr": b"\xff"}
+    until("the result is here", lambda: [one["do"] for one in page.get(f"/api/tasks/{task}")["actions"]] == ["diff"])
+    assert "\n one\n+two\n" in page.get(f"/api/tasks/{task}/diff")["diff"]
+
+
+def test_output_comes_while_a_task_runs_and_it_can_be_cancelled(world: World):
+    task = world.script.post("/api/tasks", node="any", argv=["sh", "-c", "echo begun; exec sleep 600"])["task"]
+    found = until("there is output", lambda: (found := world.script.get(f"/api/tasks/{task}/output?wait=20"))["pieces"] and found)
+    assert found == {"pieces": [{"stream": "stdout", "offset": 0, "data": "begun\n"}], "gaps": [], "next": 6, "done": False}
+    world.script.post(f"/api/tasks/{task}/cancel")
+    wait_task(world.laptop, task, "cancelled")
+
+
+def test_the_diff_of_a_session_on_another_machine_has_no_secrets_and_runs_no_program(world: World):
+    vault, ran = world.there.cwd, world.mini.user / "ran"
+    for name in ("diff.external", "diff.x.textconv", "filter.x.clean", "core.fsmonitor"):
+        git(world.mini, vault, "config", name, f"touch {ran}")
+    for name, text in {"a.txt": f"one\ntoken {KEY}\n", "new.txt": "fresh\n", ".env": "PLAIN=hidden\n", ".gitattributes": "* diff=x filter=x\n"}.items():
+        (vault / name).write_text(text)
+    found = world.page.get(f"/api/sessions/{world.there.id}/diff")
+    assert [word in found["diff"] for word in ("+fresh", "+token", KEY, "hidden")] == [True, True, False, False]
+    assert (found["cut"], len(found["notes"]), ran.exists()) == (False, 1, False)
+    (vault / "large.txt").write_text("a line of text\n" * 30_000)
+    assert world.page.get(f"/api/sessions/{world.there.id}/diff")["cut"]
+
+
+def test_next_15_an_answer_counts_only_for_the_digest_that_was_shown(world: World):
+    with world.page.events("inbox") as events:
+        events.until("ready")
+        hook, item = world.prompt("make shown")
+        row = events.until("inbox", lambda data: any(row["id"] == item["id"] for row in data["put"]))["put"][-1]
+        assert [(one["do"], one["refused"]) for one in row["actions"]] == [("allow", None), ("always", None), ("deny", None)]
+        path = f"/api/inbox/{item['id']}"
+        assert world.page.request("POST", path, {"answer": "allow"}).status == 400
+        assert world.page.request("POST", path, {"answer": "allow", "digest": "0" * len(row["digest"])}).refusal == (403, "changed")
+        world.page.post(path, answer="allow", digest=row["digest"])
+        assert reply(hook) == {"behavior": "allow"}
+        events.until("inbox", lambda data: row["key"] in data["drop"])
+
+
+def privileged(world: World, item: dict[str, Any]) -> dict[str, dict[str, object]]:
+    lesson = verb(world.laptop, "hive.teach", text=f"Deploy with care, {item['id'][:6]}.")["lesson"]
+    return {
+        f"/api/inbox/{item['id']}": {"answer": "allow", "digest": item["digest"]},
+        f"/api/sessions/{world.here.id}/say": {"text": "go on"},
+        f"/api/hive/lessons/{lesson}/accept": {"content": world.page.get(f"/api/hive/lessons/{lesson}")["content"]},
+        f"/api/hive/lessons/{lesson}/forget": {},
+        "/api/tasks": {"node": "mini", "argv": ["true"], "yes": True},
+    }
+
+
+@needs_curl
+def test_next_2_privileged_actions_pass_only_from_a_persons_process_with_a_pages_token(world: World):
+    hook, item = world.prompt()
+    actions = privileged(world, item)
+    for path, body in actions.items():
+        status, found = world.curl(world.page.token, path, body, agent=True)
+        assert (status, found["error"]["reason"]) == (403, "agent_caller"), path
+        assert path == "/api/tasks" or world.script.request("POST", path, body).refusal == (403, "rights")
+    assert world.script.request("POST", f"/api/inbox/{item['id']}", {"answer": "deny", "digest": item["digest"]}).refusal == (403, "rights")
+    code = verb(world.laptop, "dashboard")["url"].rpartition("=")[2]
+    assert world.curl("", "/api/login", {"code": code}, agent=True)[1]["error"]["reason"] == "agent_caller"
+    assert world.laptop.fault("dashboard", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+    assert hook.poll() is None
+    for path, body in actions.items():
+        status, found = world.curl(world.page.token, path, body, agent=False)
+        # Nothing has installed hooks here, which a message to a session needs.
+        assert status in (200, 201) or (path.endswith("/say") and "hivemesh init" in str(found)), found
+    assert reply(hook) == {"behavior": "allow"}
+
+
+def test_next_2_a_socket_that_an_agents_process_shares_is_refused(world: World):
+    hook, item = world.prompt()
+    body = json.dumps({"answer": "allow", "digest": item["digest"]})
+    head = f"POST /api/inbox/{item['id']} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {world.page.token}\r\nConnection: close\r\n"
+    with socket.create_connection(("127.0.0.1", int(world.page.api.rpartition(":")[2])), NEAR_S) as shared:
+        with subprocess.Popen(["sh", "-c", "echo; read line"], env={"CLAUDECODE": "1"}, pass_fds=[shared.fileno()], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+            holder.stdout.readline()
+            shared.sendall(f"{head}Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+            assert b"agent_caller" in b"".join(iter(lambda: shared.recv(4096), b""))
+    hook.kill()
+
+
+@needs_curl
+def test_next_24_an_agent_reads_only_its_own_project(world: World):
+    task = world.script.post("/api/tasks", node="mini", argv=["echo", "CANARY"])["task"]
+    paths = ["sessions", "tasks", "inbox", "projects", "workers", f"sessions/{world.here.id}/turns"]
+    for path in paths:
+        status, found = world.curl(world.script.token, f"/api/{path}", agent=True)
+        assert (status, "CANARY" in str(found)) == (200, False), path
+    assert "It rounds now." in str(found)
+    paths = ["events", *(f"sessions/{world.there.id}{end}" for end in ("", "/turns", "/diff")), *(f"tasks/{task}{end}" for end in ("", "/output", "/diff"))]
+    for path in paths:
+        assert world.curl(world.script.token, f"/api/{path}", agent=True)[1]["error"]["reason"] == "agent_caller", path
+    assert "CANARY" in str(world.script.get(f"/api/sessions/{world.there.id}/turns"))
+
+
+def test_security_14_a_code_works_once_and_only_hashes_are_kept(world: World):
+    found = world.laptop.ask("dashboard")
+    assert list(found) == ["url"]
+    assert found["url"].startswith(f"http://{world.page.api}/#code=")
+    page, code = world.page.login(found["url"]), found["url"].rpartition("=")[2]
+    assert Client(page.api).request("POST", "/api/login", {"code": code}).refusal == (401, "code")
+    named = verb(world.laptop, "api.token", name="prometheus")["token"]
+    assert not [secret for secret in (page.token, code, named) if secret.encode() in world.laptop.bytes_at_rest()]
+    assert (world.laptop.home / "run/api.token").stat().st_mode & 0o777 == 0o600
+    with page.events("status") as events:
+        verb(world.laptop, "api.revoke", token=page.get("/api/me")["id"])
+        assert list(events)[-1] == ("end", {"reason": "revoked"})
+    assert page.request("GET", "/api/status").status == 401
+
+
+@pytest.mark.soak
+@needs_browser
+def test_next_2_a_browser_that_an_agent_started_is_refused_and_a_second_server_sees_no_secret(world: World, tmp_path: Path):
+    seen: list[str] = []
+
+    class Other(http.server.BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            seen.append(f"{self.path} {self.headers}")
+            self.send_response(200)
+            self.send_header("Content-Type", "text/html")
+            self.end_headers()
+
+        def log_message(self, *words: object) -> None:
+            pass
+
+    post = """fetch(arguments[0], {method: 'POST', body: JSON.stringify(arguments[1]),
+        headers: {authorization: 'Bearer ' + arguments[2], 'content-type': 'application/json'}}).then(r => r.json(), () => 'blocked')"""
+    (hook, item), origin = world.prompt(), f"http://{world.page.api}"
+    actions = privileged(world, item)
+    (tmp_path / "agent").mkdir()
+    with open_browser(tmp_path / "agent", through=("sh", "-c", 'exec env CLAUDECODE=1 "$@"', "sh")) as browser:
+        browser.call("/url", url=f"{origin}/")
+        for path, body in actions.items():
+            assert browser.evaluate(post, path, body, world.page.token)["error"]["reason"] == "agent_caller"
+    with open_browser(tmp_path) as browser, http.server.ThreadingHTTPServer(("127.0.0.1", 0), Other) as other:
+        threading.Thread(target=other.serve_forever, daemon=True).start()
+        (path, body), url = next(iter(actions.items())), verb(world.laptop, "dashboard")["url"]
+        browser.call("/url", url=url)
+        stored = until("the page has its token", lambda: browser.evaluate("Object.values(sessionStorage).join().match(/hmt_[\\w-]+/)"))[0]
+        browser.evaluate("location.href = arguments[0]", f"http://127.0.0.1:{other.server_port}/")
+        until("the other page is open", lambda: seen and browser.evaluate("location.port") == str(other.server_port))
+        assert browser.evaluate("[document.cookie, document.referrer, sessionStorage.length, localStorage.length]") == ["", "", 0, 0]
+        assert browser.evaluate(post, origin + path, body, stored) == "blocked"
+        assert not [text for text in seen if stored in text or url.rpartition("=")[2] in text or "cookie" in text.lower()]
+        assert hook.poll() is None
+        browser.call("/url", url=f"{origin}/")
+        assert browser.evaluate(post, path, body, stored)["answer"] == "allow"
+        other.shutdown()
+    assert reply(hook) == {"behavior": "allow"}
+
+
+def arguments_of_all_processes() -> bytes:
+    return subprocess.run(["ps", "-eww", "-o", "args"], capture_output=True, check=True).stdout
+
+
+@pytest.mark.soak
+@needs_browser
+def test_security_14_a_terminal_opens_the_page_through_a_private_file(world: World, tmp_path: Path):
+    import pty
+
+    (tmp_path / "xdg-open").write_text(f'#!/bin/sh\necho "$@" > {tmp_path}/opened\n')
+    (tmp_path / "xdg-open").chmod(0o755)
+    master, terminal = pty.openpty()
+    environ = world.laptop.environ | {"DISPLAY": ":77", "PATH": f"{tmp_path}:{os.defpath}"}
+    subprocess.run(world.laptop.words("dashboard"), env=environ, stdin=terminal, stdout=terminal, stderr=terminal, timeout=NEAR_S, check=True)
+    said = os.read(master, 4096).decode()
+    os.close(master)
+    os.close(terminal)
+    opened = Path(until("it was opened", lambda: (tmp_path / "opened").exists() and (tmp_path / "opened").read_text().strip()))
+    assert (opened.stat().st_mode & 0o777, said.split()[0] in opened.read_text()) == (0o600, True)
+    with open_browser(tmp_path) as browser:
+        browser.call("/url", url=opened.as_uri())
+        token = until("the page has its token", lambda: browser.evaluate("Object.values(sessionStorage).join().match(/hmt_[\\w-]+/)"))[0]
+        assert not [secret for secret in (token, said.split()[0].rpartition("=")[2]) if secret.encode() in arguments_of_all_processes()]
+
+
+@pytest.mark.soak
+def test_next_25_named_tokens_outlast_a_restart_but_not_a_copy_of_the_home(tmp_path: Path):
+    with open_network(tmp_path) as network:
+        node = network.node("laptop").up("--api", f"127.0.0.1:{free_port()}")
+        api, page = node.facts["api"], new_page(node)
+        reader = Client(api, node.ask("dashboard", "token", "prometheus")["token"])
+        assert reader.request("POST", "/api/tasks", {"node": "any", "argv": ["true"]}).refusal == (403, "rights")
+        node.kill()
+        shutil.copytree(node.home, tmp_path / "copy", ignore=shutil.ignore_patterns("*.sock"))
+        node.up("--api", api)
+        assert (reader.request("GET", "/metrics").status, page.request("GET", "/api/me").status) == (200, 401)
+        assert [row["name"] for row in node.ask("dashboard", "tokens")] == ["prometheus", "api.token"]
+        node.run("dashboard", "revoke", "prometheus")
+        node.end()
+        assert not (node.home / "run/api.token").exists()
+        shutil.copytree(tmp_path / "copy", node.home, dirs_exist_ok=True)
+        node.up("--api", api)
+        assert reader.request("GET", "/metrics").status == 401
+
+
+@pytest.mark.soak
+def test_security_14_a_stated_port_that_is_taken_stops_the_start(tmp_path: Path):
+    with open_network(tmp_path) as network, socket.create_server(("127.0.0.1", 0)) as taken:
+        node = network.node("laptop")
+        error = node.fault("up", "-d", "--listen", "127.0.0.1:0", "--no-discovery", "--api", f"127.0.0.1:{taken.getsockname()[1]}", code=1)
+        assert (error["kind"], f"pid {os.getpid()}" in error["message"], "--api" in error["hint"]) == ("port_taken", True, True)
+        assert node.fault("up", "-d", "--api", "0.0.0.0:0", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
+        assert node.up().facts["api"] is None
+        assert node.fault("dashboard", code=5)["reason"] == "api_off"
+
+
+@pytest.mark.soak
+def test_relay_serve_takes_a_port_and_a_token_and_the_node_keeps_it_in_no_argument(tmp_path: Path):
+    with open_network(tmp_path) as network:
+        node, port, token = network.node("laptop"), free_port(), f"chosen-{os.urandom(8).hex()}"
+        network.secrets.add(token)
+        node.process = node.begin("--json", "relay", "serve", "--http-port", str(port), "--auth-token", token, "--listen", "127.0.0.1:0", "--no-discovery")
+        client = Client(node.first_line()["api"], token)
+        assert (client.api, client.get("/api/sessions"), len(client.get("/api/workers"))) == (f"127.0.0.1:{port}", [], 1)
+        assert client.get("/api/me")["kind"] == "script"
+        assert Client(client.api, "wrong").request("GET", "/api/sessions").status == 401
+        assert token.encode() not in arguments_of_all_processes()
+        node.process.terminate()
+        assert "other users can see --auth-token" in node.finish(node.process).err
+
+
+def test_a_node_loads_no_web_framework_before_a_connection():
+    program = "import sys, node.app; assert not {'quart', 'hypercorn', 'werkzeug', 'node.web.service'} & sys.modules.keys()"
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=NEAR_S)
