@@ -7,7 +7,7 @@ from pathlib import Path
 
 import trio
 
-from hive.redaction.redact import redact
+from hive.redaction.redact import TEXT_CHARS_MAX, redact
 from mesh.base.errors import MeshError
 from mesh.base.printable import one_line
 from node.checkouts.diff import DIFF_S, cut_diff, read_diff
@@ -15,14 +15,17 @@ from node.checkouts.private_repository import CheckoutGit
 from node.checkouts.status import READ_BYTES_MAX
 from node.checkouts.task_tree import find_checkout
 from node.home.paths import Home
-from node.messages.sessions import DIFF_PART_CHARS, TURNS_BYTES_MAX, DiffPart
+from node.messages.sessions import DIFF_PART_CHARS, DiffPart
 from node.sessions.watcher import Watcher
+
+SHOWN_BYTES_MAX = 100 << 10
+"""Bytes of the diff of a session's work tree; the rest is cut at the end of a line."""
 
 
 def _without_secrets(diff: bytes) -> tuple[str, bool]:
-    # Twice as much is searched as is shown, so that no secret is cut before it was recognised.
-    longer, is_longer = cut_diff(diff, 2 * TURNS_BYTES_MAX)
-    text, is_cut = cut_diff(redact(longer).encode(), TURNS_BYTES_MAX)
+    # More is searched than is shown, so that no secret is cut before it was recognised.
+    longer, is_longer = cut_diff(diff, TEXT_CHARS_MAX)
+    text, is_cut = cut_diff(redact(longer).encode(), SHOWN_BYTES_MAX)
     return text, is_cut or is_longer
 
 

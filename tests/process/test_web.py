@@ -5,6 +5,7 @@ from __future__ import annotations
 import http.server
 import json
 import os
+import pty
 import shutil
 import socket
 import subprocess
@@ -20,13 +21,14 @@ import pytest
 from openapi_schema_validator import validate as validate_reply
 
 from tests.browser.fleet import Agent, shop, start_machines, wait_task
-from tests.fakes.browser import needs_browser, open_browser
+from tests.fakes.browser import Browser, needs_browser, open_browser
 from tests.fakes.http_client import Client
 from tests.process.nodes import NEAR_S, Network, Node, free_port, git, open_network, repository, until
 from tests.process.prompts import Session, reply, verb
 
 needs_curl = pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
 KEY = "ghp_" + "aB3dE5fG7h" * 4
+PEM = "-----BEGIN PRIV" + "ATE KEY-----\n" + f"{'MIIEvQIBADANBgkq' * 4}\n" * 3 + "-----END PRIVATE KEY-----\n"
 
 
 @dataclass
@@ -123,10 +125,10 @@ def test_the_diff_of_a_session_on_another_machine_has_no_secrets_and_runs_no_pro
     vault, ran = world.there.cwd, world.mini.user / "ran"
     for name in ("diff.external", "diff.x.textconv", "filter.x.clean", "core.fsmonitor"):
         git(world.mini, vault, "config", name, f"touch {ran}")
-    for name, text in {"a.txt": f"one\ntoken {KEY}\n", "new.txt": "fresh\n", ".env": "PLAIN=hidden\n", ".gitattributes": "* diff=x filter=x\n"}.items():
+    for name, text in {"a.txt": f"one\ntoken {KEY}\n", "new.txt": f"fresh\n{PEM}", ".env": "PLAIN=hidden\n", ".gitattributes": "* diff=x filter=x\n"}.items():
         (vault / name).write_text(text)
     found = world.page.get(f"/api/sessions/{world.there.id}/diff")
-    assert [word in found["diff"] for word in ("+fresh", "+token", KEY, "hidden")] == [True, True, False, False]
+    assert [word in found["diff"] for word in ("+fresh", "+token", KEY, "hidden", PEM.split("\n")[2])] == [True, True, False, False, False]
     assert (found["cut"], len(found["notes"]), ran.exists()) == (False, 1, False)
     (vault / "large.txt").write_text("a line of text\n" * 30_000)
     assert world.page.get(f"/api/sessions/{world.there.id}/diff")["cut"]
@@ -209,7 +211,7 @@ def test_security_14_a_code_works_once_and_only_hashes_are_kept(world: World):
     assert found["url"].startswith(f"http://{world.page.api}/#code=")
     page, code = world.page.login(found["url"]), found["url"].rpartition("=")[2]
     assert Client(page.api).request("POST", "/api/login", {"code": code}).refusal == (401, "code")
-    named = verb(world.laptop, "api.token", name="prometheus")["token"]
+    named = world.laptop.ask("dashboard", "token", "prometheus")["token"]
     assert not [secret for secret in (page.token, code, named) if secret.encode() in world.laptop.bytes_at_rest()]
     assert (world.laptop.home / "run/api.token").stat().st_mode & 0o777 == 0o600
     with page.events("status") as events:
@@ -263,11 +265,15 @@ def arguments_of_all_processes() -> bytes:
     return subprocess.run(["ps", "-eww", "-o", "args"], capture_output=True, check=True).stdout
 
 
+@pytest.fixture
+def browser(tmp_path: Path) -> Iterator[Browser]:
+    with open_browser(tmp_path) as opened:
+        yield opened
+
+
 @pytest.mark.soak
 @needs_browser
-def test_security_14_a_terminal_opens_the_page_through_a_private_file(world: World, tmp_path: Path):
-    import pty
-
+def test_security_14_a_terminal_opens_the_page_through_a_private_file(world: World, browser: Browser, tmp_path: Path):
     (tmp_path / "xdg-open").write_text(f'#!/bin/sh\necho "$@" > {tmp_path}/opened\n')
     (tmp_path / "xdg-open").chmod(0o755)
     master, terminal = pty.openpty()
@@ -278,10 +284,9 @@ def test_security_14_a_terminal_opens_the_page_through_a_private_file(world: Wor
     os.close(terminal)
     opened = Path(until("it was opened", lambda: (tmp_path / "opened").exists() and (tmp_path / "opened").read_text().strip()))
     assert (opened.stat().st_mode & 0o777, said.split()[0] in opened.read_text()) == (0o600, True)
-    with open_browser(tmp_path) as browser:
-        browser.call("/url", url=opened.as_uri())
-        token = until("the page has its token", lambda: browser.evaluate("Object.values(sessionStorage).join().match(/hmt_[\\w-]+/)"))[0]
-        assert not [secret for secret in (token, said.split()[0].rpartition("=")[2]) if secret.encode() in arguments_of_all_processes()]
+    browser.call("/url", url=opened.as_uri())
+    token = until("the page has its token", lambda: browser.evaluate("Object.values(sessionStorage).join().match(/hmt_[\\w-]+/)"))[0]
+    assert not [secret for secret in (token, said.split()[0].rpartition("=")[2]) if secret.encode() in arguments_of_all_processes()]
 
 
 @pytest.mark.soak
@@ -330,6 +335,7 @@ def test_relay_serve_takes_a_port_and_a_token_and_the_node_keeps_it_in_no_argume
         assert "other users can see --auth-token" in node.finish(node.process).err
 
 
+@pytest.mark.soak
 def test_a_node_loads_no_web_framework_before_a_connection():
     program = "import sys, node.app; assert not {'quart', 'hypercorn', 'werkzeug', 'node.web.service'} & sys.modules.keys()"
     subprocess.run([sys.executable, "-c", program], check=True, timeout=NEAR_S)
