@@ -22,6 +22,7 @@ NAMED_MAX = 5
 _WARNINGS = (
     ("was restored from a backup; grants", "restored", ". To resume, ", ""),
     ("duplicate identity", "clone", "; on the copy", "on the copy"),
+    (" is damaged; restart the node", "database", "; restart the node", "restart the node"),
     ("is on hold", "hold", "; see hivemesh hold status", "when it is no longer needed: hivemesh hold off"),
     ("certificate expired at", "certificate", "; renew it", "renew it"),
     ("the certificate of ", "certificate", "; to renew it: ", ""),
@@ -119,4 +120,6 @@ def judge_warning(text: str) -> Check:
         found, has_advice, advice = text.partition(separator)
         if part in text and has_advice:
             return Check("warning", "warn", found, start + advice, trouble)
+    if text.startswith("there is no HTTP interface: "):
+        return Check("warning", "warn", text, "stop that program, or: hivemesh config set api.listen 127.0.0.1:PORT; then: hivemesh down && hivemesh up -d", "http")
     return Check("warning", "warn", text)

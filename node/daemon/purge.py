@@ -27,17 +27,19 @@ _OF_NODE = (
 )
 _FOLDERS_OF_INIT = {
     "gate": r"(rules|learned|model|facts|pauses|limits|budgets)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions|moves",
-    "run": r"(lock|makers|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|tmux\.(sock|at|conf)|terminfo|api\.(json|token))(\.\d+)?",
+    "run": r"(lock|makers|restart|inherited|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|tmux\.(sock|at|conf)|terminfo|api\.(json|token|chosen)|dashboard\.html)(\.\d+)?",
 }
 _FOLDERS_OF_NODE = {
     "identity": r"(node|owner|root|next)\.(key|part)",
     "tasks": FOLDER_PATTERN,
+    "tokens": r"tokens\.json(\.new)?|anchor-[0-9a-f]{16}",
     "serve": r"(address\.json|(certificate|key)\.pem)(\.\d+)?",
     "repos": r"[a-z2-7]{26}",
     "checkouts": r"tree-[0-9a-f]{32}|git-[0-9a-f]{16}",
     "checkpoints": NAME_PATTERN,
     "moves": r"tmp\w{8}",
     "restore": r"staged|ready|replaced-[0-9-]+",
+    "update": r"((last|offer)\.json|offer\.whl)(\.part)?|trial\.log|copies",
     "put": r"[0-9a-f]{8}",
     "claude-changes": r"[0-9a-f-]+\.(export|offer|backup)|\.hivemesh-\w+\.tmp",
     "index": rf".+({_DATABASE}|\.(head|vectors)(\.\d+\.new)?)",

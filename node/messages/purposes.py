@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from mesh.base.ports import NOT_SERVED, Member
+from node.system.build import IS_TRIAL
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +66,8 @@ def refusal(purpose: int, opener: Member | None) -> str:
     row = PURPOSES.get(purpose)
     if row is None:
         return NOT_SERVED
+    if IS_TRIAL and row.name != "circuit":
+        return "busy"
     if row.own_only and not (opener is not None and opener.mine and opener.is_in):
         return f"{row.name}: only for machines of the same owner"
     if row.role and not (opener is not None and row.role in opener.roles):

@@ -158,6 +158,13 @@ class RemoteMachine:
         fields = {name: added[name] for name in ("node", "name", "owner", "roles")}
         return {"ssh": self._host, **fields, "version": status["node"]["version"], "installed": bool(how), "started": started, "joined": joined}
 
+    def update(self) -> bool:
+        """Install this version in place of an older one, for ``update --ssh``; returns False if there is nothing to do."""
+        found, _ = self._survey()
+        if not self._command:
+            raise Usage(f"{self._host} has no hivemesh", hint=f"to add that machine: hivemesh invite --ssh {quote(self._host)}")
+        return bool(self._install(found))
+
     def _survey(self) -> tuple[Mapping[str, str], Mapping[str, Any] | None]:
         """Connect, and look at what the machine has.
 

@@ -41,7 +41,9 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
     node, mesh = found["node"], found["mesh"]
     console.line(f"{shown(node['name'])}  {shown(node['fingerprint'])}")
     console.text(f"  owner     {shown(node['owner'])}", indent=12)
-    console.text(f"  version   {shown(node['version'])}, up {age(node['uptime_s'])}", indent=12)
+    console.text(f"  version   {shown(node['version'])}{'+' + shown(node['build'][:8]) if node.get('build') else ''}, up {age(node['uptime_s'])}", indent=12)
+    if (update := found.get("update")) and update["state"] in ("started", "updated"):
+        console.text(f"  update    {shown('{state} by {by} at {at}, from {from} to {to}'.format_map(update))}", indent=12)
     console.text(f"  mesh      {shown(mesh['id'])}, {counted(mesh['members'], 'machine')}, this one is {shown(', '.join(mesh['roles']))}", indent=12)
     console.text(f"  listens   {shown(', '.join(found['listen'])) or 'nowhere'}", indent=12)
     console.text(f"  api       {shown(found['api'] or 'off')}", indent=12)

@@ -62,7 +62,8 @@ def check_ports(settings: Settings) -> list[Check]:
     if taken := next(filter(None, map(_why_taken, settings.listen)), ""):
         checks = [Check("port", "fail", taken, "stop that program, or use another port: hivemesh config set listen :PORT", "port")]
     if settings.api_listen and (taken := _why_taken(settings.api_listen)):
-        checks.append(Check("http", "warn", taken, "stop that program, or use another port: hivemesh config set api.listen 127.0.0.1:PORT", "http"))
+        state = "fail" if "api.listen" in settings.stated else "warn"  # Without the default port the node starts nevertheless.
+        checks.append(Check("http", state, taken, "stop that program, or use another port: hivemesh config set api.listen 127.0.0.1:PORT", "http"))
     return checks
 
 
@@ -99,7 +100,7 @@ def check_node(home: Home, environ: Mapping[str, str]) -> list[Check]:
     if last is not None and last.how == "crashed" and status["node"]["uptime_s"] < CRASH_SHOWN_S:
         running += f"; the run before it {last.why}"
     checks = [Check(str(one["check"]), str(one["state"]), str(one["found"]), str(one["mend"]), one.get("trouble")) for one in found]
-    return [Check("node", "ok", running), *_check_version(status["node"], checks), *_check_path(status, environ), *checks]
+    return [Check("node", "ok", running), *_check_version(status["node"]), *_check_path(status, environ), *checks]
 
 
 def _stopped(home: Home) -> Check:
@@ -125,11 +126,11 @@ def _silent(home: Home, pid: int, error: MeshError) -> Check:
     return Check("node", "fail", found, mend, "hung")
 
 
-def _check_version(node: Mapping[str, Any], of_node: list[Check]) -> list[Check]:
-    """Compare this command with the running node, unless that has noticed itself that it is outdated."""
+def _check_version(node: Mapping[str, Any]) -> list[Check]:
+    """Compare this command with the running node."""
     theirs, ours = label(str(node["version"]), node.get("build") or ""), label(VERSION, BUILD)
     relation = compare(theirs, ours)
-    if relation in ("same", "unknown") or any(check.trouble == "outdated" for check in of_node):
+    if relation in ("same", "unknown"):
         return []
     mend = "this command is of an older installation; remove that, or put the newer one first on PATH" if relation == "newer" else RESTART
     return [Check("version", "warn", f"the node runs {theirs}, this command is {ours}", mend, "outdated")]

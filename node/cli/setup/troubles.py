@@ -26,7 +26,7 @@ TROUBLES = {
     "killed": Trouble("the node is gone", "a reboot, a signal or a lack of memory ended the node without warning", "`hivemesh up -d`; `hivemesh service install` starts it at login"),
     "hung": Trouble("commands say `the node does not answer`", "its process is suspended, or waits for something that does not come", "`kill -CONT PID`; or `kill -USR1 PID`, which writes `stacks.log`, and `hivemesh up -d`"),
     "port": Trouble("`up` says that a port is in use", "another program or node listens on the port for other machines", "stop it, or `hivemesh config set listen :PORT`"),
-    "http": Trouble("no dashboard, no metrics", "another program or node listens on the port of the HTTP interface", "stop it, or `hivemesh config set api.listen 127.0.0.1:PORT`; restart the node"),
+    "http": Trouble("no dashboard and no metrics, or `up` says that a port is in use", "another program or node listens on the port of the HTTP interface", "stop it, or `hivemesh config set api.listen 127.0.0.1:PORT`; restart the node"),
     "unreachable": Trouble("a machine is `stale` or `gone`", "its node does not run, or its addresses do not lead to it from here", "`hivemesh up -d` there, or `hivemesh connect NODE HOST:PORT`"),
     "firewall": Trouble("a machine is `stale` or `gone`", "nothing comes back: the machine is off or asleep, or a firewall drops the packets", "wake it, or open its TCP port"),
     "refused": Trouble("a machine is `stale` or `gone`, though its node runs", "a node answers there, but does not take this machine for a member of its mesh", "set clocks that are more than 36 h apart; else `hivemesh doctor` there"),
