@@ -13,7 +13,7 @@ from tests.browser.page import Page
 from tests.fakes.browser import open_browser
 from tests.process.nodes import ROOT, open_network
 
-PICTURES = (("dashboard", "sessions", 1440, 860, "dark", 1.25), ("phone", "inbox", 380, 780, "light", 1.5))
+PICTURES = (("dashboard", "sessions", 1440, 820, "dark", 1.25), ("phone", "inbox", 380, 780, "light", 1.5))
 """Name, view, width, height, colour scheme and pixels per point."""
 
 

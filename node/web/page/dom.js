@@ -19,8 +19,11 @@ export function h(name, ...rest) {
 /** Make the children of an element equal to their descriptions. */
 export function patch(parent, children) {
   const old = new Map([...parent.childNodes].map((node) => [described.get(node)?.key, node]));
+  const taken = new Set();
   const nodes = flatten(children).map(([place, child]) => {
-    const key = `${child.tag}:${child.props?.key ?? place}`;
+    let key = `${child.tag}:${child.props?.key ?? place}`;
+    while (taken.has(key)) key += `+${place}`;
+    taken.add(key);
     const node = old.get(key) ?? create(parent, child);
     old.delete(key);
     const before = described.get(node)?.child;

@@ -58,6 +58,7 @@ function press(key) {
 
 export function onKey(event) {
   const { key, target } = event;
+  if (event.repeat && key === "Enter" && target.matches("[data-guard]")) event.preventDefault();
   if (event.ctrlKey || event.metaKey || event.altKey || event.isComposing || dialog()?.open) return;
   if (target.matches("input, textarea, select")) {
     if (key === "Escape") (target.closest("[data-row]") ?? target.closest(".pane")?.querySelector("h1, h2"))?.focus({ preventScroll: true });

@@ -74,6 +74,16 @@ function loggedOut() {
     h("pre", onPhone ? "hivemesh phone" : "hivemesh dashboard"));
 }
 
+// A view that fails must not leave an old state on the screen.
+function contained(view) {
+  try {
+    return view();
+  } catch (error) {
+    reportError(error);
+    return h("div.pane", problem({ message: `This view could not be drawn: ${error.message}`, hint: "Reload the page, or use hivemesh tui." }));
+  }
+}
+
 function draw() {
   const [name, ...rest] = state.route;
   const [label, view] = VIEWS[name];
@@ -85,7 +95,7 @@ function draw() {
   const frame = () =>
     h("div.frame", { class: state.connection },
       side(),
-      h("main", banners(), h("div.view", { key: name }, ready ? view(...rest) : h("div.pane", h("h1.unseen", label), loading()))),
+      h("main", banners(), h("div.view", { key: name }, ready ? contained(() => view(...rest)) : h("div.pane", h("h1.unseen", label), loading()))),
       h("p.unseen", { role: "status" }, state.connection === "lost" ? "Connection lost" : waiting > 0 && `${waiting} in the inbox`),
       help());
   guarded(() => patch(document.getElementById("page"), [state.connection === "out" ? loggedOut() : frame()]));

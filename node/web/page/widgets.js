@@ -73,7 +73,7 @@ export function field(tag, name, props) {
 export const form = (name, submit, ...body) => h(`form.${name}`, { onsubmit: (event) => (event.preventDefault(), submit()) }, body);
 
 export function search(name, label) {
-  return field("input.search", name, { type: "search", placeholder: label, "aria-label": label, "data-key": "/" });
+  return field("input.search", name, { type: "search", placeholder: "Search", "aria-label": label, "data-key": "/" });
 }
 
 /** Keep the rows in whose texts all typed words occur. */

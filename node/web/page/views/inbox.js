@@ -15,6 +15,9 @@ const VERBS = { proposal: ["Accept", "Reject"], problem: [null, "Dismiss"] };
 /** Requests in the order in which they came into sight. One that is over keeps its place for a moment, so that the others do not jump. */
 const places = new Map();
 
+const hasRight = (item) => may("answer") && may(RIGHTS[item.kind] ?? "always");
+const canAllow = (item) => hasRight(item) && item.complete && refusal(item, item.kind === "question" ? "answer" : "allow") === "";
+
 export function listed() {
   const waiting = new Set(state.inbox.map((item) => item.id));
   for (const item of state.inbox) places.set(item.id, { item, seenAt: performance.now() });
@@ -38,6 +41,11 @@ export function questionsOf(item) {
   return found.length === count ? found : Array.from({ length: count }, () => ({ options: [] }));
 }
 
+/** Make Enter in a field press a button of its request. */
+const pressing = (key) => (event) => {
+  if (event.key === "Enter" && !event.repeat && !event.isComposing) event.target.closest(".request").querySelector(`[data-answer="${key}"]`)?.click();
+};
+
 function questionFields(item) {
   return questionsOf(item).map(({ several, options }, at, all) => {
     const name = `answer ${item.id} ${at}`;
@@ -50,13 +58,21 @@ function questionFields(item) {
     };
     return h("div.tools.options",
       options.map((option) => button(option, () => pick(option), { "aria-pressed": String(chosen.includes(option)) })),
-      field("input", name, { placeholder: label, "aria-label": label }));
+      field("input", name, { placeholder: label, "aria-label": label, onkeydown: pressing("y") }));
   });
+}
+
+// The options of a single question that say no more than their buttons are not shown twice.
+function withoutBareOptions(item) {
+  const [first, ...rest] = item.command.split("\n");
+  const asButtons = canAllow(item) && questionsOf(item).flatMap((one) => one.options.map((option) => `  - ${option}`));
+  return asButtons && asButtons.join("\n") === rest.join("\n") ? first : item.command;
 }
 
 function text(item) {
   if (!item.command) return null;
-  if (item.form !== "diff") return h("pre.command", { class: item.kind === "question" && "prose" }, item.command);
+  if (item.kind === "question") return h("pre.command.prose", withoutBareOptions(item));
+  if (item.form !== "diff") return h("pre.command", item.command);
   const colour = (line, at) => (at === 0 || line.startsWith("@@") ? "dim" : { "+": "added", "-": "removed" }[line[0]]);
   const lines = item.command.split("\n");
   return h("pre.command", lines.length > 2000 ? item.command : lines.map((line, at) => h("span.block", { class: colour(line, at) }, `${line}\n`)));
@@ -71,13 +87,11 @@ function controls(item, over, answering) {
   const [yes, no] = VERBS[item.kind] ?? ["Allow", item.kind === "question" ? "Decline" : "Deny"];
   const asks = item.kind === "question";
   const off = over || answering.blocked || Boolean(answering.result);
-  const offered = (name) => !refusal(item, name);
-  const hasRight = may(RIGHTS[item.kind] ?? "always");
-  const canAllow = yes && hasRight && item.can_answer && item.complete && offered(asks ? "answer" : "allow");
+  const allowable = canAllow(item);
   const whyNot = !item.can_answer || !yes ? (item.how ?? refusal(item, "allow"))
-    : !hasRight ? "From this device it can only be declined. For more, use one of your machines."
+    : !hasRight(item) ? "From this device it can only be declined. For more, use one of your machines."
     : `This is not all of it. To read and allow it, on ${item.name}: hivemesh inbox ${item.id.slice(0, 12)}`;
-  const canDeny = item.mode !== "there" && item.reachable && offered("deny");
+  const canDeny = refusal(item, "deny") === "";
   const send = (body) => answering.run(() => post(path("inbox", item.id), { digest: item.digest, ...body }), body);
   const deny = () => send({ answer: "deny", reason: draft(`reason ${item.id}`) || undefined });
   const answers = asks ? questionsOf(item).map((_, at) => draft(`answer ${item.id} ${at}`).trim()) : ["allow"];
@@ -92,20 +106,20 @@ function controls(item, over, answering) {
   const again = () => send({ ...answering.sent, secret: true });
   if (!may("answer")) return h("p.hint", "This login may look, but not answer.");
   return [
-    asks && canAllow && questionFields(item),
-    !canAllow && h("p.hint", whyNot),
+    asks && allowable && questionFields(item),
+    !allowable && h("p.hint", whyNot),
     h("div.tools.answers",
-      canAllow && guardedButton(asks ? "Answer" : yes, allow, { class: "primary", key: "y", unready: !answers.every(Boolean) }),
+      allowable && guardedButton(asks ? "Answer" : yes, allow, { class: "primary", key: "y", unready: !answers.every(Boolean) }),
       canDeny && button(no, () => off || deny(), { "aria-disabled": String(off), "data-answer": "N" }),
-      canAllow && may("always") && refusal(item, "always") === "" && guardedButton("Always allow", always, { class: "quiet" }),
-      canDeny && !asks && may("say") && !VERBS[item.kind] && field("input.reason", `reason ${item.id}`, { placeholder: "Reason, if you deny", "aria-label": "Reason, if you deny" })),
+      allowable && may("always") && refusal(item, "always") === "" && guardedButton("Always allow", always, { class: "quiet" }),
+      canDeny && !asks && may("say") && !VERBS[item.kind] && field("input.reason", `reason ${item.id}`, { placeholder: "Why not?", "aria-label": "Reason, if you deny", onkeydown: pressing("N") })),
     problem(secret ? { message: answering.error.message } : answering.error),
     secret && h("div", guardedButton("Send it anyway", again, {})),
   ];
 }
 
-function outcome({ result }) {
-  if (!result) return "No longer waits";
+function outcome({ result, busy, error }) {
+  if (!result) return busy ? "Sending…" : ["No longer waits", error?.message].filter(Boolean).join(": ");
   return [{ allow: "Allowed", deny: "Denied" }[result.answer] ?? "Answered", result.note].filter(Boolean).join(": ");
 }
 
@@ -125,7 +139,7 @@ export function request({ item, overAt }, level = "h3") {
     text(item),
     item.why && h("p", h("span.dim", "Reason of the gate: "), item.why),
     item.advice && advice(item.advice),
-    h("p.where", "on ", h("b", item.name), item.cwd && [" in ", h("code", item.cwd)], item.session && ` · session ${item.session.slice(0, 8)}`,
+    h("p.where", "on ", h("b", item.name), item.cwd && [" in ", h("code", item.cwd)], item.session && ` · session\u00a0${item.session.slice(0, 8)}`,
       lines > LONG_LINES && [" · ", h("b", counted(lines, "line"))], !item.complete && [" · ", h("b", "not shown in full")], left && item.mode === "pass" && ` · ${left} left`),
     controls(item, over, answering),
     over && h("p.outcome", { role: "status" }, outcome(answering)));

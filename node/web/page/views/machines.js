@@ -9,8 +9,8 @@ import { map } from "./map.js";
 const COLUMNS = ["Machine", "State", "Person", "Link", ">Round trip", ">Sessions", ">Tasks", ">Last seen", "Version"];
 
 function cells(machine) {
-  const link = state.status.links.find((one) => one.node === machine.node);
-  const way = machine.self ? "this machine" : link?.kind === "circuit" ? `via ${link.via.join(", ")}` : (machine.link ?? (machine.state === "live" ? "by others" : ""));
+  const link = state.topology?.links.find((one) => [machine.node, state.status.node.id].every((id) => id === one.from || id === one.to));
+  const way = machine.self ? "this machine" : link?.kind === "circuit" ? `via ${link.via.join(", ") || "a relay"}` : (machine.link ?? (machine.state === "live" ? "by others" : ""));
   return [
     h("b", machine.name),
     badge(machine.state),
@@ -20,7 +20,7 @@ function cells(machine) {
     state.sessions.filter((row) => row.node === machine.node && row.status !== "ended").length,
     state.tasks.filter((task) => task.node === machine.node && !isOver(task)).length,
     machine.state === "live" ? "now" : machine.last_seen_s == null ? "never" : `${duration(machine.last_seen_s)} ago`,
-    machine.version,
+    machine.version?.replace(/^hivemesh /, ""),
   ];
 }
 

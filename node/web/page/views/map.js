@@ -15,18 +15,21 @@ const isLive = (machine) => machine.self || machine.state === "live";
 function place(machines, width, height) {
   const turn = (2 * Math.PI) / machines.length;
   const [across, down] = machines.length > 1 ? [width / 2 - 58, height / 2 - 52] : [0, 0];
-  return machines.map((machine, at) => ({ ...machine, x: width / 2 - across * Math.cos(at * turn), y: height / 2 - down * Math.sin(at * turn) }));
+  return machines.map((machine, at) => ({ ...machine, opposite: at > 1 && 2 * at === machines.length, x: width / 2 - across * Math.cos(at * turn), y: height / 2 - down * Math.sin(at * turn) }));
 }
 
-// A relayed link is a curve that passes its relay.
-function edge(link, from, to, relay) {
+// A relayed link is a curve towards its relay. Only this machine's links have labels, which keep away from the middle.
+function edge(link, one, other, relay) {
+  const [from, to] = other.self ? [other, one] : [one, other];
   const [middleX, middleY] = [(from.x + to.x) / 2, (from.y + to.y) / 2];
-  const [bendX, bendY] = relay ? [middleX + (relay.x - middleX) * 0.9, middleY + (relay.y - middleY) * 0.9] : [middleX, middleY];
-  const own = from.self || to.self;
+  const [bendX, bendY] = relay ? [middleX + (relay.x - middleX) * 0.6, middleY + (relay.y - middleY) * 0.6] : [middleX, middleY];
+  const own = from.self;
+  const part = relay ? 0.62 : to.opposite ? 0.3 : 0.5;
+  const along = (start, bend, end) => (1 - part) ** 2 * start + 2 * part * (1 - part) * bend + part ** 2 * end;
   const text = [roundTrip(link.rtt_ms), link.kind === "circuit" && `via ${cut((link.via ?? []).join(", ") || "a relay", 18)}`].filter(Boolean).join(" ");
   return {
     line: h("path.edge", { class: `${link.kind} ${own ? "own" : ""}`, d: `M${from.x} ${from.y}Q${bendX} ${bendY} ${to.x} ${to.y}` }),
-    label: own && text && h("text.trip", { x: (middleX + bendX) / 2, y: (middleY + bendY) / 2 + 4 }, text),
+    label: own && text && h("text.trip", { x: along(from.x, bendX, to.x), y: along(from.y, bendY, to.y) + 4 }, text),
   };
 }
 

@@ -53,7 +53,7 @@ export function sessionDetail(row, id, shown, searching) {
   const requests = listed().filter(({ item }) => item.node === row.node && item.session && item.session === row.session);
   return detail({ key: id, title: sessionTitle(row), close: "#/sessions", top },
     row.stale && h("p.banner.grey", `${row.name} is not reachable. This is the last that was heard of it.`),
-    (row.findings ?? []).map((finding) => h("p.banner.red", finding.text)),
+    (row.findings ?? []).map((finding) => h("p.banner", { class: row.health.includes(finding.check) ? "red" : "grey" }, finding.text)),
     about(row),
     hasDiff && h("div", tabs(["Conversation", sessionLink(row), shown !== "diff", "c"], ["Diff", sessionLink(row, "diff"), shown === "diff", "d"])),
     shown === "diff" ? diffView(to, path("sessions", id, "diff")) : [

@@ -21,8 +21,13 @@ wide.addEventListener("change", redraw);
 const rank = (row) => (ORDER.includes(row.status) ? ORDER.indexOf(row.status) : ORDER.indexOf("unknown"));
 const texts = (row) => [sessionTitle(row), row.name, row.project, row.branch, row.agent, words(row.status), row.cwd, sessionId(row), row.waiting_for, row.doing];
 
+function contextMeter(percent) {
+  const label = `${Math.round(percent)}% of its context is used`;
+  return h("svg.meter", { role: "img", "aria-label": label, class: percent >= 80 ? "red" : "grey" }, h("title", label), h("rect", { width: `${percent}%`, height: "100%" }));
+}
+
 function sessionRow(row, chosen) {
-  const says = row.waiting_for ?? row.doing ?? row.last_words;
+  const says = row.waiting_for?.replace(/^(permission|question): (AskUserQuestion )?/, "") ?? row.doing ?? row.last_words;
   return h("li", { key: `${row.node} ${sessionId(row)}` },
     h("a.row.session", { href: sessionLink(row), "data-row": true, "aria-current": chosen && "true", class: row.stale && "stale" },
       dot(row.stale ? "" : row.status),
@@ -31,7 +36,7 @@ function sessionRow(row, chosen) {
         meta(row.project, row.branch, says)),
       h("span.machine.line", row.name),
       h("span.extra.dim.line", row.agent),
-      h("span.extra.dim.number", { title: "Context used" }, row.context_pct != null && `${Math.round(row.context_pct)}%`),
+      h("span.extra", row.context_pct != null && contextMeter(row.context_pct)),
       h("span.cost.number", dollars(row.cost_usd)),
       h("span.dim.number", age(row.since))));
 }

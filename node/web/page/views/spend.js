@@ -11,7 +11,7 @@ let period = 14;
 
 function share(name, value, part, colour) {
   const filled = h("rect", { width: `${100 * Math.min(1, part || 0)}%`, height: "100%" });
-  return h("li.share", h("span.line", name), h("span.number", value), h("svg", { class: colour, "aria-hidden": true }, filled));
+  return h("li.share", h("span.line", name), h("span.number", value), h("svg.meter", { class: colour, "aria-hidden": true }, filled));
 }
 
 function shares(title, by) {
