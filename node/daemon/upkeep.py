@@ -1,29 +1,38 @@
-"""Regular care of the databases: checks those that are too large to be checked at the start, and gives freed space back."""
+"""Regular care of a home: checks the databases that are too large to be checked at the start, and gives space back."""
 
 from __future__ import annotations
 
 import logging
+import os
+import time
 from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
 
 import trio
 
 from mesh.base.db import Database
 from mesh.base.errors import Damaged, MeshError
+from node.home.paths import Home
 
 FIRST_S = 10.0
 """Time from the start to the first round."""
 PERIOD_S = 3_600.0
 CHECK_ROUNDS = 7 * 24
 """Rounds from one check of the large databases to the next."""
+COPY_KEPT_S = 90 * 86_400
+"""Age of a database's copy from before an update, or of a damaged one that was rebuilt; then it is deleted."""
+STDERR_BYTES_MAX = 1 << 20
+"""Size of ``stderr.log``, which gets the interpreter's own messages; a larger one is emptied."""
 
 _log = logging.getLogger(__name__)
 
 
 class Upkeep:
-    """Looks after some databases; all work runs in threads."""
+    """Looks after the files of a home; all work runs in threads."""
 
-    def __init__(self, databases: Sequence[Database]) -> None:
-        self._databases = databases
+    def __init__(self, home: Home, databases: Sequence[Database]) -> None:
+        self._home, self._databases = home, databases
         self._damaged: dict[Database, str] = {}
 
     def warnings(self) -> tuple[str, ...]:
@@ -51,3 +60,22 @@ class Upkeep:
                 _log.error("%s", damage.message)
             except MeshError as fault:
                 _log.warning("%s was not checked or compacted: %s", database.path.name, fault.message)
+        await trio.to_thread.run_sync(_empty_stderr, self._home.log_file.with_name("stderr.log"))
+        if not self._damaged:
+            await trio.to_thread.run_sync(delete_old_copies, self._home, time.time())
+
+
+def delete_old_copies(home: Home, now_s: float) -> None:
+    """Delete the copies of databases that were made or set aside long ago."""
+    for path in (home.mesh_db, home.hive_db, home.tasks_db, home.sessions_db, home.journal_db, home.spend_db, home.say_db, home.grants_db):
+        with suppress(OSError):
+            for copy in (*path.parent.glob(f"{path.name}.version-[0-9]"), *path.parent.glob(f"{path.name}.version-[0-9][0-9]"), *path.parent.glob(f"{path.name}.damaged")):
+                if now_s - copy.lstat().st_ctime > COPY_KEPT_S:
+                    copy.unlink()
+
+
+def _empty_stderr(path: Path) -> None:
+    with suppress(OSError):
+        if os.path.samestat(found := os.fstat(2), path.stat()) and found.st_size > STDERR_BYTES_MAX:
+            os.ftruncate(2, 0)
+            os.lseek(2, 0, os.SEEK_SET)

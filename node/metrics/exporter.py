@@ -71,6 +71,7 @@ class Exporter(socketserver.ThreadingTCPServer):
     """
 
     allow_reuse_address = daemon_threads = True
+    request_queue_size = 64
 
     def __init__(self, host: str, port: int, read: Callable[[], str]) -> None:
         assert is_loopback(host)

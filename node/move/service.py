@@ -40,6 +40,7 @@ SERVED_MAX = 16
 """Requests of other machines that are served at the same time; a further one is refused."""
 KEPT_MS = 90 * 86_400_000
 """Age at which the record of a session without a transcript is deleted."""
+FORGET_PERIOD_S = 86_400.0
 RETRY_S = 1.0
 RETRY_S_MAX = 10.0
 """Longest pause between two attempts to tell another machine of a mark or a claim."""
@@ -145,8 +146,10 @@ class Moves:
     async def run(self) -> None:
         """Serve other machines and finish open moves, until cancelled."""
         incoming = self.context.tasks.channels.incoming(range(PURPOSE_MOVE, PURPOSE_MOVE + 1))
-        await self._tidy()
+        await remove_folder(self.context.scratch)  # What a crash left of transfers.
+        await self._forget_old()
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._run_forgetting)
             nursery.start_soon(self._run_settling)
             async for one in incoming:
                 if self._served >= SERVED_MAX:
@@ -155,10 +158,14 @@ class Moves:
                     self._served += 1
                     nursery.start_soon(self._serve, one)
 
-    async def _tidy(self) -> None:
-        """Delete what a crash left of transfers, and old records of sessions whose transcript is gone."""
+    async def _run_forgetting(self) -> None:
+        while True:
+            await trio.sleep(FORGET_PERIOD_S)
+            await self._forget_old()
+
+    async def _forget_old(self) -> None:
+        """Delete old records of sessions whose transcript is gone."""
         context = self.context
-        await remove_folder(context.scratch)
         for record in context.records.all():
             if not record.custody.unsettled and context.tasks.now_ms() - record.changed_ms > KEPT_MS:
                 with suppress(OSError):

@@ -32,7 +32,7 @@ SWEEP_S = 3_600.0
 """Interval at which old tasks and unused caches are deleted."""
 DAY_MS = 86_400_000
 BATCH = 100
-"""Number of tasks that are deleted from the database in one transaction."""
+"""Directories that are looked at in one step of the search for orphans."""
 ORPHAN_S = 10.0
 """Longest wait for the content of a directory that may be an orphan; then it is left for the next start."""
 UNUSED_D = 30
@@ -58,16 +58,16 @@ async def run_sweeps(context: TaskContext) -> None:
 async def sweep_old(context: TaskContext) -> None:
     """Delete tasks that ended long ago: first the directory, then the record, so that no directory is left without a record."""
     now_ms, keep_d = context.now_ms(), context.settings.keep_d
-    found = context.store.expired(now_ms - keep_d * DAY_MS, now_ms - max(keep_d, UNFETCHED_D_MAX) * DAY_MS)
-    old = [task for task in found if not has_executor(context.folder_of(task.key), task.inode) and not is_kept(context.folder_of(task.key))]
-    for at in range(0, len(old), BATCH):
-        batch = old[at : at + BATCH]
-        for task in batch:
+    kept = removed = 0
+    while found := context.store.expired(now_ms - keep_d * DAY_MS, now_ms - max(keep_d, UNFETCHED_D_MAX) * DAY_MS, kept):
+        old = [task for task in found if not has_executor(context.folder_of(task.key), task.inode) and not is_kept(context.folder_of(task.key))]
+        for task in old:
             await _delete_applied_ref(context, task)
             await remove_folder(context.folder_of(task.key), task.inode)
-        await context.store.forget([task.key for task in batch])
-    if old:
-        _log.info("%d old tasks were removed", len(old))
+        await context.store.forget([task.key for task in old])
+        kept, removed = kept + len(found) - len(old), removed + len(old)
+    if removed:
+        _log.info("%d old tasks were removed", removed)
 
 
 async def _delete_applied_ref(context: TaskContext, task: Task) -> None:
@@ -112,12 +112,26 @@ async def remove_orphans(context: TaskContext, *, task_status: trio.TaskStatus[N
     names = [name for name in _folder_names(context.folder) if name not in live]
     context.orphans.update(names)
     task_status.started()
-    for name in names:
-        try:
-            await _remove_orphan(context, name)
-        except (MeshError, OSError, trio.TooSlowError) as fault:
-            _log.warning("%s was not cleaned up: %s", context.folder / name, str(fault) or "its disk does not answer")
-        context.orphans.discard(name)
+    for at in range(0, len(names), BATCH):
+        batch = names[at : at + BATCH]
+        for name in await _untidy(context, batch):
+            try:
+                await _remove_orphan(context, name)
+            except (MeshError, OSError, trio.TooSlowError) as fault:
+                _log.warning("%s was not cleaned up: %s", context.folder / name, str(fault) or "its disk does not answer")
+        context.orphans.difference_update(batch)
+
+
+async def _untidy(context: TaskContext, names: list[str]) -> list[str]:
+    """Leave out the directories of recorded tasks without working files, which are nearly all; after an error, none."""
+
+    def is_tidy(name: str) -> bool:
+        return {"repo", *OWN_FOLDERS}.isdisjoint(os.listdir(f"{context.folder}/{name}"))
+
+    with trio.move_on_after(ORPHAN_S), suppress(MeshError, OSError):
+        recorded = context.store.recorded_folders(names)
+        return await trio.to_thread.run_sync(lambda: [name for name in names if not (name in recorded and is_tidy(name))], abandon_on_cancel=True)
+    return names
 
 
 async def _remove_orphan(context: TaskContext, name: str) -> None:
@@ -143,5 +157,6 @@ def _leftovers(folder: Path) -> list[str] | None:
 
 
 def _folder_names(folder: Path) -> list[str]:
+    is_of_task = re.compile(FOLDER_PATTERN).fullmatch
     with os.scandir(folder) as entries:
-        return [entry.name for entry in entries if entry.is_dir(follow_symlinks=False) and re.fullmatch(FOLDER_PATTERN, entry.name)]
+        return [entry.name for entry in entries if entry.is_dir(follow_symlinks=False) and is_of_task(entry.name)]

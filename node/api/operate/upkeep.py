@@ -12,6 +12,6 @@ from node.limits.spend.ledger import FleetLedger
 async def start_upkeep(parts: OperateParts, nursery: trio.Nursery) -> None:
     """Start checking and compacting the databases."""
     assert isinstance(parts.limits.ledger, FleetLedger)
-    upkeep = Upkeep([*parts.databases, parts.limits.ledger.database])
+    upkeep = Upkeep(parts.node.home, [*parts.databases, parts.limits.ledger.database])
     parts.warnings.append(upkeep.warnings)
     nursery.start_soon(upkeep.run)

@@ -144,8 +144,9 @@ def sum_all_days(connection: Connection, calendar: Calendar) -> None:
 def prune(connection: Connection, calendar: Calendar) -> None:
     """Delete the oldest entries beyond ENTRIES_MAX."""
     if (slot := connection.execute("SELECT slot FROM entries ORDER BY slot DESC LIMIT 1 OFFSET ?", (ENTRIES_MAX,)).get) is not None:
-        connection.execute("DELETE FROM entries WHERE slot<=?; DELETE FROM sessions WHERE id NOT IN (SELECT session FROM entries)", (slot,))
-        sum_all_days(connection, calendar)
+        connection.execute("DELETE FROM entries WHERE slot<=?; DELETE FROM days WHERE day<=?", (slot, calendar.day_of(slot).isoformat()))
+        connection.execute("DELETE FROM sessions WHERE NOT EXISTS(SELECT 1 FROM entries WHERE entries.session=sessions.id)")
+        sum_days(connection, calendar, [slot])
 
 
 def totals(connection: Connection, *, here: bool) -> tuple[float, float]:

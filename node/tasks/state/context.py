@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
+from weakref import WeakValueDictionary
 
 import trio
 
@@ -43,8 +44,9 @@ class TaskSignals:
     """Change notifications of tasks: wakes every coroutine that waits for a change of one task, or also for its output."""
 
     def __init__(self) -> None:
-        self._events: dict[Key, trio.Event] = {}
-        self._output_events: dict[Key, trio.Event] = {}
+        # An ended task never changes again, so its event must go with its last waiter.
+        self._events = WeakValueDictionary[Key, trio.Event]()
+        self._output_events = WeakValueDictionary[Key, trio.Event]()
 
     def next(self, key: Key) -> trio.Event:
         """Return the event that the next change sets. Read the task after this call and then wait, so that no change is missed."""

@@ -24,7 +24,7 @@ from node.tasks.state.brakes import is_braked
 from node.tasks.state.holds import SCHEMA as HOLD_SCHEMA
 from node.tasks.state.holds import StoredHolds, hold_on, put_holds, read_holds
 from node.tasks.state.result import TaskResult
-from node.tasks.state.task import WORKED, Key, Task, TerminalState, spec_digest
+from node.tasks.state.task import FOLDER_CHARS, WORKED, Key, Task, TerminalState, folder_name, spec_digest
 
 SCHEMA = (
     """
@@ -92,6 +92,8 @@ TERMINAL_BYTES_MAX = 9 * 1024
 """Upper bound for the stored facts of a terminal; longer ones cannot be read back."""
 LISTED_MAX = 1_000
 """Number of tasks that one query returns."""
+EXPIRED_MAX = 100
+"""Number of old tasks that are read, and deleted, in one step."""
 
 EARLY_CANCEL_SPEC = TaskSpec(KIND_RUN, (), "", None, None, 1)
 """Placeholder specification of a task that was cancelled before its offer arrived."""
@@ -212,6 +214,13 @@ def find_tasks(connection: Connection, prefix: str) -> list[Task]:
     return [_task(connection, row) for row in rows]
 
 
+def recorded_folders(connection: Connection, names: Sequence[str]) -> set[str]:
+    """Return those names of directories that belong to a stored task; reads only an index."""
+    statement = "SELECT requester, task, attempt, side FROM task INDEXED BY task_text WHERE text_id >= ?1 AND text_id < ?1 || '{'"
+    rows: Iterable[Any] = connection.executemany(statement, [(name[:FOLDER_CHARS],) for name in names])
+    return {folder_name(Key(side, requester, task, attempt)) for requester, task, attempt, side in rows}.intersection(names)
+
+
 def task_by_request(connection: Connection, request: bytes) -> Task | None:
     """Read the task with an approval request."""
     rows = connection.execute(f"SELECT {_COLUMNS} FROM task WHERE request = ? AND request <> x''", (request,))
@@ -261,19 +270,20 @@ def agent_tasks(connection: Connection, caller: bytes) -> list[Task]:
     return [_task(connection, row) for row in rows]
 
 
-def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int) -> list[Task]:
-    """Read tasks that may be deleted, at most a thousand, oldest first.
+def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int, skip: int = 0) -> list[Task]:
+    """Read tasks that may be deleted, at most EXPIRED_MAX, oldest first.
 
     Args:
         connection: Connection for reading.
         before_ms: Tasks must have ended before this time, and their results must have been fetched before it.
         unfetched_ms: Tasks with an unfetched result must have ended before this time.
+        skip: Number of the oldest such tasks that are left out.
     """
     rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task WHERE final = 1 AND terminal = x'' AND ended_ms < ?1"
+        f"SELECT {_COLUMNS} FROM task INDEXED BY task_age WHERE created_ms < ?1 AND final = 1 AND terminal = x'' AND ended_ms < ?1"
         " AND (side = 'requested' OR result_bytes = 0 OR (fetched_ms > 0 AND fetched_ms < ?1) OR ended_ms < ?2)"
-        " ORDER BY created_ms LIMIT ?3",
-        (before_ms, unfetched_ms, LISTED_MAX),
+        " ORDER BY created_ms LIMIT ?3 OFFSET ?4",
+        (before_ms, unfetched_ms, EXPIRED_MAX, skip),
     )
     return [_task(connection, row) for row in rows]
 
@@ -496,6 +506,10 @@ class TaskStore:
         prefix = text.lower().replace("-", "").replace(" ", "")
         return self._database.read(lambda connection: find_tasks(connection, prefix)) if prefix and _BASE32.issuperset(prefix) else []
 
+    def recorded_folders(self, names: Sequence[str]) -> set[str]:
+        """Return those names of directories that belong to a stored task."""
+        return self._database.read(lambda connection: recorded_folders(connection, names))
+
     def by_request(self, request: bytes) -> Task | None:
         """Read the task with an approval request."""
         return self._database.read(lambda connection: task_by_request(connection, request))
@@ -524,9 +538,9 @@ class TaskStore:
         """Record that the requester has stored the result of a task."""
         await self._database.write(lambda connection: mark_fetched(connection, key, now_ms))
 
-    def expired(self, before_ms: int, unfetched_ms: int) -> list[Task]:
+    def expired(self, before_ms: int, unfetched_ms: int, skip: int = 0) -> list[Task]:
         """Read tasks that may be deleted; see :func:`expired_tasks`."""
-        return self._database.read(lambda connection: expired_tasks(connection, before_ms, unfetched_ms))
+        return self._database.read(lambda connection: expired_tasks(connection, before_ms, unfetched_ms, skip))
 
     def count_unfinished(self, requester: NodeId) -> tuple[int, int]:
         """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""

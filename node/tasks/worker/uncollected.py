@@ -87,14 +87,18 @@ async def sweep_uncollected(context: TaskContext) -> None:
 
     The user was told where it is and may be working there, so it stays while it is the working directory of a process.
     """
-    folders = [Path(entry.path) for entry in os.scandir(context.folder) if entry.is_dir(follow_symlinks=False)]
-    sizes = await trio.to_thread.run_sync(lambda: list(map(kept_at, filter(is_kept, folders))), abandon_on_cancel=True)
+    sizes = await trio.to_thread.run_sync(lambda: list(map(kept_at, _kept_in(context.folder))), abandon_on_cancel=True)
     before_s = (context.now_ms() - UNFETCHED_D_MAX * DAY_MS) / 1000
     for one in superfluous(sizes, bytes_max=context.settings.kept_bytes_max, before_s=before_s):
         if pids := await trio.to_thread.run_sync(_working_in, one.folder):
             _log.warning("%s is not deleted while processes work in it: pid %s", one.folder, ", ".join(map(str, pids[:NAMED_MAX])))
         else:
             await remove_parts(one.folder, (*WORK, MARK))
+
+
+def _kept_in(tasks_dir: Path) -> list[Path]:
+    with os.scandir(tasks_dir) as entries:
+        return [Path(entry.path) for entry in entries if entry.is_dir(follow_symlinks=False) and os.path.lexists(f"{entry.path}/{MARK}")]
 
 
 def _working_in(folder: Path) -> list[int]:
