@@ -20,7 +20,7 @@ FIRST_S = 10.0
 PERIOD_S = 3_600.0
 CHECK_ROUNDS = 7 * 24
 """Rounds from one check of the large databases to the next."""
-COPY_KEPT_S = 90 * 86_400
+COPY_KEPT_S = 30 * 86_400
 """Age of a database's copy from before an update, or of a damaged one that was rebuilt; then it is deleted."""
 STDERR_BYTES_MAX = 1 << 20
 """Size of ``stderr.log``, which gets the interpreter's own messages; a larger one is emptied."""

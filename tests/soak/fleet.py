@@ -47,11 +47,12 @@ def open_fleet(folder: Path, count: int) -> Iterator[list[Machine]]:
         try:
             for number in range(count):
                 node, port = network.node(f"m{number}"), free_port()
+                node.may_fork = False
                 node.settings = _SETTINGS.format(sandbox="auto" if number % 2 else "off")
                 (node.user / ".claude" / "sessions").mkdir(parents=True)
                 (node.user / "claude").symlink_to(str(shutil.which("sh")))
                 proxy = stack.enter_context(closing(Proxy(port)))
-                node.up("--runs", "mine", "--advertise", f"127.0.0.1:{proxy.port}", listen=f"127.0.0.1:{port}")
+                node.up("--runs", "mine", "--api", "127.0.0.1:0", "--advertise", f"127.0.0.1:{proxy.port}", listen=f"127.0.0.1:{port}")
                 machines.append(Machine(node, proxy, repository(node)))
                 if number:
                     node.ask("join", network.nodes[0].ask("invite")["link"])

@@ -10,10 +10,11 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from http.client import HTTPException
 from pathlib import Path
 
 from mesh.base.errors import MeshError, Unreachable
-from tests.soak import work
+from tests.soak import pages, work
 from tests.soak.fleet import Machine, open_fleet, wait_linked
 from tests.soak.measure import Sample, open_files, sample, sort_log_lines
 
@@ -21,6 +22,8 @@ GROWTH_MAX = 0.05
 SAMPLE_S = 30.0
 REST_S = 15.0
 """Pause before a measurement; idle worker threads end after 10 s."""
+PERIODS_S = {work.session: 15, work.task: 12, work.terminal: 45, work.look: 15, work.cut: 75, pages.page: 25, pages.scrape: 8}
+"""Each kind of work, with the time from the start of one piece to that of the next in the whole fleet."""
 _LEAKS = ("descriptors", "threads", "children")
 
 
@@ -82,7 +85,7 @@ class _Driver:
     def work_for(self, time_s: float) -> None:
         """Work for a time, and until every machine has had each kind of work."""
         over, aborted = threading.Event(), threading.Event()
-        threads = [threading.Thread(target=self._repeat, args=(piece, over, aborted), daemon=True) for piece in work.PERIODS_S]
+        threads = [threading.Thread(target=self._repeat, args=(piece, over, aborted), daemon=True) for piece in PERIODS_S]
         end_s = time.monotonic() + time_s
         for thread in threads:
             thread.start()
@@ -125,13 +128,13 @@ class _Driver:
             step = 1 + number // len(machines) % (len(machines) - 1)
             try:
                 piece(work.Turn(machines[number % len(machines)], machines[(number + step) % len(machines)], chance, self._count))
-            except (MeshError, AssertionError, OSError, LookupError, ValueError) as error:
+            except (MeshError, AssertionError, OSError, HTTPException, LookupError, ValueError) as error:
                 if isinstance(error, MeshError) and error.kind == Unreachable.kind:
-                    self._count(f"{piece.__name__}: told that the other machine cannot be reached")
+                    self._count(f"{piece.__name__}: told that the other machine was not reached in time")
                 else:
                     self._count(f"{piece.__name__}: {type(error).__name__}: {str(error)[:400]}", self._report.failed)
             number += 1
-            over.wait(begun_s + work.PERIODS_S[piece] / self._pace - time.monotonic())
+            over.wait(begun_s + PERIODS_S[piece] / self._pace - time.monotonic())
 
 
 def soak(folder: Path, *, nodes: int, warm_up_s: float, work_s: float, pace: float = 1.0) -> Report:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+import select
 import shlex
 import subprocess
 import time
@@ -95,8 +96,19 @@ class _Agent:
         """Ask for permission, and answer on the other machine; returns True for a yes."""
         there, word = self.turn.there, self.turn.chance.choice(("allow", "allow", "deny"))
         self.start_hook("PermissionRequest", **tool)
-        item = wait_for("the prompt is in the inbox", lambda: next((one for one in ask(there, "inbox") if one["session"] == self.id), None))
-        ask(there, "answer", id=item["id"], digest=item["digest"], answer=word)
+
+        def answerable() -> list[Any]:
+            return [one for one in ask(there, "inbox") if one["session"] == self.id and one["can_answer"]]
+
+        def is_over() -> bool:
+            return bool(select.select([self.process.stdout], [], [], 0)[0])
+
+        items = wait_for("the prompt is in the inbox", lambda: is_over() or answerable())
+        if items is True:
+            assert "behavior" not in self.hook_output(), "the hook answered by itself"
+            self.turn.count("prompts whose hook gave up on a busy machine")
+            return False
+        ask(there, "answer", id=items[0]["id"], digest=items[0]["digest"], answer=word)
         assert f'"{word}"' in self.hook_output(), "the hook did not get the answer"
         self.turn.count("prompts answered on another machine")
         return word == "allow"
@@ -182,7 +194,3 @@ def cut(turn: Turn) -> None:
     finally:
         turn.here.proxy.state = turn.there.proxy.state = "open"
     turn.count(f"cuts ({state})")
-
-
-PERIODS_S: dict[Callable[[Turn], None], float] = {session: 12, task: 10, terminal: 40, look: 10, cut: 75}
-"""Each kind of work, with the time from the start of one piece to that of the next in the whole fleet."""
