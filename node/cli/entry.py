@@ -110,7 +110,7 @@ GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, 
 PAGES = (
     "two-machines", "team", "outsider",
     "cli", "sessions", "terminals", "tui", "move", "spend", "hold", "health", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "phone", "sharing",
-    "index", "search", "server", "access", "migrating", "operating", "limits", "threats", "glossary",
+    "index", "search", "server", "access", "migrating", "operating", "metrics", "limits", "threats", "glossary",
 )  # fmt: skip
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""
 HELP_COLUMNS = 80

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.db import Database
+from mesh.base.db import COPY_KEPT_S, Database
 from mesh.base.errors import Damaged, MeshError
 from node.home.paths import Home
 
@@ -20,8 +20,6 @@ FIRST_S = 10.0
 PERIOD_S = 3_600.0
 CHECK_ROUNDS = 7 * 24
 """Rounds from one check of the large databases to the next."""
-COPY_KEPT_S = 30 * 86_400
-"""Age of a database's copy from before an update, or of a damaged one that was rebuilt; then it is deleted."""
 STDERR_BYTES_MAX = 1 << 20
 """Size of ``stderr.log``, which gets the interpreter's own messages; a larger one is emptied."""
 

@@ -27,6 +27,7 @@ from tests.bench import (
     bench_terminals,
     bench_trees,
     bench_tui,
+    bench_year,
 )
 
 if __name__ == "__main__":
@@ -53,4 +54,5 @@ if __name__ == "__main__":
     bench_serve.main([])
     bench_trees.main()
     bench_rsync.main()
+    bench_year.main([])
     bench_index.main([])

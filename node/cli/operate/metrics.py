@@ -48,7 +48,7 @@ def _serve(address: str, console: Console) -> None:
 
     wanted = parse_endpoint(HOST * address.startswith(":") + address, port=PORT)
     if not is_loopback(wanted.host):
-        raise Usage(f"metrics without a token are served only on the loopback interface, not on {shown(wanted.host)}", hint="other machines use /metrics with a token: hivemesh help operating")
+        raise Usage(f"metrics without a token are served only on the loopback interface, not on {shown(wanted.host)}", hint="other machines use /metrics with a token: hivemesh help metrics")
     try:
         _read(console)
     except NotRunning:

@@ -11,9 +11,9 @@ from pathlib import Path
 import apsw
 import pytest
 
-from mesh.base.db import Database
+from mesh.base.db import COPY_KEPT_S, Database
 from mesh.base.errors import Damaged
-from node.daemon.upkeep import COPY_KEPT_S, STDERR_BYTES_MAX, Upkeep, delete_old_copies
+from node.daemon.upkeep import STDERR_BYTES_MAX, Upkeep, delete_old_copies
 from node.home.paths import Home, find_home
 from tests.fakes.commands import ROOT
 from tests.fakes.damage import DAMAGE
