@@ -19,7 +19,7 @@ EXPLAINED = {
     r"\w+ joined by invite \w+": "the machines are paired",
     r"link to \w+ is (up|down).*": "links are cut, and replaced when both ends dial at once",
     r"sleep cannot be prevented while tasks run: .*": "this machine has no login manager; said once by each node",
-    r"a circuit asked for by \w+ is refused: too many .*": "after cuts many machines ask one relay at once",
+    r"a circuit asked for by \w+ is refused: .*": "during a cut, machines ask for relays that have lost their link too, or ask too often",
     r"terminal\.type refused \(late\).*": "keys met a cut link or a busy machine, and are never typed late",
     r"a request for a report failed: .*": "a report waits only 5 s for a machine behind a cut link, or a busy one",
     r"circuit .* is closed: .*": "a relayed link ends when a direct one is back",

@@ -41,7 +41,8 @@ def page(turn: Turn) -> None:
             _fetch(url.netloc, path, token)
         end_s, is_ready = time.monotonic() + OPEN_S, False
         while not is_ready or time.monotonic() < end_s:
-            assert (line := events.readline()), "the stream of events ended"
+            line = events.readline()
+            assert line, "the stream of events ended"
             is_ready |= line.split() == [b"event:", b"ready"]
     if turn.chance.random() < 0.5:
         _fetch(url.netloc, "/api/logout", token, {})

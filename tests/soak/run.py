@@ -14,6 +14,7 @@ from http.client import HTTPException
 from pathlib import Path
 
 from mesh.base.errors import MeshError, Unreachable
+from node.cli.client import NodeError
 from tests.soak import pages, work
 from tests.soak.fleet import Machine, open_fleet, wait_linked
 from tests.soak.measure import Sample, open_files, sample, sort_log_lines
@@ -24,7 +25,8 @@ REST_S = 15.0
 """Pause before a measurement; idle worker threads end after 10 s."""
 PERIODS_S = {work.session: 15, work.task: 12, work.terminal: 45, work.look: 15, work.cut: 75, pages.page: 25, pages.scrape: 8}
 """Each kind of work, with the time from the start of one piece to that of the next in the whole fleet."""
-_LEAKS = ("descriptors", "threads", "children")
+_LEAKS = {"descriptors": 0, "threads": 2, "children": 0}
+"""The numbers that must not grow, with their tolerance: idle worker threads come and go with a node's timers."""
 
 
 @dataclass(slots=True)
@@ -53,7 +55,7 @@ class Report:
     def faults(self) -> list[str]:
         """Name each goal that was missed."""
         found = [f"{name}: memory {self.growth(name):+.1%}" for name in self.end if self.growth(name) > GROWTH_MAX]
-        found += [f"{name}: more {what}" for name in self.end for what in _LEAKS if getattr(self.end[name], what) > getattr(self.warm[name], what)]
+        found += [f"{name}: more {what}" for name in self.end for what, slack in _LEAKS.items() if getattr(self.end[name], what) > getattr(self.warm[name], what) + slack]
         return found + [f"{lines.total()} {what}" for what, lines in (("failures", self.failed), ("unexplained log lines", self.unexplained)) if lines]
 
     def text(self) -> str:
@@ -129,7 +131,7 @@ class _Driver:
             try:
                 piece(work.Turn(machines[number % len(machines)], machines[(number + step) % len(machines)], chance, self._count))
             except (MeshError, AssertionError, OSError, HTTPException, LookupError, ValueError) as error:
-                if isinstance(error, MeshError) and error.kind == Unreachable.kind:
+                if isinstance(error, NodeError) and (error.kind == Unreachable.kind or error.reason == "late"):
                     self._count(f"{piece.__name__}: told that the other machine was not reached in time")
                 else:
                     self._count(f"{piece.__name__}: {type(error).__name__}: {str(error)[:400]}", self._report.failed)

@@ -179,8 +179,8 @@ def terminal(turn: Turn) -> None:
 
 
 def look(turn: Turn) -> None:
-    """The commands that only read."""
-    for verb in ("status", "peers", "fleet", "tasks", "inbox", "spend", "report"):
+    """The commands that only read; that of insights opens the databases once more, and SQLite keeps those descriptors to use them again."""
+    for verb in ("status", "peers", "fleet", "tasks", "inbox", "spend", "report", "gate.insights"):
         ask(turn.here, verb)
         turn.count("reading commands")
 
