@@ -1,4 +1,4 @@
-"""Brings the window of a process to the front: in tmux, kitty, WezTerm or iTerm2.
+"""Brings the window of a process to the front: in tmux, kitty, WezTerm, iTerm2 or the Terminal of macOS.
 
 It runs in the user's command, whose environment says which screen this is. Other programs get numbers and the path of a
 terminal device, never a text of a session, and they are looked up on the user's own PATH.
@@ -43,6 +43,20 @@ ITERM_SCRIPT = """on run argv
     end repeat
   end tell
 end run"""
+TERMINAL_SCRIPT = """on run argv
+  tell application id "com.apple.Terminal"
+    repeat with w in windows
+      repeat with t in tabs of w
+        if tty of t is item 1 of argv then
+          set selected tab of w to t
+          set index of w to 1
+          activate
+          return "focused"
+        end if
+      end repeat
+    end repeat
+  end tell
+end run"""
 _CLIENTS = "#{client_activity} #{client_pid} #{session_id} #{client_tty}"
 _CLIENT = re.compile(r"^([0-9]{1,19}) ([0-9]{1,9}) (\$[0-9]{1,9}) (/dev/[a-z0-9/]+)$", re.MULTILINE)
 
@@ -56,7 +70,7 @@ async def focus(pid: int, environ: Mapping[str, str], nested: int = 0) -> str:
     tty = tty_of(pid)
     if not tty or environ.get("SSH_CONNECTION"):
         return ""
-    for name, attempt in (("kitty", _focus_kitty), ("wezterm", _focus_wezterm), ("iterm2", _focus_iterm)):
+    for name, attempt in (("kitty", _focus_kitty), ("wezterm", _focus_wezterm), ("iterm2", _focus_iterm), ("terminal", _focus_terminal)):
         if await attempt(pid, tty, environ):
             return name
     return ""
@@ -130,3 +144,7 @@ async def _focus_wezterm(pid: int, tty: str, environ: Mapping[str, str]) -> bool
 
 async def _focus_iterm(pid: int, tty: str, environ: Mapping[str, str]) -> bool:
     return "iTerm.app" in _variable("TERM_PROGRAM", pid, environ) and await _run(environ, "osascript", "-e", ITERM_SCRIPT, tty) == b"focused\n"
+
+
+async def _focus_terminal(pid: int, tty: str, environ: Mapping[str, str]) -> bool:
+    return "Apple_Terminal" in _variable("TERM_PROGRAM", pid, environ) and await _run(environ, "osascript", "-e", TERMINAL_SCRIPT, tty) == b"focused\n"

@@ -7,6 +7,7 @@ import os
 import pty
 import socket
 import subprocess
+import threading
 
 import pytest
 
@@ -126,3 +127,18 @@ def test_git_is_found_and_old_enough(tmp_path, monkeypatch, script, state):
     check = machine_checks.check_git()
     assert check.state == state
     assert bool(check.mend) == (state != "ok")
+
+
+def test_a_check_that_breaks_or_hangs_is_a_row():
+    never = threading.Event()
+    assert doctor.guarded("x", never.wait, 0.01)[0].trouble == "stuck"
+    never.set()
+    assert "ZeroDivisionError" in doctor.guarded("x", lambda: 1 / 0, 60)[0].found
+    assert doctor.guarded("x", lambda: os.stat("/no/such"), 60)[0][1:3] == ("fail", "/no/such: No such file or directory")
+
+
+def test_checks_that_pass_are_one_row_unless_all_are_asked_for(tmp_path):
+    def shown(*options: str) -> list[str]:
+        return [line.split()[0] for line in call_here(tmp_path / "h", "doctor", *options, environ={"HOME": str(tmp_path), "PATH": "/usr/bin:/bin"}).out.splitlines()]
+
+    assert ("python" in shown(), "python" in shown("-v")) == (False, True)

@@ -1,0 +1,97 @@
+"""Every command of the parser's tree, also each one that is added later, on a real machine without a network (O-C1, O-C2)."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import subprocess
+import sys
+import time
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from node.cli.entry import COMMANDS, command_parser
+from node.sessions.sample import write_sample
+from tests.fakes.service_managers import ServiceManagers
+from tests.house.test_docs import parsers
+from tests.lan.lab import open_lab
+from tests.process.nodes import ROOT, Node, git, repository
+from tests.process.troubles import open_clinic, patient, pid_of, start
+
+HOSTILE = "a\x1b[31mb\u202ec"
+RUN_ON = {("up",), ("query", "serve"), ("demo",), ("pair",), ("relay", "serve")}
+"""Commands that go on by design, or download; they get an option that ends them, or have tests of their own."""
+LAST = ("leave", "down")
+NOT_JSON = {("hook",), ("query", "stdio")}
+"""Commands whose output is a protocol of another program."""
+
+
+def command_lines(word: str) -> list[list[str]]:
+    """List every command, with a word for each argument that it needs."""
+    lines = []
+    for name in sorted(COMMANDS, key=lambda name: (name in LAST, name == "down")):
+        for words, parser in parsers(command_parser(name), (name,)):
+            needed = [one for one in parser._actions if not one.option_strings and one.required and not isinstance(one, argparse._SubParsersAction)]
+            if words not in RUN_ON:
+                lines.append([*words, *(str(next(iter(one.choices))) if one.choices else word for one in needed)])
+    return [*lines[:-2], ["up", "--listen", word], ["join", "-"], ["rules", "add", "-"], ["run", "mini", "--", "true"], ["down", "--terminals"], *lines[-2:]]
+
+
+def run_all(node: Node, folder: Path, calls: list[tuple[list[str], str]]) -> list[tuple[list[str], int | None, str, str]]:
+    (listed := node.user / "calls.json").write_text(json.dumps(calls))
+    words = [*node.prefix, sys.executable, str(ROOT / "tests/process/every_command.py"), str(listed)]
+    done = subprocess.run(words, env=node.environ | {"HIVEMESH_HOME": str(node.home)}, cwd=folder, capture_output=True, text=True, check=True)
+    return [(call[0], *json.loads(line)) for call, line in zip(calls, done.stdout.splitlines(), strict=True)]
+
+
+def is_json(out: str) -> bool:
+    try:
+        return out.endswith("\n") and all(json.loads(line) is not NotImplemented for line in out.splitlines())
+    except ValueError:
+        return False
+
+
+def fault_of(words: list[str], code: int | None, out: str, err: str) -> str:
+    if code is None:
+        return "does not end"
+    if "Traceback" in err or "because of an error in the node" in out + err:
+        return "breaks"
+    if "--json" not in words:
+        return "shows control characters" if "\x1b" in out + err or "\u202e" in out + err else ""
+    command = [word for word in words if not word.startswith("--")]
+    if any(tuple(command[: len(one)]) == one for one in NOT_JSON) or (command[0] == "events" and not out):
+        return ""
+    if not is_json(out):
+        return "prints something else than JSON"
+    return "prints several values" if out.count("\n") > 1 and command[0] not in ("events", "run", "logs", "wait") else ""
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    ("state", "options", "word", "stdin"),
+    [("down", ["--json"], "x", "closed"), ("empty", ["--json"], "x", "/dev/null"), ("many", ["--json", "--yes"], "shop", "/dev/zero"), ("many", [], HOSTILE, "/dev/zero")],
+    ids=["down", "empty", "many", "plain"],
+)
+def test_o_c1_o_c2_json_is_one_value_names_are_escaped_and_nothing_waits_for_input(tmp_path: Path, state: str, options: list[str], word: str, stdin: str):
+    with open_lab() as lab, open_clinic(tmp_path) as network, closing(ServiceManagers(tmp_path / "managers", works=False)) as managers:
+        lab.add_host("mini")
+        mini = patient(network)
+        mini.prefix, mini.environ["PATH"] = lab.command("mini"), f"{managers.folder}:{mini.environ['PATH']}"
+        shop = repository(mini)
+        if state == "many":
+            (shop / "README.md").write_text(f"# Shop {HOSTILE}\n\nPrices are whole cents.\n")
+            git(mini, shop, "add", "-A")
+            git(mini, shop, "commit", "-qm", HOSTILE)
+            write_sample(mini.user / ".claude", mini.user / ".codex", time.time_ns() // 1_000_000)
+        if state != "down":
+            start(mini)
+        calls = [([*options, *line], stdin) for line in command_lines(word)]
+        if state == "many":
+            before = (["run", "mini", "--", "echo", HOSTILE], ["invite"], ["query", "index"], ["access", "grant", "shop"], ["hive", "learn", f"Use {HOSTILE} here"], ["hold", "on", "--reason", HOSTILE])
+            calls[:0] = [(["--json", "--yes", *line], "/dev/null") for line in (*before, ["hold", "off"])]
+        faults = [(" ".join(ran[0]), fault, (ran[2] + ran[3])[-300:]) for ran in run_all(mini, shop, calls) if (fault := fault_of(*ran))]
+        if pid_of(mini):
+            mini.run("down", "--terminals", "--yes")
+        assert faults == []

@@ -1,0 +1,153 @@
+"""Troubles between machines: each is made to happen, ``doctor`` names it, and its advice ends it (O-C3)."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.process.nodes import Network, Node, free_port, until
+from tests.process.troubles import (
+    follow,
+    gone,
+    named,
+    open_clinic,
+    patient,
+    rows_of_node,
+    set_clock,
+    soon_gone,
+    soon_named,
+    start,
+)
+from tests.released.installation import RELEASED, Installation, build
+
+DAY_S = 86_400
+
+
+@pytest.fixture
+def network(tmp_path: Path) -> Iterator[Network]:
+    with open_clinic(tmp_path) as found:
+        yield found
+
+
+def fleet(network: Network, *names: str) -> list[Node]:
+    """Make linked machines whose clocks can be set."""
+    nodes = [patient(network, name) for name in names]
+    for node in nodes:
+        set_clock(node, 0)
+    start(*nodes)
+    for node in nodes[1:]:
+        network.pair(nodes[0], node)
+    until("all are linked", lambda: all(node.sees(*(other for other in nodes if other is not node)) for node in nodes))
+    return nodes
+
+
+def clock_rows(node: Node) -> list[str]:
+    return [row["found"] for row in rows_of_node(node) if row["trouble"] == "clock"]
+
+
+def test_o_c3_a_clock_that_is_off_by_minutes(network: Network):
+    """The clock of a process stands in for the system's, which a test cannot set."""
+    laptop, mini = fleet(network, "laptop", "mini")
+    set_clock(mini, 90)
+    assert clock_rows(laptop) == []
+    set_clock(mini, 180)
+    assert "sudo " in named(laptop, "clock", "the clock of mini is 3 min ahead of this machine's")["mend"]
+    assert clock_rows(mini) == ["the clock of laptop is 3 min behind this machine's"]
+    set_clock(mini, 0)
+    assert clock_rows(laptop) == []
+
+
+@pytest.mark.soak
+def test_o_c3_the_majority_says_whose_clock_is_wrong(network: Network):
+    laptop, mini, _ = fleet(network, "laptop", "mini", "tower")
+    for error_s, said in ((-4 * 60, "4 min behind"), (-DAY_S, "24.0 h behind"), (20 * 60, "20 min ahead of")):
+        set_clock(mini, error_s)
+        soon_named(mini, "clock", f"this machine's clock is {said} laptop, tower")
+        assert soon_named(laptop, "clock", f"the clock of mini is {said} this")["mend"].startswith("on that machine: ")
+    set_clock(mini, 0)
+    soon_gone(laptop, "clock")
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(("error_s", "said"), [(240, "4 min ahead of"), (-240, "4 min behind"), (3600, "ahead of"), (-3600, "behind")])
+def test_the_clock_of_a_released_machine_is_read_from_its_presence(network: Network, error_s: int, said: str):
+    laptop, mini = patient(network, "laptop"), patient(network, "mini")
+    released = Installation(network.folder / "released", RELEASED[0])
+    set_clock(released.given_to(mini), error_s, released.program)
+    start(laptop, mini)
+    network.pair(laptop, mini)
+    soon_named(laptop, "clock", "the clock of mini is at least", said)
+
+
+@pytest.mark.soak
+def test_o_c3_a_machine_that_is_down_has_moved_or_is_days_off(network: Network):
+    laptop, mini = fleet(network, "laptop", "mini")
+    mini.run("down")
+    follow(soon_named(laptop, "unreachable", "mini is not reached", "connection refused"), "hivemesh up -d", mini)
+    soon_gone(laptop, "unreachable")
+
+    for node in (laptop, mini):
+        node.run("down")
+        node.run("config", "set", "listen", address := f"127.0.0.1:{free_port()}")
+    start(laptop, mini)
+    follow(soon_named(laptop, "unreachable", "connection refused"), "hivemesh connect mini HOST:PORT", laptop, **{"HOST:PORT": address})
+    soon_gone(laptop, "unreachable")
+
+    mini.run("down")
+    set_clock(mini, -3 * DAY_S)
+    start(mini)
+    assert "`date`" in soon_named(laptop, "refused", "mini is not reached")["mend"]
+    set_clock(mini, 0)
+    soon_gone(laptop, "refused", "unreachable")
+
+
+@pytest.mark.soak
+def test_o_c3_a_certificate_that_ends_soon_or_has_ended(network: Network):
+    laptop, mini = fleet(network, "laptop", "mini")
+    laptop.run("down")
+    for node in (laptop, mini):
+        set_clock(node, 80 * DAY_S)
+    row = named(mini, "certificate", "ends in 10 days")
+    start(laptop)
+    follow(row, "hivemesh mesh renew mini", laptop)
+    soon_gone(mini, "certificate")
+    laptop.run("down")
+    for node in (laptop, mini):
+        set_clock(node, 300 * DAY_S)
+    row = named(mini, "certificate", "expired at")
+    start(laptop)
+    named(laptop, "certificate", "the certificate of mini")
+    follow(row, "hivemesh mesh renew mini", laptop)
+    soon_gone(mini, "certificate")
+
+
+@pytest.mark.soak
+def test_o_c3_a_copied_home(network: Network):
+    laptop, mini = fleet(network, "laptop", "mini")
+    mini.run("down")
+    copy = patient(network, "copy")
+    shutil.copytree(mini.home, copy.home, ignore=shutil.ignore_patterns("run", "config.toml"), dirs_exist_ok=True)
+    start(mini)
+    until("they are linked again", lambda: laptop.sees(mini))
+    start(copy)
+    follow(soon_named(copy, "clone", "duplicate identity"), "hivemesh leave", copy, leave="leave --yes")
+    soon_gone(copy, "clone")
+    assert copy.id != mini.id
+    until("the original is linked", lambda: laptop.sees(mini))
+
+
+@pytest.mark.soak
+def test_o_c3_a_node_of_another_version_here_and_there(network: Network):
+    laptop, mini = patient(network, "laptop"), patient(network, "mini")
+    installation = Installation(network.folder / "released", RELEASED[0])
+    start(laptop, installation.given_to(mini))
+    network.pair(laptop, mini)
+    assert soon_named(laptop, "version", "mini runs hivemesh 0.1.0")["mend"] == "hivemesh update --ssh USER@HOST"
+    installation.install(build(network.folder / "wheel"))  # What that command does there.
+    follow(named(mini, "outdated", "the node runs 0.1.0"), "hivemesh down && hivemesh up -d", mini)
+    gone(mini, "outdated")
+    until("they are linked again", lambda: laptop.sees(mini))
+    soon_gone(laptop, "version")
