@@ -54,7 +54,7 @@ def judge_clocks(leads: Mapping[str, Lead], platform: str) -> list[Check]:
     command = "sudo sntp -sS time.apple.com" if platform == "darwin" else "sudo timedatectl set-ntp true"
     middle_ms = statistics.median_low(lead.ms for lead in leads.values()) if leads else 0
     agreeing = [name for name, lead in off.items() if abs(lead.ms - middle_ms) < CLOCKS_APART_MS]
-    if len(agreeing) > max(1, len(leads) // 2):
+    if len(agreeing) > (len(leads) + 1) // 2:
         found = f"this machine's clock is {_apart(Lead(-middle_ms, all(off[name].measured for name in agreeing)))} {_some(agreeing)}"
         return [Check("clock", "warn", found, command, "clock")]
     where = "on that machine" if len(off) < len(leads) else "on the machine whose `date` is wrong"

@@ -36,7 +36,7 @@ def test_agents_e29_settings_by_file_project_and_flag_and_many_terminals(tmp_pat
 
         ask(shop, "config", "add", "rules", 'deny command="npm publish"')
         (shop / ".hivemesh").mkdir()
-        (shop / ".hivemesh/rules").write_text('deny command="make deploy"\nlimit usd=5 per=session then=stop\nallow command="npm publish"\n')
+        (shop / ".hivemesh/rules").write_text('deny command="make deploy"\nlimit usd=5 per=session then=ask\nallow command="npm publish"\n')
         mini.up("--runs", "off")
 
         resolved = {row["key"]: (row["value"], row["set"]) for row in ask(shop, "claudectl", "--config")}

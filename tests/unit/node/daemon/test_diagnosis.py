@@ -24,7 +24,7 @@ MINI = Member(bytes(16), bytes(32), "mini", bytes(16), "ana", True, frozenset(),
         ([3], ["the clock of a is 3 min ahead of this machine's; on the machine whose `date` is wrong"]),
         ([0, -5], ["the clock of b is 5 min behind this machine's; on that machine"]),
         ([120, 120], ["this machine's clock is 2.0 h behind a, b; sudo timedatectl set-ntp true"]),
-        ([-4, -4, 0], ["this machine's clock is 4 min ahead of a, b; sudo timedatectl set-ntp true"]),
+        ([-4, -4, -4, 0], ["this machine's clock is 4 min ahead of a, b, c; sudo timedatectl set-ntp true"]),
         ([4, 4, 0, 0], [f"the clock of {name} is 4 min ahead of this machine's; on that machine" for name in "ab"]),
     ],
 )
