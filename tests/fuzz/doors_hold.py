@@ -1,10 +1,11 @@
-"""The doors of holds: their records and messages."""
+"""The doors of holds: their records and messages; and that of the clock of another machine."""
 
 from __future__ import annotations
 
 from mesh.base.codec import encode
 from node.limits.hold.merge import Published, bodies, news
 from node.limits.hold.records import read_body_untrusted
+from node.messages import clock
 from node.messages.hold import (
     FLEET,
     HOLD_MESSAGES,
@@ -31,6 +32,9 @@ def _record(data: bytes) -> None:
 
 HOLD: dict[str, Door] = {
     "node.limits.hold.records.read_body_untrusted": Door(_record, (encode(HoldBody((Hold(bytes(8), 2, FLEET, "", "night", "laptop", 1),), (_END,))),)),
+    "mesh.base.codec.Registry.decode_untrusted clock": Door(
+        lambda data: clock.CLOCK_MESSAGES.decode_untrusted(data, bytes_max=clock.MESSAGE_BYTES_MAX), (clock.CLOCK_MESSAGES.encode(clock.ClockReading(1 << 40)),)
+    ),
     "mesh.base.codec.Registry.decode_untrusted holds": Door(
         lambda data: HOLD_MESSAGES.decode_untrusted(data, bytes_max=MESSAGE_BYTES_MAX),
         (HOLD_MESSAGES.encode(AskWaiting((_END,), "claude:0a1b")), HOLD_MESSAGES.encode(Waiting(2, 1))),
