@@ -80,7 +80,7 @@ class TokenHandlers:
         return [token.json() for token in await self.tokens.revoke(call.text("token"))]
 
 
-async def _listen(wanted: Endpoint | None, *, stated: bool) -> tuple[list[trio.SocketListener], str]:
+async def open_api_listeners(wanted: Endpoint | None, *, stated: bool) -> tuple[list[trio.SocketListener], str]:
     """Open the listeners; returns the reason if the default address cannot be used, which does not keep the node from starting."""
     try:
         try:
@@ -144,7 +144,7 @@ async def start_web(parts: OperateParts, nursery: trio.Nursery) -> None:
     """
     node, settings = parts.node, parts.node.live.current
     tokens = TokenStore(node.home.tokens_dir, read_clock, parts.is_restored, node.journal.record)
-    listeners, trouble = await _listen(settings.api_listen, stated="api.listen" in settings.stated)
+    listeners, trouble = await open_api_listeners(settings.api_listen, stated="api.listen" in settings.stated)
     bound = [Endpoint(*listener.socket.getsockname()[:2]) for listener in listeners]
     handlers, machines, work = TokenHandlers(tokens, next(iter(bound), None), trouble), MachineViews(parts.machines, parts.fleet), WorkViews(node, parts.verbs)
     parts.verbs.update({"dashboard": handlers.dashboard, "api.token": handlers.token, "api.tokens": handlers.listed, "api.revoke": handlers.revoke})

@@ -1,0 +1,87 @@
+"""The store of tokens and codes."""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from mesh.base.clock import read_clock
+from mesh.base.errors import OurFault, Refused, Usage
+from node.web.tokens import TOKENS_MAX, Ticket, TokenStore
+
+DEVICE = Ticket("device", "phone")
+
+
+class Home:
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.now, self.restored = folder / "tokens", read_clock(), False
+
+    def start(self) -> TokenStore:
+        return TokenStore(self.folder, lambda: self.now, lambda: self.restored, lambda *_, **__: None)
+
+    def wait(self, seconds: float) -> None:
+        self.now = replace(self.now, wall_ms=self.now.wall_ms + int(1000 * seconds))
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Home:
+    return Home(tmp_path)
+
+
+async def test_all_tokens_but_a_pages_outlast_a_restart_until_they_expire(home: Home):
+    store = home.start()
+    secrets = [(await store.mint(ticket))[0] for ticket in (Ticket("page", "p"), DEVICE, Ticket("watch", "w", 60, "session"))]
+    assert [token and token.kind for token in map(home.start().find_untrusted, secrets)] == [None, "device", "watch"]
+    home.wait(60)
+    assert [token.kind for token in store.listed()] == ["page", "device"]
+
+
+def test_security_14_a_code_counts_once_and_for_a_short_time(home: Home):
+    store = home.start()
+    first, late = store.new_code(DEVICE, 30), store.new_code(DEVICE, 30)
+    assert (store.find_untrusted(first), store.take_code_untrusted(first), store.take_code_untrusted(first)) == (None, DEVICE, None)
+    home.wait(30)
+    assert (store.has_code("device"), store.take_code_untrusted(late)) == (False, None)
+
+
+@pytest.mark.parametrize("names", ["*", "tokens.json"])
+async def test_next_25_a_revoked_token_does_not_come_back_with_copied_files(home: Home, tmp_path: Path, names: str):
+    store = home.start()
+    secret, token = await store.mint(DEVICE)
+    shutil.copytree(home.folder, tmp_path / "copy")
+    await store.revoke(token.id)
+    for path in (tmp_path / "copy").glob(names):
+        shutil.copy2(path, home.folder)
+    assert home.start().find_untrusted(secret) is None
+
+
+async def test_next_25_a_restored_home_takes_no_stored_token_and_voids_them_when_it_resumes(home: Home):
+    store = home.start()
+    secret, _ = await store.mint(DEVICE)
+    home.restored = True
+    page, _ = await store.mint(Ticket("page", "p"))
+    assert store.find_untrusted(secret) is None
+    with pytest.raises(Refused, match="restored"):
+        await store.mint(DEVICE)
+    await store.void_stored()
+    home.restored = False
+    assert (store.find_untrusted(secret), home.start().listed(), bool(store.find_untrusted(page))) == (None, [], True)
+
+
+async def test_a_further_page_replaces_the_oldest(home: Home):
+    store = home.start()
+    secrets = [(await store.mint(Ticket("page", "p")))[0] for _ in range(TOKENS_MAX + 1)]
+    assert [bool(store.find_untrusted(secret)) for secret in secrets] == [False] + [True] * TOKENS_MAX
+
+
+async def test_a_token_that_cannot_be_stored_is_not_made(home: Home):
+    home.folder.touch()
+    store = home.start()
+    with pytest.raises(OurFault):
+        await store.mint(DEVICE)
+    with pytest.raises(Usage):
+        await store.mint(Ticket("read", "line\nend"))
+    assert store.listed() == []
