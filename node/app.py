@@ -66,6 +66,7 @@ from node.api.move import MeshMove
 from node.api.node import NodeHandlers
 from node.api.operate.compose import start_operating
 from node.api.operate.parts import OperateParts
+from node.api.operate.web import remove_api_files
 from node.api.pair import PairHandlers
 from node.api.promote import PromoteHandlers
 from node.api.results import EditGate
@@ -163,16 +164,19 @@ async def run_node(
     ready = False
     async with open_control_socket(choose_control_address(home, os.environ)) as control, trio.open_nursery() as nursery:
         await nursery.start(_run_signals, ending)
-        while not ending.is_set():
-            async with open_node(home, settings, overrides, guard, ending) as inside, trio.open_nursery() as serving:
-                if not ready:
-                    on_ready(inside.facts())
-                    ready = True
-                listener = trio.SocketListener(control.socket.dup())
-                serving.start_soon(run_control, listener, inside.verbs, inside.admit)
-                await inside.over.wait()
-                serving.cancel_scope.cancel()
-            settings = load_settings(home, os.environ, overrides)
+        try:
+            while not ending.is_set():
+                async with open_node(home, settings, overrides, guard, ending) as inside, trio.open_nursery() as serving:
+                    if not ready:
+                        on_ready(inside.facts())
+                        ready = True
+                    listener = trio.SocketListener(control.socket.dup())
+                    serving.start_soon(run_control, listener, inside.verbs, inside.admit)
+                    await inside.over.wait()
+                    serving.cancel_scope.cancel()
+                settings = load_settings(home, os.environ, overrides)
+        finally:
+            remove_api_files(home)
         nursery.cancel_scope.cancel()
 
 

@@ -167,9 +167,12 @@ class Feed:
             await self._poll(name, tasks if name == "tasks" else partial(run, "hold.status" if name == "hold" else name, {}), publish)
 
     async def _poll(self, name: str, read: Callable[[], Awaitable[object]], publish: Callable[[object], None]) -> None:
+        wait_s = REFRESH_S
         with self._changes[name]() as changes:
             while True:
                 publish(await read())
                 await trio.sleep(_GAPS_S.get(name, 0.25))
-                with trio.move_on_after(REFRESH_S):
+                with trio.move_on_after(wait_s) as waited:
                     await changes.receive()
+                # A task's result is stored shortly after its last state, without a notification.
+                wait_s = min(2 * wait_s, REFRESH_S) if waited.cancelled_caught or name != "tasks" else 0.5

@@ -20,7 +20,7 @@ from mesh.records.kinds import ACCEPTANCE, FORGOTTEN, HOLD, LESSON, PRESENCE, SE
 from node.api.operate.machine_views import MachineViews
 from node.api.operate.parts import OperateParts
 from node.api.operate.work_views import WorkViews
-from node.config.addresses import Endpoint
+from node.config.addresses import Endpoint, parse_endpoint
 from node.control.call import Call
 from node.home.lock import write_note
 from node.home.paths import Home, read_note
@@ -110,15 +110,25 @@ def _changes(parts: OperateParts) -> dict[str, Changes]:
     return {"tasks": parts.task_changes, **{topic: partial(parts.node.replica.changes, wanted) for topic, wanted in kinds.items()}}
 
 
-def _remove_notes(home: Home) -> None:
+def remove_api_files(home: Home) -> None:
+    """Remove the files that lead to the interface, when the process ends."""
     for path in (home.api_file, home.api_token_file, home.dashboard_file):
         with suppress(OSError):
             path.unlink()
 
 
-def _write_notes(home: Home, tokens: TokenStore, bound: Endpoint) -> None:
+def _earlier(home: Home) -> tuple[int, str]:
+    """Return the port and the token that this process had before it joined another mesh; else 0 and nothing."""
+    with suppress(ValueError, KeyError, TypeError, Usage):
+        found = json.loads(read_note(str(home.api_file)))
+        if found["pid"] == os.getpid():
+            return parse_endpoint(str(found["api"])).port, read_note(str(home.api_token_file))
+    return 0, ""
+
+
+def _write_api_files(home: Home, tokens: TokenStore, bound: Endpoint, earlier: str) -> None:
     """Write the address and the token of this run, for scripts; a full disk does not keep the node from starting."""
-    secret = read_note(str(home.chosen_token_file)) or new_secret()
+    secret = read_note(str(home.chosen_token_file)) or earlier or new_secret()
     with suppress(OSError):
         home.chosen_token_file.unlink()
     tokens.accept_for_run(Ticket("script", "api.token"), secret)
@@ -129,13 +139,6 @@ def _write_notes(home: Home, tokens: TokenStore, bound: Endpoint) -> None:
         _log.warning("%s", fault.message)
 
 
-async def _run(web: WebServer, home: Home) -> None:
-    try:
-        await web.run()
-    finally:
-        _remove_notes(home)
-
-
 async def start_web(parts: OperateParts, nursery: trio.Nursery) -> None:
     """Listen, and add the handlers.
 
@@ -144,7 +147,10 @@ async def start_web(parts: OperateParts, nursery: trio.Nursery) -> None:
     """
     node, settings = parts.node, parts.node.live.current
     tokens = TokenStore(node.home.tokens_dir, read_clock, parts.is_restored, node.journal.record)
-    listeners, trouble = await open_api_listeners(settings.api_listen, stated="api.listen" in settings.stated)
+    (port, secret), wanted = _earlier(node.home), settings.api_listen
+    listeners, trouble = await open_api_listeners(wanted._replace(port=port) if wanted and port and not wanted.port else None, stated=False)
+    if not listeners:
+        listeners, trouble = await open_api_listeners(wanted, stated="api.listen" in settings.stated)
     bound = [Endpoint(*listener.socket.getsockname()[:2]) for listener in listeners]
     handlers, machines, work = TokenHandlers(tokens, next(iter(bound), None), trouble), MachineViews(parts.machines, parts.fleet), WorkViews(node, parts.verbs)
     parts.verbs.update({"dashboard": handlers.dashboard, "api.token": handlers.token, "api.tokens": handlers.listed, "api.revoke": handlers.revoke})
@@ -156,12 +162,12 @@ async def start_web(parts: OperateParts, nursery: trio.Nursery) -> None:
 
     parts.web = web = WebServer(WebParts(tokens, Operations(parts.verbs, parts.admit), _changes(parts), metrics))
     parts.on_resume.append(tokens.void_stored)
-    _remove_notes(node.home)
-    nursery.start_soon(_run, web, node.home)
-    if settings.api_listen is not None and bound:
+    remove_api_files(node.home)
+    nursery.start_soon(web.run)
+    if wanted is not None and bound:
         parts.machines.api.append(str(bound[0]))
-        _write_notes(node.home, tokens, bound[0])
-        entrance = _entrance(settings.api_listen, bound)
+        _write_api_files(node.home, tokens, bound[0], secret)
+        entrance = _entrance(wanted, bound)
         for listener in listeners:
             nursery.start_soon(web.serve, listener, entrance)
         if all(ipaddress.ip_address(one.host).is_loopback for one in bound):

@@ -48,7 +48,7 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
         ("claudectl --brain --insights never", "unrecognized"),
         ("claudectl --notify --budget 5", "--notify"),
         ("claudectl --headless --budget 5", "--budget"),
-        ("relay serve --auth-token SECRET --http-port 9876", "--auth-token"),
+        ("relay serve --auth-token SECRETä --http-port 9876", "ASCII characters"),
         ("relay interrupt --peer mini a reroute", "only for TASK stop"),
         ("relay delegate mini x --cwd /nonexistent", "folder on this machine"),
         ("claudectl bus send impl SECRET", "`claudectl bus send` has no counterpart"),

@@ -197,6 +197,9 @@ async def test_a_listener_that_does_not_read_is_dropped(tmp_path: Path, autojump
     served = Served(tmp_path)
     events = feed.Feed(served.parts.operations, served.parts.changes)
 
+    async def stall(data: bytes) -> None:
+        await trio.sleep_forever()
+
     async def change() -> None:
         for number in range(2 * feed.BACKLOG_MAX):
             served.rows = [{"node": str(number)}]
@@ -207,7 +210,7 @@ async def test_a_listener_that_does_not_read_is_dropped(tmp_path: Path, autojump
         async with trio.open_nursery() as nursery:
             nursery.start_soon(events.run)
             nursery.start_soon(change)
-            await events.listen(["peers"], lambda data: trio.sleep_forever())
+            await events.listen(["peers"], stall)
             nursery.cancel_scope.cancel()
 
 

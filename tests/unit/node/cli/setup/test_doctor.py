@@ -12,7 +12,7 @@ import threading
 import pytest
 
 from mesh.base.errors import OurFault
-from node.cli.setup import doctor, machine_checks, node_checks
+from node.cli.setup import machine_checks, node_checks
 from node.config.settings import load_settings
 from node.home.lock import make_home
 from node.home.paths import find_home
