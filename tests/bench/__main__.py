@@ -27,6 +27,7 @@ from tests.bench import (
     bench_terminals,
     bench_trees,
     bench_tui,
+    bench_web,
     bench_year,
 )
 
@@ -44,6 +45,7 @@ if __name__ == "__main__":
     bench_screen.main()
     bench_reach.main()
     bench_tui.main()
+    bench_web.main()
     bench_git.main()
     bench_spend.main()
     bench_budgets.main()
