@@ -7,7 +7,7 @@ import http.client
 import json
 import socket
 import ssl
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime, timedelta
@@ -52,11 +52,17 @@ class Authority:
         return builder.sign(self._key, hashes.SHA256())
 
 
-def _socket_in(namespace: str) -> socket.socket:
-    if namespace:
-        with open(f"/run/netns/{namespace}") as file:
-            assert ctypes.CDLL(None).setns(file.fileno(), 0) == 0
-    return socket.socket()
+def run_in(namespace: str, function: Callable[[], Any]) -> Any:
+    """Call a function in a thread whose sockets and processes belong to a network namespace; an empty name is the present one."""
+
+    def run() -> Any:
+        if namespace:
+            with open(f"/run/netns/{namespace}") as file:
+                assert ctypes.CDLL(None).setns(file.fileno(), 0) == 0
+        return function()
+
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(run).result()
 
 
 class Visitor:
@@ -70,8 +76,7 @@ class Visitor:
 
     def connect(self) -> socket.socket:
         """Connect, with the handshake of TLS."""
-        with ThreadPoolExecutor(1) as thread:
-            raw = thread.submit(_socket_in, self.namespace).result()
+        raw = run_in(self.namespace, socket.socket)
         raw.settimeout(NEAR_S)
         try:
             raw.connect((self.url.hostname, self.url.port))

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.phones import Visitor, events
+from tests.fakes.browser import open_browser
+from tests.fakes.phones import Visitor, events, run_in
 from tests.lan.lab import Lab, open_lab
 from tests.process.nodes import Node, open_network, until
 from tests.process.prompts import Session, reply, verb
@@ -102,6 +103,30 @@ def test_a_device_outlasts_a_restart_and_a_vpn_that_comes_late_or_anew(lab: Lab,
     lab.run("laptop", "ip", "link", "set", "vpn0", "up")
     until("a LAN with the name and address of the VPN is refused", lambda: any("vpn0 is no VPN" in text for text in verb(laptop, "status")["warnings"]))
     assert listening(lab) == []
+
+
+@pytest.mark.soak
+@pytest.mark.skipif(not shutil.which("chromedriver"), reason="needs chromium and chromedriver")
+def test_the_page_and_a_link_work_in_chromium_on_a_vpn_without_a_secure_context(lab: Lab, laptop: Node, tmp_path: Path) -> None:
+    for host in ENDS:
+        tunnel(lab, host)
+    session = Session(laptop, laptop.user)
+    hook = session.prompt(command="make here")
+    session.item(laptop)
+
+    def browse() -> None:
+        with open_browser(tmp_path, f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {VPN}.1") as browser:
+            browser.call("/url", url=(url := verb(laptop, "phone")["url"]))
+            until("it is paired", lambda: browser.evaluate("JSON.stringify(localStorage).includes('hmt_')"))
+            browser.call("/url", url=url.partition("#")[0] + "#inbox")
+            allow = "[...document.querySelectorAll('button')].find((one) => /^Allow/.test(one.textContent) && !one.disabled && one.ariaDisabled != 'true')"
+            until("the prompt is shown", lambda: browser.evaluate(f"!!{allow}"))
+            assert browser.evaluate(f"{allow}.click() ?? isSecureContext") is False
+            assert reply(hook) == {"behavior": "allow"}
+            browser.call("/url", url=verb(laptop, "share.watch", session=session.id, life_s=600)["url"])
+            until("the session is shown", lambda: "Read-only" in browser.evaluate("document.body.innerText"))
+
+    run_in(lab.namespace("phone"), browse)
 
 
 @pytest.mark.soak

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import base64
-import hashlib
 import json
-import os
 import re
 import shlex
 import shutil
@@ -20,8 +17,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import serialization
 
 from node.cli.client import NodeError, call
 from node.home.paths import find_home
@@ -308,7 +303,7 @@ def test_on_a_terminal_phone_draws_the_code_and_says_who_used_it(world: World) -
 def test_without_a_private_network_a_link_is_for_this_machine_and_says_so(world: World) -> None:
     verb(world.mini, "config.set", key="phone.interface", value="lo")
     said = world.mini.run("share", "shared", "--watch", "1h")
-    assert (said.out.startswith("http://127.0.0.1:"), "works only on this machine" in said.err, "Tailscale" in said.err) == (True, True, True)
+    assert (said.out.startswith("http://127.0.0.1:"), "works only here" in said.err, "Tailscale" in said.err) == (True, True, True)
     with Visitor(said.out.strip()).open("/api/watch") as stream:
         assert next(events(stream))[1]["state"]["title"] == "about the tax"
     assert " shared " in world.mini.run("share", "list").out
@@ -342,18 +337,17 @@ def test_next_29_a_real_ntfy_server_gets_a_link_without_a_token(world: World, tm
 
 
 @pytest.mark.soak
-@pytest.mark.skipif(not shutil.which("chromedriver"), reason="needs chromium and chromedriver")
+@pytest.mark.skipif(not (shutil.which("chromedriver") and shutil.which("certutil")), reason="needs chromium, chromedriver and certutil (Debian: libnss3-tools)")
 def test_next_5_chromium_pairs_by_tls_answers_from_a_new_tab_and_watches(world: World, tmp_path: Path) -> None:
     laptop, session = world.laptop, Session(world.laptop, world.laptop.user)
-    key = x509.load_pem_x509_certificate(world.authority.certificate_file.read_bytes()).public_key()
-    pin = base64.b64encode(hashlib.sha256(key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)).digest()).decode()
+    (trusted := tmp_path / ".pki" / "nssdb").mkdir(parents=True)
+    for words in (["-N", "--empty-password"], ["-A", "-t", "C,,", "-n", "test", "-i", str(world.authority.file)]):
+        subprocess.run(["certutil", "-d", f"sql:{trusted}", *words], check=True)
     verb(laptop, "config.set", key="phone.host", value=HOSTS[1])
-    with open_browser(tmp_path, f"--ignore-certificate-errors-spki-list={pin}", "--window-size=420,860") as browser:
+    with open_browser(tmp_path, "--window-size=420,860") as browser:
 
-        def wait_text(text: str, picture: str = "") -> None:
+        def wait_text(text: str) -> None:
             until(f"the page shows {text}", lambda: text in browser.evaluate("document.body.innerText"))
-            if picture and (folder := os.environ.get("HIVEMESH_PICTURES")):
-                Path(folder, f"{picture}.png").write_bytes(base64.b64decode(browser.call("/screenshot", "GET")))
 
         url = verb(laptop, "phone")["url"]
         browser.call("/url", url=url)
@@ -365,7 +359,7 @@ def test_next_5_chromium_pairs_by_tls_answers_from_a_new_tab_and_watches(world: 
         browser.call("/window", handle=browser.call("/window/new", type="tab")["handle"])
         browser.call("/url", url=url.partition("#")[0] + "#inbox")
         wait_text("make here")
-        wait_text("sessions.answer_from", "phone")
+        wait_text("sessions.answer_from")
         allow = "[...document.querySelectorAll('button')].filter((one) => /^Allow/.test(one.textContent) && !one.disabled && one.ariaDisabled != 'true')"
         until("one prompt can be allowed", lambda: browser.evaluate(f"{allow}.length") == 1)
         browser.evaluate(f"{allow}[0].click()")
@@ -379,7 +373,7 @@ def test_next_5_chromium_pairs_by_tls_answers_from_a_new_tab_and_watches(world: 
         wait_text("finished the tax")
         browser.evaluate("document.querySelector('details').open = true")
         world.go_on(MARKUP)
-        wait_text(MARKUP, "watch")
+        wait_text(MARKUP)
         assert browser.evaluate("[location.hash, document.images.length, document.querySelector('details').open]") == ["", 0, True]
         verb(laptop, "unshare", project=link["id"])
         wait_text("expired or was ended")

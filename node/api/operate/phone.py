@@ -48,6 +48,13 @@ class _Code:
     until_s: float = -math.inf
 
 
+def _name(call: Call) -> str | None:
+    name = call.optional_text("name")
+    if name is not None and not (0 < len(name) <= NAME_CHARS_MAX and name.isprintable()):
+        raise Usage(f"--name needs 1 to {NAME_CHARS_MAX} printable characters")
+    return name
+
+
 def _is_named(text: str, *ids: str) -> bool:
     return len(text) >= PREFIX_CHARS_MIN and any(id_.startswith(text) for id_ in ids)
 
@@ -59,15 +66,13 @@ class _Remote:
         self.web, self.tokens, self.code = web, web.tokens, _Code()
         self.uses = Uses(str(parts.node.home.tokens_dir / "devices.json"), self.tokens, read_clock)
         self.listener = OuterListener(lambda: parts.node.live.current, read_clock, self._serve, self._is_needed, nursery)
-        self.making = trio.Lock()
-        """Held from the opening of the listener until the code or token exists, so that it is not closed between."""
         self._home, self._live = parts.node.home, parts.node.live
 
     def _is_needed(self) -> bool:
         settings = self._live.current
         has_place = bool(settings.phone_interface or settings.phone_certificate)  # Else links are those of the loopback address.
         has_code = trio.current_time() < self.code.until_s
-        return self.making.locked() or has_code or bool(self.tokens.listed("device")) or (has_place and bool(self.tokens.listed("watch")))
+        return has_code or bool(self.tokens.listed("device")) or (has_place and bool(self.tokens.listed("watch")))
 
     async def _serve(self, listener: trio.SocketListener, place: Place, certificate: Certificate | None) -> None:
         on_use = partial(self.uses.record, tls=place.tls)
@@ -101,7 +106,6 @@ class _Remote:
         Raises:
             MeshError: There is no safe place.
         """
-        self.listener.wake()
         if not self._live.current.phone_interface and (name := await self.listener.choose_interface()):
             self._save("phone.interface", name)
         is_first = "phone.port" not in self._live.current.stated and not self.tokens.listed("device") and not self.tokens.listed("watch")
@@ -147,8 +151,8 @@ class _PhoneHandlers:
 
     async def pair(self, call: Call) -> object:
         """Make the code for a new device, in place of an earlier one; with ``wait``, it lasts only as long as the call."""
-        remote, wanted, waits = self.remote, call.optional_text("name", bytes_max=4 * NAME_CHARS_MAX), call.flag("wait")
-        async with remote.making:
+        remote, wanted, waits = self.remote, _name(call), call.flag("wait")
+        async with remote.listener.hold():
             names = [token.name for token in remote.tokens.listed("device")]
             if len(names) >= DEVICES_MAX:
                 raise Refused(f"{DEVICES_MAX} devices are paired already", reason="limit", hint="revoke one; see: hivemesh phone list")
@@ -219,12 +223,14 @@ class _LinkHandlers:
             what = "no agent runs in this terminal" if shown["session"] is None else "this is a delegated task, whose output a link cannot show"
             raise Usage(what, hint="choose a session: hivemesh fleet")
         watched = Watched(shown["agent"], shown["session"], state.get("project"))
-        ticket = Ticket("watch", call.optional_text("name", bytes_max=4 * NAME_CHARS_MAX) or "link", life_s, watched.subject())
-        async with remote.making:
+        ticket = Ticket("watch", _name(call) or "link", life_s, watched.subject())
+        async with remote.listener.hold():
             if len(remote.tokens.listed("watch")) >= LINKS_MAX:
                 raise Refused(f"there are {LINKS_MAX} links already", reason="limit", hint="end one; see: hivemesh share list")
             url, reach, further = await self._place(call)
             secret, token = await remote.tokens.mint(ticket)
+        if reach != "loopback":
+            await remote.warn(call)
         return self._row(token) | {"url": f"{url}watch#token={secret}", "reach": reach, "further": further}
 
     async def _place(self, call: Call) -> tuple[str, str, str | None]:

@@ -77,7 +77,7 @@ def _print_code(found: Mapping[str, Any], console: Console) -> None:
         console.line(row)
     console.line(found["url"])
     console.flush()
-    where = "" if found["tls"] else f", which must be in the VPN of {found['interface']}"
+    where = "" if found["tls"] else f", which must be in the same VPN ({found['interface']})"
     console.note(shown(f"scan this with the phone{where}; it works once, for 2 minutes"))
 
 

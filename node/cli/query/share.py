@@ -59,7 +59,7 @@ def _watch(arguments: argparse.Namespace, console: Console) -> int:
         console.note("it shows prompts, replies, commands and their output, without the secrets that are recognised")
         console.note(f"to end it: hivemesh unshare {found['id']}")
     if found["further"]:
-        console.warn(shown(f"warning: the link works only on this machine: {found['further']}"))
+        console.warn(shown(f"warning: the address works only here, because {found['further']}"))
     return 0
 
 

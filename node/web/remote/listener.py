@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import errno
 import logging
+import math
 import socket
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 import trio
@@ -115,20 +117,32 @@ class OuterListener:
             self._woken = trio.Event()
             if self._open is not None and not self._is_needed():
                 await trio.sleep(PARTING_S)
-            if not self._is_needed():
-                async with self._changing:
-                    await self._close()
-                self.fault, self.url, self._loaded = None, "", None
+            async with self._changing:
+                is_needed = self._is_needed()
+                await (self._keep_open() if is_needed else self._forget())
+            with trio.move_on_after(LOOK_S if is_needed else math.inf):
                 await self._woken.wait()
-                continue
-            try:
-                await self.open()
-            except MeshError as error:
-                if self.fault is None or self.fault.message != error.message:
-                    _log.warning("phones and links to sessions are not served: %s", error.message)
-                self.fault = error
-            with trio.move_on_after(LOOK_S):
-                await self._woken.wait()
+
+    async def _keep_open(self) -> None:
+        try:
+            await self.open()
+        except MeshError as error:
+            if self.fault is None or self.fault.message != error.message:
+                _log.warning("phones and links to sessions are not served: %s", error.message)
+            self.fault = error
+
+    async def _forget(self) -> None:
+        await self._close()
+        self.fault, self.url, self._loaded = None, "", None
+
+    @asynccontextmanager
+    async def hold(self) -> AsyncIterator[None]:
+        """Leave the listener to the block, which opens it and then makes the code or token that needs it."""
+        try:
+            async with self._changing:
+                yield
+        finally:
+            self.wake()
 
     async def choose_interface(self) -> str:
         """Return the value for an empty setting ``phone.interface``.
@@ -140,24 +154,23 @@ class OuterListener:
         return choose_interface(_interfaces(), certified)
 
     async def open(self) -> Place:
-        """Listen at the place that the settings describe now.
+        """Listen at the place that the settings describe now; others call this only within :meth:`hold`.
 
         Raises:
             Refused, PortTaken, OurFault: That is not safe or not possible; the listener is closed then.
         """
-        async with self._changing:
-            try:
-                certificate, certified = await self._certificate()
-                place = choose_place(_interfaces(), self._settings().phone_interface, certified, self._settings().phone_port)
-            except MeshError:
-                await self._close()
-                raise
-            if self._open is None or self._open.place != place or self._open.certificate is not certificate:
-                await self._close()
-                listeners, self._open = _listen_at(place), _Open(place, certificate)
-                self._nursery.start_soon(self._run_open, self._open, listeners)
-            self.fault, self.url = None, place.url
-            return place
+        try:
+            certificate, certified = await self._certificate()
+            place = choose_place(_interfaces(), self._settings().phone_interface, certified, self._settings().phone_port)
+        except MeshError:
+            await self._close()
+            raise
+        if self._open is None or self._open.place != place or self._open.certificate is not certificate:
+            await self._close()
+            listeners, self._open = _listen_at(place), _Open(place, certificate)
+            self._nursery.start_soon(self._run_open, self._open, listeners)
+        self.fault, self.url = None, place.url
+        return place
 
     def is_trusted(self) -> bool:
         """Return False if the listener has a certificate whose issuer this machine does not trust."""

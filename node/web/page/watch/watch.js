@@ -52,12 +52,12 @@ function drawTurns(turns, agent) {
 
 function draw({ state, turns, note, expires_at }) {
   byId("title").textContent = state.title ?? "A shared session";
-  byId("status").textContent = (state.status ?? "").replaceAll("_", " ");
+  byId("status").textContent = (state.status ?? "").replace("unknown", "").replaceAll("_", " ");
   byId("status").className = state.status ?? "";
   byId("facts").textContent = [state.project, state.branch, state.model ?? state.agent].filter(Boolean).join(" · ");
   byId("doing").textContent = state.waiting_for ?? state.doing ?? "";
   byId("note").textContent = note ?? "";
-  byId("terms").textContent = `Read-only, with secrets removed. The link ends on ${new Date(expires_at).toLocaleString()}.`;
+  byId("terms").textContent = `Read-only, without recognised secrets. The link ends on ${new Date(expires_at).toLocaleString()}.`;
   drawTurns(turns, state.agent ?? "Agent");
 }
 
