@@ -25,7 +25,7 @@ AGENTS = {
 EXAMPLES_MIN = 30
 """Without ``--soak`` a property test gets a third of its examples, but not fewer than this."""
 
-ORDER = ("sim", "released", "lan", "process", "house", "fuzz", "unit/node", "unit/mesh", "unit/query", "unit/hive", "")
+ORDER = ("sim", "released", "lan", "browser", "process", "house", "fuzz", "unit/node", "unit/mesh", "unit/query", "unit/hive", "")
 """Directories in the order in which workers take their files: long files first, so that no worker is left alone with one at the end."""
 
 # Hypothesis's own time limits fail correct tests on a busy machine.

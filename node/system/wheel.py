@@ -74,7 +74,7 @@ def _read_code() -> Iterator[tuple[str, bytes]]:
         for path in (PACKAGES / package).rglob("*"):
             inner = path.relative_to(PACKAGES)
             hidden = any(part == "__pycache__" or part.startswith(".") for part in inner.parts)
-            if path.is_file() and path != launcher and not hidden:
+            if path.is_file() and path != launcher and not hidden and not inner.is_relative_to("docs/pictures"):
                 yield f"hivemesh/packages/{inner.as_posix()}", path.read_bytes()
 
 

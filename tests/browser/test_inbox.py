@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.browser.fleet import Agent
+from tests.browser.fleet import Agent, run_task, wait_task
 from tests.browser.page import Page
 from tests.fakes.browser import CONTROL, ENTER, ESCAPE, needs_browser
 from tests.process.nodes import Node, repository, until
@@ -151,6 +151,35 @@ def test_a_machine_that_is_not_named_can_only_deny_and_is_told_what_to_type(page
         name_answerers(mini, laptop)
 
 
+def test_a_task_of_another_machine_is_approved(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    verb(laptop, "config.set", key="runs", value="ask")
+    task = run_task(mini, laptop, "echo", "approved")
+    page.find(".request .command", "echo approved")
+    page.click(".request button", "Allow")
+    wait_task(mini, task)
+
+
+def test_a_note_on_a_sessions_diff_outlives_a_change_of_its_line(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    folder = repository(mini, "notes")
+    (folder / "a.txt").write_text("two\n")
+    agent = Agent(mini, folder, "Count on").write("busy")
+    agent.event("UserPromptSubmit", prompt="Count on").wait()
+    page.click("a.session", "Count on")
+    page.click(".detail a", "Diff")
+    page.find(".code.added", "two")
+    page.browser.keys(f"jj{ENTER}why two?")
+    (folder / "a.txt").write_text("three\n")
+    page.click("button", "Refresh")
+    page.find(".note", "has changed since")
+    page.click("button", "Send 1 note")
+    page.find(".review footer", "Queued")
+    [message] = laptop.ask("say", "list", agent.id)
+    assert 'line 1, which reads "two"' in message["text"]
+    assert not page.has(".note")
+
+
 def test_a_message_reaches_a_session(page: Page, machines: list[Node]):
     laptop, mini = machines
     agent = Agent(mini, "/srv/shop", "Write the changelog").write("busy")
@@ -160,5 +189,5 @@ def test_a_message_reaches_a_session(page: Page, machines: list[Node]):
     page.browser.keys("iand the README")
     page.browser.keys(ENTER, holding=CONTROL)
     page.find(".say", "Queued")
-    assert [message["text"] for message in laptop.ask("say", "list")] == ["and the README"]
+    assert [message["text"] for message in laptop.ask("say", "list", agent.id)] == ["and the README"]
     assert page.browser.evaluate("document.querySelector('.say textarea').value") == ""

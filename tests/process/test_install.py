@@ -117,6 +117,12 @@ def test_the_manual_is_installed(program: Path, tmp_path: Path) -> None:
     assert subprocess.check_output([program, "help", "cli"], cwd=tmp_path) == (ROOT / "docs/CLI.md").read_bytes()
 
 
+def test_the_page_is_installed_and_its_pictures_are_not(program: Path) -> None:
+    installed = packages_of(program) / "hivemesh/packages"
+    assert all((installed / path.relative_to(ROOT)).exists() for path in (ROOT / "node/web/page").rglob("*"))
+    assert not (installed / "docs/pictures").exists()
+
+
 def test_nodes_runs_and_the_outsiders_server_load_nothing_of_the_current_folder(program: Path, tmp_path: Path) -> None:
     """SECURITY-NEXT 7: neither modules nor programs, wherever PYTHONPATH and PATH lead."""
     path = {"PATH": f".::{os.environ['PATH']}"}

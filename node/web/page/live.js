@@ -1,7 +1,7 @@
 // Keeps the state equal to the node's by its stream of events, and connects again when that breaks.
 
 import { forget, get, path, request } from "./api.js";
-import { redraw, state } from "./state.js";
+import { now, redraw, state } from "./state.js";
 
 const LISTS = ["sessions", "inbox", "tasks", "peers"];
 const OBJECTS = ["status", "topology", "hold"];
@@ -42,7 +42,7 @@ async function listen(stop) {
     for (let rest = "", read; !(read = await reader.read()).done; ) {
       clearTimeout(silence);
       silence = setTimeout(cut, SILENCE_MS);
-      state.heardAt = Date.now() + state.skewMs;
+      state.heardAt = now();
       const messages = (rest + read.value).split("\n\n");
       rest = messages.pop();
       for (const message of messages) {
@@ -88,9 +88,15 @@ function start(job) {
   running = { job, stop: new AbortController() };
   state.connection = "starting";
   job(running.stop.signal);
+  redraw();
 }
 
 export const connect = () => start(follow);
 
 setInterval(() => running?.job === follow && state.connection !== "out" && document.hidden && start(poll), HIDDEN_MS);
-document.addEventListener("visibilitychange", () => running?.job === poll && state.connection !== "out" && !document.hidden && connect());
+
+// A phone that has slept may hold a stream that is long dead.
+document.addEventListener("visibilitychange", () => {
+  if (!running || document.hidden || state.connection === "out") return;
+  if (running.job === poll || now() - state.heardAt > SILENCE_MS / 2) connect();
+});

@@ -2,10 +2,10 @@
 
 import { path, post } from "../api.js";
 import { h } from "../dom.js";
-import { age, counted, duration, link, sessionLink, sessionTitle } from "../format.js";
+import { age, counted, duration, link, sessionLink } from "../format.js";
 import { isArmed } from "../guard.js";
 import { drafts, may, now, redraw, state } from "../state.js";
-import { action, badge, button, draft, empty, field, heading, meta, paged, problem, refusal } from "../widgets.js";
+import { action, badge, button, dot, draft, empty, field, heading, meta, paged, problem, refusal } from "../widgets.js";
 
 const SETTLED_MS = 4000;
 const LONG_LINES = 12;
@@ -123,23 +123,27 @@ function outcome({ result, busy, error }) {
   return [{ allow: "Allowed", deny: "Denied" }[result.answer] ?? "Answered", result.note].filter(Boolean).join(": ");
 }
 
+// A session's title is its agent's word, so it is quoted behind a label.
+function source(item) {
+  if (item.task) return h("p.source", h("a", { href: link("tasks", item.task) }, `Task ${item.task.slice(0, 12)}`));
+  const row = item.session && state.sessions.find((one) => one.node === item.node && one.session === item.session);
+  const name = item.session && `Session ${item.session.slice(0, 8)}`;
+  return name && h("p.source.line", row ? h("a", { href: sessionLink(row) }, name) : name, row?.title && ` “${row.title}”`);
+}
+
 /** One request. All of its text stands above its buttons, and none of it is folded or scrolls by itself. */
 export function request({ item, overAt }, level = "h3") {
   const answering = action(`answer ${item.id} ${item.digest}`);
-  const session = state.sessions.find((row) => row.node === item.node && item.session && row.session === item.session);
   const lines = item.command.split("\n").length;
   const over = overAt !== undefined;
   const left = item.until && duration((Date.parse(item.until) - now()) / 1000);
   return h("article.request", { key: item.id, class: over && "over", tabindex: -1, "data-row": true },
-    h("header",
-      badge(item.kind, over ? "grey" : "amber"),
-      h(`${level}.line`, session ? h("a", { href: sessionLink(session) }, sessionTitle(session)) : item.task ? h("a", { href: link("tasks", item.task) }, `Task ${item.task.slice(0, 8)}`) : item.project ?? item.name),
-      h("span.dim.number", age(item.since))),
-    h("p.dim", item.what.replace(` (${item.cwd})`, "")),
+    h("header", dot("needs_you"), h(level, item.what.replace(` (${item.cwd})`, "")), h("span.dim.number", age(item.since))),
+    source(item),
     text(item),
     item.why && h("p", h("span.dim", "Reason of the gate: "), item.why),
     item.advice && advice(item.advice),
-    h("p.where", "on ", h("b", item.name), item.cwd && [" in ", h("code", item.cwd)], item.session && ` · session\u00a0${item.session.slice(0, 8)}`,
+    h("p.where", "on ", h("b", item.name), item.cwd && [" in ", h("code", item.cwd)],
       lines > LONG_LINES && [" · ", h("b", counted(lines, "line"))], !item.complete && [" · ", h("b", "not shown in full")], left && item.mode === "pass" && ` · ${left} left`),
     controls(item, over, answering),
     over && h("p.outcome", { role: "status" }, outcome(answering)));

@@ -15,7 +15,7 @@ const RETRY_MS = 3000;
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 let shown = null;
 
-class Window {
+class OutputWindow {
   /** `from` is the first offset; a window that follows goes on to the end, and forgets its start. */
   constructor(task, from, follows) {
     Object.assign(this, { id: task.task, attempt: task.attempt, task, follows, stop: new AbortController() });
@@ -68,7 +68,7 @@ class Window {
 
 function open(task, from, follows) {
   shown?.stop.abort();
-  shown = new Window(task, Math.max(0, from), follows);
+  shown = new OutputWindow(task, Math.max(0, from), follows);
   redraw();
 }
 

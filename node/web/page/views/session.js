@@ -15,7 +15,7 @@ function part(one) {
   if (one.kind === "text") return h("p.words", one.text);
   if (one.kind === "notice") return h("p.hint", one.text);
   const line = [dot(one.ok === false ? "failed" : one.ok ? "" : "working"), h("b", one.tool), h("code.line", cut(one.text ?? "", 300)), one.ok === false && badge("failed")];
-  return h("details.call", h("summary", line), h("pre", [one.text, one.diff, one.result].filter(Boolean).join("\n\n")));
+  return h("details.call", { key: `${one.at} ${one.tool}` }, h("summary", line), h("pre", [one.text, one.diff, one.result].filter(Boolean).join("\n\n")));
 }
 
 function turns(row) {

@@ -19,6 +19,8 @@ let withEnded = false;
 wide.addEventListener("change", redraw);
 
 const rank = (row) => (ORDER.includes(row.status) ? ORDER.indexOf(row.status) : ORDER.indexOf("unknown"));
+// A row moves only when its status changes. Of those that need you the oldest is first, else the newest.
+const inOrder = (a, b) => rank(a) - rank(b) || (rank(a) ? -1 : 1) * ((Date.parse(a.since) || 0) - (Date.parse(b.since) || 0));
 const texts = (row) => [sessionTitle(row), row.name, row.project, row.branch, row.agent, words(row.status), row.cwd, sessionId(row), row.waiting_for, row.doing];
 
 function contextMeter(percent) {
@@ -73,7 +75,7 @@ export function sessionsView(node, id, part) {
   const ended = (older.value ?? []).filter((row) => row.status === "ended" && !live.has(`${row.node} ${sessionId(row)}`));
   const known = [...state.sessions, ...ended];
   const chosen = known.find(isChosen);
-  const rows = matching("sessions", withEnded ? known : state.sessions, texts).toSorted((a, b) => rank(a) - rank(b));
+  const rows = matching("sessions", withEnded ? known : state.sessions, texts).toSorted(inOrder);
   const none = draft("sessions") ? empty("No session matches", "Try fewer words.")
     : empty("No sessions yet", "Start Claude Code or Codex on one of your machines. To answer their prompts here, run ", h("code", "hivemesh init"), " there.");
   const toggle = button("Older", () => ((withEnded = !withEnded), redraw()), { class: "toggle", "aria-pressed": String(withEnded) });
