@@ -251,7 +251,7 @@ class KeyRotation:
             await self._replica.publish_signed([record])
         found = self._replica.members_now.certificates.get(asked.new)
         if found is None:
-            raise Refused("this machine issued a certificate that its own database refused", reason="unsound", hint="see the log: hivemesh doctor names it")
+            raise Refused("this machine issued a certificate that its own database refused", reason="unsound", hint="see the log; `hivemesh doctor` names it")
         return found
 
     def certify(self, asked: PendingRotation, old: Certified, root: SigningKey | None) -> Record:

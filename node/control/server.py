@@ -213,9 +213,11 @@ class _Connections:
         if failure is None:
             return {"result": then.result}, then.act
         known = mesh_error_in(failure)
-        if known is None:
+        if known is None and (known := sql_fault_in(failure)) is not None:
+            _log.error("%s failed: %s", call.verb, known.message)
+        elif known is None:
             _log.error("%s failed", call.verb, exc_info=failure)
-            known = sql_fault_in(failure) or OurFault(f"{call.verb} failed because of an error in the node", hint="see its log; hivemesh doctor shows the file")
+            known = OurFault(f"{call.verb} failed because of an error in the node", hint="see its log; hivemesh doctor shows the file")
         elif isinstance(known, Refused):
             _log.info("%s refused (%s): %s", call.verb, known.reason, known.message)
         return error_line(known), _nothing

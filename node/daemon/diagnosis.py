@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import Member
 from mesh.records.certificates import LIFE_S, Certified
+from node.config.addresses import MESH_PORT
 from node.control.checks import Check
 from node.daemon.peer_clocks import Lead
 from node.system.build import compare, takes_updates
@@ -80,7 +81,8 @@ def judge_absence(member: Member, name: str, failure: MeshError | None) -> Check
         mend = failure.hint or "compare `date` on both machines, which may differ by 36 h at most; then there: hivemesh doctor"
         return Check("links", "warn", found, mend, "refused")
     if "did not answer" in why:
-        port = member.addresses[0].rpartition(":")[2] if member.addresses else "9847"
+        # The addresses are that machine's own words, of which only a number may become advice.
+        port = next(filter(str.isdecimal, (address.rpartition(":")[2] for address in member.addresses)), MESH_PORT)
         return Check("links", "warn", found, f"wake it, or let TCP port {port} through its firewall; if it has moved: {connect}", "firewall")
     if "connection refused" in why:
         return Check("links", "warn", found, f"start its node, there: hivemesh up -d; if it has moved: {connect}", "unreachable")

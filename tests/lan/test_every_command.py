@@ -1,9 +1,10 @@
-"""Every command of the parser's tree, also each one that is added later, on a real machine without a network (O-C1, O-C2)."""
+"""Every command of the parser's tree, also each one that is added later, on a real machine without a network (O-C1 to O-C3)."""
 
 from __future__ import annotations
 
 import argparse
 import json
+import re
 import subprocess
 import sys
 import time
@@ -21,8 +22,8 @@ from tests.process.nodes import ROOT, Node, git, repository
 from tests.process.troubles import open_clinic, patient, pid_of, start
 
 HOSTILE = "a\x1b[31mb\u202ec"
-RUN_ON = {("up",), ("query", "serve"), ("demo",), ("pair",), ("relay", "serve")}
-"""Commands that go on by design, or download; they get an option that ends them, or have tests of their own."""
+RUN_ON = {("up",), ("query", "serve"), ("demo",), ("pair",)}
+"""Commands that go on by design; they have tests of their own."""
 LAST = ("leave", "down")
 NOT_JSON = {("hook",), ("query", "stdio")}
 """Commands whose output is a protocol of another program."""
@@ -44,6 +45,13 @@ def run_all(node: Node, folder: Path, calls: list[tuple[list[str], str]]) -> lis
     words = [*node.prefix, sys.executable, str(ROOT / "tests/process/every_command.py"), str(listed)]
     done = subprocess.run(words, env=node.environ | {"HIVEMESH_HOME": str(node.home)}, cwd=folder, capture_output=True, text=True, check=True)
     return [(call[0], *json.loads(line)) for call, line in zip(calls, done.stdout.splitlines(), strict=True)]
+
+
+def hints_in(results: list[tuple[list[str], int | None, str, str]]) -> list[list[str]]:
+    """List the commands that errors advise, except those that need a value of the user; a start of the node is first."""
+    hints = [json.loads(out)["error"]["hint"] for _, _, out, _ in results if out.startswith('{"error"')]
+    commands = {found for hint in hints for found in re.findall(r"(?:^|: |`)hivemesh ([-a-z ]+)(?=$|[`;,])", hint)}
+    return [command.split() for command in sorted(commands, key=lambda command: (command != "up -d", command))]
 
 
 def is_json(out: str) -> bool:
@@ -74,7 +82,7 @@ def fault_of(words: list[str], code: int | None, out: str, err: str) -> str:
     [("down", ["--json"], "x", "closed"), ("empty", ["--json"], "x", "/dev/null"), ("many", ["--json", "--yes"], "shop", "/dev/zero"), ("many", [], HOSTILE, "/dev/zero")],
     ids=["down", "empty", "many", "plain"],
 )
-def test_o_c1_o_c2_json_is_one_value_names_are_escaped_and_nothing_waits_for_input(tmp_path: Path, state: str, options: list[str], word: str, stdin: str):
+def test_o_c1_o_c2_o_c3_json_is_one_value_nothing_waits_for_input_and_advice_works(tmp_path: Path, state: str, options: list[str], word: str, stdin: str):
     with open_lab() as lab, open_clinic(tmp_path) as network, closing(ServiceManagers(tmp_path / "managers", works=False)) as managers:
         lab.add_host("mini")
         mini = patient(network)
@@ -91,7 +99,13 @@ def test_o_c1_o_c2_json_is_one_value_names_are_escaped_and_nothing_waits_for_inp
         if state == "many":
             before = (["run", "mini", "--", "echo", HOSTILE], ["invite"], ["query", "index"], ["access", "grant", "shop"], ["hive", "learn", f"Use {HOSTILE} here"], ["hold", "on", "--reason", HOSTILE])
             calls[:0] = [(["--json", "--yes", *line], "/dev/null") for line in (*before, ["hold", "off"])]
-        faults = [(" ".join(ran[0]), fault, (ran[2] + ran[3])[-300:]) for ran in run_all(mini, shop, calls) if (fault := fault_of(*ran))]
+        results = run_all(mini, shop, calls)
+        faults = [f"{' '.join(ran[0])!r} {fault}: {(ran[2] + ran[3])[-300:]!r}" for ran in results if (fault := fault_of(*ran))]
+        if state == "empty":
+            start(mini)
+        if state != "many":
+            advised = run_all(mini, shop, [(words, stdin) for words in hints_in(results)])
+            faults += [f"the advice {' '.join(words)!r} ends with {code}: {err!r}" for words, code, _, err in advised if code != 0]
         if pid_of(mini):
             mini.run("down", "--terminals", "--yes")
-        assert faults == []
+        assert not faults, "\n".join(faults)

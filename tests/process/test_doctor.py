@@ -212,9 +212,7 @@ def test_o_c3_a_mesh_db_that_breaks_under_the_node_ends_it_with_a_message_that_d
             ran = mini.run("hold", "on", code=None)
             assert "error in the node" not in ran.err
             mini.run("config", "set", "name", "maxi", code=None)
-    assert mini.end(None) == 1
-    said = (mini.network.folder / "mini.stderr").read_text()
-    assert (f"hivemesh: {mini.home}/mesh.db is damaged" in said, "apsw" in said) == (True, False)
+    assert (mini.first_line()["error"]["message"], mini.end(None)) == (f"{mini.home}/mesh.db is damaged", 1)
     failed = named(mini, "start", "mesh.db is damaged")
     mini.environ["HIVEMESH_PASSPHRASE"] = "correct horse battery"
     follow(named(mini, "database", "mesh.db is damaged"), "hivemesh restore FILE", mini, FILE=f"{backup} --yes")

@@ -24,14 +24,13 @@ from node.cli.setup.hook_checks import check_hooks
 from node.cli.setup.node_checks import START, check_databases, check_node, check_ports, check_settings
 from node.cli.setup.troubles import TROUBLES
 from node.cli.table import print_table
-from node.config.settings import Settings, load_settings
+from node.config.settings import Settings
 from node.control.checks import Check
-from node.home.lock import lock_holder
 
 FILES_S = 15.0
 """Longest wait for a check that reads a few files; then it fails, and the others go on."""
 PROGRAMS_S = 90.0
-"""Longest wait for a check that starts programs, asks the node or reads whole databases."""
+"""Longest wait for a check that starts programs, asks the node or reads whole databases, unless an earlier one has hung."""
 
 _SHOWN = {"root": "root key", "kept": "cache"}
 """Plainer words for names of checks, whose JSON values stay."""
@@ -85,33 +84,37 @@ def guarded(name: str, work: Callable[[], Check | list[Check]], time_s: float) -
 
 def _check_all(console: Console) -> list[Check]:
     home, environ = console.home, console.environ
-    checks = [machine.check_python(), *guarded("git", machine.check_git, FILES_S), *guarded("tmux", partial(machine.check_tmux, environ), FILES_S)]
-    checks += guarded("home", partial(machine.check_home, home), FILES_S)
+    checks = [machine.check_python()]
+    loaded: list[Settings] = []
+
+    def run(name: str, work: Callable[[], Check | list[Check]], time_s: float = FILES_S) -> list[Check]:
+        # What has made one check hang is likely to stop others too.
+        return guarded(name, work, FILES_S if any(check.trouble == "stuck" for check in checks) else time_s)
+
+    checks += run("git", machine.check_git) + run("tmux", partial(machine.check_tmux, environ))
+    checks += run("home", partial(machine.check_home, home))
     if checks[-1].trouble == "stuck":
-        return checks  # Every further check would hang on the same disk.
+        return checks
     for name, of_home in (("disk", machine.check_disk), ("clock", machine.check_clock), ("root", machine.check_root)):
-        checks += guarded(name, partial(of_home, home), FILES_S)
-    checks += guarded("inotify", machine.check_watches, FILES_S)
-    checks += guarded("databases", partial(check_databases, home), PROGRAMS_S)
-    checks += (config := guarded("config", partial(check_settings, home, environ), FILES_S))
-    if config[0].state != "fail":
-        checks += guarded("config", lambda: _check_configured(console, load_settings(home, environ)), 6 * PROGRAMS_S)
-    checks += guarded("window", partial(check_window, environ), FILES_S)
-    checks = _merged(checks, guarded("node", partial(check_node, home, environ), PROGRAMS_S))
-    return checks + guarded("service", partial(check_service, console), PROGRAMS_S)
+        checks += run(name, partial(of_home, home))
+    checks += run("inotify", machine.check_watches) + run("window", partial(check_window, environ))
+    checks += run("config", partial(check_settings, home, environ, loaded.append))
+    checks += run("databases", partial(check_databases, home), PROGRAMS_S)
+    for settings in loaded[:1]:
+        checks += run("port", partial(check_ports, home, settings))
+        checks += run("sessions", partial(check_folders, settings, environ))
+        checks += run("kept", partial(machine.check_kept, home, settings), PROGRAMS_S)
+        checks += run("agent", partial(check_agents, settings, environ), PROGRAMS_S)
+        checks += run("plugin", partial(check_hooks, console, settings), PROGRAMS_S)
+        checks += run("model", partial(_check_model, console, settings), PROGRAMS_S) if settings.brain_url else []
+    checks = _merged(checks, run("node", partial(check_node, home, environ), PROGRAMS_S))
+    return checks + run("service", partial(check_service, console), PROGRAMS_S)
 
 
-def _check_configured(console: Console, settings: Settings) -> list[Check]:
-    """Run the checks that need the settings."""
-    checks = guarded("kept", partial(machine.check_kept, console.home, settings), PROGRAMS_S)
-    checks += guarded("sessions", partial(check_folders, settings, console.environ), FILES_S)
-    checks += guarded("agent", partial(check_agents, settings, console.environ), PROGRAMS_S)
-    checks += guarded("plugin", partial(check_hooks, console, settings), PROGRAMS_S)
-    if settings.brain_url:
-        from node.cli.setup.model import check_model
+def _check_model(console: Console, settings: Settings) -> Check:
+    from node.cli.setup.model import check_model
 
-        checks += guarded("model", lambda: Check("model", *check_model(console.home.gate_dir, settings)), PROGRAMS_S)
-    return checks + (guarded("port", partial(check_ports, settings), FILES_S) if lock_holder(console.home) is None else [])
+    return Check("model", *check_model(console.home.gate_dir, settings))
 
 
 def _merged(local: list[Check], of_node: list[Check]) -> list[Check]:

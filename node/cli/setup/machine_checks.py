@@ -79,7 +79,7 @@ def check_home(home: Home) -> Check:
     parts = [*map(os.path.realpath, folders), *keys, str(home.log_file), *_entries(Path(home.data_dir, "run")), *map(str, Path(home.data_dir).glob("*.db*"))]
     if foreign := [path for path in parts if (found := _status(path)) and found.st_uid != os.getuid()]:
         more = f" and {len(foreign) - 1} more belong" if foreign[1:] else " belongs"
-        return Check("home", "fail", f"{foreign[0]}{more} to another user", f"if this home is yours: sudo chown -R {os.getuid()} {shlex.join(folders)}", "owner")
+        return Check("home", "fail", f"{foreign[0]}{more} to another user", f"run hivemesh as that user; or, if this home is yours: sudo chown -R {os.getuid()} {shlex.join(folders)}", "owner")
     files = [path for path in keys if (found := _status(path)) and stat.S_ISREG(found.st_mode)]
     if open_ones := [path for path in (*folders, *files) if os.stat(path).st_mode & 0o077]:
         return Check("home", "fail", f"other users can access {', '.join(open_ones)}", f"chmod go= {shlex.join(open_ones)}", "keys")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 import socket
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from mesh.base.errors import Damaged, MeshError
@@ -32,14 +32,15 @@ START = "hivemesh up -d"
 RESTART = f"hivemesh down && {START}"
 
 
-def check_settings(home: Home, environ: Mapping[str, str]) -> Check:
-    """Check the settings file."""
+def check_settings(home: Home, environ: Mapping[str, str], on_loaded: Callable[[Settings], None]) -> Check:
+    """Check the settings file, and pass on the settings if a node could start with them."""
     try:
         settings = load_settings(home, environ)
     except MeshError as error:
         if error.hint == how_to_fix("rules"):
             return Check("config", "fail", error.message, f"this names the line, and how to remove it: {error.hint}", "rules")
         return Check("config", "fail", error.message, error.hint, "setting")
+    on_loaded(settings)
     if settings.warnings:
         return Check("config", "warn", "; ".join(settings.warnings), "edit the file; all settings: hivemesh config show", "setting")
     return Check("config", "ok", f"{counted(len(settings.stated), 'setting')} in the file")
@@ -56,8 +57,10 @@ def check_databases(home: Home) -> list[Check]:
     return checks or [Check("databases", "ok", "none is damaged")]
 
 
-def check_ports(settings: Settings) -> list[Check]:
-    """Check whether the ports of the mesh and of the HTTP interface are free; used while no node of this home runs."""
+def check_ports(home: Home, settings: Settings) -> list[Check]:
+    """Check whether the ports of the mesh and of the HTTP interface are free, unless the node runs."""
+    if lock_holder(home) is not None:
+        return []
     checks = [Check("port", "ok", ", ".join(map(str, settings.listen)))]
     if taken := next(filter(None, map(_why_taken, settings.listen)), ""):
         checks = [Check("port", "fail", taken, "stop that program, or use another port: hivemesh config set listen :PORT", "port")]

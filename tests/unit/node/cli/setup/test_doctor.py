@@ -12,7 +12,7 @@ import threading
 import pytest
 
 from mesh.base.errors import OurFault
-from node.cli.setup import machine_checks, node_checks
+from node.cli.setup import doctor, machine_checks, node_checks
 from node.config.settings import load_settings
 from node.home.lock import make_home
 from node.home.paths import find_home
@@ -104,10 +104,10 @@ def test_a_taken_port_names_its_holder(home):
         taken.bind(("127.0.0.1", 0))
         taken.listen()
         settings = load_settings(home, {}, {"listen": f"127.0.0.1:{taken.getsockname()[1]}"})
-        (check,) = node_checks.check_ports(settings)
+        (check,) = node_checks.check_ports(home, settings)
     assert check.state == "fail"
     assert f"pid {os.getpid()}" in check.found
-    assert node_checks.check_ports(load_settings(home, {}, {"listen": "127.0.0.1:0"}))[0].state == "ok"
+    assert node_checks.check_ports(home, load_settings(home, {}, {"listen": "127.0.0.1:0"}))[0].state == "ok"
 
 
 def test_a_clock_that_went_back_is_seen(home):
