@@ -25,6 +25,21 @@ def test_empty_views_say_what_to_do(page: Page):
     page.find("h1", "Sessions")
 
 
+def test_a_suggested_lesson_is_read_accepted_and_forgotten(page: Page, machines: list[Node]):
+    laptop = machines[0]
+    Agent(laptop, "/srv/shop", "Run the tests").step("Testing.", "Bash", command="pytest -q").reply("Done.").write()
+    verb(laptop, "hive.learn")
+    laptop.run("hive", "import", "-", stdin=laptop.run("hive", "export").out.replace("pytest", "tox"))
+    page.go("hive")
+    page.click("a.lesson", "Bash(tox")
+    page.find(".detail .badge", "suggested")
+    page.click(".detail button", "Accept")
+    page.find(".detail .badge", "accepted")
+    page.click(".detail button", "Forget")
+    page.confirm()
+    page.find(".detail .badge", "muted")
+
+
 def test_a_hold_is_shown_until_it_ends(page: Page, machines: list[Node]):
     machines[1].run("hold", "on", "--reason", "over budget")
     page.find(".banner", "over budget")
