@@ -16,6 +16,7 @@ from tests.bench import (
     bench_index,
     bench_line,
     bench_link,
+    bench_page,
     bench_reach,
     bench_rsync,
     bench_runs,
@@ -45,6 +46,7 @@ if __name__ == "__main__":
     bench_screen.main()
     bench_reach.main()
     bench_tui.main()
+    bench_page.main()
     bench_web.main()
     bench_git.main()
     bench_spend.main()
