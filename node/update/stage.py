@@ -23,7 +23,7 @@ from node.update.dependencies import fetch_missing, run_program
 from node.update.installation import MARK, Installation
 from node.update.package import Package, new_requirements, read_requirements
 
-IMPORT_S = 120.0
+IMPORT_S = 300.0
 """Seconds in which the new version must compile and import; then the update fails."""
 _IMPORT = """
 import compileall, sys

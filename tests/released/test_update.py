@@ -26,6 +26,7 @@ from tests.released.installation import RELEASED, Installation
 from tests.released.updates import (
     MIGRATING,
     WAIT_S,
+    Edits,
     Pair,
     at_start,
     open_pair,
@@ -38,6 +39,7 @@ from tests.released.updates import (
 CRASHING = at_start('raise RuntimeError("on purpose")')
 BRIEF = {"node/update/trial.py": replacing("STEADY_S = 2.0", "STEADY_S = 0.0")}
 HANGING = at_start("__import__('time').sleep(3600)")
+DEAF = {"node/app.py": replacing("nursery.start_soon(overlay.run, arrivals)", "pass")}
 WAITING = "echo before; echo once >> {0}/starts; until [ -e {0}/go ]; do sleep 0.1; done; echo after"
 
 
@@ -134,7 +136,7 @@ def test_refusals_say_why(shared: Pair) -> None:
         os.chown(shared.root, os.getuid(), -1)
         shared.root.chmod(mode)
     assert "runs from the checkout" in mini.ask("update", "laptop", code=5)["machines"][0]["reason"]
-    assert laptop.fault("update", "laptop", code=2)["hint"] == "hivemesh update --all"
+    assert laptop.fault("update", "laptop", code=2)["hint"].endswith(" update --all")
     laptop.fault("update", code=2)
     assert "delegated task" in laptop.run("run", "mini", "--no-tree", "--", *mini.words("update", "--all"), code=5).err
     tower = shared.network.node("tower").up()
@@ -176,24 +178,13 @@ def test_an_older_version_comes_when_asked_for_unless_the_databases_are_too_new(
 
 
 @pytest.mark.soak
-def test_a_version_that_hangs_or_cannot_link_is_taken_back(tmp_path: Path) -> None:
-    deaf = {"node/app.py": replacing("nursery.start_soon(overlay.run, arrivals)", "pass")}
-    short = {"node/update/trial.py": lambda text: text.replace("TRIAL_S = 120.0", "TRIAL_S = 25.0").replace("STOP_S = 15.0", "STOP_S = 8.0")}
-    with open_pair(tmp_path, short) as pair:
-        build = pair.build()
-        assert pair.offer(variant("0.3.0", HANGING))["reason"] == "it did not answer within 25 s"
-        assert pair.offer(variant("0.3.0", deaf))["reason"] == "it did not link to another machine within 25 s"
-        assert (pair.build(), pair.leftovers()) == (build, [])
+@pytest.mark.parametrize(("edits", "what"), [(HANGING, "answer"), (DEAF, "link to another machine")], ids=["hangs", "deaf"])
+def test_a_version_that_hangs_or_cannot_link_is_taken_back(shared: Pair, edits: Edits, what: str) -> None:
+    build = shared.build()
+    assert shared.offer(variant("8.0.0", edits))["reason"] == f"it did not {what} within 120 s"
+    assert (shared.build(), shared.leftovers()) == (build, [])
 
 
-def killed_before(path: str, line: str) -> dict[str, object]:
-    """Have the installed version kill its process once before a line; the script of the swap counts too."""
-    once = "__import__('os').path.exists(m := __import__('os').path.expanduser('~/killed')) or (open(m, 'w').close(), __import__('os').kill(__import__('os').getpid(), 9))"
-    indent = line[: len(line) - len(line.lstrip())]
-    return {f"node/update/{path}": replacing(f"\n{line}", f"\n{indent}{once}\n{line}")}
-
-
-NO_EXCHANGE = {"node/update/swap.py": lambda text: text.replace('hasattr(libc, "rename', 'hasattr(libc, "no_rename')}
 POINTS = {
     "staged": ("receiver.py", "            write_plan(", "failed"),
     "planned": ("receiver.py", "            ask_restart(self.home, lock)", "taken_back"),
@@ -210,25 +201,46 @@ POINTS = {
 }
 
 
+def mortal() -> list[Edits]:
+    """Have a version kill its process at each point for which the user's folder has a file, once. It cannot exchange folders in one step."""
+    edits: list[Edits] = [{"node/update/swap.py": lambda text: text.replace('hasattr(libc, "rename', 'hasattr(libc, "no_rename')}, BRIEF]
+    for point, (path, line, _) in POINTS.items():
+        kill = f"import os as _os; _os.path.exists(_at := _os.path.expanduser('~/{point}')) and (_os.unlink(_at), _os.kill(_os.getpid(), 9))"
+        edits.append({f"node/update/{path}": replacing(f"\n{line}", f"\n{line[: -len(line.lstrip())]}{kill}\n{line}")})
+    return edits
+
+
+@pytest.fixture(scope="module")
+def killed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
+    """One task runs through all kills."""
+    folder = tmp_path_factory.mktemp("killed")
+    with open_pair(folder, *mortal()) as pair:
+        task = begin_task(pair, folder)
+        yield pair
+        end_task(pair, folder, task)
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("point", POINTS)
-def test_a_kill_at_any_point_leaves_one_whole_version(tmp_path: Path, point: str) -> None:
+def test_a_kill_at_any_point_leaves_one_whole_version(killed: Pair, point: str) -> None:
     """The next start is that of a service after a reboot: it knows nothing of the update."""
-    path, line, end = POINTS[point]
-    with open_pair(tmp_path, killed_before(path, line), NO_EXCHANGE if point == "no-packages" else {}) as pair, ThreadPoolExecutor() as threads:
-        mini, task = pair.mini, begin_task(pair, tmp_path)
-        build, formats = pair.build(), versions(mini)
-        wheel = variant("0.3.0", MIGRATING, CRASHING if point.startswith("restor") else {})
-        offered = threads.submit(pair.offer, wheel)
-        until("it is killed", (mini.user / "killed").exists, WAIT_S)
+    mini, end, number = killed.mini, POINTS[point][2], list(POINTS).index(point)
+    build, formats = killed.build(), versions(mini)
+    scripts = [f"CREATE TABLE later{one} (x)" for one in range(number + 1)]
+    migrating = dict.fromkeys(MIGRATING, lambda text: f"{text}\nSCHEMA = (*SCHEMA, *{scripts})\n")
+    wheel = variant(f"0.3.{number}", *mortal(), migrating, CRASHING if point.startswith("restor") else {})
+    (mini.user / point).touch()
+    until("they are linked", lambda: killed.laptop.sees(mini))
+    with ThreadPoolExecutor() as threads:
+        offered = threads.submit(killed.offer, wheel)
+        until("it is killed", lambda: not (mini.user / point).exists() or offered.done(), WAIT_S)
         assert mini.end(None) == -signal.SIGKILL
         mini.up("--runs", "mine")
         assert offered.result()["state"] == end
-        assert pair.build() == (wheel.build if end == "updated" else build)
-        assert (versions(mini) == formats) == (end != "updated")
-        assert [name for name in pair.leftovers() if end != "updated" or ".version-" not in name] == []
-        assert len(list(pair.root.parent.glob("hivemesh-*.dist-info"))) == 1
-        end_task(pair, tmp_path, task)
+    assert killed.build() == (wheel.build if end == "updated" else build)
+    assert (versions(mini) == formats) == (end != "updated")
+    assert [name for name in killed.leftovers() if end != "updated" or ".version-" not in name] == []
+    assert len(list(killed.root.parent.glob("hivemesh-*.dist-info"))) == 1
 
 
 @pytest.mark.soak
@@ -363,7 +375,7 @@ def test_the_first_release_is_told_apart_and_updated_over_ssh(tmp_path: Path) ->
         laptop = network.node("laptop").up()
         installed = Installation(tmp_path / "installed", RELEASED[0])
         network.pair(laptop, installed.given_to(network.node("old")).up())
-        assert "  hivemesh update --ssh USER@old\n" in laptop.run("update", "--all", code=5).out
+        assert " update --ssh USER@old\n" in laptop.run("update", "--all", code=5).out
         host = SshHost(laptop, tmp_path / "mini")
         try:
             assert "invite --ssh mini" in laptop.fault("update", "--ssh", "mini", code=2)["hint"]

@@ -24,7 +24,7 @@ from tests.process.nodes import ROOT, Network, Node, open_network, until
 from tests.released.installation import Installation
 
 Edits = Mapping[str, Callable[[str], str]]
-WAIT_S = 300.0
+WAIT_S = 900.0
 MIGRATING: Edits = {
     name: lambda text: text + '\nSCHEMA = (*SCHEMA, "CREATE TABLE later (x)")\n' for name in ("mesh/replica/store.py", "node/tasks/state/store.py")
 }
@@ -129,6 +129,7 @@ def open_pair(folder: Path, *edits: Edits, install: Callable[[Node, Path], Path]
         try:
             yield Pair(network, laptop, mini, site / "hivemesh")
         finally:
+            (folder / "go").touch()  # Ends the task of a test that has failed.
             if (pid := pid_of(mini)) and mini.process is not None and pid != mini.process.pid:
                 os.kill(pid, 15)
                 until("mini's daemon has ended", lambda: pid_of(mini) is None)

@@ -72,7 +72,7 @@ def _show_machine(console: Console, row: Mapping[str, Any]) -> None:
         console.line(f"  hivemesh allow {shown(row['item'])}")
     elif state == "too_old":
         console.text(f"{name} has {before}, which takes no update over the link. Once, type:", indent=2)
-        console.line(f"  hivemesh update --ssh USER@{name}")
+        console.line(console.advice(f"  hivemesh update --ssh USER@{name}"))
         console.text("  or there, in a copy of this version's repository: `uv tool install --force .` (or pipx), `hivemesh down`, `hivemesh up -d`")
     else:
         console.text(f"{name} {_WORDS[state]}: " + shown(row["reason"] or "no reason given"), indent=2)
