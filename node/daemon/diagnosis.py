@@ -121,7 +121,8 @@ def judge_warning(text: str) -> Check:
     for part, trouble, separator, start in _WARNINGS:
         found, has_advice, advice = text.partition(separator)
         if part in text and has_advice:
-            return Check("warning", "warn", found, start + advice, trouble)
+            after = "; this warning ends a day later" if trouble == "clone" else ""
+            return Check("warning", "warn", found, start + advice + after, trouble)
     if text.startswith("there is no HTTP interface: "):
         return Check("warning", "warn", text, "stop that program, or: hivemesh config set api.listen 127.0.0.1:PORT; then: hivemesh down && hivemesh up -d", "http")
     return Check("warning", "warn", text)

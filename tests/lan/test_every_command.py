@@ -35,7 +35,9 @@ def command_lines(word: str) -> list[list[str]]:
     for name in sorted(COMMANDS, key=lambda name: (name in LAST, name == "down")):
         for words, parser in parsers(command_parser(name), (name,)):
             needed = [one for one in parser._actions if not one.option_strings and one.required and not isinstance(one, argparse._SubParsersAction)]
-            if words not in RUN_ON:
+            if words == ("wait",):
+                lines.append(["wait", f"{word}-none"])  # It would rightly wait for the terminal that `new` has named so.
+            elif words not in RUN_ON:
                 lines.append([*words, *(str(next(iter(one.choices))) if one.choices else word for one in needed)])
     return [*lines[:-2], ["up", "--listen", word], ["join", "-"], ["rules", "add", "-"], ["run", "mini", "--", "true"], ["down", "--terminals"], *lines[-2:]]
 

@@ -109,7 +109,8 @@ def test_o_c3_a_loop_that_is_blocked_leaves_its_stack(mini: Node):
     row = until("the node hangs", lambda: next((row for row in rows(mini) if row["trouble"] == "hung"), None), 200)
     follow(row, f"kill -USR1 {pid_of(mini)}", mini)
     assert mini.end(None) == -signal.SIGUSR1
-    assert "waits_for_ever" in (stacks := mini.home / "log/stacks.log").read_text()
+    stacks = mini.home / "log/stacks.log"
+    assert "waits_for_ever" in stacks.read_text()
     follow(named(mini, "killed", "SIGUSR1", str(stacks)), UP, mini)
     gone(mini, "hung", "killed")
 
@@ -126,7 +127,8 @@ def test_o_c3_a_crash_is_named_with_its_log_also_after_a_restart(mini: Node):
     script.write_text("import sys, node.daemon.index_updates as part\nfrom node.cli.entry import main\nasync def run(self): 1 / 0\npart.IndexUpdates.run = run\nsys.exit(main())\n")
     subprocess.run([sys.executable, script, "--home", mini.home, "up"], env=mini.environ, capture_output=True, timeout=120, check=False)
     row = named(mini, "crashed", "ZeroDivisionError", "node.log")
-    assert "Traceback" in (log := mini.home / "log/node.log").read_text()
+    log = mini.home / "log/node.log"
+    assert "Traceback" in log.read_text()
     log.unlink()
     follow(row, UP, mini)
     gone(mini, "crashed")

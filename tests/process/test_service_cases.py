@@ -58,9 +58,10 @@ def test_o_v4_a_bare_path_finds_the_users_agent_and_offers_no_other(mini: Node):
     (own := mini.user / ".local/bin").mkdir(parents=True)
     program(mini, "claude", "echo 2.1.357").rename(own / "claude")
     mini.environ |= {"PATH": "/usr/bin:/bin", "ANTHROPIC_API_KEY": "key-of-the-test"}
-    start(mini)
+    start(mini, laptop := patient(mini.network, "laptop"))
+    mini.network.pair(laptop, mini)
     assert mini.ask("status")["agents"] == {"claude": ""}
-    refused = mini.run("delegate", "mini", "--agent", "codex", "hello", cwd=repository(mini), code=125)
+    refused = laptop.run("delegate", "mini", "--agent", "codex", "hello", cwd=repository(laptop), code=125)
     assert "Codex is not installed on mini" in refused.err
     with closing(ServiceManagers(mini.user / "managers")) as managers:
         mini.environ["PATH"] = f"{managers.folder}:{own}:{SYSTEM_PATH}"
