@@ -27,7 +27,7 @@ _OF_NODE = (
 )
 _FOLDERS_OF_INIT = {
     "gate": r"(rules|learned|model|facts|pauses|limits|budgets)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions|moves",
-    "run": r"(lock|makers|restart|inherited|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|tmux\.(sock|at|conf)|terminfo|api\.(json|token|chosen)|dashboard\.html)(\.\d+)?",
+    "run": r"(lock|makers|restart(\.token)?|inherited|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|tmux\.(sock|at|conf)|terminfo|api\.(json|token|chosen)|dashboard\.html)(\.\d+)?",
 }
 _FOLDERS_OF_NODE = {
     "identity": r"(node|owner|root|next)\.(key|part)",
