@@ -22,6 +22,9 @@ RECALLED_MS = 14 * 86_400_000
 """Age of the rows that are read at the node's start."""
 _STARTED, _STATUS, _ENDED = "session.started", "session.status", "session.ended"
 _ON, _OFF = "health.on", "health.off"
+_OF_STATUS = {"agent", "session", "project", "status", "since", "source", "waiting_for", "health", "pid", "hooks_only"}
+_OF_CHECK = {"agent", "session", "check", "score", "since", "text"}
+"""Fields that are recalled; a row without them, as another version may write it, must not keep the node from starting."""
 _HEALTH = ("died", "retrying", "api_error", "conflict", "unguarded", "stuck")
 
 
@@ -33,7 +36,7 @@ class SessionHistory:
         self._start_ms = start_ms
         since_ms = start_ms - RECALLED_MS
         rows = [row for event in (_STARTED, _STATUS, _ENDED) for row in journal.latest(event, since_ms=since_ms, limit=RECALLED_ROWS)]
-        ordered = (row.fields for row in sorted(rows, key=lambda row: row.number) if row.fields.get("status") in STATUSES)
+        ordered = (row.fields for row in sorted(rows, key=lambda row: row.number) if row.fields.keys() >= _OF_STATUS and row.fields["status"] in STATUSES)
         self._written: dict[Key, Mapping[str, Any]] = {(fields["agent"], fields["session"]): fields for fields in ordered}
         self._states: dict[Key, SessionState] = {}
 
@@ -78,7 +81,7 @@ class HealthHistory:
     def __init__(self, journal: Journal, start_ms: int) -> None:
         self._journal = journal
         rows = [row for event in (_ON, _OFF) for row in journal.latest(event, since_ms=start_ms - RECALLED_MS, limit=RECALLED_ROWS)]
-        last = {(row.fields["agent"], row.fields["session"], row.fields["check"]): row for row in sorted(rows, key=lambda row: row.number)}
+        last = {(row.fields["agent"], row.fields["session"], row.fields["check"]): row for row in sorted(rows, key=lambda row: row.number) if row.fields.keys() >= _OF_CHECK}
         self._on: dict[tuple[str, str, str], Mapping[str, Any]] = {key: row.fields for key, row in last.items() if row.event == _ON}
 
     def recalled(self) -> dict[Key, list[Finding]]:

@@ -30,7 +30,7 @@ OTHERS = [NodeId(bytes([number]) * 16) for number in range(1, 8)]
 
 def write_events(home: Home, count: int, now_ms: int, span_ms: int = YEAR_MS) -> None:
     """Add rows to the journal, evenly over a time: a thousand of the usual kinds, repeated with other ids."""
-    status = {"agent": "claude", "session": "ID", "project": "acme", "status": "working", "since": None, "waiting_for": None, "health": [], "pid": 1, "hooks_only": False}
+    status = {"agent": "claude", "session": "ID", "project": "acme", "status": "working", "since": None, "source": "hook", "waiting_for": None, "health": [], "pid": 1, "hooks_only": False}
     ended = {"task": "ID", "project": "acme", "attempt": 1, "side": REQUESTED, "requester": "laptop", "worker": "mini", "exit_code": 0, "reason": None}
     kinds = [(one.event, {**one.fields, "decision": f"ID{one.fields['decision'][:8]}"}) for one in islice(history(400, 0, 0), 400)]
     kinds += [("session.status", status), ("session.ended", status | {"status": "ended"})] * 150 + [(f"task.{state}", ended) for state in ("queued", "running", "done")] * 100
