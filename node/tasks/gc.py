@@ -35,6 +35,7 @@ BATCH = 100
 """Directories that are looked at in one step of the search for orphans."""
 ORPHAN_S = 10.0
 """Longest wait for the content of a directory that may be an orphan; then it is left for the next start."""
+MANY, START_S = 10_000, 2.0
 UNUSED_D = 30
 """Days after which an unused repository or dependency cache is deleted."""
 
@@ -46,6 +47,7 @@ async def run_sweeps(context: TaskContext) -> None:
 
     If cancelled: some may be left for the next run.
     """
+    await _let_node_start(context)
     while True:
         for sweep in (sweep_old, sweep_uncollected, sweep_caches):
             try:
@@ -53,6 +55,12 @@ async def run_sweeps(context: TaskContext) -> None:
             except (MeshError, OSError) as fault:
                 _log.warning("old files of tasks were not all deleted: %s", fault)
         await trio.sleep(SWEEP_S)
+
+
+async def _let_node_start(context: TaskContext) -> None:
+    """Pause before work on very many directories, which would take processor time from the node's start."""
+    if len(context.orphans) > MANY:
+        await trio.sleep(START_S)
 
 
 async def sweep_old(context: TaskContext) -> None:
@@ -109,24 +117,27 @@ async def remove_orphans(context: TaskContext, *, task_status: trio.TaskStatus[N
     """
     live = {folder_name(task.key) for side in (REQUESTED, WORKED) for task in context.store.live(side)}
     live |= {folder_name(task.key) for task in context.store.terminals(WORKED)}
-    names = [name for name in _folder_names(context.folder) if name not in live]
+    names = [name for name in os.listdir(context.folder) if name not in live]
     context.orphans.update(names)
     task_status.started()
+    await _let_node_start(context)
     for at in range(0, len(names), BATCH):
         batch = names[at : at + BATCH]
-        for name in await _untidy(context, batch):
+        for name in await _untidy(context, [name for name in batch if re.fullmatch(FOLDER_PATTERN, name)]):
             try:
                 await _remove_orphan(context, name)
             except (MeshError, OSError, trio.TooSlowError) as fault:
                 _log.warning("%s was not cleaned up: %s", context.folder / name, str(fault) or "its disk does not answer")
         context.orphans.difference_update(batch)
+    context.orphans.clear()  # An emptied set keeps its memory.
 
 
 async def _untidy(context: TaskContext, names: list[str]) -> list[str]:
     """Leave out the directories of recorded tasks without working files, which are nearly all; after an error, none."""
+    working = {"repo", *OWN_FOLDERS}
 
     def is_tidy(name: str) -> bool:
-        return {"repo", *OWN_FOLDERS}.isdisjoint(os.listdir(f"{context.folder}/{name}"))
+        return working.isdisjoint(os.listdir(f"{context.folder}/{name}"))
 
     with trio.move_on_after(ORPHAN_S), suppress(MeshError, OSError):
         recorded = context.store.recorded_folders(names)
@@ -149,14 +160,8 @@ async def _remove_orphan(context: TaskContext, name: str) -> None:
 
 
 def _leftovers(folder: Path) -> list[str] | None:
-    """List the working files in a task's directory; None if it is gone, or its executor runs."""
-    if has_executor(folder) or not folder.exists():
+    """List the working files in a task's directory; None if it is gone or no directory, or its executor runs."""
+    if folder.is_symlink() or not folder.is_dir() or has_executor(folder):
         return None
     found = {name for name in ("repo", *OWN_FOLDERS) if os.path.lexists(folder / name)}
     return sorted(found.difference(WORK) if is_kept(folder) else found)
-
-
-def _folder_names(folder: Path) -> list[str]:
-    is_of_task = re.compile(FOLDER_PATTERN).fullmatch
-    with os.scandir(folder) as entries:
-        return [entry.name for entry in entries if entry.is_dir(follow_symlinks=False) and is_of_task(entry.name)]

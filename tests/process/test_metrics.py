@@ -10,7 +10,8 @@ from pathlib import Path
 
 from tests.fakes.transcripts import Claude, claude_usage
 from tests.process.nodes import Node, open_network, until
-from tests.process.prompts import Session, verb
+from tests.process.prompts import Session
+from tests.process.terminals import ask
 
 
 def samples(text: str) -> dict[str, float]:
@@ -18,7 +19,7 @@ def samples(text: str) -> dict[str, float]:
 
 
 def read(node: Node) -> dict[str, float]:
-    return samples(verb(node, "metrics")["text"])
+    return samples(ask(node, "metrics")["text"])
 
 
 def test_agents_c19_supervisor_metrics_serves_the_counts_of_a_working_fleet_without_any_text(tmp_path: Path):
@@ -30,10 +31,10 @@ def test_agents_c19_supervisor_metrics_serves_the_counts_of_a_working_fleet_with
         transcript.reply(usage=claude_usage(100_000, 0))
         transcript.write(mini.user / ".claude")
         Session(mini, project).prompt(command="canary --command")
-        task = verb(laptop, "run", node=mini.name, argv=["sh", "-c", "exit 1 # canary"], detach=True)["task"]
+        task = ask(laptop, "run", node=mini.name, argv=["sh", "-c", "exit 1 # canary"], detach=True)["task"]
         until("the task has failed", lambda: read(laptop)['hivemesh_tasks{side="requested",state="failed"}'])
-        verb(laptop, "retry", task=task)
-        verb(laptop, "hold.on", project="canary-project", reason="canary reason")
+        ask(laptop, "retry", task=task)
+        ask(laptop, "hold.on", project="canary-project", reason="canary reason")
         wanted = {
             'claudectl_tasks_by_state{state="FAILED"}': 2,
             'claudectl_retries_total{cause="manual"}': 1,

@@ -32,6 +32,7 @@ from node.tasks.state.task import WORKED, Key, Task
 
 MODELS_MAX = 16
 """Models of one task that are counted apart; further ones count as unknown."""
+_RECENT_MS, _OLDER_S = 86_400_000, 2.0
 
 _log = logging.getLogger(__name__)
 
@@ -118,15 +119,27 @@ class TaskMeter:
             while True:
                 try:
                     since_ms = self._ledger.clock().wall_ms
-                    for task in self._runs.context.store.recent(0):
-                        if task.spec.agent and not self._is_settled(task):
-                            self._start(nursery, task)
+                    self._start_stored(nursery, since_ms - _RECENT_MS)
+                    nursery.start_soon(self._start_older, nursery)
                     self._ledger.troubles.pop("tasks", None)
                     with trio.CancelScope() as self._listening:
                         await self._journal.read(since_ms, partial(self._take, nursery), follow=True)
                 except MeshError as error:
                     self._ledger.troubles["tasks"] = error.message
                     await trio.sleep(RETRY_S)
+
+    def _start_stored(self, nursery: trio.Nursery, since_ms: int) -> None:
+        for task in self._runs.context.store.recent(since_ms):
+            if task.spec.agent and not self._is_settled(task):
+                self._start(nursery, task)
+
+    async def _start_older(self, nursery: trio.Nursery) -> None:
+        """Look at the older tasks once the node has started: they are many, and nearly all are settled."""
+        await trio.sleep(_OLDER_S)
+        try:
+            self._start_stored(nursery, 0)
+        except MeshError:
+            self.count_again()
 
     async def _take(self, nursery: trio.Nursery, entries: list[Entry]) -> None:
         await trio.lowlevel.checkpoint()
