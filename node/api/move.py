@@ -53,6 +53,9 @@ class MeshMove:
         former = former_meshes.load(self.keyring.database.reader, now_ms)
         # An expelled machine is out already, and one that was always alone has nobody to notify.
         leaves = self.replica.me.state != "expelled" and any(member.is_in for member in self.replica.members())
+        if self.replica.me.node in self.overlay.duplicates.known():
+            leaves = False  # The record would end the membership of the other machine with this key too.
+            log.warning("another machine runs with this machine's key, so the key stays a member; `hivemesh expel` on an admin machine ends it")
         body = encode(LeavingBody(now_ms // 1000))
         if leaves:
             keys = tuple(key.key for key in self.keyring.ring()[:FORMER_KEYS_MAX])

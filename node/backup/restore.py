@@ -137,7 +137,7 @@ def _check_backup(new: Path, manifest: Manifest) -> None:
                 with opened(new, name):
                     pass
         except Refused as refused:
-            raise (newer(f"{name} in this backup is of a newer version, {manifest.version}") if "newer" in refused.message else refused) from None
+            raise (newer(f"{name} in this backup is of a newer version, {manifest.version}") if refused.reason == "newer_database" else refused) from None
         except (Damaged, SqlError):
             raise _unusable(f"{name} is damaged") from None
 

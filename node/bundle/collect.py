@@ -30,7 +30,7 @@ from node.bundle.templates import Templates
 from node.config.file import read_keys
 from node.daemon.restore_mark import read_mark
 from node.daemon.restore_swap import is_unfinished, path_of
-from node.home.last_run import read_failure
+from node.home.last_run import STACKS_FILE, read_last_run
 from node.home.lock import lock_holder
 from node.home.paths import Home
 from node.journal.events import EVENTS
@@ -78,9 +78,9 @@ def collect(home: Home, environ: Mapping[str, str], ask: Callable[[str], Any], d
             return {"unreadable": templates.word(error.strerror)}
 
     node: dict[str, object] = {"running": pid is not None}
-    if pid is None:
-        node["last_run"] = fields.text(read_failure(home.log_file))
-    else:
+    if (last := read_last_run(home, is_running=pid is not None)) is not None:
+        node["last_run"] = {"how": templates.word(last.how), "why": fields.text(last.why)}
+    if pid is not None:
         node |= {"process": part(partial(_process, pid)), "status": part(lambda: fields.status(ask("status")))}
         if "unreadable" not in json.dumps(node["status"]):
             node |= {"peers": part(lambda: fields.peers(ask("peers"))), "waiting": part(lambda: _waiting(ask("debug.bundle"), templates))}
@@ -97,7 +97,10 @@ def collect(home: Home, environ: Mapping[str, str], ask: Callable[[str], Any], d
         "tasks": part(lambda: [fields.task(row) for row in read_once(home.tasks_db, _tasks)]) if os.path.exists(home.tasks_db) else None,
         "events": part(lambda: _events(home, fields)) if os.path.exists(home.journal_db) else None,
         "log": log_lines_untrusted(log, templates),
-        "stderr": traceback_untrusted(read_tail(home.log_file.with_name("stderr.log")).decode(errors="replace"), templates),
+        **{
+            name: traceback_untrusted(read_tail(home.log_file.with_name(file)).decode(errors="replace"), templates)
+            for name, file in (("stderr", "stderr.log"), ("stacks", STACKS_FILE))
+        },
     }
 
 

@@ -79,7 +79,7 @@ class Fields:
             runs=word, sandbox=text, sandbox_reason=text, sleep_reason=text, agents=only(claude=text, codex=text), warnings=each(text),
         )  # fmt: skip
         self.peers = each(only(node=machine, mine=number, roles=each(word), state=word, link=word, last_seen_s=number, addresses=each(address), version=version))
-        self.checks = each(only(check=word, state=word, found=text, mend=text))
+        self.checks = each(only(check=word, state=word, trouble=word, found=text, mend=text))
         self.event = only(
             task=task, agent=word, status=word, verdict=word, source=word, outcome=word, mode=word, reason=text, exit_code=number, attempt=number,
         )  # fmt: skip

@@ -22,8 +22,12 @@ TRACEBACK_LINES_MAX = 80
 LEVELS = ("debug", "info", "warning", "error", "critical")
 
 _TIME = re.compile(r"20[0-9]{2}-[01][0-9]-[0-3][0-9]T[0-2][0-9]:[0-5][0-9]:[0-6][0-9](\.[0-9]{1,3})?Z")
-_FRAME = re.compile(r'File "(.*)", line ([0-9]{1,5}), in (\S+)')
+_FRAME = re.compile(r'File "(.*)", line ([0-9]{1,5}),? in (\S+)')
 _RAISED = re.compile(r"([A-Za-z_][\w.]*)(?:: (.*))?")
+_HEADINGS = (
+    *("Traceback", "Current thread", "Thread"),
+    *(f"Fatal Python error{cause}" for cause in (": Segmentation fault", ": Aborted", ": Bus error", ": Illegal instruction", "")),
+)
 _LIBRARIES = ("trio", "apsw", "ssl", "json", "socket", "subprocess", "zlib", "struct")
 
 
@@ -79,6 +83,8 @@ def traceback_untrusted(text: str, templates: Templates) -> list[str]:
         line = row.strip(" |+-")
         if frame := _FRAME.fullmatch(line):
             found.append(location(frame[1], int(frame[2]), templates, frame[3]))
+        elif start := next((start for start in _HEADINGS if line.startswith(start)), None):
+            found.append(start)
         elif (raised := _RAISED.fullmatch(line)) and _is_exception(name := raised[1].rpartition(".")[2], templates):
             found.append(f"{name}: {templates.retell_untrusted(raised[2])}" if raised[2] else name)
     return found[-TRACEBACK_LINES_MAX:]
