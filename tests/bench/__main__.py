@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.bench import (
+    bench_backup,
     bench_budgets,
     bench_commands,
     bench_fleet,
@@ -52,6 +53,7 @@ if __name__ == "__main__":
     bench_spend.main()
     bench_budgets.main()
     bench_hold.main()
+    bench_backup.main()
     bench_health.main([])
     bench_runs.main()
     bench_scan.main([])
