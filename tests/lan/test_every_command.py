@@ -35,9 +35,7 @@ def command_lines(word: str) -> list[list[str]]:
     for name in sorted(COMMANDS, key=lambda name: (name in LAST, name == "down")):
         for words, parser in parsers(command_parser(name), (name,)):
             needed = [one for one in parser._actions if not one.option_strings and one.required and not isinstance(one, argparse._SubParsersAction)]
-            if words == ("wait",):
-                lines.append(["wait", f"{word}-none"])  # It would rightly wait for the terminal that `new` has named so.
-            elif words not in RUN_ON:
+            if words not in RUN_ON:
                 lines.append([*words, *(str(next(iter(one.choices))) if one.choices else word for one in needed)])
     return [*lines[:-2], ["up", "--listen", word], ["join", "-"], ["rules", "add", "-"], ["run", "mini", "--", "true"], ["down", "--terminals"], *lines[-2:]]
 
@@ -97,7 +95,8 @@ def test_o_c1_o_c2_o_c3_json_is_one_value_nothing_waits_for_input_and_advice_wor
             write_sample(mini.user / ".claude", mini.user / ".codex", time.time_ns() // 1_000_000)
         if state != "down":
             start(mini)
-        calls = [([*options, *line], stdin) for line in command_lines(word)]
+        # `query stdio` is a server, which ends with its input.
+        calls = [([*options, *line], "/dev/null" if line == ["query", "stdio"] else stdin) for line in command_lines(word)]
         if state == "many":
             before = (["run", "mini", "--", "echo", HOSTILE], ["invite"], ["query", "index"], ["access", "grant", "shop"], ["hive", "learn", f"Use {HOSTILE} here"], ["hold", "on", "--reason", HOSTILE])
             calls[:0] = [(["--json", "--yes", *line], "/dev/null") for line in (*before, ["hold", "off"])]

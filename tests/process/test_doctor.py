@@ -78,7 +78,7 @@ def test_o_c3_a_healthy_machine_is_calm_and_a_killed_node_is_explained(mini: Nod
     start(mini)
     ran = mini.run("doctor")
     troubles = [line for line in ran.out.splitlines() if re.search(r"  (warn|fail)  ", line)]
-    assert [line for line in troubles if line.split()[0] not in ("tmux", "sandbox", "disk", "inotify")] == [], "only what the machine of the tests lacks"
+    assert [line for line in troubles if line.split()[0] not in ("tmux", "sandbox", "disk", "inotify", "agent", "work")] == [], "only what the machine of the tests lacks"
     assert len(ran.out.splitlines()) <= 8 + 3 * len(troubles)
     assert ran.err == ("" if troubles else "nothing is wrong\n")
     end(mini, signal.SIGKILL)

@@ -54,10 +54,10 @@ def test_o_c3_a_clock_that_is_off_by_minutes(network: Network):
     set_clock(mini, 90)
     assert clock_rows(laptop) == []
     set_clock(mini, 180)
-    assert "sudo " in named(laptop, "clock", "the clock of mini is 3 min ahead of this machine's")["mend"]
-    assert clock_rows(mini) == ["the clock of laptop is 3 min behind this machine's"]
+    assert "sudo " in soon_named(laptop, "clock", "the clock of mini is 3 min ahead of this machine's")["mend"]
+    until("mini sees it too", lambda: clock_rows(mini) == ["the clock of laptop is 3 min behind this machine's"])
     set_clock(mini, 0)
-    assert clock_rows(laptop) == []
+    until("the clocks agree", lambda: not clock_rows(laptop))
 
 
 @pytest.mark.soak

@@ -107,19 +107,21 @@ def rows_of_node(node: Node) -> list[Row]:
     return []
 
 
+def _find(found: list[Row], trouble: str, words: tuple[str, ...]) -> Row | None:
+    return next((row for row in found if row["trouble"] == trouble and row["mend"] and all(word in row["found"] for word in words)), None)
+
+
 def named(node: Node, trouble: str, *words: str) -> Row:
-    """The row of ``doctor`` that names a trouble, with some words."""
+    """The row of ``doctor`` that names a trouble, with some words and with advice."""
     found = rows(node)
-    row = next((row for row in found if row["trouble"] == trouble and all(word in row["found"] for word in words)), None)
+    row = _find(found, trouble, words)
     assert row is not None, [row for row in found if row["state"] != "ok"]
-    assert row["mend"]
     return row
 
 
 def soon_named(node: Node, trouble: str, *words: str) -> Row:
     """As :func:`named`, for a trouble that the node needs some time to notice."""
-    until(f"{node.name} notices {trouble}", lambda: any(row["trouble"] == trouble and all(word in row["found"] for word in words) for row in rows_of_node(node)), 120)
-    return named(node, trouble, *words)
+    return until(f"{node.name} names {trouble} {words}", lambda: _find(rows_of_node(node), trouble, words) and _find(rows(node), trouble, words), 120)
 
 
 def gone(node: Node, *troubles: str) -> None:
