@@ -34,9 +34,9 @@ def page(browser: Browser, machines: list[Node], network: Network) -> Iterator[P
     """A logged-in page. At the end its console has no error but those of refused requests, and the test's hooks and sessions are ended."""
     begun, opened = len(network.begun), Page(browser)
     browser.emulate(1440, 900)
-    opened.log_in(machines[0])
+    url = opened.log_in(machines[0])
     yield opened
-    opened.open("about:blank")
+    opened.leave(url)
     for process in network.begun[begun:]:
         process.kill()
         process.wait()

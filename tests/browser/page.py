@@ -14,6 +14,11 @@ from tests.process.nodes import Node, until
 AXE = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), "node_modules/axe-core/axe.min.js")
 needs_axe = pytest.mark.skipif(not AXE.exists(), reason="needs axe-core in the npm folder that HIVEMESH_AGENTS names")
 _FIND = "[...document.querySelectorAll(arguments[0])].find(one => (one.closest('select') ?? one).checkVisibility({visibilityProperty: true}) && one.textContent.includes(arguments[1])) ?? null"
+# Waiting inside the page costs far less than asking it again and again.
+_WAIT = f"""new Promise(done => {{
+  const end = Date.now() + 2000, look = () => {{ const found = {_FIND}; Boolean(found) === arguments[2] || Date.now() > end ? done(found) : setTimeout(look, 40); }};
+  look();
+}})"""
 _USABLE = ':not(:disabled, [aria-disabled="true"])'
 
 
@@ -24,10 +29,14 @@ class Page:
     def open(self, url: str) -> None:
         self.browser.call("/url", url=url)
 
+    def leave(self, url: str) -> None:
+        """End the page, but keep the browser's process for its site."""
+        self.open(url.partition("#")[0] + "page/icon.svg")
+
     def log_in(self, node: Node) -> str:
         """Follow the link of ``dashboard``; returns it."""
         url = str(node.ask("dashboard")["url"])
-        self.open("about:blank")
+        self.leave(url)
         self.open(url)
         self.find(".live .heading")
         return url
@@ -43,12 +52,12 @@ class Page:
     def find(self, selector: str, text: str = "") -> Any:
         """Wait for an element."""
         try:
-            return until(f"the page shows {selector} {text!r}", lambda: self.has(selector, text))
+            return until(f"the page shows {selector} {text!r}", lambda: self.browser.evaluate(_WAIT, selector, text, True))
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.text()[:3000]}\n{self.browser.console()}") from None
 
     def lacks(self, selector: str, text: str = "") -> None:
-        until(f"the page no longer shows {selector} {text!r}", lambda: not self.has(selector, text))
+        until(f"the page no longer shows {selector} {text!r}", lambda: not self.browser.evaluate(_WAIT, selector, text, False))
 
     def click(self, selector: str, text: str = "") -> None:
         """Click an element as soon as it can be used."""

@@ -86,12 +86,13 @@ def open_browser(home: Path, *flags: str, through: Sequence[str] = ()):
         flags = (*flags, "--no-sandbox")  # Chromium's sandbox refuses to start as root.
     arguments = [
         "--headless", "--no-proxy-server", "--disable-dev-shm-usage", "--disable-background-networking", f"--user-data-dir={home}/chromium",
+        "--disable-gpu", "--disable-features=BackForwardCache,SpareRendererForSitePerProcess,WebUIOmniboxPopup,WebUIOmniboxAimPopup",
         "--host-resolver-rules=MAP *.example.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", *flags,
     ]  # fmt: skip
     with subprocess.Popen([*through, "chromedriver", "--port=0"], stdout=subprocess.PIPE, text=True, env={**os.environ, "HOME": str(home)}) as driver:
         try:
             browser = Browser(next(int(found[1]) for line in driver.stdout if (found := re.search(r"successfully on port (\d+)", line))))
-            wanted = {"goog:chromeOptions": {"args": arguments}, "goog:loggingPrefs": {"browser": "SEVERE"}}
+            wanted = {"timeouts": {"script": 110_000}, "goog:chromeOptions": {"args": arguments}, "goog:loggingPrefs": {"browser": "SEVERE"}}
             browser.session += "/" + browser.call("", capabilities={"alwaysMatch": wanted})["sessionId"]
             try:
                 yield browser
