@@ -29,9 +29,9 @@ def test_a_suggested_lesson_is_read_accepted_and_forgotten(page: Page, machines:
     laptop = machines[0]
     Agent(laptop, "/srv/shop", "Run the tests").step("Testing.", "Bash", command="pytest -q").reply("Done.").write()
     verb(laptop, "hive.learn")
-    laptop.run("hive", "import", "-", stdin=laptop.run("hive", "export").out.replace("pytest", "tox"))
+    laptop.run("hive", "import", "-", stdin=laptop.run("hive", "export").out.replace("project:shop", "project:other"))
     page.go("hive")
-    page.click("a.lesson", "Bash(tox")
+    page.click("a.lesson", "project:other")
     page.find(".detail .badge", "suggested")
     page.click(".detail button", "Accept")
     page.find(".detail .badge", "accepted")
@@ -90,9 +90,10 @@ def test_500_sessions_are_drawn_in_pages_and_all_are_searched(page: Page, machin
     for number in range(500):
         Agent(laptop, "/srv/many", f"Number {number}.", age_s=10).reply("Done.").write()
     until("the node lists them", lambda: len(verb(laptop, "fleet", project="many")) == 500)
+    page.type(".search", "many")
     page.find("button.more", "400 left")
     assert page.count("a.session") == 100
-    page.type(".search", "number 499.")
+    page.browser.keys(" number 499.")
     page.find("a.session", "Number 499.")
 
 
