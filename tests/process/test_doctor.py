@@ -354,7 +354,7 @@ def test_o_c3_hooks_that_codex_does_not_trust(mini: Node):
         settings.write_text("{}")
         assert "send a prompt" in named(mini, "unheard", "claude: ")["mend"]
         for agent in ("claude", "codex"):
-            agents.headless(agent, mini.user, "hello", *(("--skip-git-repo-check",) if agent == "codex" else ()))
+            assert agents.headless(agent, mini.user, "SAY hello").code == 0
         gone(mini, "trust", "unheard", "plugin", "agent", "old agent")
 
 
