@@ -52,5 +52,5 @@ def page(turn: Turn) -> None:
 def scrape(turn: Turn) -> None:
     """A request of Prometheus."""
     token = find_home(str(turn.here.node.home), {}).api_token_file.read_text().strip()
-    assert b"\nhivemesh_links{" in _fetch(turn.here.node.facts["api"], "/metrics", token)
+    assert b"\nhivemesh_links{" in _fetch(ask(turn.here, "status")["api"], "/metrics", token)
     turn.count("scrapes")

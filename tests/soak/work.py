@@ -141,6 +141,7 @@ def session(turn: Turn) -> None:
             agent.hook("SessionStart", source="startup")
             for number in range(TURNS):
                 agent.take_turn(asks=not number)
+            wait_for("the other machine lists the session", lambda: any(row["session"] == agent.id for row in ask(turn.there, "fleet", all=True)))
             ask(turn.there, "session.show", session=agent.id)
             if turn.chance.random() < 0.8:
                 agent.hook("SessionEnd", reason="exit")
