@@ -261,6 +261,9 @@ def _run_loop(home: Home, settings: Settings, overrides: Mapping[str, Value], gu
     from node.app import run_node
 
     gc.freeze()
+    # Closed links and finished requests leave cycles among old objects. By default those pile up for a quarter of an hour or more;
+    # now a full collection is due as soon as the old objects have grown by a quarter, which still keeps its cost linear.
+    gc.set_threshold(*gc.get_threshold()[:2], 0)
     gc.enable()
     log = logging.getLogger(__name__)
     try:
