@@ -6,6 +6,7 @@ that have this inode open. All functions block.
 
 from __future__ import annotations
 
+import errno
 import ipaddress
 import os
 import socket
@@ -47,11 +48,10 @@ def is_local(host: str) -> bool:
         return True
     try:
         with socket.socket(socket.AF_INET if address.version == 4 else socket.AF_INET6, socket.SOCK_DGRAM) as probe:
-            # Nothing is sent. The kernel chooses an address as the source for itself, and only then.
-            probe.connect(socket.getaddrinfo(host if address.version == 6 else str(address), 9, flags=socket.AI_NUMERICHOST)[0][4])
-            return _ip(probe.getsockname()[0]) == address
-    except OSError:
-        return True
+            probe.bind((str(address), 0))
+    except OSError as error:
+        return error.errno != errno.EADDRNOTAVAIL
+    return True
 
 
 def _columns(address: Address) -> set[str]:

@@ -47,6 +47,11 @@ def test_next_2_a_socket_without_a_known_process_is_nobodys(tmp_path: Path, row:
     assert find_peer(CLIENT, SERVER, 1000, proc) == Peer(place)
 
 
+def test_only_an_address_that_this_machine_lacks_is_remote(tmp_path: Path):
+    proc = make_proc(tmp_path, "")
+    assert [find_peer((host, 1), SERVER, 1000, proc).place for host in ("203.0.113.7", "127.9.9.9", "::ffff:127.0.0.1")] == ["remote", "unknown", "unknown"]
+
+
 def test_next_2_behind_ssh_every_process_that_hides_its_files_is_checked(tmp_path: Path):
     processes = (4, "sshd", 0, 1, False), (5, "sshd", 1000, 4, False), (6, "bash", 1000, 5, True), (7, "hider", 1000, 6, False), (8, "other", 1001, 1, False)
     assert sorted(find_peer(CLIENT, SERVER, 1000, make_proc(tmp_path, client_row(), *processes)).pids) == [5, 7]
