@@ -26,7 +26,7 @@ from hive.redaction.redact import redact
 from mesh.base.clock import Now, read_clock, version_ms
 from mesh.base.db import Database
 from mesh.base.errors import PortTaken
-from mesh.base.names import NodeId, base32, clean_name, fingerprint_text
+from mesh.base.names import NodeId, base32, clean_name
 from mesh.discovery.discovery import Discovery, open_discovery
 from mesh.join.invite_issuer import InviteIssuer
 from mesh.join.pipe import JoinPipe
@@ -64,7 +64,7 @@ from node.api.machines import MachineHandlers
 from node.api.members import MemberHandlers
 from node.api.move import MeshMove
 from node.api.node import NodeHandlers
-from node.api.operate.compose import start_operating
+from node.api.operate.compose import start_facts, start_operating
 from node.api.operate.parts import OperateParts
 from node.api.operate.web import remove_api_files
 from node.api.pair import PairHandlers
@@ -384,7 +384,7 @@ async def open_node(
                 partial(base.task_changes.watch, _ANY_TASK), lambda: keeper.restored, base.on_resume,
             )  # fmt: skip
             await start_operating(parts, nursery)
-            yield Inside(parts.verbs, parts.admit, partial(_facts, machines, parts.api_warnings), over)
+            yield Inside(parts.verbs, parts.admit, partial(start_facts, parts), over)
             overlay.close_nowait("the node is stopping")
             nursery.cancel_scope.cancel()
 
@@ -549,18 +549,6 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             warnings = _joined([rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings, *limits.warnings])
             yield _Sessions(parts, fleet, limits, {**verbs, **learning.verbs, **of_terminals, **limits.verbs}, warnings)
         nursery.cancel_scope.cancel()
-
-
-def _facts(machines: MachineHandlers, warnings: Sequence[str]) -> dict[str, object]:
-    me = machines.replica.me
-    return {
-        "name": me.name,
-        "fingerprint": fingerprint_text(me.public_key),
-        "listen": list(machines.listening),
-        "advertise": list(machines.advertised()),
-        "api": next(iter(machines.api), None),
-        "warnings": list(warnings),
-    }
 
 
 def _verbs(

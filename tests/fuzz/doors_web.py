@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from pathlib import Path
 
 from mesh.base.clock import read_clock
@@ -39,7 +40,7 @@ def _file(data: bytes) -> None:
 
 
 def _secret(data: bytes) -> None:
-    store, text = TokenStore(Path("/nonexistent"), read_clock, bool, print), data.decode(errors="surrogateescape")
+    store, text = TokenStore(Path(os.devnull), read_clock, bool, print), data.decode(errors="surrogateescape")
     store.accept_for_run(Ticket("script", "a"), "secret")
     assert (store.find_untrusted(text) is not None) == (text == "secret")
     assert store.take_code_untrusted(text) is None

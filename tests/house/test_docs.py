@@ -158,7 +158,7 @@ FIELDS = [
     ("hivemesh pair", "node.api.pair", "_found"),
     ("hivemesh discover", "node.api.machines", "discover"),
     ("hivemesh connect", "node.api.machines", "connect"),
-    ("hivemesh up", "node.app", "_facts"),
+    ("hivemesh up", "node.api.operate.compose", "start_facts"),
     ("hivemesh down", "node.cli.node.up", "_down"),
     ("hivemesh service status", "node.cli.node.service", "_facts"),
     ("hivemesh fleet", "node.sessions.status.summary", "fleet_row"),

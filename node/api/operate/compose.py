@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import trio
 
+from mesh.base.names import fingerprint_text
 from node.api.operate.backup import start_backup
 from node.api.operate.doctor import start_doctor
 from node.api.operate.metrics import start_metrics
@@ -18,3 +19,16 @@ async def start_operating(parts: OperateParts, nursery: trio.Nursery) -> None:
     """Start the services; the HTTP interface serves the operations of those before it, and phones use it."""
     for start in (start_doctor, start_metrics, start_update, start_backup, start_upkeep, start_web, start_phone):
         await start(parts, nursery)
+
+
+def start_facts(parts: OperateParts) -> dict[str, object]:
+    """Return the fields that ``up`` prints."""
+    machines, me = parts.machines, parts.machines.replica.me
+    return {
+        "name": me.name,
+        "fingerprint": fingerprint_text(me.public_key),
+        "listen": list(machines.listening),
+        "advertise": list(machines.advertised()),
+        "api": next(iter(machines.api), None),
+        "warnings": list(parts.api_warnings),
+    }
