@@ -30,9 +30,10 @@ def start_machines(network: Network, names: Sequence[str | Node], *, hidden: Seq
         (node.user / ".claude/sessions").mkdir(parents=True, exist_ok=True)
         (node.user / ".claude/projects").mkdir(exist_ok=True)
         api = ("--api", "127.0.0.1:0") if node is nodes[0] else ()
-        node.up("--runs", "mine", *api, *(("--advertise", NOWHERE) if node.name in hidden else ()), wait=False)
+        node.up(*api, *(("--advertise", NOWHERE) if node.name in hidden else ()), wait=False)
     for node in nodes:
         node.facts = node.first_line()
+        verb(node, "config.set", key="runs", value="mine")
     founder = next(node for node in nodes if node.name not in hidden)
     for node in nodes:
         if node is not founder:

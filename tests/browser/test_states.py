@@ -104,6 +104,7 @@ def test_sessions_of_a_machine_that_is_away_are_marked(page: Page, machines: lis
     page.type(".search", "far away")
     page.find("a.session", "Far away")
     mini.end()
+    until("the node takes it for away", lambda: machines[0].peer(mini)["state"] != "live", 180)
     page.find("a.session.stale", "machine away")
     page.go("machines")
     page.find(".map .away", "mini")
