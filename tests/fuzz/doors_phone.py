@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import ssl
 import tempfile
+import warnings
 from pathlib import Path
 
 from node.web.remote.certificate import claims_untrusted
@@ -15,10 +17,15 @@ def _certificate() -> bytes:
     with tempfile.TemporaryDirectory() as folder:
         authority = Authority(Path(folder))
         authority.issue("laptop.example.test", "127.0.0.1")
-        return authority.certificate_file.read_bytes()
+        return ssl.PEM_cert_to_DER_cert(authority.certificate_file.read_text())
+
+
+def _take_der(der: bytes) -> object:
+    with warnings.catch_warnings(action="ignore"):  # The library warns of odd serial numbers and names.
+        return claims_untrusted(ssl.DER_cert_to_PEM_cert(der).encode())
 
 
 PHONE: dict[str, Door] = {
-    "node.web.remote.certificate.claims_untrusted": Door(claims_untrusted, (_certificate(),)),
+    "node.web.remote.certificate.claims_untrusted": Door(_take_der, (_certificate(),)),
     "node.web.remote.devices.uses_untrusted": Door(uses_untrusted, (b'{"3fa85f64":[1800000000000,"100.64.0.2"]}',)),
 }

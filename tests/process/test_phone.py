@@ -148,9 +148,10 @@ def test_next_5_a_device_is_told_of_a_run_and_cannot_start_it(world: World) -> N
     assert CANARY not in world.mini.finish(running, code=None).out
 
 
-def test_next_5_every_route_with_every_kind_of_token(world: World) -> None:
+@pytest.mark.parametrize("kinds", ["device and link", pytest.param("all", marks=pytest.mark.soak)])
+def test_next_5_every_route_with_every_kind_of_token(world: World, kinds: str) -> None:
     phone, (_, colleague) = world.phone(), world.link()
-    page = Visitor(world.laptop.ask("dashboard")["url"]).login()
+    page = Visitor(verb(world.laptop, "dashboard")["url"]).login()
     outer, local = (lambda: Visitor(phone.url.geturl(), world.authority)), (lambda: Visitor(page.url.geturl()))
     script = (world.laptop.home / "run" / "api.token").read_text().strip()
     paths = page.ask("/api/openapi.json")[1]["paths"]
@@ -168,12 +169,13 @@ def test_next_5_every_route_with_every_kind_of_token(world: World) -> None:
             found = set(compress(before, threads.map(passes, before)))
         return found | set(filter(passes, tried & logout))
 
-    for token in ("", "hmt_wrong", page.token, script):
-        assert passed(outer(), token, routes) == set()
-    for token in (page.token, script):
-        assert passed(local(), token, watch) == set()
-    assert passed(local(), phone.token, routes) == set()
-    assert passed(outer(), colleague.token, routes) == passed(local(), colleague.token, routes) == watch | me | logout
+    if kinds == "all":
+        reader = world.laptop.ask("dashboard", "token", "reader")["token"]
+        for token in ("", "hmt_wrong", page.token, script, reader):
+            assert passed(outer(), token, routes) == passed(local(), token, watch) == set()
+        assert passed(local(), phone.token, routes) == set()
+        assert passed(local(), colleague.token, routes) == watch | me | logout
+    assert passed(outer(), colleague.token, routes) == watch | me | logout
     looks = {(method, path) for method, path in routes if method == "GET"} - watch - {("GET", "/metrics")}
     assert passed(outer(), phone.token, routes) == looks | logout | {("POST", "/api/inbox/{id}")}
     assert (phone.ask("/api/me")[0], colleague.ask("/api/me")[0]) == (401, 200), "one viewer cannot end a link for the others"

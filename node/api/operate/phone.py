@@ -75,8 +75,8 @@ class _Remote:
         return has_code or bool(self.tokens.listed("device")) or (has_place and bool(self.tokens.listed("watch")))
 
     async def _serve(self, listener: trio.SocketListener, place: Place, certificate: Certificate | None) -> None:
-        on_use = partial(self.uses.record, tls=place.tls)
-        await self.web.serve(listener, Entrance(frozenset({place.authority}), _KINDS, certificate and certificate.context, private=True, on_use=on_use))
+        on_use, tls = partial(self.uses.record, tls=place.tls), certificate.context if certificate else None
+        await self.web.serve(listener, Entrance(frozenset({place.authority}), _KINDS, tls, private=True, on_use=on_use))
 
     async def run(self) -> None:
         """Tell the listener of each change of the tokens, until cancelled."""

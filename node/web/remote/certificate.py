@@ -111,7 +111,7 @@ def load_certificate(certificate_file: str, key_file: str) -> Certificate:
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.set_alpn_protocols(["http/1.1"])
     try:
-        context.load_cert_chain(*paths, password=b"")  # Without a password, OpenSSL would ask on the terminal.
+        context.load_cert_chain(paths[0], paths[1], password=b"")  # Without a password, OpenSSL would ask on the terminal.
     except OSError as error:
         if isinstance(error, ssl.SSLError) and error.reason in ("KEY_VALUES_MISMATCH", "NO_CERTIFICATE_ASSIGNED", "KEY_TYPE_MISMATCH"):
             raise _fault("phone.key is not the key of phone.certificate") from None
