@@ -1,0 +1,165 @@
+"""The scenes in which the manual's commands run, and the commands that cannot run in a test.
+
+A scene covers a page or some of its ``##`` sections. It sets up what the text takes for granted, and says what is special about a command:
+its machine, the keys to type, a placeholder's value. The commands that it does not mention are run too, in their order.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import re
+import struct
+import time
+import uuid
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from tests.fakes.transcripts import Claude
+from tests.manual.blocks import Command, commands
+from tests.manual.machines import Machine
+from tests.manual.reader import ENTER, Keys, Reader
+from tests.process.nodes import until
+
+NOT_RUN = {
+    ("README.md", "-m venv"): "the set-up of the test run itself",
+    ("README.md", "pip install"): "needs a package index; tests/process/test_install.py installs the wheel",
+    ("README.md", "uv tool install"): "needs a package index",
+    ("README.md", "-m pytest"): "the test run itself",
+    ("TESTING.md", "-m pytest"): "the test run itself",
+    ("TESTING.md", "-m tests.sim"): "the simulator's long runs; tests/sim/ runs short ones",
+    ("TESTING.md", "/tmp/release"): "changes the checkout, and needs a package index",
+    ("PHONE.md", "tailscale cert"): "a third party's service",
+    ("SEARCH.md", "pip install"): "needs a package index",
+    ("SEARCH.md", "semantic install"): "downloads models from a third party; tests/process/test_query_semantic.py installs them",
+}
+"""The reason, by the page and a part of the command."""
+AGENTS = ("tmux", "bwrap", "claude", "codex")
+FIX = "find out why the login test fails, and fix it"
+
+
+def is_run(command: Command) -> bool:
+    """Tell whether a command is to be run."""
+    return not any(page == command.page and part in command.text for page, part in NOT_RUN)
+
+
+@dataclass
+class Scene:
+    """A script for some sections of a page; without ``sections``, for those that no other scene has."""
+
+    play: Callable[[Reader], None]
+    page: str
+    sections: tuple[str, ...]
+    needs: tuple[str, ...]
+    soak: bool
+
+    def commands(self) -> list[Command]:
+        """List the commands to run."""
+        taken = {section for other in SCENES if other.page == self.page for section in other.sections}
+        found = filter(is_run, commands(self.page))
+        return [one for one in found if (one.section in self.sections if self.sections else one.section not in taken)]
+
+
+SCENES: list[Scene] = []
+
+
+def scene(page: str, *sections: str, needs: tuple[str, ...] = (), soak: bool = True):
+    """Register a scene; ``needs`` are programs."""
+
+    def register(play: Callable[[Reader], None]):
+        SCENES.append(Scene(play, page, sections, needs, soak))
+        return play
+
+    return register
+
+
+def alone(read: Reader) -> Machine:
+    """Start the laptop's node."""
+    read.machines["laptop"].sh("hivemesh up -d")
+    return read.machines["laptop"]
+
+
+def fleet(read: Reader) -> tuple[Machine, Machine]:
+    """Connect Ana's machines, which allow each other everything."""
+    laptop, mini = alone(read), read.machines["mini"]
+    mini.join(laptop)
+    for one, other in ((laptop, mini), (mini, laptop)):
+        for key, value in {"runs": "mine", "terminals.allow": "mine", "sessions.answer_from": other.name}.items():
+            one.ask("config.set", key=key, value=value)
+    return laptop, mini
+
+
+def paste(printed: str) -> Keys:
+    """Paste the invite that a command has printed."""
+    return [("paste the invite", found(r"hmi_\S+", printed) + ENTER)]
+
+
+def found(pattern: str, printed: str) -> str:
+    """Copy a value from a command's output."""
+    match = re.search(pattern, printed)
+    assert match, f"{pattern} is not in:\n{printed}"
+    return match[match.lastindex or 0]
+
+
+def root_words(printed: str) -> list[str]:
+    """Copy the words of ``mesh root export``."""
+    return re.findall(r"\b\d+ ([a-z]+)", printed.partition("type word")[0])
+
+
+TYPE_BACK: Keys = [(r"type word \d+: $", lambda printed: root_words(printed)[int(found(r"(\d+): $", printed)) - 1] + ENTER)] * 2
+
+
+def break_login(laptop: Machine, mini: Machine) -> None:
+    """Make the login test fail on the laptop, and let the model on mini know the fix."""
+    laptop.sh("sed -i 's/now < expires/now > expires/' login.py")
+    steps = "DO python3 -m unittest", "READ login.py", "EDIT login.py now > expires => now < expires", "SAY The comparison was the wrong way round."
+    mini.agents.models.scripts[FIX] = "\n".join(steps)
+
+
+def transcript(machine: Machine, title: str) -> Claude:
+    """Begin the transcript of a session that was active a moment ago."""
+    session = Claude(str(uuid.uuid4()), str(machine.shop), at_ms=int(time.time() * 1000) - 120_000)
+    session.title(title)
+    session.prompt(title)
+    return session
+
+
+def past_session(machine: Machine, session: Claude | None = None) -> str:
+    """Write a transcript, and wait until the node lists it; returns its id."""
+    session = session or transcript(machine, "Round prices half up")
+    session.reply()
+    session.write(machine.user / ".claude")
+    until("the session is listed", lambda: any(row["session"] == session.session for row in machine.ask("fleet", all=True)))
+    return session.session
+
+
+def live_session(machine: Machine, prompt: str = "say hello", status: str = "your_turn", name: str = "api") -> str:
+    """Start Claude Code in a terminal, and wait for its status; returns the session's id."""
+    machine.sh(f"hivemesh new --agent claude --name {name} --prompt '{prompt}'")
+
+    def rows() -> list[dict]:
+        return [row for row in machine.ask("fleet") if row["status"] == status and row["name"] == machine.name and row["tokens"]["output"]]
+
+    try:
+        return until(f"the session is {status}", rows)[0]["session"]
+    except AssertionError as missing:
+        raise AssertionError(f"{missing}\n{machine.sh(f'hivemesh fleet; hivemesh screen {name}')}") from None
+
+
+def vpn(machine: Machine) -> None:
+    """Give a machine the interface of a VPN."""
+    with machine.network():
+        tun = machine.stack.enter_context(open("/dev/net/tun", "rb", buffering=0))  # noqa: SIM115 - the stack closes it
+        fcntl.ioctl(tun, 0x400454CA, struct.pack("16sH22x", b"tun0", 0x1001))  # TUNSETIFF, with IFF_TUN | IFF_NO_PI
+    machine.sh("ip addr add 100.64.0.1/24 dev tun0; ip link set tun0 up")
+
+
+def certify(machine: Machine, name: str, certificate: str, key: str) -> None:
+    """Make a certificate in place of an authority's."""
+    curve = "-newkey ec -pkeyopt ec_paramgen_curve:P-256"
+    machine.sh(f"openssl req -x509 {curve} -nodes -subj /CN={name} -addext subjectAltName=DNS:{name} -out {certificate} -keyout {key}")
+
+
+def export(read: Reader, name: str, **variables: str) -> None:
+    """Set variables in a machine's shell."""
+    read.shell(name).begin(" ".join(f"{key}='{value}'" for key, value in variables.items()))
+    read.shell(name).finish()

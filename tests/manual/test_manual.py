@@ -1,0 +1,88 @@
+"""Every command in a code block of the README and of docs/ is run as written, or is listed with the reason why it cannot be."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from collections import Counter
+
+import pytest
+
+from mesh.base.errors import Usage
+from node.cli import entry
+from node.cli.agents.old_commands import translate
+from node.cli.console import Console
+from tests.fakes.agents import PLACES
+from tests.lan.lab import missing
+from tests.manual import cli_scenes, operating_scenes, page_scenes, tutorial_scenes  # noqa: F401 - they register their scenes
+from tests.manual.blocks import PAGES, calls, commands, compare, parse
+from tests.manual.machines import open_machines
+from tests.manual.reader import Reader
+from tests.manual.scenes import NOT_RUN, SCENES, Scene, is_run
+
+COMMANDS = [command for page in PAGES for command in commands(page)]
+
+
+def test_every_command_is_in_one_scene_or_listed():
+    assert len(COMMANDS) > 200, "the search itself is broken"
+    scenes = Counter(command for scene in SCENES for command in scene.commands())
+    assert [str(command) for command in COMMANDS if scenes[command] != is_run(command)] == [], "see docs/TESTING.md, The manual"
+    assert [scene.play.__name__ for scene in SCENES if not scene.commands()] == []
+    assert [key for key in NOT_RUN if not any(key[1] in command.text for command in commands(key[0]))] == []
+
+
+def check_arguments(words: list[str]) -> None:
+    given = entry.GlobalOptions(words)
+    if given.fault:
+        raise given.fault
+    if given.head and given.head[0] in entry.TRANSLATED:
+        given.head = translate(given.head, Console("/nonexistent", {}, quiet=True), entry.command_parser) or given.head
+    name, *rest = given.head or ["help"]
+    if name not in ("help", "--help", "--version"):
+        if name not in entry.COMMANDS:
+            raise Usage(f"there is no command {name}")
+        entry._parse(name, rest, given)
+
+
+def test_every_command_line_parses():
+    wrong = []
+    for command in COMMANDS:
+        try:
+            for words in calls(command.text):
+                check_arguments(words)
+        except Usage as error:
+            wrong.append(f"{command}: {error.message}")
+    assert not wrong, "\n".join(wrong)
+    subprocess.run(["bash", "-n"], input="\n".join(command.text for command in COMMANDS), text=True, check=True)
+
+
+@pytest.mark.parametrize("line", ["hivemesh flet", "X=1 .venv/bin/hivemesh fleet --al1 | cat", "true && hivemesh hive lesons", "source <(hivemesh completion dash)"])
+def test_a_wrong_command_line_is_found(line: str):
+    (words,) = calls(line)
+    with pytest.raises(Usage):
+        check_arguments(words)
+
+
+def test_commands_are_told_from_output_and_from_other_blocks():
+    page = "## A\n\n    # first\n    hivemesh up \\\n      -d\n\n```\nwhen a=b\n```\n```text\nhivemesh up [-d]\n```\n## B\n```\nmini$ ls\n  $ a\n$ id\n```\n"
+    found = [(one.section, one.line, one.prompt, one.text, one.shown) for one in parse("A.md", page)]
+    assert found == [("A", 4, "", "hivemesh up \\\n  -d", ()), ("B", 15, "mini", "ls", ("  $ a",)), ("B", 17, "", "id", ())]
+
+
+def test_output_may_differ_in_ids_numbers_and_spaces_but_not_in_words_or_order():
+    shown = ("task 6deqbjyisoim on mini~abcd", "took ... seconds")
+    assert compare(shown, "a note\ntask  aaaabbbbcccc on\n  mini~efgh\ntook some 3 seconds") == ("", {"6deqbjyisoim": "aaaabbbbcccc"})
+    assert compare(shown, "job a on mini~efgh\ntook 3 seconds")[0] == shown[0]
+    assert compare(shown, "took 3 seconds\ntask a on mini~efgh")[0] == shown[1]
+
+
+@pytest.mark.parametrize("scene", [pytest.param(one, id=f"{one.page}-{one.play.__name__}", marks=[pytest.mark.soak] * one.soak) for one in SCENES])
+def test_the_commands_work(scene: Scene):
+    if absent := [name for name in scene.needs if not shutil.which(name, path=f"{PLACES}:/usr/sbin")]:
+        pytest.skip(f"not installed: {', '.join(absent)}")
+    if reason := missing():
+        pytest.skip(reason)
+    with open_machines() as machines:
+        read = Reader(machines, scene.commands())
+        scene.play(read)
+        read.rest()
