@@ -5,6 +5,8 @@ from __future__ import annotations
 import shutil
 import subprocess
 from collections import Counter
+from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -31,12 +33,14 @@ def test_every_command_is_in_one_scene_or_listed():
     assert [key for key in NOT_RUN if not any(key[1] in command.text for command in commands(key[0]))] == []
 
 
-def check_arguments(words: list[str]) -> None:
+def check_arguments(words: list[str], home: Path) -> None:
     given = entry.GlobalOptions(words)
     if given.fault:
         raise given.fault
     if given.head and given.head[0] in entry.TRANSLATED:
-        given.head = translate(given.head, Console("/nonexistent", {}, quiet=True), entry.command_parser) or given.head
+        # The translation of some lines starts the node.
+        with mock.patch("node.cli.node.service.start_in_background"):
+            given.head = translate(given.head, Console(str(home), {}, quiet=True), entry.command_parser) or given.head
     name, *rest = given.head or ["help"]
     if name not in ("help", "--help", "--version"):
         if name not in entry.COMMANDS:
@@ -44,23 +48,24 @@ def check_arguments(words: list[str]) -> None:
         entry._parse(name, rest, given)
 
 
-def test_every_command_line_parses():
+def test_every_command_line_parses(tmp_path: Path):
     wrong = []
     for command in COMMANDS:
         try:
             for words in calls(command.text):
-                check_arguments(words)
+                check_arguments(words, tmp_path)
         except Usage as error:
             wrong.append(f"{command}: {error.message}")
     assert not wrong, "\n".join(wrong)
+    assert not list(tmp_path.iterdir())
     subprocess.run(["bash", "-n"], input="\n".join(command.text for command in COMMANDS), text=True, check=True)
 
 
 @pytest.mark.parametrize("line", ["hivemesh flet", "X=1 .venv/bin/hivemesh fleet --al1 | cat", "true && hivemesh hive lesons", "source <(hivemesh completion dash)"])
-def test_a_wrong_command_line_is_found(line: str):
+def test_a_wrong_command_line_is_found(line: str, tmp_path: Path):
     (words,) = calls(line)
     with pytest.raises(Usage):
-        check_arguments(words)
+        check_arguments(words, tmp_path)
 
 
 def test_commands_are_told_from_output_and_from_other_blocks():
