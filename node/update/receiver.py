@@ -150,7 +150,8 @@ class Receiver:
                 if (item := await self._ask(attempt, package)) is None:
                     self._drop_waiting()
                     raise Refused("its inbox is full", reason="limit")
-            return UpdateReply("asked", item[:12])
+                asked = UpdateReply("asked", item[:12])
+            return asked
 
     async def _ask(self, attempt: Attempt, package: Package) -> str | None:
         """Open the item. It is a proposal, so only a person on this machine can accept it."""

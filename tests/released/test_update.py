@@ -1,4 +1,8 @@
-"""``update`` between real nodes, one of which runs a real installation."""
+"""``update`` between real nodes, one of which runs a real installation.
+
+These are the tests of ``node.update.sender``, ``node.update.exchange``, ``node.update.receiver``, ``node.update.stage``,
+``node.update.dependencies``, ``node.update.trial`` and ``node.update.swap``, which replace files and processes.
+"""
 
 from __future__ import annotations
 
