@@ -24,6 +24,8 @@ from tests.process.troubles import open_clinic, patient, pid_of, start
 HOSTILE = "a\x1b[31mb\u202ec"
 RUN_ON = {("up",), ("query", "serve"), ("demo",), ("pair",)}
 """Commands that go on by design; they have tests of their own."""
+ASK_FOR_MORE = {"backup", "join -", "mesh root sign"}
+"""Advised commands that go on to ask for a secret or for arguments."""
 LAST = ("leave", "down")
 NOT_JSON = {("hook",), ("query", "stdio")}
 """Commands whose output is a protocol of another program."""
@@ -51,6 +53,7 @@ def hints_in(results: list[tuple[list[str], int | None, str, str]]) -> list[list
     """List the commands that errors advise, except those that need a value of the user; a start of the node is first."""
     hints = [json.loads(out)["error"]["hint"] for _, _, out, _ in results if out.startswith('{"error"')]
     commands = {found for hint in hints for found in re.findall(r"(?:^|: |`)hivemesh ([-a-z ]+)(?=$|[`;,])", hint)}
+    commands -= {"up", "fleet --watch --json"}  # They run on.
     return [command.split() for command in sorted(commands, key=lambda command: (command != "up -d", command))]
 
 
@@ -106,7 +109,7 @@ def test_o_c1_o_c2_o_c3_json_is_one_value_nothing_waits_for_input_and_advice_wor
             start(mini)
         if state != "many":
             advised = run_all(mini, shop, [(words, stdin) for words in hints_in(results)])
-            faults += [f"the advice {' '.join(words)!r} ends with {code}: {err!r}" for words, code, _, err in advised if code != 0]
+            faults += [f"the advice {' '.join(words)!r} ends with {code}: {err!r}" for words, code, _, err in advised if code != (2 if " ".join(words) in ASK_FOR_MORE else 0)]
         if pid_of(mini):
             mini.run("down", "--terminals", "--yes")
         assert not faults, "\n".join(faults)

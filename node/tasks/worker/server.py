@@ -183,6 +183,13 @@ class TaskServer:
         self._receiving.add(folder)
         try:
             report = await self._admit(channel, key, body)
+        except Damaged as damaged:
+            if damaged.path.endswith("tasks.db"):
+                context.store.damage = damaged
+            if context.folder_of(key).exists():
+                raise  # It may have been accepted before, and then a refusal would be false.
+            wait, now_ms = unreadable(damaged), context.now_ms()
+            report = _refusal(_fresh_task(key, body, now_ms), now_ms, "refused", wait.reason, wait.detail)
         finally:
             self._receiving.discard(folder)
         await channel.send(TASK_MESSAGES.encode(report))
