@@ -63,6 +63,7 @@ def end_task(pair: Pair, folder: Path, task: str) -> None:
     assert (pair.laptop.run("logs", task).out, (folder / "starts").read_text()) == ("before\nafter\n", "once\n")
 
 
+@pytest.mark.soak
 def test_o_b8_a_version_that_crashes_is_taken_back_with_its_databases_and_a_sound_one_stays(tmp_path: Path) -> None:
     """A node in the foreground keeps its process, its options and its task through both."""
     with open_pair(tmp_path, BRIEF) as pair:
