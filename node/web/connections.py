@@ -129,13 +129,24 @@ class Connection:
             while left > 0 and (piece := await self._stream.receive_some(PIECE_BYTES)):
                 left -= len(piece)
 
+    async def send_part(self, data: bytes, *, chunked: bool) -> None:
+        """Send part of a body whose start hypercorn has sent; going through it would double the cost of an event for each page.
+
+        If cancelled: the part is sent whole, or the connection is ended.
+        """
+        try:
+            await self.send_all(b"%x\r\n%s\r\n" % (len(data), data) if chunked else data)
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            self.abort()
+            await trio.lowlevel.checkpoint()
+
     async def send_all(self, data: bytes) -> None:
-        """Send data.
+        """Send data; only its time limit and :meth:`abort` interrupt it.
 
         Raises:
             trio.BrokenResourceError: The client was too slow or has left, or the connection was ended.
         """
-        with trio.CancelScope() as self._sending:
+        with trio.CancelScope(shield=True) as self._sending:
             for at in range(0, len(data), PIECE_BYTES):
                 if self.scope.cancel_called:
                     break

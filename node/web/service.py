@@ -26,7 +26,7 @@ from node.web.openapi import openapi_document
 from node.web.page_files import PageFile, read_page
 from node.web.peer import Peer
 from node.web.request_filter import BODY_BYTES_MAX
-from node.web.route import Raw, Request, Route, Stream, encode, sse
+from node.web.route import Raw, Request, Route, Send, Stream, encode, sse
 from node.web.routes import make_routes, me
 from node.web.server import WebParts
 from node.web.tokens import PERSONS_RIGHTS, RIGHTS, Token
@@ -51,6 +51,8 @@ STREAMS_MAX = 128
 STREAMS_OF_LINK_MAX = 8
 """Streams of one device or watch link, so that it cannot take all; a further one is refused."""
 HEARTBEAT_S = 10.0
+"""Seconds without an event after which a stream gets a comment line."""
+_COMMENT = b":\n\n"
 GUESS_PAUSE_S = 0.25
 """Pause before the reply to a wrong token or code, since a user may have chosen a short token."""
 
@@ -121,20 +123,27 @@ class Service:
         try:
             await self.app.asgi_app(scope, receive, send_whole)  # type: ignore[arg-type]
             if exchange.stream is not None:
-                await self._run_stream(*exchange.stream, send)
+                await self._run_stream(*exchange.stream, partial(exchange.connection.send_part, chunked=scope["http_version"] == "1.1"), send)
         finally:
             if exchange.stream is not None:
                 self._streams.remove(exchange.stream[1])
             exchange.connection.answered()
 
-    async def _run_stream(self, stream: Stream, token: Token, send: _Asgi) -> None:
-        sending, tokens = trio.Lock(), self._parts.tokens
+    async def _run_stream(self, stream: Stream, token: Token, write: Send, send: _Asgi) -> None:
+        sending, tokens, sent_s = trio.Lock(), self._parts.tokens, trio.current_time()
 
         async def send_body(data: bytes) -> None:
-            async with sending:
-                if tokens.is_valid(token):
-                    with trio.CancelScope(shield=True):
-                        await send({"type": "http.response.body", "body": data, "more_body": True})
+            nonlocal sent_s
+            try:
+                sending.acquire_nowait()
+            except trio.WouldBlock:
+                await sending.acquire()
+            try:
+                if data and tokens.is_valid(token):
+                    sent_s = trio.current_time()
+                    await write(data)
+            finally:
+                sending.release()
 
         async def run_events() -> None:
             try:
@@ -143,12 +152,14 @@ class Service:
                 _log.info("a stream of events ended: %s", failed.exceptions[0])
             nursery.cancel_scope.cancel()
 
+        await send({"type": "http.response.body", "body": _COMMENT, "more_body": True})
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run_events)
             while tokens.is_valid(token):
-                await send_body(b":\n\n")
-                with trio.move_on_after(HEARTBEAT_S):
+                with trio.move_on_at(sent_s + HEARTBEAT_S):
                     await tokens.wait_ended(token)
+                if trio.current_time() >= sent_s + HEARTBEAT_S:
+                    await send_body(_COMMENT)
             nursery.cancel_scope.cancel()
         await send({"type": "http.response.body", "body": b"" if tokens.is_valid(token) else sse("end", {"reason": "revoked"}), "more_body": False})
 

@@ -115,6 +115,7 @@ def test_a_task_starts_in_a_project_and_its_output_and_diff_can_be_read(world: W
     assert "\n one\n+two\n" in page.get(f"/api/tasks/{task}/diff")["diff"]
 
 
+@pytest.mark.soak
 def test_output_comes_while_a_task_runs_and_it_can_be_cancelled(world: World):
     task = world.script.post("/api/tasks", node="any", argv=["sh", "-c", "echo begun; exec sleep 600"])["task"]
     found = until("there is output", lambda: (found := world.script.get(f"/api/tasks/{task}/output?wait=20"))["pieces"] and found)
@@ -123,6 +124,7 @@ def test_output_comes_while_a_task_runs_and_it_can_be_cancelled(world: World):
     wait_task(world.laptop, task, "cancelled")
 
 
+@pytest.mark.soak
 def test_the_diff_of_a_session_on_another_machine_has_no_secrets_and_runs_no_program(world: World):
     vault, ran = world.there.cwd, world.mini.user / "ran"
     for name in ("diff.external", "diff.x.textconv", "filter.x.clean", "core.fsmonitor"):
