@@ -248,7 +248,7 @@ def test_the_old_lines_that_need_real_nodes(network: Network):
         try:
             for line, printed in WITH_NODES.items():
                 words = [values.get(word, word) for word in shlex.split(line)]
-                stays, out = bool({"--foreground", "serve", "--headless"} & set(words)), node.user / "out"
+                stays, out = bool({"--foreground", "serve", "--headless", "metrics"} & set(words)), node.user / "out"
                 place = {"env": node.environ, "cwd": shop, "stdin": subprocess.DEVNULL}
                 with out.open("w") as file, subprocess.Popen(node.words(*words), **place, stdout=file, stderr=file) as command:
                     try:

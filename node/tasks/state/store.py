@@ -76,6 +76,7 @@ SCHEMA = (
     ALTER TABLE task ADD COLUMN is_terminal INTEGER NOT NULL DEFAULT 0;
     UPDATE task SET is_terminal = 1 WHERE terminal <> x'';
     CREATE INDEX task_totals ON task (side, requester, is_terminal, state, output_bytes, result_bytes);
+    CREATE INDEX task_ended ON task (ended_ms);
     """,
 )
 SPEC_BYTES_MAX = 60 * 1024
@@ -280,9 +281,9 @@ def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int, ski
         skip: Number of the oldest such tasks that are left out.
     """
     rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task INDEXED BY task_age WHERE created_ms < ?1 AND final = 1 AND terminal = x'' AND ended_ms < ?1"
+        f"SELECT {_COLUMNS} FROM task WHERE final = 1 AND terminal = x'' AND ended_ms < ?1"
         " AND (side = 'requested' OR result_bytes = 0 OR (fetched_ms > 0 AND fetched_ms < ?1) OR ended_ms < ?2)"
-        " ORDER BY created_ms LIMIT ?3 OFFSET ?4",
+        " ORDER BY ended_ms LIMIT ?3 OFFSET ?4",
         (before_ms, unfetched_ms, EXPIRED_MAX, skip),
     )
     return [_task(connection, row) for row in rows]
