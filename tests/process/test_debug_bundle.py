@@ -94,25 +94,23 @@ def test_a_failed_task_a_hung_node_and_a_damaged_database_can_be_told_from_the_b
     with open_network(tmp_path) as network:
         laptop, mini = network.mesh(f"{CANARY}-laptop", f"{CANARY}-mini")
         laptop.run("run", mini.name, "--", CANARY, cwd=repository(laptop, CANARY), code=127)
-        mini.end()
+        mini.end(signal.SIGUSR1)
         until("it is gone", lambda: not laptop.sees(mini))
         found = bundle_of(laptop)
         assert [(row["worker"], row["reason"], row["exit_code"]) for row in found["tasks"]] == [("machine 2", "not_found", 127)]
         assert [(row["node"], row["link"]) for row in found["node"]["peers"]] == [("machine 2", None)]
 
         assert laptop.process is not None
-        os.kill(laptop.process.pid, signal.SIGUSR1)
-        until("the stacks are written", (laptop.home / "log/stacks.log").read_text)
         os.kill(laptop.process.pid, signal.SIGSTOP)
         try:
             found = bundle_of(laptop)
         finally:
             laptop.kill()
         assert (found["node"]["process"]["stopped"], found["node"]["status"]) == (True, {"unreadable": "the node does not answer"})
-        assert any(line.startswith("node/cli/node/daemonize.py:") for line in found["stacks"])
 
         (mini.home / "tasks.db").write_bytes(b"garbage" * 999)
         assert "error" in mini.up(wait=False).first_line()
         mini.end(None)
         found = bundle_of(mini)
         assert (found["files"]["tasks.db"]["fault"], found["node"]["last_run"]["why"]) == ("damaged", "failed: …/tasks.db is damaged")
+        assert any(line.startswith("node/cli/node/daemonize.py:") for line in found["stacks"])
