@@ -18,6 +18,7 @@ pytestmark = [needs_browser, pytest.mark.soak]
 def agents(network: Network):
     made = network.node("mini")
     with open_agents(made) as opened:
+        made.environ |= opened.environ
         yield made, opened
 
 
