@@ -27,7 +27,7 @@ TASKS_MAX = 50
 """Finished tasks in the topic ``tasks``, the newest."""
 WHOLE_BYTES = 1 << 20
 """Longest text of an inbox item that is fetched in full; a longer one stays cut, and cannot be allowed."""
-_GAPS_S = {"tasks": 0.1, "status": 1.0, "lessons": 2.0}
+_GAPS_S = {"tasks": 0.1, "status": 2.0, "workers": 3.0, "lessons": 2.0}
 _CLOCKS = frozenset({"age_s", "last_seen_s", "rtt_ms", "uptime_s", "unheard_s"})
 _KEYS = {"sessions": ("node", "agent", "session", "terminal"), "inbox": ("node", "id"), "tasks": ("task", "attempt"), "peers": ("node",), "workers": ("node",)}
 
