@@ -60,9 +60,9 @@ def open_files(machine: Machine) -> Counter[str]:
 
 
 def sort_log_lines(folder: Path) -> tuple[Counter[str], Counter[str]]:
-    """Count the explained lines of all logs by their reason, and the others, with everything on stderr, by their text."""
+    """Count the explained lines of all logs by their reason, and the others, with everything on stderr and all dumped stacks, by their text."""
     explained, others = Counter[str](), Counter[str]()
-    for path in folder.glob("*/log/*.log*"):
+    for path in folder.glob("*/log/node.log*"):
         for line in map(json.loads, path.read_text().splitlines()):
             text, count = line["text"], 1
             if summary := _SUMMARY.fullmatch(text):
@@ -72,6 +72,6 @@ def sort_log_lines(folder: Path) -> tuple[Counter[str], Counter[str]]:
                 explained[reason] += count
             else:
                 others[f"{line['level']} {line['room']}: {text} {line.get('error', '')}".strip()] += count
-    for path in folder.glob("*.stderr"):
-        others.update(f"stderr: {line}" for line in path.read_text().splitlines())
+    for path in (*folder.glob("*.stderr"), *folder.glob("*/log/stacks.log")):
+        others.update(f"{path.name}: {line}" for line in path.read_text().splitlines() if not line.startswith("starting, pid "))
     return explained, others
