@@ -61,7 +61,7 @@ export function onKey(event) {
   if (event.repeat && key === "Enter" && target.matches("[data-guard]")) event.preventDefault();
   if (event.ctrlKey || event.metaKey || event.altKey || event.isComposing || dialog()?.open) return;
   if (target.matches("input, textarea, select")) {
-    if (key === "Escape") (target.closest("[data-row]") ?? target.closest(".pane")?.querySelector("h1, h2"))?.focus({ preventScroll: true });
+    if (key === "Escape") (target.closest("[data-row]") ?? target.closest(".pane")?.querySelector(":is(h1, h2)[tabindex]"))?.focus({ preventScroll: true });
     return;
   }
   if (key === "j" || key === "k") step(key === "j" ? 1 : -1);

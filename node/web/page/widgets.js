@@ -128,7 +128,10 @@ export function lazy(file, name, meanwhile = (text) => h("div.pane", text)) {
 export function detail({ key, title, close, top }, ...body) {
   const closer = h("a.button.quiet", { href: close, "aria-label": "Close", "data-key": "Escape" }, icon("close"));
   const created = (pane) => pane.contains(document.activeElement) || document.activeElement.matches("input, textarea") || pane.querySelector("h2").focus();
-  return h("section.pane.detail", { key, "aria-label": "Detail", created }, h("header", h("div", h("h2", { tabindex: -1 }, title), top), closer), body);
+  return h("section.pane.detail", { key, "aria-label": "Detail", created },
+    h("h1.unseen.alone", "Detail"),
+    h("header", h("div", h("h2", { tabindex: -1 }, title), top), closer),
+    body);
 }
 
 /** Links to the parts of a detail; `parts` are label, address, whether it is shown, and its key. */
