@@ -309,6 +309,7 @@ def test_o_v4_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path
             until("its executor is no zombie", lambda: not [child for child, parent in parents().items() if parent == pid and stat_fields(child)[:1] == [b"Z"]])
         finally:
             mini.run("down", "--terminals", "--yes", code=None)
+            subprocess.run(["tmux", "-S", str(mini.home / "run/tmux.sock"), "kill-server"], capture_output=True, check=False)
 
 
 @pytest.mark.soak
