@@ -73,7 +73,10 @@ def test_next_2_a_foreign_page_in_the_same_browser_gets_nowhere_and_sees_no_secr
     page.browser.evaluate("void (location.href = arguments[0])", f"http://127.0.0.1:{foreign.server_port}/")
     until("the foreign page is open", lambda: page.browser.evaluate("document.title") == "foreign")
     assert page.browser.evaluate(TRIES, base, item | {"token": token}) == ["blocked", "blocked", "blocked", "blocked", None, 0, 0, ""]
-    assert any("frame-ancestors" in line or "X-Frame-Options" in line for line in page.browser.console())
+    page.browser.call("/frame", id=0)
+    assert page.browser.evaluate("document.getElementById('page')") is None, "the page refuses to be framed"
+    page.browser.call("/frame", id=None)
+    page.browser.console()
     assert not [heard for heard in foreign.heard if token in heard or code in heard or "cookie" in heard.lower() or "referer: " + base in heard.lower()]
 
     page.open(f"http://rebound.example.test:{urlsplit(base).port}/")
