@@ -94,7 +94,11 @@ def tasks(read: Reader) -> None:
     read.only("say 8be95b7b")
     read.only("say list")
     read.values["MESSAGE"] = json.loads(laptop.sh("hivemesh say list --json"))[0]["message"]
-    read.values["3f1c"] = live_session(laptop, name="web")
+    with laptop.network():
+        own = laptop.agents.terminal("claude", laptop.shop)
+        own.prompt("SAY hello")
+        own.wait_said("hello")
+    read.values["3f1c"] = until("it is idle", lambda: [row for row in laptop.ask("fleet") if row["status"] == "your_turn"])[0]["session"]
     read.values["ofkl"] = laptop.sh("hivemesh run mini --detach -- sleep 600")
     read.values["o74o"] = laptop.sh("hivemesh run mini --detach -- false")
     laptop.sh(f"hivemesh wait {read.values['o74o']} || true")
@@ -102,6 +106,8 @@ def tasks(read: Reader) -> None:
     until("the retry has ended", lambda: all(task["ended_at"] for task in laptop.ask("tasks")))
     mini.ask("config.set", key="runs", value="ask")
     laptop.sh("hivemesh run mini --detach -- python3 -m unittest")
+    read.run("inbox", on="mini")
+    read.run("answer", on="mini")
 
 
 @scene("CLI.md", "Sessions")

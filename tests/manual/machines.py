@@ -83,6 +83,7 @@ class Machine:
         self.environ = {key: value for key, value in self.agents.environ.items() if not key.endswith("_PROXY") and key not in login}
         path = f"{self.programs}:{Path(sys.executable).parent}:{self.environ['PATH']}"
         self.environ |= {"PATH": path, "PYTHONPATH": PYTHONPATH, "USER": user, "LOGNAME": user, "TERM": "xterm", "PAGER": "cat"}
+        self.environ |= {"OPENAI_API_KEY": login["ANTHROPIC_API_KEY"], "OPENAI_BASE_URL": f"{login['ANTHROPIC_BASE_URL']}/v1"}
         self.prefix = lab.command(name, "unshare", "--uts", "sh", "-c", _ENTER, "sh", name, str(folder / name))
         (folder / name / "passwd").write_text(f"{user}:x:0:0::{self.user}:/bin/bash\n{Path('/etc/passwd').read_text()}")
         self.home = find_home(None, self.environ)
