@@ -37,7 +37,8 @@ def test_a_suggested_lesson_is_read_accepted_and_forgotten(page: Page, machines:
     page.find(".detail .badge", "accepted")
     page.click(".detail button", "Forget")
     page.confirm()
-    page.find(".detail .badge", "muted")
+    page.lacks(".detail")
+    page.lacks("a.lesson", "project:other")
 
 
 def test_a_hold_is_shown_until_it_ends(page: Page, machines: list[Node]):

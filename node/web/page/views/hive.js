@@ -26,6 +26,7 @@ function lessonDetail(id) {
   if (!row) return detail(frame, problem(error) ?? loading());
   const teaching = action(`lesson ${id}`);
   const send = (verb, body) => teaching.run(() => post(path("hive", "lessons", id, verb), body).finally(() => (state.lessonChanges += 1)));
+  const forget = () => send("forget").then(() => action(`lesson ${id}`).error || (location.hash = "#/hive"));
   const guard = `${id} ${row.content}`;
   const inert = () => teaching.blocked || !isArmed(guard);
   const offered = (verb) => may("teach") && refusal(row, verb) === "";
@@ -42,7 +43,7 @@ function lessonDetail(id) {
     offered("accept") && h("p.hint", "An accepted lesson goes into the prompts of agents on this machine."),
     h("div.tools",
       offered("accept") && button("Accept", () => inert() || send("accept", { content: row.content }), { class: "primary", "data-guard": guard, "aria-disabled": String(inert()) }),
-      offered("forget") && button("Forget", () => confirm("Forget this lesson?") && send("forget"), { class: "danger", disabled: teaching.blocked })),
+      offered("forget") && button("Forget", () => confirm("Forget this lesson?") && forget(), { class: "danger", disabled: teaching.blocked })),
     problem(teaching.error ?? error));
 }
 
