@@ -50,7 +50,6 @@ class Scene:
     page: str
     sections: tuple[str, ...]
     needs: tuple[str, ...]
-    soak: bool
 
     def commands(self) -> list[Command]:
         """List the commands to run."""
@@ -62,11 +61,11 @@ class Scene:
 SCENES: list[Scene] = []
 
 
-def scene(page: str, *sections: str, needs: tuple[str, ...] = (), soak: bool = True):
+def scene(page: str, *sections: str, needs: tuple[str, ...] = ()):
     """Register a scene; ``needs`` are programs."""
 
     def register(play: Callable[[Reader], None]):
-        SCENES.append(Scene(play, page, sections, needs, soak))
+        SCENES.append(Scene(play, page, sections, needs))
         return play
 
     return register

@@ -81,7 +81,8 @@ def test_output_may_differ_in_ids_numbers_and_spaces_but_not_in_words_or_order()
     assert compare(shown, "took 3 seconds\ntask a on mini~efgh")[0] == shown[1]
 
 
-@pytest.mark.parametrize("scene", [pytest.param(one, id=f"{one.page}-{one.play.__name__}", marks=[pytest.mark.soak] * one.soak) for one in SCENES])
+@pytest.mark.soak
+@pytest.mark.parametrize("scene", SCENES, ids=lambda scene: f"{scene.page}-{scene.play.__name__}")
 def test_the_commands_work(scene: Scene):
     if absent := [name for name in scene.needs if not shutil.which(name, path=f"{PLACES}:/usr/sbin")]:
         pytest.skip(f"not installed: {', '.join(absent)}")

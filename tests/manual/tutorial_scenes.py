@@ -84,7 +84,7 @@ def team(read: Reader) -> None:
     past_session(read.machines["mini"])
 
 
-@scene("OUTSIDER.md", needs=("curl",), soak=False)
+@scene("OUTSIDER.md", needs=("curl",))
 def outsider(read: Reader) -> None:
     printed = read.run("access grant")
     export(read, "tower", TOKEN=found(r"hmq_\S+", printed), PIN=found(r"sha256//\S+", printed))
