@@ -94,7 +94,7 @@ def write_backup(home: Home, target: Path, key: ArchiveKey, manifest: Manifest, 
 
 def _names(home: Home, written: Written, skipped: set[str]) -> list[str]:
     """List the files to save, in order; raises Damaged if one is missing that the node would not start without."""
-    names = []
+    names: list[str] = []
     for name in SAVED_NAMES:
         path = path_of(home, name)
         if name == CARRY:

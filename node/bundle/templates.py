@@ -152,7 +152,7 @@ def _formatted(string: ast.JoinedStr) -> Template:
         if isinstance(part, ast.FormattedValue):
             name = getattr(part.value, "id", None) or getattr(part.value, "attr", "")
             has_digits = part.format_spec is not None and ast.unparse(part.format_spec).endswith(("f'", "d'"))
-            numeric.append(has_digits or _NUMERIC_NAME.fullmatch(name) is not None)
+            numeric.append(has_digits or _NUMERIC_NAME.fullmatch(str(name)) is not None)
             literals.append("")
         elif isinstance(part, ast.Constant):
             literals[-1] += str(part.value)

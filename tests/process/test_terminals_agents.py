@@ -78,6 +78,7 @@ def test_terminals_a_checks_5_and_6_agents_e16_an_agent_asks_is_answered_and_res
     allow_the_prompt(laptop, session)
     reaches(laptop, mini, terminal, "your_turn", last_words="first turn")
     assert (folder / "made").exists()
+    assert [node.ask("wait", session[:13], "--timeout", "30s")["status"] for node in (laptop, mini)] == ["your_turn"] * 2
     assert [path for path, data in files.items() if b"hivemesh" in path.read_bytes() or b"hooks" in data] == []
     assert sum(row["session"] == session or row["terminal"] == terminal for row in ask(laptop, "fleet", all=True)) == 1
 

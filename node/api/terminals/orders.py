@@ -211,7 +211,10 @@ class OrderHandlers:
 
     async def follow(self, call: Call) -> object:
         """Handle ``logs`` or ``wait``; a terminal has no log, and only its own machine follows it to its end."""
+        named = call.text("task", bytes_max=128)
         if (terminal := self._named(call)) is not None:
+            if call.verb == "wait" and terminal.session.startswith(named) and named != terminal.name and not terminal.id.startswith(named):
+                raise Usage(f"no task {named!r} on this machine")  # The command then waits for the session's turn.
             if call.verb == "logs":
                 raise Usage(f"{terminal.name} is a terminal, and has no log", hint=f"hivemesh screen {terminal.id[:12]}")
             if not self.terminals.is_here(terminal):

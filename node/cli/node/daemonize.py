@@ -162,7 +162,8 @@ def _become_daemon(console: Console, overrides: Mapping[str, Value], behind: fro
         def report(found: Mapping[str, object]) -> None:
             nonlocal writing
             if writing >= 0:
-                os.write(writing, json.dumps(found).encode()[: REPORT_BYTES_MAX - 1] + b"\n")
+                with suppress(BrokenPipeError):  # The command was killed; the node was asked for all the same.
+                    os.write(writing, json.dumps(found).encode()[: REPORT_BYTES_MAX - 1] + b"\n")
                 os.close(writing)
                 writing = -1
 

@@ -16,6 +16,7 @@ from node.cli.client import call
 from node.home.lock import lock_holder
 from node.home.paths import find_home
 from tests.fakes.commands import PYTHONPATH, ROOT, Ran
+from tests.process.nodes import until
 
 SMALL = [sys.executable, "-m", "tests.fakes.smallnode"]
 
@@ -77,6 +78,14 @@ def test_a_node_in_the_foreground_runs_on_where_nobody_reads_it(home, where):
     process.send_signal(signal.SIGTERM)
     _, err = process.communicate(timeout=10)
     assert process.returncode == 0, err
+
+
+def test_a_node_in_the_background_comes_up_though_its_command_was_killed(home):
+    with subprocess.Popen([*SMALL, "up", "-d"], env=environ_of(home), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, cwd=ROOT) as command:
+        until("the node has its home", lambda: lock_holder(find_home(str(home), {})))
+        command.kill()
+    until("the node answers", lambda: small(home, "status", "--json").code == 0)
+    assert small(home, "down").code == 0
 
 
 def test_down_waits_until_the_home_is_free(home):
