@@ -81,6 +81,7 @@ def test_a_machine_that_restarts_on_another_address_is_found_there(how: int) -> 
             assert LIFE_S < 120, "a killed one is forgotten by age: see the unit test of the book"
 
 
+@pytest.mark.soak
 def test_a_changed_network_is_followed_without_a_restart() -> None:
     """O-D1: new interface, new address, old one gone, at the real pace; an untouched network notices nothing."""
     with open_lab("a", "old") as lab:
@@ -151,6 +152,7 @@ def test_a_node_started_before_the_network_finds_it() -> None:
         node.wait(lambda line: line["state"] == ["on", ""] and bool(line["heard"]), 30)
 
 
+@pytest.mark.soak
 def test_a_partition_from_the_start_heals_by_itself() -> None:
     """Nobody asks again after a partition but us: at the real pace both sides know each other within 30 s."""
     with open_lab("a", "b") as lab:

@@ -40,6 +40,7 @@ def _serve(lab, host: str) -> None:
     assert process.stdout.readline() == "ready\n"
 
 
+@pytest.mark.soak
 def test_cables_partitions_and_addresses_do_what_they_say() -> None:
     with open_lab("a", "b") as lab:
         _serve(lab, "b")

@@ -94,6 +94,7 @@ def test_a_node_without_multicast_works_by_address(tmp_path: Path) -> None:
             machine.ask("down")
 
 
+@pytest.mark.soak
 def test_eight_characters_pair_two_machines_of_one_lan(tmp_path: Path) -> None:
     """The code names no address: the joiner asks who announces itself here."""
     with open_lab("studio", "mini") as lab:

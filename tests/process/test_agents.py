@@ -81,6 +81,7 @@ def test_claude_works_there(scene: Scene):
 
 
 @needs("claude")
+@pytest.mark.soak
 def test_one_goes_on_with_what_claude_did(scene: Scene):
     """What it changed comes back, and is there when it is told more."""
     first = "DO printf 'by claude\\n' > new.txt\nSAY Shall I go on?"

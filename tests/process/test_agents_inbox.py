@@ -54,6 +54,7 @@ def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
             yield Desk(laptop, tower, agents)
 
 
+@pytest.mark.soak
 def test_claude_takes_questions_edits_and_plans_and_a_local_yes_ends_the_item(desk: Desk) -> None:
     shop = repository(desk.laptop)
     claude = desk.agents.terminal("claude", shop)

@@ -126,6 +126,7 @@ def test_join_starts_the_node_and_both_sides_see_each_other(machine, other, tmp_
     assert other("join", invite["link"], code=5).out == "", "one use"
 
 
+@pytest.mark.soak
 def test_of_ten_starts_at_once_one_lives(machine):
     """O-B5, with real nodes: then SIGKILL, and the next start works."""
     words = [*PROGRAM, *UP]

@@ -33,6 +33,7 @@ def network(tmp_path: Path) -> Iterator[Network]:
         yield network
 
 
+@pytest.mark.soak
 def test_agents_e7_a_loop_is_seen_from_another_machine_and_fires_a_when_line(network):
     desk, laptop = network.node("desk"), network.node("laptop")
     (desk.user / ".claude/projects").mkdir(parents=True, exist_ok=True)

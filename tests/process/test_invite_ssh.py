@@ -33,6 +33,7 @@ def mini(laptop: Node, tmp_path: Path) -> Iterator[SshHost]:
     host.close()
 
 
+@pytest.mark.soak
 def test_a_machine_is_added_in_one_command_which_can_be_repeated(laptop: Node, mini: SshHost) -> None:
     (mini.home / ".bashrc").write_text("echo hello; printf 'a line without an end'\n")
     first = laptop.run("invite", "--ssh", "mini", timeout_s=180)

@@ -211,6 +211,7 @@ class Cut:
             reset(target)
 
 
+@pytest.mark.soak
 async def test_a_held_line_is_noticed_and_a_new_link_works(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """O-T4, scaled: the line moves nothing and gives no error; seconds stand for the real ones."""
     for name, value in {"QUIET_S": 0.2, "QUIET_FAR_S": 0.3, "SILENT_S": 3.0, "LAG_S": 60.0, "JUMP_S": 60.0}.items():

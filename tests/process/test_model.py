@@ -49,6 +49,7 @@ def doctor(node: Node) -> str:
     return next(line for line in node.run("doctor", code=None).out.splitlines() if line.startswith("model "))
 
 
+@pytest.mark.soak
 def test_agents_d9_d_check_6_a_model_answers_what_is_left_from_its_drill_to_a_correction(node: Node, server: ChatServer) -> None:
     session = Session(node.up(), repository(node))
     use(node, server.url)

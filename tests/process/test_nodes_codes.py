@@ -43,6 +43,7 @@ def test_a_machine_joins_by_a_code_or_a_phrase(tmp_path: Path, form: str):
         assert "code is open" in third.fault("join", made[form], code=5)["message"]
 
 
+@pytest.mark.soak
 def test_a_typo_costs_nothing_and_three_wrong_codes_burn_it(tmp_path: Path):
     """O-P3, O-P5: both screens say so, and nobody became a member."""
     with open_network(tmp_path) as network:

@@ -246,6 +246,7 @@ def check(fleet: Fleet, before_bytes: int, since: list[str]) -> None:
     assert fleet.since() == since, "another machine's link went down"
 
 
+@pytest.mark.soak
 def test_a_member_that_floods_costs_bounded_memory_and_others_are_served(fleet: Fleet) -> None:
     """O-T9, SECURITY 16: everything at once over one link as fast as it is taken, with strangers at the door."""
     before_bytes, since = fleet.resident_bytes(), fleet.since()

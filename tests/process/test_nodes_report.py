@@ -43,6 +43,7 @@ def heard(node, **args):
     return until("all machines answer", lambda: not (report := ask(node, "report", **args))["unheard"] and report)
 
 
+@pytest.mark.soak
 def test_agents_e12_the_report_tells_of_all_machines_and_names_the_unheard(tmp_path):
     with open_network(tmp_path) as network:
         laptop, mini, shop = night(network)

@@ -112,6 +112,7 @@ def test_rude_clients_get_the_same_nothing_and_change_nothing(pair: Pair) -> Non
     alive(pair)
 
 
+@pytest.mark.soak
 def test_many_that_break_off_or_say_nothing_keep_nobody_out(pair: Pair) -> None:
     """O-T2: two hundred at once, reset or left half open; then a member runs something, and a new one joins."""
     inputs = list(rude_inputs(pair.port).values())

@@ -132,6 +132,7 @@ def on_terminal(node: Node, *words: str, **environ: str) -> str:
         return terminal.text
 
 
+@pytest.mark.soak
 def test_the_table_shows_what_ended_since_a_person_last_looked_on_any_machine(world: World) -> None:
     laptop, mini = world.laptop, world.mini
     assert {row["status"] for row in laptop.ask("fleet")} == {"your_turn"}

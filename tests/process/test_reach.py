@@ -147,6 +147,7 @@ def has_ipv6() -> bool:
     return True
 
 
+@pytest.mark.soak
 def test_agents_e_check_7_open_shows_the_same_screen_after_a_restart_of_the_node(fleet: Fleet):
     fleet.types(fleet.api, "echo before$((6*7))", "before42")
     address = fleet.mini.ask("status")["listen"][0]

@@ -181,6 +181,7 @@ def test_terminals_a8_o_s10_every_moment_of_claude_code(fleet: Fleet):
     assert [event for event, _ in session.journal()[-4:]] == ["session.ended", "session.started", "session.status", "session.ended"]
 
 
+@pytest.mark.soak
 def test_terminals_a8_o_s10_every_moment_of_codex(fleet: Fleet):
     fleet.set("sessions.codex_wait_s", "1")
     session = Session(fleet, "codex", "infra")
@@ -239,6 +240,7 @@ def test_a_session_through_retries_esc_clear_and_restarts_of_the_node(fleet: Fle
 
 
 @pytest.mark.parametrize("agent", ["claude", "codex"])
+@pytest.mark.soak
 def test_next_33_a_session_with_its_hooks_switched_off_is_unguarded(fleet: Fleet, agent: str):
     """The other one makes calls that fire no hook, and both edit one file."""
     folder = repository(fleet.here, f"guard-{agent}")

@@ -242,6 +242,7 @@ def test_terminals_a_check_9_kill_leaves_nothing_of_a_tree_that_ignores_signals(
     assert not is_running(deaf)
 
 
+@pytest.mark.soak
 def test_terminals_a19_after_a_reboot_terminals_are_listed_and_come_back(tmp_path):
     with open_terminal_network(tmp_path) as network:
         node = network.node("laptop").up()

@@ -80,6 +80,7 @@ def opened(node: Node, folder: Path, name: str, **more: object) -> str:
     return str(ask(node, "terminal.new", cwd=str(folder), agent="shell", name=name, **more)["terminal"])
 
 
+@pytest.mark.soak
 def test_terminals_f1_hooks_commits_and_looks_reach_the_other_machine(machines: list[Node]) -> None:
     desk, laptop = machines
     shop = repository(desk, "f1")

@@ -55,6 +55,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
             yield Fleet(laptop, mini, agents, repository(mini), listen)
 
 
+@pytest.mark.soak
 def test_bare_hivemesh_offers_the_screen_on_a_terminal_only(fleet: Fleet):
     with Terminal(fleet.laptop.words(), fleet.laptop.environ) as terminal:
         assert terminal.end() == 0
@@ -119,6 +120,7 @@ async def choose(app: FleetApp, name: str, status: str) -> None:
 
 @needs("claude")
 @on_asyncio
+@pytest.mark.soak
 async def test_agents_e_check_9_each_key_works_on_a_remote_session(fleet: Fleet, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(app_module, "DRAW_S", 0.1)
     monkeypatch.setattr(app_module, "READ_S", 0)

@@ -70,6 +70,7 @@ def is_harmless(host: Host) -> bool:
 
 
 @in_asyncio
+@pytest.mark.soak
 async def test_terminals_a13_next_21_another_machine_s_conversation_is_live_folded_and_searchable(nodes: list[Node], client: NodeClient):
     laptop, tower = nodes
     made = Claude(str(uuid.uuid4()), cwd=str(laptop.user / "shop"), at_ms=int(1000 * time.time()) - 60_000)

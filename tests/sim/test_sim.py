@@ -1,4 +1,4 @@
-"""Worlds in the ordinary run: sixteen short ones, every planted bug by the first seed that shows it."""
+"""Simulated worlds: six short ones in every run; with ``--soak`` more, and every planted bug by the first seed that shows it."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ SHOWN_BY = {
 }
 
 
-@pytest.mark.parametrize(("first", "seeds"), [(0, 16), pytest.param(16, 34, marks=pytest.mark.soak)])
+@pytest.mark.parametrize(("first", "seeds"), [(0, 6), pytest.param(6, 44, marks=pytest.mark.soak)])
 def test_every_invariant_holds_in_short_worlds(first: int, seeds: int) -> None:
     """On both cores at once; a world that fails prints the command that plays it again."""
     command = [sys.executable, "-m", "tests.sim", "--first", str(first), "--seeds", str(seeds), "--jobs", "2", "--chaos", f"{ORDINARY_CHAOS_S:g}"]
@@ -51,6 +51,7 @@ FOUND = {
 
 
 @pytest.mark.parametrize("seed", FOUND)
+@pytest.mark.soak
 def test_a_fault_that_a_seed_found_stays_mended(seed: int) -> None:
     command = [sys.executable, "-m", "tests.sim", "--seed", str(seed), "--chaos", f"{CHAOS_S:g}", "--shrink", "0"]
     run = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)

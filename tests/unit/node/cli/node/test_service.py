@@ -66,6 +66,7 @@ def machine(tmp_path: Path) -> Iterator[Callable[..., Machine]]:
         one.managers.close()
 
 
+@pytest.mark.soak
 def test_a_node_that_runs_by_hand_goes_on_as_a_service_and_back(machine):
     here = machine()
     by_hand = here.ask("up", "-d")
