@@ -196,7 +196,8 @@ def _remove_old_copies(path: Path) -> None:
     """Delete the copy from a migration long ago, and what a killed migration left of one."""
     with suppress(OSError):
         for name in os.listdir(path.parent):
-            is_kept, is_left = name.startswith(f"{path.name}.version-"), name.startswith(f".{path.name}.") and ".copy" in name
+            stem, _, version = name.rpartition(".version-")
+            is_kept, is_left = stem == path.name and version.isdigit(), name.startswith(f".{path.name}.") and ".copy" in name
             if (is_kept or is_left) and time.time() - os.stat(path.parent / name).st_mtime > (COPY_KEPT_S if is_kept else 60):
                 os.unlink(path.parent / name)
 

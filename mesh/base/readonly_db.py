@@ -88,7 +88,7 @@ def copy_checked(path: Path, copy: Path) -> None:
     try:
         with _readable(path) as source, _writable(copy) as target, target.backup("main", source, "main") as backup:
             backup.step(-1)  # One step is one read transaction, which no writer can make start over.
-        with closing(apsw.Connection(str(copy))) as connection:
+        with closing(apsw.Connection(str(copy), flags=apsw.SQLITE_OPEN_READWRITE)) as connection:  # One that was deleted meanwhile would be made anew, empty.
             connection.execute("PRAGMA trusted_schema=OFF")
             if connection.execute("PRAGMA integrity_check(1)").get != "ok":
                 raise apsw.CorruptError("integrity_check")

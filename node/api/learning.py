@@ -27,6 +27,7 @@ from node.api.inbox import InboxHandlers
 from node.api.share import ShareHandlers
 from node.config.live import LiveSettings
 from node.control.server import VerbHandler
+from node.daemon.replaced_files import erase_in_replaced
 from node.home.paths import Home
 from node.hooks.server import Hooks
 from node.journal.journal import Journal
@@ -116,6 +117,7 @@ async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Lear
         learning.warnings.extend((gate.gate.lines.warnings, model.warnings))
         nursery.start_soon(_connect_prompts(curator, node, learning).run)
         nursery.start_soon(_connect_claude(curator, node, learning).run)
+        curator.on_forget.append(partial(erase_in_replaced, node.home))
         curator.start_erasing()
         yield learning
         nursery.cancel_scope.cancel()

@@ -32,6 +32,7 @@ from node.daemon.restore_swap import (
     NEW,
     READY,
     REPLACED,
+    REPLACED_TIME,
     SIDECARS,
     STAGED,
     copy_private,
@@ -234,7 +235,7 @@ def decide(home: Home) -> Path | None:
 
 
 def _free_name(folder: Path) -> str:
-    stem = REPLACED + time.strftime("%Y%m%d-%H%M%S")
+    stem = REPLACED + time.strftime(REPLACED_TIME)
     return next(name for number in range(1, 1 << 16) if not (folder / (name := stem if number == 1 else f"{stem}-{number}")).exists())
 
 

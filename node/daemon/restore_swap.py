@@ -5,7 +5,7 @@ next start of the node finishes it, so a crash leaves the old state or the new o
 
     new/NAME     the files to install
     gone/NAME    an empty file for each one to remove
-    replaced-TIME/NAME    the files as they were; this folder moves to ``restore/`` and stays
+    replaced-TIME/NAME    the files as they were; this folder moves to ``restore/``, for a while
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from node.home.paths import Home
 
 FOLDER = "restore"
 STAGED, READY, NEW, GONE, REPLACED = "staged", "ready", "new", "gone", "replaced-"
+REPLACED_TIME = "%Y%m%d-%H%M%S"
 SIDECARS = ("-wal", "-shm", "-journal")
 """Endings of SQLite's files beside a database; applied to another one, they would damage it."""
 MARK = "hivemesh.mark"

@@ -13,6 +13,7 @@ import trio
 
 from mesh.base.db import COPY_KEPT_S, Database
 from mesh.base.errors import Damaged, MeshError
+from node.daemon.replaced_files import delete_old_replaced
 from node.home.paths import Home
 
 FIRST_S = 10.0
@@ -64,7 +65,8 @@ class Upkeep:
 
 
 def delete_old_copies(home: Home, now_s: float) -> None:
-    """Delete the copies of databases that were made or set aside long ago."""
+    """Delete the copies of databases that were made or set aside long ago, and what a restore replaced then."""
+    delete_old_replaced(home, now_s)
     for path in (home.mesh_db, home.hive_db, home.tasks_db, home.sessions_db, home.journal_db, home.spend_db, home.say_db, home.grants_db):
         with suppress(OSError):
             for copy in (*path.parent.glob(f"{path.name}.version-[0-9]"), *path.parent.glob(f"{path.name}.version-[0-9][0-9]"), *path.parent.glob(f"{path.name}.damaged")):

@@ -20,7 +20,7 @@ from tests.fakes.phones import Authority, Visitor
 from tests.fakes.transcripts import Claude, claude_usage, fake_uuid
 from tests.process.nodes import NEAR_S, Network, Node, free_port, open_network, repository, until
 from tests.process.test_nodes_view import write_session
-from tests.unit.node.backup.homes import PASSPHRASE, back_up, empty, founded, restore
+from tests.unit.node.backup.homes import PASSPHRASE, back_up, empty, files_of, founded, restore
 
 SEALED = {"HIVEMESH_PASSPHRASE": PASSPHRASE}
 
@@ -193,6 +193,29 @@ def test_mistakes_get_one_line_and_agents_are_refused(tmp_path: Path) -> None:
         new = network.node("new")
         assert new.fault("restore", file, "--yes", code=5, **SEALED)["reason"] == "damaged_backup"
         assert not new.home.exists()
+
+
+@pytest.mark.soak
+@pytest.mark.skipif(shutil.which("tmux") is None, reason="needs tmux")
+def test_after_a_restore_no_terminal_gets_the_passphrase_and_no_file_keeps_a_forgotten_lesson(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, file = network.node("laptop").up(), tmp_path / "laptop.backup"
+        lesson = laptop.ask("hive", "learn", "always say canaryword")["lesson"]
+        laptop.end()
+        back_up(empty(laptop.home), file)
+        restore(empty(laptop.home), file)
+        laptop.environ |= SEALED
+        laptop.up()
+        try:
+            terminal = laptop.ask("new")["terminal"]
+            laptop.run("type", terminal, 'echo "is${HIVEMESH_PASSPHRASE:-unset}"', "--enter")
+            until("the shell answers", lambda: "isunset" in laptop.run("screen", terminal).out)
+            assert b"canaryword" in next(laptop.home.glob("restore/replaced-*/hive.db")).read_bytes()
+            laptop.ask("hive", "forget", lesson, "--yes")
+            until("it is erased", lambda: not list(laptop.home.glob("restore/replaced-*/hive.db")))
+        finally:
+            laptop.run("down", "--terminals", "--yes", code=None)
+        assert [name for name, data in files_of(laptop.home / "restore").items() if b"canaryword" in data] == []
 
 
 def at_terminal(node: Node, words: tuple[str, ...], *answers: tuple[str, str]) -> tuple[int, str]:

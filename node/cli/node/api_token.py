@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import sys
+from codecs import BOM_UTF8
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
@@ -36,7 +37,7 @@ def offered_token(home: Home, path: str | None) -> Iterator[None]:
         return
     try:
         with open(path, "rb") as file:
-            token = _checked(file.read(TOKEN_BYTES_MAX + 3).strip())
+            token = _checked(file.read(TOKEN_BYTES_MAX + 6).removeprefix(BOM_UTF8).strip())
     except OSError as error:
         raise Usage(f"--api-token-file cannot be read: {error.strerror}") from None
     make_home(home)

@@ -196,6 +196,7 @@ def _be_node(
     """Lock the home, load the settings and run the node."""
     home = console.home
     os.umask(0o077)
+    os.environ.pop("HIVEMESH_PASSPHRASE", None)  # Left from a restore in this shell; every terminal and agent would inherit it.
     warnings = make_home(home)
     with lock_home(home):
         finish_restore(home)

@@ -241,7 +241,7 @@ def _apply_rules(console: Console) -> None:
 
 
 def _print_next(console: Console, plan: Plan, replaced: Path | None) -> None:
-    console.text(f"restored; the replaced files are in {shown(replaced)}" if replaced else "restored")
+    console.text(f"restored; the replaced files stay for 30 days in {shown(replaced)}" if replaced else "restored")
     console.flush()
     console.note("start the node: hivemesh up -d" if plan.same_machine else "install the hooks and start the node: hivemesh init")
     if plan.alone:

@@ -782,7 +782,7 @@ def test_o_b8_a_newer_database_is_refused_with_a_way_back_that_works(tmp_path: P
 def test_o_b8_old_copies_and_those_of_a_killed_migration_are_deleted(tmp_path: Path):
     path = tmp_path / "x.db"
     filled(path)
-    ages_s = {"x.db.version-0": db.COPY_KEPT_S + 9, ".x.db.7.copy": 3600, ".x.db.8.copy": -3600, "x.db.version-1": 3600, "y.db.version-1": 10**8}
+    ages_s = {"x.db.version-0": db.COPY_KEPT_S + 9, ".x.db.7.copy": 3600, ".x.db.8.copy": -3600, "x.db.version-1": 3600, "y.db.version-1": 10**8, "x.db.version-0.mine": 10**8}
     for name, age_s in ages_s.items():
         (tmp_path / name).touch()
         os.utime(tmp_path / name, (0, path.stat().st_mtime - age_s))

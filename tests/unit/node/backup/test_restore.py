@@ -9,19 +9,22 @@ import signal
 import stat
 import tempfile
 import threading
+import time
 import unicodedata
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
 from hive.knowledge import mark_store
-from mesh.base.db import Database
-from mesh.base.errors import Damaged, Refused
+from mesh.base import readonly_db
+from mesh.base.db import COPY_KEPT_S, Database
+from mesh.base.errors import Damaged, OurFault, Refused
 from mesh.base.names import NodeId, TaskId
 from mesh.base.readonly_db import read_once
 from mesh.replica import store
@@ -29,6 +32,7 @@ from mesh.replica.keystore import forget_root
 from node.backup import create, merge, original, rights  # noqa: F401 - tested through the restore
 from node.backup.archive import ArchiveWriter, Entry, read_archive_untrusted
 from node.backup.copies import SCHEMAS, open_mesh
+from node.daemon.replaced_files import delete_old_replaced, erase_in_replaced
 from node.daemon.restore_mark import read_mark
 from node.daemon.restore_swap import finish_restore
 from node.home.lock import lock_home
@@ -241,6 +245,22 @@ def test_o_b8_a_damaged_database_fails_the_backup_and_is_repaired_by_a_restore(h
     back_up(home, file)
 
 
+def test_a_copy_that_is_deleted_under_a_backup_is_not_saved_as_an_empty_database(home: Home, file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """``hive forget`` deletes such copies."""
+    writable = readonly_db._writable
+
+    @contextmanager
+    def deleting(copy: Path) -> Iterator[Any]:
+        with writable(copy) as connection:
+            yield connection
+        copy.unlink()
+
+    monkeypatch.setattr(readonly_db, "_writable", deleting)
+    with pytest.raises(OurFault):
+        back_up(home, file)
+    assert not file.exists()
+
+
 def test_o_p7_no_file_is_ever_open_to_others(home: Home, file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """With umask 000 and no chmod; looked at before each rename, when all temporary files exist. The home has three folders."""
     new, wide = find_home(None, {"HOME": str(tmp_path / "user")}), set()
@@ -278,6 +298,36 @@ def test_settings_on_another_file_system_are_replaced_and_kept(home: Home, file:
         restore(new, file)
         assert files_of(Path(folder)) == {"config.toml": b'name = "laptop"\n'}
     assert [path.read_text() for path in tmp_path.glob("data/restore/replaced-*/config.toml")] == ["# mine\n"]
+
+
+def test_replaced_files_go_after_30_days_but_for_keys_that_may_have_no_other_copy(home: Home, file: Path, tmp_path: Path) -> None:
+    back_up(home, file)
+    other = founded(empty(tmp_path / "other"))
+    restore(other, file)
+    restore(other, file)
+    folder = Path(other.data_dir, "restore")
+    before = files_of(folder)
+    delete_old_replaced(other, time.time() + COPY_KEPT_S - 86_400)
+    assert (files_of(folder), len(list(folder.iterdir()))) == (before, 2)
+    delete_old_replaced(other, time.time() + COPY_KEPT_S + 86_400)
+    assert sorted(path.name for path in folder.glob("*/**/*")) == ["identity", "owner.key", "root.key"]
+    assert len(list(folder.iterdir())) == 1
+
+
+def test_replaced_databases_go_with_a_lesson_that_is_forgotten_after_the_restore(home: Home, file: Path) -> None:
+    def kept() -> list[str]:
+        return sorted(path.stem for path in Path(home.data_dir).glob("restore/*/*.db"))
+
+    earlier, later = bytes(16), b"1" * 16
+    back_up(home, file)
+    sql(home, "hive.db", lambda connection: mark_store.forget(connection, {earlier: 5}))
+    sql(home, "hive.db", lambda connection: mark_store.set_erased(connection, [mark_store.forgetting(connection, earlier)]))
+    restore(home, file)
+    trio.run(erase_in_replaced, home, frozenset({earlier}))
+    assert len(kept()) == len(SCHEMAS)
+    for _ in range(2):
+        trio.run(erase_in_replaced, home, frozenset({later}))
+        assert kept() == ["grants", "mesh", "spend", "tasks"]
 
 
 def killed_at(step: int, home: Home, file: Path) -> bool:
