@@ -40,6 +40,8 @@ async def session_diff(home: Home, watcher: Watcher, agent: str, session: str) -
         diff, left_out = await read_diff(git, tree)
     except MeshError as error:
         return [DiffPart("error", one_line(redact(error.message), 200).encode(errors="replace").decode())]
+    except OSError as error:
+        return [DiffPart("error", f"git cannot be run: {error.strerror}")]
     finally:
         git.remove_spare()
     text, is_cut = await trio.to_thread.run_sync(_without_secrets, diff)

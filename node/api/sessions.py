@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import reduce
 from typing import TypeVar
 
@@ -51,6 +51,8 @@ MISSING_S = 5.0
 """Seconds after which a session that its machine no longer lists counts as ended; a starting node lists none."""
 TAKE_UP_MS = 30_000
 """Time that a session has to begin the turn for a delivered message; then ``wait`` takes it for idle."""
+DIFFS_MAX = 2
+"""Diffs of work trees that are read at the same time, each of up to 64 MiB; further ones wait."""
 _ENDED = {"status": "ended", "waiting_for": None, "doing": None}
 _BUSY = ("working", "unknown")
 
@@ -93,6 +95,7 @@ class SessionHandlers:
     channels: Channels
     messages: Delivery
     read_diff: Callable[[str, str], Awaitable[Sequence[DiffPart]]]
+    _diffs: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(DIFFS_MAX))
 
     def by_name(self) -> dict[str, VerbHandler]:
         """Return the handlers by the name of their operation."""
@@ -251,7 +254,8 @@ class SessionHandlers:
     async def _answer(self, request: SessionRequest) -> Sequence[Struct]:
         key = request.agent, request.session
         if isinstance(request, AskDiff):
-            return await self.read_diff(*key)
+            async with self._diffs:
+                return await self.read_diff(*key)
         if isinstance(request, AskTurns):
             return await self.conversations.last_parts(*key, request.subagent, request.count)
         if isinstance(request, AskRecent):

@@ -9,17 +9,20 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import pytest
 import trio
+import trio.testing
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import PortTaken
 from mesh.replica.kind_watchers import KindWatchers
 from node.api.operate.web import open_api_listeners
+from node.api.sessions import DIFFS_MAX, SessionHandlers
 from node.config.addresses import Endpoint
 from node.control.call import Call
+from node.messages.sessions import AskDiff
 from node.web import connections, feed
 from node.web.actions import answer_refusal
 from node.web.entrance import Entrance
@@ -242,3 +245,19 @@ async def test_only_a_stated_port_that_is_taken_keeps_the_node_from_starting():
         assert (listeners, "is in use" in warning) == ([], True)
         with pytest.raises(PortTaken):
             await open_api_listeners(Endpoint(*taken.getsockname()), stated=True)
+
+
+async def test_only_a_few_diffs_of_work_trees_are_read_at_a_time():
+    begun: list[str] = []
+
+    async def read_diff(agent: str, session: str) -> Any:
+        begun.append(session)
+        await trio.sleep_forever()
+
+    handlers = SessionHandlers(*[cast("Any", None)] * 4, read_diff)
+    async with trio.open_nursery() as nursery:
+        for number in range(20):
+            nursery.start_soon(handlers._answer, AskDiff("claude", str(number)))
+        await trio.testing.wait_all_tasks_blocked()
+        assert len(begun) == DIFFS_MAX
+        nursery.cancel_scope.cancel()
