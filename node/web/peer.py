@@ -101,7 +101,10 @@ def find_peer(client: Address, server: Address, uid: int, proc: str = "/proc") -
     if int(row[7]) != uid:
         return Peer("foreign")
     pids = [int(name) for name in os.listdir(proc) if name.isdigit()]
-    holders = [pid for pid in pids if has_open(f"{proc}/{pid}/fd", {f"socket:[{row[9]}]"})] or _behind_ssh(pids, uid, proc)
+    holders = [pid for pid in pids if has_open(f"{proc}/{pid}/fd", {f"socket:[{row[9]}]"})]
+    # One that was closed during the search has no holder either, and must not pass for that of ssh.
+    if not holders and any(again[9] == row[9] for again in _rows(_columns(client), proc)):
+        holders = _behind_ssh(pids, uid, proc)
     return Peer("own", tuple(holders)) if holders else Peer("unknown")
 
 

@@ -57,6 +57,12 @@ def test_next_2_behind_ssh_every_process_that_hides_its_files_is_checked(tmp_pat
     assert sorted(find_peer(CLIENT, SERVER, 1000, make_proc(tmp_path, client_row(), *processes)).pids) == [5, 7]
 
 
+def test_next_2_a_socket_that_is_closed_during_the_search_is_not_taken_for_that_of_ssh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    proc = make_proc(tmp_path, client_row(), (4, "sshd", 0, 1, False), (5, "sshd", 1000, 4, False))
+    monkeypatch.setattr("node.web.peer.has_open", lambda *_: not (tmp_path / "net/tcp").write_text(f"0: {client_row(inode=0)}\n"))
+    assert find_peer(CLIENT, SERVER, 1000, proc) == Peer("unknown")
+
+
 def test_security_14_the_code_is_not_sent_to_another_users_listener(tmp_path: Path):
     proc = make_proc(tmp_path, f"0100007F:2222 00000000:0000 0A 0:0 0:0 0 {os.getuid() + 1} 0 77")
     for port, who in ((SERVER[1], "another user"), (1, "nobody")):
