@@ -61,8 +61,10 @@ class InboxHandlers:
     runs: Tasks
     sessions: SessionInbox
     has_hooks: Callable[[], bool]
-    _shown: dict[tuple[NodeId, bytes], WaitingBody] = field(default_factory=dict)
-    """Whole form of the long items that a person was shown here, by machine and digest of the cut form."""
+    _wholes: dict[tuple[NodeId, bytes], WaitingBody] = field(default_factory=dict)
+    """Whole form of the long items that were fetched, by machine and digest of the cut form."""
+    _shown: set[tuple[NodeId, bytes]] = field(default_factory=set)
+    """Those of them that a command has shown here."""
 
     def by_name(self) -> dict[str, Callable[[Call], Awaitable[object]]]:
         """Return the handlers by the name of their operation."""
@@ -73,12 +75,14 @@ class InboxHandlers:
         with self.replica.changes({WAITING}) as changes:
             async for _ in changes:
                 waiting = {(item.node, item.body.digest) for item in self.runs.inbox()}
-                self._shown = {key: body for key, body in self._shown.items() if key in waiting}
+                self._wholes = {key: body for key, body in self._wholes.items() if key in waiting}
+                self._shown &= waiting
 
     async def inbox(self, call: Call) -> object:
         """List the inbox or the items whose id starts with ``id``, once or after each change.
 
         The caller promises to show texts of up to ``whole_bytes`` in full; only these are completed, and can then be allowed.
+        With ``unseen`` it promises nothing, and only the digests in its own rows allow them.
         """
         if not call.flag("watch"):
             return await self._rows(call)
@@ -102,13 +106,16 @@ class InboxHandlers:
         items.sort(key=lambda item: item.body.since_ms)
         if call.agent is not None:
             return [self._agents_row(call, item) for item in items]
-        limiter = trio.CapacityLimiter(FETCHES_MAX)
+        limiter, unseen = trio.CapacityLimiter(FETCHES_MAX), call.flag("unseen")
 
         async def complete(at: int, item: InboxItem) -> None:
+            key = item.node, item.body.digest
             async with limiter:
-                whole = self._shown.get((item.node, item.body.digest)) or (await self._whole(item) if whole_bytes else None)
+                whole = (self._wholes.get(key) or await self._whole(item)) if whole_bytes or key in self._shown else None
             if whole is not None:
-                self._shown[item.node, item.body.digest] = whole
+                self._wholes[key] = whole
+                if not unseen:
+                    self._shown.add(key)
                 items[at] = InboxItem(item.node, replace(whole, of_session=item.body.of_session, advice=item.body.advice))
 
         with trio.move_on_after(FETCH_S):

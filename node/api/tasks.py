@@ -132,7 +132,7 @@ class TaskHandlers:
         cwd = call.optional_text("cwd", bytes_max=8192)
         member = await self._machine(call, cwd if call.flag("tree") else None, timeout, agent, takes_input=takes_input)
         may_send = call.flag("yes") or call.flag("may_send")
-        if call.flag("tree") and cwd is not None and not member.mine and not may_send:
+        if call.flag("tree") and cwd is not None and not member.mine and not (may_send or call.flag("may_share")):
             _refuse_strangers_tree(member, Path(cwd))
         wanted = RunRequest(
             member.node,

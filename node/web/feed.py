@@ -156,7 +156,7 @@ class Feed:
         if name == "sessions":
             await run("fleet", {"watch": True, "table": True}, on_event=of_watch)
         elif name == "inbox":
-            await run("inbox", {"watch": True, "whole_bytes": WHOLE_BYTES}, on_event=of_watch)
+            await run("inbox", {"watch": True, "whole_bytes": WHOLE_BYTES, "unseen": True}, on_event=of_watch)
         elif name == "lessons":
             with self._changes[name]() as changes:
                 for number in range(1 << 62):

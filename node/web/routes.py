@@ -27,6 +27,8 @@ PIECES_MAX = 2_000
 WAIT_S_MAX = 25
 """Longest wait for a task's output; a longer one is shortened."""
 DAYS_MAX = 3_660
+_AGREEMENTS = {"needs_yes": "may_share", "untracked": "may_send", "setup": "may_set_up"}
+"""By the reason of a task's refusal, the argument that confirms just that."""
 
 Handler = Callable[[Request], Awaitable[object]]
 
@@ -42,7 +44,7 @@ def _passed(verb: str, finish: Callable[[Any], object] | None = None, **fixed: o
 
 
 async def _inbox(request: Request) -> object:
-    return [with_item_actions(row, request.rights) for row in await request.call("inbox", {"whole_bytes": WHOLE_BYTES})]
+    return [with_item_actions(row, request.rights) for row in await request.call("inbox", {"whole_bytes": WHOLE_BYTES, "unseen": True})]
 
 
 async def _answer(request: Request) -> object:
@@ -73,6 +75,9 @@ async def _start_task(request: Request) -> object:
         raise Usage("a task needs either prompt, for an agent, or argv, for a command")
     if "argv" in args and (extra := sorted(args.keys() & {"agent", "model", "effort", "budget_usd"})):
         raise Usage(f"{extra[0]} applies only to a task with a prompt")
+    if not set(agreed := args.pop("agreed", ())) <= _AGREEMENTS.keys():
+        raise Usage(f"agreed takes the reasons {', '.join(_AGREEMENTS)}")
+    args |= {_AGREEMENTS[reason]: True for reason in agreed}
     if "budget_usd" in args:
         args["budget_usd"] = str(args["budget_usd"])
     if (named := args.pop("project", None)) is not None:
@@ -186,7 +191,8 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         return {}
 
     get, post, text = partial(Route, "GET"), partial(Route, "POST"), {"text": str}
-    task = {"node": str, "prompt": str, "argv": list, "project": str, "agent": str, "model": str, "effort": str, "budget_usd": float, "timeout": str, "yes": bool}
+    task = {"node": str, "prompt": str, "argv": list, "project": str, "agent": str, "model": str, "effort": str, "budget_usd": float, "timeout": str}
+    task |= {"agreed": list, "yes": bool}
     answer = {"answer": str, "digest": str, "reason": str, "always": bool, "secret": bool}
     sessions = {"all": bool, "project": str, "node": str, "status": str}
     return [

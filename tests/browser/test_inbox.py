@@ -160,6 +160,31 @@ def test_a_task_of_another_machine_is_approved(page: Page, machines: list[Node])
     wait_task(mini, task)
 
 
+def test_always_for_a_task_says_that_it_covers_other_commands(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    verb(laptop, "config.set", key="runs", value="ask")
+    task = run_task(mini, laptop, "echo", "always")
+    page.click(".request button", "Always allow")
+    assert "any command" in page.browser.call("/alert/text", "GET")
+    page.confirm()
+    page.find(".outcome", "repository=")
+    wait_task(mini, task)
+
+
+@pytest.mark.parametrize("word", ["allow", "deny"])
+def test_allow_and_deny_are_answers_to_a_question_like_other_words(page: Page, machines: list[Node], word: str):
+    hook = session(machines[1]).prompt("AskUserQuestion", questions=[{"question": "Default?", "options": [{"label": "allow"}, {"label": "deny"}]}])
+    page.click(".options button", word)
+    page.click(".answers button", "Answer")
+    page.find(".outcome", "Answered")
+    assert reply(hook)["updatedInput"]["answers"]["Default?"].strip() == word
+
+
+def test_variation_selectors_cannot_hide_text_in_a_command(page: Page, machines: list[Node]):
+    session(machines[1]).prompt(command="echo \u2764\ufe0f 'a\U000e0155\ufe01\ufe0f'")
+    page.find(".request .command", "echo \u2764\ufe0f 'a\\u{e0155}\\u{fe01}\\u{fe0f}'")
+
+
 def test_a_note_on_a_sessions_diff_outlives_a_change_of_its_line(page: Page, machines: list[Node]):
     laptop, mini = machines
     folder = repository(mini, "notes")

@@ -8,7 +8,7 @@ from tests.browser.fleet import Agent, run_task, shop, start_machines, wait_task
 from tests.browser.page import Page
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.browser import ENTER, ESCAPE, needs_browser
-from tests.process.nodes import Network, Node, until
+from tests.process.nodes import Network, Node, repository, until
 from tests.process.prompts import verb
 
 pytestmark = [needs_browser, pytest.mark.soak]
@@ -95,6 +95,23 @@ def test_a_refused_task_says_why_and_keeps_what_was_typed(page: Page):
     page.click("button", "Start task")
     page.find(".problem", "soon")
     assert page.browser.evaluate("document.querySelector('textarea').value") == "true"
+
+
+def test_secret_files_and_a_setup_script_each_need_their_own_yes(page: Page, machines: list[Node]):
+    folder = repository(machines[0], "guarded")
+    (folder / ".hivemesh").mkdir()
+    (folder / ".hivemesh/setup").write_text("#!/bin/sh\ntrue\n")
+    (folder / ".env").write_text("PLAIN=hidden\n")
+    Agent(machines[0], folder, "Guarded work").write("idle")
+    page.find("a.session", "Guarded work")
+    page.go("tasks/new")
+    page.type("textarea", "echo agreed")
+    page.click("option", "guarded")
+    page.click("button", "Start task")
+    for question in ("look like secrets", "setup script"):
+        page.find(".problem", question)
+        page.click("button", "Yes, start it anyway")
+    page.find(".detail h2", "echo agreed")
 
 
 def test_a_diff_is_read_whatever_its_lines_and_names_look_like(page: Page):

@@ -152,6 +152,52 @@ def test_next_15_an_answer_counts_only_for_the_digest_that_was_shown(world: Worl
         events.until("inbox", lambda data: row["key"] in data["drop"])
 
 
+@pytest.mark.soak
+def test_next_15_a_text_that_only_http_has_read_does_not_count_as_shown_to_the_command_line(world: World):
+    session = Session(world.laptop, world.folder)
+    hook = session.prompt(command="echo harmless" + "\n" * 9_000 + "rm -rf build")
+    cut = session.item(world.laptop, complete=False)
+    with world.page.events("inbox") as events:
+        events.until("inbox", lambda data: any(row["id"] == cut["id"] and row["complete"] for row in data["put"]))
+    whole = next(row for row in world.script.get("/api/inbox") if row["id"] == cut["id"])
+    assert not session.item(world.laptop)["complete"]
+    world.page.post(f"/api/inbox/{cut['id']}", answer="allow", digest=whole["digest"])
+    assert reply(hook) == {"behavior": "allow"}
+
+
+@pytest.mark.soak
+def test_a_yes_to_one_question_about_a_task_answers_no_other(tmp_path: Path):
+    with open_network(tmp_path) as network:
+        laptop, ben = network.node("laptop").up("--api", "127.0.0.1:0"), network.node("ben").up()
+        network.pair(laptop, ben, "--for", "ben")
+        folder, page = shop(laptop), new_page(laptop)
+        (folder / ".hivemesh").mkdir()
+        (folder / ".hivemesh/setup").write_text("#!/bin/sh\ntrue\n")
+        (folder / ".env").write_text("PLAIN=hidden\n")
+        (laptop.user / ".claude/sessions").mkdir(parents=True, exist_ok=True)
+        Agent(laptop, folder, "Work").write("idle")
+        task, agreed = {"node": "ben", "argv": ["true"], "project": until("it is listed", lambda: page.get("/api/projects"))[0]["key"]}, []
+        assert page.request("POST", "/api/tasks", task | {"agreed": ["all"]}).status == 400
+        for reason in ("needs_yes", "untracked", "setup"):
+            assert page.request("POST", "/api/tasks", task | {"agreed": agreed}).refusal == (403, reason)
+            agreed.append(reason)
+        page.post("/api/tasks", **task, agreed=agreed)
+
+
+@pytest.mark.soak
+def test_a_machine_that_cannot_make_temporary_files_outlives_a_request_for_a_diff(tmp_path: Path):
+    with open_network(tmp_path) as network:
+        mini = network.node("mini")
+        (temporary := mini.user / "temporary").mkdir()
+        mini.environ["TMPDIR"] = str(temporary)
+        laptop, _ = start_machines(network, ("laptop", mini))
+        there, page = Agent(mini, shop(mini), "Work").write("idle"), new_page(laptop)
+        until("the diff is there", lambda: page.request("GET", f"/api/sessions/{there.id}/diff").status == 200)
+        shutil.rmtree(temporary)
+        assert "mini shows no changes" in page.request("GET", f"/api/sessions/{there.id}/diff").json["error"]["message"]
+        assert verb(mini, "status")
+
+
 def privileged(world: World, item: dict[str, Any]) -> dict[str, dict[str, object]]:
     lesson = verb(world.laptop, "hive.teach", text=f"Deploy with care, {item['id'][:6]}.")["lesson"]
     return {

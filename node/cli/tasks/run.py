@@ -128,7 +128,7 @@ def start(verb: str, work: dict[str, object], arguments: argparse.Namespace, con
             args[agreed] = True
 
 
-_QUESTIONS = {"untracked": ("may_send", "Send it?"), "needs_yes": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
+_QUESTIONS = {"untracked": ("may_send", "Send it?"), "needs_yes": ("may_share", "Send it?"), "setup": ("may_set_up", "Run it?")}
 """By the reason of a refusal: the argument that confirms it, and the question to the user."""
 
 

@@ -1,13 +1,15 @@
 // Makes untrusted text safe to read: it cannot reorder a line or hide a part of itself.
 
-const HIDDEN = /[^\P{C}\n\t]|[\p{Zl}\p{Zp}\u115f\u1160\u3164\uffa0]/gu;
+const HIDDEN = /[^\P{C}\n\t]|[\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]/gu;
 const PICTURE_BEFORE = /[\p{Extended_Pictographic}\p{Emoji_Modifier}\ufe0f]$/u;
+const SYMBOL_BEFORE = /\p{Extended_Pictographic}$/u;
 const PICTURE_AFTER = /^\p{Extended_Pictographic}/u;
 
 /** Replace control, bidirectional and invisible characters by their code points. Line ends, tabs and joined emoji stay. */
 export function visible(text) {
   return text.replace(HIDDEN, (char, at) => {
     const joins = char === "\u200d" && PICTURE_BEFORE.test(text.slice(Math.max(0, at - 2), at)) && PICTURE_AFTER.test(text.slice(at + 1, at + 3));
-    return joins ? char : `\\u{${char.codePointAt(0).toString(16)}}`;
+    const colours = char === "\ufe0f" && SYMBOL_BEFORE.test(text.slice(Math.max(0, at - 2), at));
+    return joins || colours ? char : `\\u{${char.codePointAt(0).toString(16)}}`;
   });
 }

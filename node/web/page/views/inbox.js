@@ -83,6 +83,12 @@ function advice({ advice: word, because }) {
   return word !== "none" && h("div", h("span.dim", "The hive advises "), badge(word), reasons);
 }
 
+// For a task, the policy line names its person and repository, but not its command.
+function alwaysQuestion(item) {
+  if (item.kind === "task") return "Allow more than this request? From now on this person's tasks of this kind and repository run there without asking, with any command or prompt.";
+  return `Allow exactly this request ${item.task ? "until its task ends" : "from now on"}, without asking?`;
+}
+
 function controls(item, over, answering) {
   const [yes, no] = VERBS[item.kind] ?? ["Allow", item.kind === "question" ? "Decline" : "Deny"];
   const asks = item.kind === "question";
@@ -100,8 +106,10 @@ function controls(item, over, answering) {
     const inert = () => off || props.unready || !isArmed(name);
     return button(label, () => inert() || act(), { key: label, "data-guard": name, "aria-disabled": String(inert()), class: props.class, "data-answer": props.key });
   };
-  const allow = (more) => send({ answer: answers.join("\n"), ...more });
-  const always = () => confirm("Allow exactly this request from now on, without asking?") && allow({ always: true });
+  const joined = answers.join("\n");
+  // A space tells the node that these words answer the question, and are no decision.
+  const allow = (more) => send({ answer: asks && ["allow", "deny"].includes(joined) ? `${joined} ` : joined, ...more });
+  const always = () => confirm(alwaysQuestion(item)) && allow({ always: true });
   const secret = answering.error?.reason === "needs_yes";
   const again = () => send({ ...answering.sent, secret: true });
   if (!may("answer")) return h("p.hint", "This login may look, but not answer.");
@@ -120,7 +128,7 @@ function controls(item, over, answering) {
 
 function outcome({ result, busy, error }) {
   if (!result) return busy ? "Sending…" : ["No longer waits", error?.message].filter(Boolean).join(": ");
-  return [{ allow: "Allowed", deny: "Denied" }[result.answer] ?? "Answered", result.note].filter(Boolean).join(": ");
+  return [{ allow: "Allowed", deny: "Denied" }[result.answer] ?? "Answered", result.line, result.note].filter(Boolean).join(": ");
 }
 
 // A session's title is its agent's word, so it is quoted behind a label.

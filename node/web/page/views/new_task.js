@@ -3,11 +3,14 @@
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { link } from "../format.js";
+import { isArmed } from "../guard.js";
 import { resource } from "../resource.js";
 import { drafts, may, redraw } from "../state.js";
 import { action, button, choice, detail, draft, empty, field, form, problem, refusal } from "../widgets.js";
 
 const KINDS = [["command", "Command"], ["claude", "Claude Code"], ["codex", "Codex"]];
+/** Refusals that a yes lifts. Each is asked by itself, and a yes counts only for the one that was shown. */
+const QUESTIONS = ["needs_yes", "untracked", "setup"];
 const labelled = (label, control, hint) => h("label", h("span", label), control, hint && h("span.hint", hint));
 
 // A chosen option that is gone stays chosen: a task must not go to another machine or tree than the person picked.
@@ -44,8 +47,11 @@ export function newTask() {
     const refused = refusal(one, "run");
     return [one.name, [one.name, one.self && "this machine", !one.mine && `of ${one.owner}`, refused].filter(Boolean).join(", "), Boolean(refused)];
   };
-  const needsYes = starting.error?.reason === "needs_yes";
-  const unchanged = JSON.stringify(starting.sent) === JSON.stringify(wanted(kind));
+  const needsYes = QUESTIONS.includes(starting.error?.reason);
+  const { agreed = [], ...sent } = starting.sent ?? {};
+  const guard = `start ${starting.error?.reason}`;
+  const agree = () => isArmed(guard) && start({ ...sent, agreed: [...agreed, starting.error.reason] });
+  const unchanged = JSON.stringify(sent) === JSON.stringify(wanted(kind));
   return detail(frame, form("new", () => off || start(wanted(kind)),
     h("div", choice("Kind of task", KINDS, kind, (value) => drafts.set("new kind", value))),
     labelled(kind === "command" ? "Command" : "Prompt",
@@ -61,5 +67,5 @@ export function newTask() {
     problem(needsYes ? { message: starting.error.message } : starting.error),
     h("div.tools",
       h("button.primary", { "aria-disabled": String(off) }, starting.busy ? "Starting…" : "Start task"),
-      needsYes && unchanged && button("Yes, start it anyway", () => start({ ...starting.sent, yes: true })))));
+      needsYes && unchanged && button("Yes, start it anyway", agree, { "data-guard": guard, "aria-disabled": String(!isArmed(guard)) }))));
 }
