@@ -1,4 +1,4 @@
-"""Garbage collection of tasks: deletes old tasks after ``tasks.keep_d`` days, unused caches, and orphaned directories after the start.
+"""Garbage collection of tasks: deletes old tasks after ``tasks.keep_d`` days or when their output is too large, unused caches, and orphaned directories after the start.
 
 A result that its requester has not fetched is kept longer; ``keep_d`` counts from the time it was fetched. Work
 that could not be collected is kept in the same way. A directory whose lock is held by an executor is never deleted,
@@ -38,6 +38,10 @@ ORPHAN_S = 10.0
 MANY, START_S = 10_000, 2.0
 UNUSED_D = 30
 """Days after which an unused repository or dependency cache is deleted."""
+OUTPUT_BYTES_MAX = 20 << 30
+"""Stored output of the owner's tasks together; above it, old tasks are deleted before ``tasks.keep_d``."""
+LARGE_BYTES = 1 << 20
+"""Output of a task below which it is not deleted early."""
 
 _log = logging.getLogger(__name__)
 
@@ -49,7 +53,7 @@ async def run_sweeps(context: TaskContext) -> None:
     """
     await _let_node_start(context)
     while True:
-        for sweep in (sweep_old, sweep_uncollected, sweep_caches):
+        for sweep in (sweep_old, sweep_output, sweep_uncollected, sweep_caches):
             try:
                 await sweep(context)
             except (MeshError, OSError) as fault:
@@ -68,14 +72,41 @@ async def sweep_old(context: TaskContext) -> None:
     now_ms, keep_d = context.now_ms(), context.settings.keep_d
     kept = removed = 0
     while found := context.store.expired(now_ms - keep_d * DAY_MS, now_ms - max(keep_d, UNFETCHED_D_MAX) * DAY_MS, kept):
-        old = [task for task in found if not has_executor(context.folder_of(task.key), task.inode) and not is_kept(context.folder_of(task.key))]
-        for task in old:
-            await _delete_applied_ref(context, task)
-            await remove_folder(context.folder_of(task.key), task.inode)
-        await context.store.forget([task.key for task in old])
+        old = [task for task in found if not _is_in_use(context, task)]
+        await _delete(context, old)
         kept, removed = kept + len(found) - len(old), removed + len(old)
     if removed:
         _log.info("%d old tasks were removed", removed)
+
+
+async def sweep_output(context: TaskContext) -> None:
+    """Delete the owner's tasks with large output, oldest ended first, until the output of all is within OUTPUT_BYTES_MAX.
+
+    A task stays for a day, as with the lowest ``tasks.keep_d``, and while its directory has the only copy of its result.
+    """
+    each_max, kept = context.settings.output_bytes_max, 0
+    excess = sum(size for requester, size in context.store.output_bytes(each_max).items() if context.is_mine(requester)) - OUTPUT_BYTES_MAX
+    while excess > 0 and (found := context.store.expired(context.now_ms() - DAY_MS, 0, kept, LARGE_BYTES)):
+        old = []
+        for task in found:
+            is_stored = task.key.side == WORKED or not task.result_bytes or bool(task.result and task.result.ref)
+            if excess > 0 and is_stored and task.spec.terminal is None and context.is_mine(task.key.requester) and not _is_in_use(context, task):
+                _log.info("task %s is removed early: the output of all tasks exceeds %d GiB", task.text_id, OUTPUT_BYTES_MAX >> 30)
+                old.append(task)
+                excess -= min(task.output_bytes, each_max)
+        await _delete(context, old)
+        kept += len(found) - len(old)
+
+
+def _is_in_use(context: TaskContext, task: Task) -> bool:
+    return has_executor(context.folder_of(task.key), task.inode) or is_kept(context.folder_of(task.key))
+
+
+async def _delete(context: TaskContext, tasks: list[Task]) -> None:
+    for task in tasks:
+        await _delete_applied_ref(context, task)
+        await remove_folder(context.folder_of(task.key), task.inode)
+    await context.store.forget([task.key for task in tasks])
 
 
 async def _delete_applied_ref(context: TaskContext, task: Task) -> None:

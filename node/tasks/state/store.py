@@ -271,7 +271,7 @@ def agent_tasks(connection: Connection, caller: bytes) -> list[Task]:
     return [_task(connection, row) for row in rows]
 
 
-def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int, skip: int = 0) -> list[Task]:
+def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int, skip: int = 0, output_bytes_min: int = 0) -> list[Task]:
     """Read tasks that may be deleted, at most EXPIRED_MAX, oldest first.
 
     Args:
@@ -279,12 +279,13 @@ def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int, ski
         before_ms: Tasks must have ended before this time, and their results must have been fetched before it.
         unfetched_ms: Tasks with an unfetched result must have ended before this time.
         skip: Number of the oldest such tasks that are left out.
+        output_bytes_min: Tasks with less output are left out.
     """
     rows = connection.execute(
-        f"SELECT {_COLUMNS} FROM task WHERE final = 1 AND terminal = x'' AND ended_ms < ?1"
+        f"SELECT {_COLUMNS} FROM task WHERE final = 1 AND terminal = x'' AND ended_ms < ?1 AND output_bytes >= ?5"
         " AND (side = 'requested' OR result_bytes = 0 OR (fetched_ms > 0 AND fetched_ms < ?1) OR ended_ms < ?2)"
         " ORDER BY ended_ms LIMIT ?3 OFFSET ?4",
-        (before_ms, unfetched_ms, EXPIRED_MAX, skip),
+        (before_ms, unfetched_ms, EXPIRED_MAX, skip, output_bytes_min),
     )
     return [_task(connection, row) for row in rows]
 
@@ -355,6 +356,15 @@ def count_stored_bytes(connection: Connection, requester: NodeId) -> int:
     row = connection.execute("SELECT total(output_bytes + result_bytes) FROM task WHERE side = ? AND requester = ?", (WORKED, requester)).fetchone()
     assert row is not None
     return int(row[0])
+
+
+def count_output_bytes(connection: Connection, each_max: int) -> dict[NodeId, int]:
+    """Sum the stored output of tasks by requester, without terminals; at most ``each_max`` bytes of a task are stored."""
+    rows = connection.execute("SELECT requester, total(min(output_bytes, ?)) FROM task INDEXED BY task_totals WHERE is_terminal = 0 GROUP BY side, requester", (each_max,))
+    sums = Counter[NodeId]()
+    for requester, size in rows:
+        sums[requester] += int(size)
+    return sums
 
 
 def _signed(inode: int) -> int:
@@ -539,9 +549,9 @@ class TaskStore:
         """Record that the requester has stored the result of a task."""
         await self._database.write(lambda connection: mark_fetched(connection, key, now_ms))
 
-    def expired(self, before_ms: int, unfetched_ms: int, skip: int = 0) -> list[Task]:
+    def expired(self, before_ms: int, unfetched_ms: int, skip: int = 0, output_bytes_min: int = 0) -> list[Task]:
         """Read tasks that may be deleted; see :func:`expired_tasks`."""
-        return self._database.read(lambda connection: expired_tasks(connection, before_ms, unfetched_ms, skip))
+        return self._database.read(lambda connection: expired_tasks(connection, before_ms, unfetched_ms, skip, output_bytes_min))
 
     def count_unfinished(self, requester: NodeId) -> tuple[int, int]:
         """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""
@@ -554,6 +564,10 @@ class TaskStore:
     def count_by_state(self) -> Counter[tuple[str, str]]:
         """Count the stored attempts at tasks by side and state, without terminals."""
         return self._database.read(count_by_state)
+
+    def output_bytes(self, each_max: int) -> dict[NodeId, int]:
+        """Sum the stored output of tasks by requester; see :func:`count_output_bytes`."""
+        return self._database.read(lambda connection: count_output_bytes(connection, each_max))
 
     def stored_bytes(self, requester: NodeId) -> int:
         """Return the size of all output and results that this worker stores for a requester."""

@@ -13,10 +13,10 @@ import trio
 from mesh.base.names import NodeId, TaskId
 from node.messages.tasks import STATES, Hop, TaskSpec
 from node.tasks.executor.job import JobSpec
-from node.tasks.gc import DAY_MS, remove_orphans, sweep_caches, sweep_old
+from node.tasks.gc import DAY_MS, remove_orphans, sweep_caches, sweep_old, sweep_output
 from node.tasks.launcher.executor_handle import launch, prepare_folder
 from node.tasks.policy.settings import RunSettings
-from node.tasks.state.task import WORKED, Key, Task, folder_name
+from node.tasks.state.task import REQUESTED, WORKED, Key, Task, folder_name
 from tests.fakes.machines import Fleet
 
 SPEC = TaskSpec(1, (b"true",), "", None, None, 60)
@@ -39,6 +39,29 @@ async def test_old_tasks_are_deleted_and_young_and_unfinished_ones_kept(tmp_path
         await sweep_old(context)
         assert [context.store.get(each.key) is not None for each in (old, young, live)] == [False, True, True]
         assert [context.folder_of(each.key).exists() for each in (old, young, live)] == [False, True, True]
+
+
+async def test_the_oldest_tasks_are_deleted_early_if_the_output_of_all_is_too_large(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    mini = Fleet(tmp_path).machine("mini", settings=RunSettings(runs="mine", keep_d=365, output_bytes_max=2 << 20))
+    async with mini.up() as works:
+        context = works._context
+        now_ms, me = context.now_ms(), context.me
+
+        def large(number: int, side: str = WORKED, requester: NodeId = me, **changes: object) -> Task:
+            one = task(number, "done", now_ms - (20 - number) * DAY_MS)
+            return dataclasses.replace(one, key=Key(side, requester, one.key.task, 1), **{"output_bytes": 1 << 30, **changes})
+
+        foreign, small, unfetched, only_copy = large(1, requester=NodeId(b"q" * 16)), large(2, output_bytes=9), large(3, result_bytes=1), large(4, REQUESTED, result_bytes=1)
+        staying = [foreign, small, unfetched, only_copy, large(5, state="asking", ended_ms=None), large(6, ended_ms=now_ms - 1)]
+        deletable = [large(7, REQUESTED), large(8, result_bytes=1, fetched_ms=1), large(9)]
+        await context.store.put(*staying, *deletable)
+        for each in (*staying, *deletable):
+            (context.folder_of(each.key) / "log").mkdir(parents=True)
+        for mebibytes, deleted in ((15, 0), (11, 2), (0, 3)):
+            monkeypatch.setattr("node.tasks.gc.OUTPUT_BYTES_MAX", mebibytes << 20)
+            await sweep_output(context)
+            assert [each for each in (*staying, *deletable) if context.store.get(each.key) is None] == deletable[:deleted]
+            assert [each for each in (*staying, *deletable) if not context.folder_of(each.key).exists()] == deletable[:deleted]
 
 
 async def test_a_directory_with_a_running_executor_is_never_deleted(tmp_path: Path):
