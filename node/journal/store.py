@@ -139,8 +139,8 @@ def read_backwards(path: Path, is_wanted: Callable[[str | None, str], bool]) -> 
                 raise _damaged(file) from None
 
 
-def read_decisions(path: Path, wanted: DecisionFilter, *, newest_first: bool = False) -> Iterator[DecisionRows]:
-    """Read decisions; rows from before ``since_ms`` are among them if the clock was set back."""
+def read_decisions(path: Path, wanted: DecisionFilter, *, newest_first: bool = False, parse: Callable[[str], Any] = json.loads) -> Iterator[DecisionRows]:
+    """Read decisions; rows from before ``since_ms`` are among them if the clock was set back. ``parse`` gets each page as a JSON array."""
     statement = f"""{_DECIDED} NOT INDEXED WHERE id >= ?1 AND id < ?1 + {_SCANNED_ROWS} AND event = 'gate.decided'
         AND (?2 IS NULL OR json_extract(fields, '$.project') = ?2)
         AND (?3 IS NULL OR instr(json_extract(fields, '$.session'), ?3) = 1 OR instr(json_extract(fields, '$.task'), ?3) = 1)
@@ -151,7 +151,7 @@ def read_decisions(path: Path, wanted: DecisionFilter, *, newest_first: bool = F
     with closing(WholeFile(path, changing=True)) as file:
         sessions = None if wanted.pid is None else json.dumps(_select(file, of_process, wanted.pid))
         for first in _pages(file, wanted.since_ms)[::step]:
-            for at_ms, fields, later in _select(file, statement, first, wanted.project, wanted.session, sessions)[::step]:
+            for at_ms, fields, later in _select(file, statement, first, wanted.project, wanted.session, sessions, parse=parse)[::step]:
                 yield at_ms, fields, later[::-1]
 
 
@@ -167,11 +167,11 @@ def _pages(file: WholeFile, since_ms: int) -> range:
     return range(last + 1 if first is None else first, last + 1, _SCANNED_ROWS)
 
 
-def _select(file: WholeFile, statement: str, *values: str | int | None) -> list[Any]:
+def _select(file: WholeFile, statement: str, *values: str | int | None, parse: Callable[[str], Any] = json.loads) -> list[Any]:
     """Run a statement whose rows are JSON texts; to parse them together takes half the time."""
     try:
         texts = file.read(lambda connection: [text for (text,) in connection.execute(statement, values)], time_ms_max=_STATEMENT_MS)
-        return list(json.loads(f"[{','.join(texts)}]"))
+        return list(parse(f"[{','.join(texts)}]"))
     except ValueError:
         raise _damaged(file) from None
 

@@ -41,7 +41,7 @@ def declare_filter(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--pid", metavar="N", type=int, help="only those of the agent with this process id")
 
 
-def chosen(arguments: argparse.Namespace, console: Console, *, newest_first: bool = False) -> Iterator[dict[str, Any]]:
+def chosen(arguments: argparse.Namespace, console: Console, *, newest_first: bool = False, brief: bool = False) -> Iterator[dict[str, Any]]:
     """Read the decisions that the options choose; an agent gets those of its project.
 
     Raises:
@@ -57,7 +57,7 @@ def chosen(arguments: argparse.Namespace, console: Console, *, newest_first: boo
         raise Usage("--session needs the start of an id", hint="list the sessions: hivemesh fleet --all")
     allowed: Any = call(console.home, "gate.decisions", {"project": None if arguments.project is None else project_name(arguments.project)})
     wanted = DecisionFilter(since_ms, allowed["project"], arguments.session and shown(arguments.session), arguments.pid)
-    return decisions_in(console.home.journal_db, wanted, newest_first=newest_first)
+    return decisions_in(console.home.journal_db, wanted, newest_first=newest_first, brief=brief)
 
 
 def _decisions(arguments: argparse.Namespace, console: Console) -> int:

@@ -33,7 +33,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _stats(arguments: argparse.Namespace, console: Console) -> int:
     from node.learning.review.stats import JUDGED_MIN, accuracy, impact, learning
 
-    found = {"impact": impact, "learning": learning, "accuracy": accuracy}[arguments.view](_with_progress(chosen(arguments, console), console))
+    found = {"impact": impact, "learning": learning, "accuracy": accuracy}[arguments.view](_with_progress(chosen(arguments, console, brief=True), console))
     if console.as_json:
         console.json(found)
         return 0

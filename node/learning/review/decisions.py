@@ -5,10 +5,11 @@ A hook reports most fields, so any of them may have any JSON type.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict
 
 from mesh.base.clock import parse_rfc3339_ms, rfc3339
 from node.journal.store import DecisionFilter, read_decisions
@@ -22,21 +23,40 @@ CRITICAL = frozenset({"recursive-delete", "force-push", "rewrite-history", "disk
 """Rows of the danger table that destroy data or give the machine away."""
 _TEXTS = ("decision", "agent", "session", "task", "project", "cwd", "tool", "subject", "source", "advice", "person", "outcome")
 _NUMBERS = ("confidence", "took_ms", "answer_ms")
+_COUNTED_TEXTS = ("project", "tool", "source", "advice", "person")
+_COUNTED = (*_COUNTED_TEXTS, "decided_at", "verdict", "because", "answer_ms", "prompt", "reviewed")
+"""Fields of the journal's rows that the statistics need."""
 
 
-def decisions_in(path: Path, wanted: DecisionFilter, *, newest_first: bool = False) -> Iterator[Decision]:
-    """Read decisions from the journal's file, a page at a time; blocks.
+def decisions_in(path: Path, wanted: DecisionFilter, *, newest_first: bool = False, brief: bool = False) -> Iterator[Decision]:
+    """Read decisions from the journal's file, a page at a time; blocks. ``brief`` ones have only the fields that the statistics need.
 
     Raises:
         Damaged: The file cannot be read.
     """
     since = rfc3339(min(wanted.since_ms, 1 << 47)) or ""
-    for rows in read_decisions(path, wanted, newest_first=newest_first):
-        if (one := folded(*rows))["at"] >= since and wanted.project in (None, one["project"]):
+    for rows in read_decisions(path, wanted, newest_first=newest_first, parse=_brief_parser() if brief else json.loads):
+        if (one := folded(*rows, brief))["at"] >= since and wanted.project in (None, one["project"]):
             yield one
 
 
-def folded(at_ms: int, fields: dict[str, Any], amendments: Sequence[Mapping[str, Any]]) -> Decision:
+def _brief_parser() -> Callable[[str], Any]:
+    """Make a parser of pages that skips all fields but the counted ones."""
+    import msgspec
+
+    fields = TypedDict("fields", dict.fromkeys(_COUNTED, Any), total=False)  # type: ignore[misc]
+    decoder = msgspec.json.Decoder(list[tuple[int, fields, list[fields]]])
+
+    def parse(page: str) -> Any:
+        try:
+            return decoder.decode(page)
+        except msgspec.DecodeError:  # It refuses lone surrogates, which a hook can report.
+            return json.loads(page)
+
+    return parse
+
+
+def folded(at_ms: int, fields: dict[str, Any], amendments: Sequence[Mapping[str, Any]], brief: bool = False) -> Decision:
     """Build a decision from the fields of its row, which are changed, and those of its later rows."""
     get, answered = fields.get, None
     for amendment in amendments:
@@ -45,20 +65,25 @@ def folded(at_ms: int, fields: dict[str, Any], amendments: Sequence[Mapping[str,
             answered = amendment["person"]
     if type(stated := get("decided_at")) is str:
         at_ms = min(at_ms, parse_rfc3339_ms(stated) or at_ms)
-    one: Decision = {name: value if type(value := get(name)) is str else None for name in _TEXTS}
-    for name in _NUMBERS:
+    one: Decision = {}
+    for name in _COUNTED_TEXTS if brief else _TEXTS:
+        one[name] = value if type(value := get(name)) is str else None
+    for name in ("answer_ms",) if brief else _NUMBERS:
         one[name] = value if type(value := get(name)) in (int, float) else None
     one["at"] = f"{_minute(at_ms // 60_000)}{at_ms % 60_000 / 1000:06.3f}Z"
     one["verdict"] = verdict if (verdict := get("verdict")) in ("allow", "ask", "deny") else "none"
-    causes = get("because")
-    one["because"] = [
-        {"id": cause["id"], "text": cause["text"]}
-        for cause in (causes if type(causes) is list else ())
-        if type(cause) is dict and type(cause.get("id")) is type(cause.get("text")) is str
-    ]
+    one["because"] = [] if brief and one["source"] != "danger" else _causes(get("because"))
     one["answered"], one["severity"] = answered, None if verdict == "allow" else _severity(one)
     one["prompt"], one["reviewed"], one["forgotten"] = "prompt" in fields, "reviewed" in fields, "forgotten" in fields
     return one
+
+
+def _causes(stated: object) -> list[dict[str, str]]:
+    return [
+        {"id": cause["id"], "text": cause["text"]}
+        for cause in (stated if type(stated) is list else ())
+        if type(cause) is dict and type(cause.get("id")) is type(cause.get("text")) is str
+    ]
 
 
 @lru_cache(1)

@@ -34,6 +34,15 @@ def test_later_facts_apply_in_their_order_across_pages_and_only_to_earlier_rows(
     assert list(decisions_in(path, DecisionFilter(), newest_first=True))[::-1] == list(decisions_in(path, DecisionFilter()))
 
 
+def test_brief_decisions_give_the_same_statistics(tmp_path):
+    values = (None, True, 10**400, "\ud800", [1, {"id": []}])
+    odd = [Entry(5, "gate.decided", {"verdict": "deny", "source": "danger", name: value}) for name in CLAIMED for value in values]
+    path = write_journal(tmp_path / "journal.db", [*history(400, 0, 3_600_000), *odd])
+    for view in (impact, learning, accuracy):
+        for wanted in (DecisionFilter(), DecisionFilter(3_600_000, "acme")):
+            assert view(decisions_in(path, wanted, brief=True)) == view(decisions_in(path, wanted))
+
+
 def test_a_claimed_field_of_any_type_breaks_no_view(tmp_path):
     values = (None, True, 10**400, "", "\x1b[2J\n", [], [1, {"id": []}], {"a": {}})
     rows = [Entry(0, "gate.decided", {"verdict": "deny", "source": "danger", name: value}) for name in CLAIMED for value in values]
