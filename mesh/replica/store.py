@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.db import Connection
@@ -138,8 +139,9 @@ def records_of(connection: Connection, kind: int, now_ms: int, author: NodeId | 
     rows = connection.execute(
         f"SELECT wire, received_ms FROM record WHERE {which} AND (expires_ms IS NULL OR expires_ms>?) ORDER BY version DESC, id DESC",
         (*values, now_ms),
-    )
-    return [(record, row[1]) for row in rows if (record := _readable(row[0])) is not None]
+    ).fetchall()
+    readable = _readable_cached if len(rows) <= PARSED_MAX else _readable
+    return [(record, row[1]) for row in rows if (record := readable(row[0])) is not None]
 
 
 def category_records(connection: Connection, category: Category) -> list[Record]:
@@ -154,6 +156,11 @@ def _readable(wire: bytes) -> Record | None:
         return parse_untrusted(wire)
     except Malformed:
         return None
+
+
+PARSED_MAX = 256
+"""Records that are kept parsed, because a watch lists all of a kind whenever one changes."""
+_readable_cached = lru_cache(PARSED_MAX)(_readable)
 
 
 def register(connection: Connection, author: NodeId, kind: int, key: bytes) -> Record | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 import trio
@@ -119,7 +119,7 @@ def _start_host(node: NodeParts, terminals: Terminals, worktrees: Worktrees, nur
 
 
 def _add_terminals(node: NodeParts, terminals: Terminals, records: TerminalRecords, rows: list[FleetRow]) -> list[FleetRow]:
-    fleet = Fleet(node.replica.me, terminals.member, records.access(), redact, _parents(node), terminals.context.now_ms())
+    fleet = Fleet(node.replica.me, cache(terminals.member), records.access(), redact, _parents(node), terminals.context.now_ms())
     return with_terminals(rows, terminals.all(), fleet)
 
 

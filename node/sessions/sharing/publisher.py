@@ -72,8 +72,10 @@ class SessionPublisher:
                 next_look_s = todo.next_look_s - now.steady_s
             except MeshError as fault:
                 log.error("sessions were not published: %s", fault.message)
+                self.replica.wake({SESSION})  # Watches here still show the change; a stored record wakes them by itself.
             if todo.publish or todo.withdraw:
                 rounds.take(trio.current_time())
+            if todo.withdraw:  # Its record may have expired.
                 self.replica.wake({SESSION})
             await self._wait_changed(changed, next_look_s, had_agents=bool(at_work))
 

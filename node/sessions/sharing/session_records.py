@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any
 
 from mesh.base.clock import Now
@@ -24,6 +25,8 @@ DETAILS_S_MAX = 5.0
 DETAILS_S_A_MEMBER = 0.03
 REFRESH_S = 300.0
 """Seconds after which an unchanged session is published again; its record would expire after three times as long."""
+_decoded = lru_cache(256)(body_untrusted)
+"""Decoder that keeps its results, because a watch lists all sessions whenever one changes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +104,7 @@ def remote_bodies_untrusted(
         if plain is None:
             continue
         try:
-            found.append((entry.author, body_untrusted(plain), entry.received_ms))
+            found.append((entry.author, _decoded(plain), entry.received_ms))
         except Malformed:
             continue
     return found
