@@ -89,13 +89,19 @@ async def sweep_output(context: TaskContext) -> None:
     while excess > 0 and (found := context.store.expired(context.now_ms() - DAY_MS, 0, kept, LARGE_BYTES)):
         old = []
         for task in found:
-            is_stored = task.key.side == WORKED or not task.result_bytes or bool(task.result and task.result.ref)
-            if excess > 0 and is_stored and task.spec.terminal is None and context.is_mine(task.key.requester) and not _is_in_use(context, task):
+            if excess > 0 and not _has_only_copy(task) and task.spec.terminal is None and context.is_mine(task.key.requester) and not _is_in_use(context, task):
                 _log.info("task %s is removed early: the output of all tasks exceeds %d GiB", task.text_id, OUTPUT_BYTES_MAX >> 30)
                 old.append(task)
                 excess -= min(task.output_bytes, each_max)
         await _delete(context, old)
         kept += len(found) - len(old)
+
+
+def _has_only_copy(task: Task) -> bool:
+    """Return whether a requested task has artifacts, or changes that are not in the user's repository."""
+    if task.key.side == WORKED or not task.result_bytes:
+        return False
+    return task.result is None or bool(task.result.artifacts or (task.result.tip and not task.result.ref))
 
 
 def _is_in_use(context: TaskContext, task: Task) -> bool:

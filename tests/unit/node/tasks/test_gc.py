@@ -16,6 +16,7 @@ from node.tasks.executor.job import JobSpec
 from node.tasks.gc import DAY_MS, remove_orphans, sweep_caches, sweep_old, sweep_output
 from node.tasks.launcher.executor_handle import launch, prepare_folder
 from node.tasks.policy.settings import RunSettings
+from node.tasks.state.result import TaskResult
 from node.tasks.state.task import REQUESTED, WORKED, Key, Task, folder_name
 from tests.fakes.machines import Fleet
 
@@ -51,9 +52,9 @@ async def test_the_oldest_tasks_are_deleted_early_if_the_output_of_all_is_too_la
             one = task(number, "done", now_ms - (20 - number) * DAY_MS)
             return dataclasses.replace(one, key=Key(side, requester, one.key.task, 1), **{"output_bytes": 1 << 30, **changes})
 
-        foreign, small, unfetched, only_copy = large(1, requester=NodeId(b"q" * 16)), large(2, output_bytes=9), large(3, result_bytes=1), large(4, REQUESTED, result_bytes=1)
+        foreign, small, unfetched, only_copy = large(1, requester=NodeId(b"q" * 16)), large(2, output_bytes=9), large(3, result_bytes=1), large(4, REQUESTED, result_bytes=1, result=TaskResult(40 * "a"))
         staying = [foreign, small, unfetched, only_copy, large(5, state="asking", ended_ms=None), large(6, ended_ms=now_ms - 1)]
-        deletable = [large(7, REQUESTED), large(8, result_bytes=1, fetched_ms=1), large(9)]
+        deletable = [large(7, REQUESTED, result_bytes=1, result=TaskResult()), large(8, result_bytes=1, fetched_ms=1), large(9)]
         await context.store.put(*staying, *deletable)
         for each in (*staying, *deletable):
             (context.folder_of(each.key) / "log").mkdir(parents=True)
