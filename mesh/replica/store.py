@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
+from typing import Any
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.db import Connection
@@ -136,7 +137,7 @@ def _is_stored(connection: Connection, record: Record) -> bool:
 def records_of(connection: Connection, kind: int, now_ms: int, author: NodeId | None = None) -> list[tuple[Record, int]]:
     """List the unexpired records of one kind, by all authors or one, with their time of arrival, greatest version first."""
     which, values = ("kind=?", (kind,)) if author is None else ("author=? AND kind=?", (author, kind))
-    rows = connection.execute(
+    rows: list[Any] = connection.execute(
         f"SELECT wire, received_ms FROM record WHERE {which} AND (expires_ms IS NULL OR expires_ms>?) ORDER BY version DESC, id DESC",
         (*values, now_ms),
     ).fetchall()
