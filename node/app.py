@@ -17,6 +17,7 @@ from contextlib import closing as closes
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -27,7 +28,6 @@ from mesh.base.clock import Now, read_clock, version_ms
 from mesh.base.db import Database
 from mesh.base.errors import PortTaken
 from mesh.base.names import NodeId, base32, clean_name
-from mesh.discovery.discovery import Discovery, open_discovery
 from mesh.join.invite_issuer import InviteIssuer
 from mesh.join.pipe import JoinPipe
 from mesh.link.dial import open_join
@@ -114,6 +114,9 @@ from node.tasks.inbox.notify import Notifier
 from node.tasks.state import store as task_store
 from node.tasks.state.task import WORKED, Task
 from query.access.grant_store import Register
+
+if TYPE_CHECKING:
+    from mesh.discovery.discovery import Discovery
 
 ARRIVALS_WAITING_MAX = 16
 """Accepted links that wait for the overlay; if there are more, the next handshake waits."""
@@ -227,6 +230,8 @@ async def _maybe_discovery(settings: Settings, reach: Reachability, gatehouse: H
     if not settings.discovery:
         yield None
         return
+    from mesh.discovery.discovery import open_discovery  # With zeroconf and asyncio, it takes 4 MB.
+
     interfaces = ["127.0.0.1"] if reach.loopback else None
     async with open_discovery(reach.port, reach.fixed, gatehouse.tag, interfaces=interfaces, complete=lambda: all(m.state != "stale" for m in replica.members())) as discovery:
         yield discovery

@@ -6,13 +6,13 @@ import os
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from itertools import count
+from typing import TYPE_CHECKING
 
 import trio
 
 from mesh.base.clock import Now, parse_duration_s, rfc3339
 from mesh.base.errors import MeshError, Refused, Unreachable, Usage
 from mesh.base.names import MeshId, base32, clean_name
-from mesh.discovery.discovery import Discovery
 from mesh.join.client import JoinUnfinished, join_over
 from mesh.join.code_store import open_code
 from mesh.join.confirm import ASSENT_S
@@ -35,6 +35,9 @@ from mesh.replica.join_credentials import JoinCredentials
 from mesh.replica.replica import Replica
 from node.config.addresses import Endpoint
 from node.control.call import AfterReply, Call
+
+if TYPE_CHECKING:
+    from mesh.discovery.discovery import Discovery
 
 JOIN_TIMEOUT_S = 45.0
 """Longest search of `join` for the inviting machine; then the machine counts as unreachable (exit code 4)."""

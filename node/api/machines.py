@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from mesh.base.clock import Now, parse_duration_s, rfc3339
 from mesh.base.db import Database
@@ -11,7 +12,6 @@ from mesh.base.errors import Refused, Unreachable
 from mesh.base.names import NodeId, base32, fingerprint_text
 from mesh.base.ports import Member
 from mesh.discovery.announcements import Sighting
-from mesh.discovery.discovery import Discovery
 from mesh.overlay.overlay import Overlay
 from mesh.records.certificates import RENEW_GRACE_S
 from mesh.records.offline_root import FILE_BYTES_MAX, read_file_untrusted
@@ -24,6 +24,9 @@ from node.config.addresses import MESH_PORT, Endpoint, parse_endpoint
 from node.control.call import Call
 from node.daemon.machine_names import GONE, find_gone, find_other, namesakes, title
 from node.daemon.offline_root import apply_records
+
+if TYPE_CHECKING:
+    from mesh.discovery.discovery import Discovery
 
 DISCOVER_S_MAX = 30
 """Longest search of `discover`; a longer request is shortened to it."""

@@ -11,13 +11,13 @@ import unicodedata
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 import trio
 
 from mesh.base.errors import MeshError, Refused, Unreachable
 from mesh.base.names import base32, clean_name, fingerprint_text, name_key, suffix
-from mesh.discovery.announcements import is_instance
-from mesh.discovery.discovery import Discovery, Sighting
+from mesh.discovery.announcements import Sighting, is_instance
 from mesh.join.client import JoinUnfinished, join_over
 from mesh.join.pair_session import DIGITS_S, PairSessions
 from mesh.join.pipe import JoinPipe, next_message
@@ -26,6 +26,9 @@ from mesh.records.kinds import role_names
 from node.api.invites import InviteHandlers
 from node.config.addresses import Endpoint
 from node.control.call import AfterReply, Call
+
+if TYPE_CHECKING:
+    from mesh.discovery.discovery import Discovery
 
 LOOK_S = 120.0
 """Time for which a machine announces its name for pairing and searches for the other machine."""

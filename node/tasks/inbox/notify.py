@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import html
 import logging
 import shutil
 import subprocess
@@ -48,6 +47,8 @@ def notice_command(find: Callable[[str], str | None], title: str, text: str) -> 
     """
     head, line = (escaped_exactly(part)[:LINE_CHARS_MAX] for part in (title, text))
     if program := find("notify-send"):
+        import html
+
         return [program, "--app-name=hivemesh", "--", head, html.escape(line)]
     if program := find("osascript"):
         return [program, *(word for part in _SCRIPT for word in ("-e", part)), line, head]
