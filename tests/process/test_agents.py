@@ -132,7 +132,7 @@ def test_what_claude_may_not_do_it_asks_for(scene: Scene):
 def test_what_claude_wants_to_know_is_answered_in_words(scene: Scene):
     prompt = "Do it.\nASK Which base? / Postgres / SQLite\nSAY Done."
     following = scene.laptop.begin("delegate", "mini", "--agent", "claude", prompt, cwd=scene.shop)
-    item = until("it asks", lambda: next(iter(scene.laptop.ask("inbox")), None), time_s=60)
+    item = until("it asks", lambda: next((one for one in scene.laptop.ask("inbox") if "Which" in one["command"]), None), time_s=60)
     assert (item["kind"], item["command"]) == ("question", "Which base? Postgres (take Postgres), SQLite (take SQLite)")
     assert scene.laptop.ask("task", item["task"])["asks"] == item["id"]
     assert "running, waits for an answer" in scene.laptop.run("tasks").out

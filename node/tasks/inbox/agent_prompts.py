@@ -203,8 +203,8 @@ class AgentPrompts:
                 await self._record_answers()
                 mine = {request for request, one in self._open.items() if one.task.key == task.key}
                 for request in [request for request in republish_s if request not in mine]:
-                    del republish_s[request]
                     await withdraw(request)
+                    del republish_s[request]  # Only now: if the task ends meanwhile, it is withdrawn below.
                 now_s = self._context.clock().steady_s
                 for request in mine:
                     if now_s >= republish_s.get(request, now_s):

@@ -13,6 +13,7 @@ from node.messages.agents import AgentSpec
 from node.tasks.api import Tasks
 from node.tasks.inbox.agent_prompts import OPEN_MAX
 from node.tasks.inbox.inbox import InboxItem
+from node.tasks.inbox.waiting_records import WaitingRecords
 from node.tasks.policy.settings import RunSettings
 from node.tasks.requester.submit import RunRequest
 from node.tasks.state.task import Key
@@ -68,6 +69,26 @@ async def test_any_machine_of_the_owner_may_answer_a_trusted_requesters_agent(tm
             assert task.agent is not None
             assert "a person denied this" in task.agent.message
             assert seen.inbox() == []
+
+
+async def test_a_task_that_ends_while_its_prompt_is_withdrawn_leaves_no_item(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    fleet, began, delete = Fleet(tmp_path), tmp_path / "began", WaitingRecords._delete
+
+    async def slow_at_first(self: WaitingRecords, request: bytes) -> None:
+        if [entry for entry in self.own() if entry.key.startswith(request)] and not began.exists():
+            began.touch()
+            await trio.sleep_forever()
+        await delete(self, request)
+
+    monkeypatch.setattr(WaitingRecords, "_delete", slow_at_first)
+    mini = machine(fleet, f"ask make >/dev/null; until [ -e {began} ]; do sleep 0.05; done; say done")
+    with trio.fail_after(30):
+        async with mini.up(), fleet.machine("laptop").up() as asks:
+            key = await start(asks, mini)
+            await asks.answer((await item(asks)).text_id, allow=True)
+            await asks.wait_final(key)
+            while asks.inbox():  # noqa: ASYNC110 - the inbox has no event
+                await trio.sleep(0.02)
 
 
 async def test_the_requester_of_an_approved_task_may_not_answer_its_agent(tmp_path: Path):
