@@ -61,8 +61,18 @@ class Page:
 
     def click(self, selector: str, text: str = "") -> None:
         """Click an element as soon as it can be used."""
-        [element] = self.find(f":is({selector}){_USABLE}", text).values()
-        self.browser.call(f"/element/{element}/click")
+
+        def clicked() -> bool:
+            [element] = self.find(f":is({selector}){_USABLE}", text).values()
+            try:
+                self.browser.call(f"/element/{element}/click")
+            except AssertionError as error:
+                if "stale element" not in str(error):
+                    raise
+                return False  # The page has drawn it anew since it was found.
+            return True
+
+        until(f"{selector} {text!r} is clicked", clicked)
 
     def type(self, selector: str, text: str) -> None:
         self.click(selector)

@@ -91,7 +91,7 @@ class InlineDatabase(Database):
         held = disk.connections.get(name)
         if held is None:
             held = disk.connections[name] = apsw.Connection(":memory:")
-            db._migrate(held, self.path, schema)
+            db._migrate(held, self.path, schema, durable=durable)
         (disk.careless.discard if durable else disk.careless.add)(name)
         self.reader: Any = held
 
