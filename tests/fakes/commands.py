@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import io
 import os
+import signal
 import subprocess
 import sys
+import time
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -23,6 +26,15 @@ class Ran(NamedTuple):
     code: int
     out: str
     err: str
+
+
+def interrupt(process: subprocess.Popen) -> None:
+    """Send Ctrl-C to a command once it waits. Python notices a signal that comes just before a blocking call only after that call."""
+    end_s = time.monotonic() + 10
+    with suppress(OSError):
+        while Path(f"/proc/{process.pid}/stat").read_text().rpartition(") ")[2][0] in "RD" and time.monotonic() < end_s:
+            time.sleep(0.002)
+    process.send_signal(signal.SIGINT)
 
 
 def call_here(home: str | os.PathLike[str], *words: str, stdin: str = "", environ: dict[str, str] | None = None) -> Ran:

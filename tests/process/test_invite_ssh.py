@@ -9,13 +9,13 @@ import json
 import os
 import shlex
 import shutil
-import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from tests.fakes.commands import interrupt
 from tests.process.nodes import PROGRAM, Node, open_network, until
 from tests.process.ssh_host import SshHost
 
@@ -65,7 +65,7 @@ def test_ctrl_c_leaves_no_invite_and_no_half_installation(laptop: Node, mini: Ss
     command = laptop.begin("invite", "--ssh", "mini")
     until("it installs", begun.exists)
     assert len(laptop.ask("invite", "list")) == 1
-    command.send_signal(signal.SIGINT)
+    interrupt(command)
     try:
         ended = laptop.finish(command, code=130)
     finally:

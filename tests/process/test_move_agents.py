@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import signal
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,6 +13,7 @@ import pytest
 from node.home.paths import find_home
 from node.hooks.command import hooks_config
 from tests.fakes.agents import DIALOG, needs
+from tests.fakes.commands import interrupt
 from tests.process.moves import Machine, files_of, linked, open_machines
 from tests.process.nodes import git, until
 from tests.process.terminals import ask, picture, row_of, tmux
@@ -110,7 +110,7 @@ def test_terminals_move_waits_for_the_users_own_terminal_and_its_hook_refuses_a_
         given_up = laptop.node.begin("move", session, "mini")
         assert b"leave it with /exit" in given_up.stderr.readline()
         assert laptop.node.fault("move", session, "mini", code=5)["reason"] == "moving"
-        given_up.send_signal(signal.SIGINT)
+        interrupt(given_up)
         laptop.node.finish(given_up, code=None)
         until("the move is cancelled", lambda: laptop.row(session)["moved_to"] is None)
         moving = laptop.node.begin("--json", "move", session, "mini")

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.commands import interrupt
 from tests.process.nodes import Network, Node, open_network, until
 
 
@@ -103,7 +104,7 @@ def test_ctrl_c_cancels_a_command_whose_input_is_incomplete(laptop: Node, tmp_pa
     command.stdin.write(b"BEGIN;\nDELETE")
     command.stdin.flush()
     until("it has the beginning", (tmp_path / "began").exists)
-    command.send_signal(signal.SIGINT)
+    interrupt(command)
     assert command.wait(60) == 130
     assert not (tmp_path / "all").exists(), "part of the input must not look complete"
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import signal
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -11,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.commands import interrupt
 from tests.fakes.screens import Screen, choose, digits_of, wrong_digits
 from tests.process.nodes import Network, Node, open_network, until
 
@@ -63,7 +63,7 @@ def test_two_machines_pair_by_their_digits_after_wrong_ones_changed_nothing(tmp_
             choose(here, mini.name)
             choose(there, studio.name)
             digits_of(here, there)
-            here.process.send_signal(signal.SIGINT)
+            interrupt(here.process)
             assert here.process.wait(10) == 130
             code, found = there.end()
             assert (code, found["error"]["kind"]) == (4, "unreachable")

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.commands import interrupt
 from tests.process import shapes
 from tests.process.nodes import ROOT, Network, Node, git, open_network, repository, until
 from tests.process.shapes import check
@@ -373,9 +374,9 @@ def test_ctrl_c_twice_cancels_there(fleet: Fleet, tmp_path: Path) -> None:
     began = tmp_path / "began"
     command, _ = started(fleet.laptop, "mini", "--", "sh", "-c", f"touch {began}; exec sleep 300")
     until("it runs", began.exists)
-    command.send_signal(signal.SIGINT)
+    interrupt(command)
     assert command.stderr is not None
     assert "the task continues" in command.stderr.readline().decode()
-    command.send_signal(signal.SIGINT)
+    interrupt(command)
     assert last(fleet.laptop.finish(command, code=130))["state"] == "cancelled"
     assert os.path.exists(fleet.mini.home)

@@ -6,7 +6,6 @@ import json
 import os
 import re
 import shlex
-import signal
 import socket
 import socketserver
 import threading
@@ -24,6 +23,7 @@ from node.cli.client import NodeError, call
 from node.home.paths import find_home
 from node.terminals.reach import forward, loopback
 from tests.fakes.agents import needs, open_agents
+from tests.fakes.commands import interrupt
 from tests.fakes.transcripts import Claude, fake_uuid, process_note, start_of
 from tests.fakes.windows import PLAIN, UserTmux, Window, open_user_tmux, open_window
 from tests.process.nodes import Node, free_port, repository, until
@@ -85,7 +85,7 @@ class Fleet:
         command = self.laptop.begin("open", id_, "--port", str(port), "--json", *options)
         assert command.stdout is not None
         yield json.loads(command.stdout.readline())["local_port"], command
-        command.send_signal(signal.SIGINT)
+        interrupt(command)
         command.wait()
 
 
@@ -213,7 +213,7 @@ def test_a_port_takes_more_connections_than_its_bound_with_half_close_on_the_loo
 
 def test_the_nodes_own_port_is_refused_and_a_port_of_this_machine_needs_no_forwarding(fleet: Fleet):
     with pytest.raises(NodeError, match="HiveMesh itself"):
-        ask(fleet.laptop, "open.port", terminal="api", port=int(fleet.mini.facts["listen"][0].rpartition(":")[2]))
+        ask(fleet.laptop, "open.port", terminal="api", port=int(ask(fleet.mini, "status")["listen"][0].rpartition(":")[2]))
     assert ask(fleet.mini, "open.port", terminal="api", port=3000)["local_port"] == 3000
 
 

@@ -18,6 +18,7 @@ from node.home.paths import find_home
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.terminals.host.server import TmuxServer
 from node.terminals.tmux import INSTALL_HINT
+from tests.fakes.commands import interrupt
 from tests.process.nodes import git, repository, until
 from tests.process.terminals import (
     ask,
@@ -346,7 +347,7 @@ def test_a_request_for_a_terminal_is_withdrawn_when_its_command_is_interrupted(f
     laptop, mini = fleet
     asking = mini.begin("new", "laptop")
     until("it is in the inbox", lambda: ask(laptop, "inbox"))
-    asking.send_signal(signal.SIGINT)
+    interrupt(asking)
     asking.communicate()
     until("it is withdrawn", lambda: not ask(laptop, "inbox"))
 

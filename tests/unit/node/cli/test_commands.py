@@ -17,7 +17,7 @@ from mesh.base.errors import OurFault, Refused, Unreachable
 from node.cli.entry import COMMANDS, PAGES, command_parser
 from node.home.paths import find_home
 from tests.fakes.answers import EMPTY, HOSTILE, MANY, SESSION, TASK, WAITING
-from tests.fakes.commands import PROGRAM, ROOT, Ran, call_here, call_process, environ_of
+from tests.fakes.commands import PROGRAM, ROOT, Ran, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon
 
 ASKING = [
@@ -261,7 +261,7 @@ def test_watching_on_a_terminal_draws_anew_and_ctrl_c_ends_it(tmp_path, ctrl_c_h
             drawn += os.read(ours, 1000)
         assert drawn.startswith(b"\x1b[H\x1b[2J")
         assert b"\x1b[32mworking\x1b[0m" in drawn
-        process.send_signal(signal.SIGINT)
+        interrupt(process)
         assert process.wait(10) == 130
         os.close(ours)
     assert daemon.cancelled == ["fleet"]

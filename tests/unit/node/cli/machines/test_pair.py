@@ -8,7 +8,7 @@ import pytest
 
 from mesh.base.errors import Refused, Unreachable
 from node.home.paths import find_home
-from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of
+from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon
 from tests.fakes.screens import Terminal
 
@@ -91,7 +91,7 @@ def test_ctrl_c_and_the_end_of_what_is_typed_give_it_up(tmp_path):
 
     with FakeDaemon(find_home(str(tmp_path), {}), {"pair": pair}) as daemon, terminal(tmp_path) as screen:
         screen.until("Enter for 1")
-        screen.process.send_signal(2)
+        interrupt(screen.process)
         assert screen.end() == 130
         assert "stopped" in screen.text
         ran = call_process(tmp_path, "--json", "pair", stdin="")

@@ -18,7 +18,7 @@ from node.cli.console import Console
 from node.cli.tasks.follow import FINAL, exit_of_task, output_lines, print_event
 from node.home.paths import find_home
 from tests.fakes.answers import TASK
-from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of
+from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon
 from tests.fakes.screens import Terminal
 
@@ -177,7 +177,7 @@ class Running:
         assert self.process.stdout.readline() == "begun\n"
 
     def interrupt(self) -> None:
-        self.process.send_signal(signal.SIGINT)
+        interrupt(self.process)
 
     def said(self, word: str) -> None:
         assert self.process.stderr is not None
