@@ -177,6 +177,8 @@ async def test_a_crash_during_a_retry_leaves_no_directory_without_a_record(tmp_p
         stray.mkdir()
         (stray / "pack").touch()
         async with laptop.up() as asks:
+            while asks.context.orphans:  # noqa: ASYNC110
+                await trio.sleep(0.01)
             assert not stray.exists()
             assert (laptop.folder / "tasks" / folder_name(task.key)).exists()
             assert asks.task(task.text_id).state == "failed"
