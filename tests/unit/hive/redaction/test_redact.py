@@ -200,12 +200,13 @@ def test_ordinary_sentences_and_commands_are_unchanged(text: str) -> None:
 
 
 def test_the_documents_of_this_repository_are_unchanged() -> None:
-    """The only exceptions are examples: a header with a token, and the start of an invite."""
+    """The only exceptions are examples of secrets: tokens, a topic, a passphrase, and the start of an invite."""
+    examples = ("Authorization: Bearer TOKEN", "--auth-token T`", "/SECRET_TOPIC", 'HIVEMESH_PASSPHRASE="five random words are good"')
     root = Path(__file__).parents[4]
     lines = [line for page in [*root.glob("docs/**/*.md"), *root.glob("*.md")] for line in page.read_text().splitlines()]
     assert len(lines) > 1000
     found = [line for line in lines if contains_secret(line)]
-    assert [line for line in found if "Authorization: Bearer TOKEN" not in line and not line.endswith("...")] == []
+    assert [line for line in found if not any(example in line for example in examples) and not line.endswith("...")] == []
 
 
 _FRAGMENTS = st.sampled_from(
