@@ -67,7 +67,6 @@ def _hosts(one: Machine, other: Machine) -> list[str]:
     return [a.rpartition(":")[0] for a in one.peer(other.name).get("addresses", ()) if not a.startswith("[")]
 
 
-@pytest.mark.soak
 def test_a_node_without_multicast_works_by_address(tmp_path: Path) -> None:
     """O-D5: UDP 5353 is held; ``status`` says that discovery is off and why, and pairing by address works."""
     with open_lab("ana", "mini") as lab:

@@ -57,6 +57,6 @@ async def run_answers(holds: Holds) -> None:
                 resumed = bool(asked.resume) and asker is not None and "member" in asker.roles and holds.resume_rules(asked.resume)
                 await incoming.channel.send(HOLD_MESSAGES.encode(Waiting(waiting.tasks, waiting.freed, resumed)))
         except MeshError as fault:
-            _log.debug("a question of another machine about holds failed: %s", fault)
+            _log.info("a question of another machine about holds failed: %s", fault)
 
     await serve_channels(context.channels.incoming(range(PURPOSE_HOLD, PURPOSE_HOLD + 1)), context.directory, answer, CHANNELS_MAX)

@@ -181,7 +181,6 @@ def test_node_and_command_talk_however_long_the_path(tmp_path, name):
     assert small(home, "down").code == 0
 
 
-@pytest.mark.soak
 def test_an_agent_is_obeyed_in_its_own_home_and_refused_in_a_person_s(home, tmp_path):
     """SECURITY 3: refused from within an agent's tool call, also for a node the agent started on a person's home."""
     agent = {"CLAUDECODE": "1"}
