@@ -22,6 +22,7 @@ EXPLAINED = {
     r"a circuit asked for by \w+ is refused: .*": "during a cut, machines ask for relays that have lost their link too, or ask too often",
     r"terminal\.type refused \(late\).*": "keys met a cut link or a busy machine, and are never typed late",
     r"a request for a report failed: .*": "a report waits only 5 s for a machine behind a cut link, or a busy one",
+    r"a question of another machine about holds failed: the channel ended: the other side closed it": "its page was closed, or its wait ended",
     r"circuit .* is closed: .*": "a relayed link ends when a direct one is back",
 }
 """Messages of the level ``info`` that the soak's own acts cause, with the reason."""
@@ -29,7 +30,7 @@ _SUMMARY = re.compile(r"(\d+) more like: (.*)")
 
 
 class Sample(NamedTuple):
-    """Resources of one node."""
+    """Resources of one node; its memory is without the pages of files, which the system can take back and so hide a leak."""
 
     resident_kb: int
     descriptors: int
@@ -47,7 +48,8 @@ def sample(machine: Machine) -> Sample:
             with suppress(FileNotFoundError):
                 blocks += os.lstat(f"{folder}/{name}").st_blocks
     children = len(process.children(recursive=True))
-    return Sample(process.memory_info().rss >> 10, process.num_fds(), process.num_threads(), children, blocks // 2, round(sum(process.cpu_times()[:4]), 2))
+    memory = process.memory_info()
+    return Sample((memory.rss - memory.shared) >> 10, process.num_fds(), process.num_threads(), children, blocks // 2, round(sum(process.cpu_times()[:4]), 2))
 
 
 def open_files(machine: Machine) -> Counter[str]:
