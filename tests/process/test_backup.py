@@ -19,6 +19,7 @@ from node.home.paths import find_home
 from tests.fakes.phones import Authority, Visitor
 from tests.fakes.transcripts import Claude, claude_usage, fake_uuid
 from tests.process.nodes import NEAR_S, Network, Node, free_port, open_network, repository, until
+from tests.process.terminals import open_terminal_network
 from tests.process.test_nodes_view import write_session
 from tests.unit.node.backup.homes import PASSPHRASE, back_up, empty, files_of, founded, restore
 
@@ -198,7 +199,7 @@ def test_mistakes_get_one_line_and_agents_are_refused(tmp_path: Path) -> None:
 @pytest.mark.soak
 @pytest.mark.skipif(shutil.which("tmux") is None, reason="needs tmux")
 def test_after_a_restore_no_terminal_gets_the_passphrase_and_no_file_keeps_a_forgotten_lesson(tmp_path: Path) -> None:
-    with open_network(tmp_path) as network:
+    with open_terminal_network(tmp_path) as network:
         laptop, file = network.node("laptop").up(), tmp_path / "laptop.backup"
         lesson = laptop.ask("hive", "learn", "always say canaryword")["lesson"]
         laptop.end()

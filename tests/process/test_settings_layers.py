@@ -1,4 +1,4 @@
-"""What users of claudectl know as its three layers of settings, and its many terminals."""
+"""The counterparts of claudectl's three layers of settings, and of its many terminals."""
 
 from __future__ import annotations
 

@@ -88,7 +88,7 @@ def _check_all(console: Console) -> list[Check]:
     loaded: list[Settings] = []
 
     def run(name: str, work: Callable[[], Check | list[Check]], time_s: float = FILES_S) -> list[Check]:
-        # What has made one check hang is likely to stop others too.
+        # The cause of one hanging check is likely to stop others too.
         return guarded(name, work, FILES_S if any(check.trouble == "stuck" for check in checks) else time_s)
 
     checks += run("git", machine.check_git) + run("tmux", partial(machine.check_tmux, environ))
