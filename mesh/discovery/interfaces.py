@@ -33,6 +33,7 @@ _TAILNET = ip_network("100.64.0.0/10")
 _LOCAL_V6 = ip_network("fc00::/7")
 _GET_FLAGS = {"linux": 0x8913, "darwin": 0xC0206911}
 _FLAG_UP, _FLAG_RUNNING = 0x1, 0x40
+_TENTATIVE, _OPTIMISTIC = 0x40, 0x04
 _BOOT_ID = "/proc/sys/kernel/random/boot_id"
 _NETWORK_NAMESPACE = "/proc/self/ns/net"
 
@@ -46,7 +47,7 @@ class LocalAddress:
         index: The interface's number, or 0 where the system gives none.
         host: The address without a scope.
         prefix_bits: Length of its network's prefix.
-        running: True if the interface is up and has a carrier.
+        running: True if the interface is up and has a carrier, and the address can be used.
     """
 
     interface: str
@@ -62,15 +63,29 @@ def read_addresses() -> list[LocalAddress]:
     Raises:
         OSError: The system refused, for example because no file can be opened any more.
     """
-    found = []
+    found, tentative = [], _read_tentative()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
         for adapter in ifaddr.get_adapters():
             running = _is_running(control, adapter.name)
             for ip in adapter.ips:
                 host = ip.ip[0] if isinstance(ip.ip, tuple) else ip.ip
                 plain = host.partition("%")[0]
-                found.append(LocalAddress(adapter.name, adapter.index or 0, plain, ip.network_prefix, running))
+                is_usable = running and (ip_address(plain).packed.hex(), adapter.name) not in tentative
+                found.append(LocalAddress(adapter.name, adapter.index or 0, plain, ip.network_prefix, is_usable))
     return found
+
+
+def _read_tentative() -> set[tuple[str, str]]:
+    """List the IPv6 addresses, in hexadecimal and with their interface, that Linux still checks for duplicates.
+
+    No socket can be bound to one. Left out until then, it appears as a change of the network, which opens its sockets.
+    """
+    try:
+        with open("/proc/net/if_inet6", encoding="utf-8", errors="replace") as file:
+            rows = [line.split() for line in file]
+    except OSError:
+        return set()
+    return {(row[0], row[5]) for row in rows if len(row) == 6 and int(row[4], 16) & (_TENTATIVE | _OPTIMISTIC) == _TENTATIVE}
 
 
 def read_host_mark() -> bytes | None:

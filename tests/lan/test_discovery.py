@@ -202,8 +202,12 @@ def test_a_network_with_ipv6_only() -> None:
 
 
 def test_link_local_addresses_come_with_the_interface_they_were_heard_on() -> None:
-    """O-D3: a bare fe80:: is skipped; one heard over IPv6 is kept with its scope, so that it can be dialled."""
+    """O-D3: a bare fe80:: is skipped; one heard over IPv6 is kept with its scope, so that it can be dialled.
+
+    The node starts while its own address is still tentative, as at a boot.
+    """
     with open_lab("a", "b", "c") as lab:
+        lab.run("a", "sh", "-c", "echo 4 >/proc/sys/net/ipv6/conf/eth0/dad_transmits && ip link set eth0 down && ip link set eth0 up")
         node = _announce(lab, "a")
         for host, port, *more in (("b", "7002"), ("c", "7003", "--ipv6")):
             tentative = "while ip -6 addr show dev eth0 tentative | grep -q fe80; do sleep 0.05; done"
