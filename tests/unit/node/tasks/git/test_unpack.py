@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import hashlib
 import os
-import resource
 import struct
+import sys
 import zlib
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -122,6 +122,18 @@ async def test_a_tree_bomb_is_refused_at_once(tmp_path: Path):
         await take(tmp_path / "t", commit, pack)
 
 
+TAKE_ALONE = """
+import pathlib, resource, sys, trio
+from tests.unit.node.tasks.git.test_unpack import MeshError, take
+try:
+    trio.run(take, pathlib.Path(sys.argv[1]), bytes.fromhex(sys.argv[2]), sys.stdin.buffer.read())
+except MeshError as refused:
+    print(refused.message)
+print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)
+"""
+"""A process of its own: the peak of a process's children includes its own size, and the children of all earlier tests."""
+
+
 async def test_a_zlib_bomb_costs_neither_memory_nor_disk(tmp_path: Path):
     """SECURITY: 1 MB that unpacks to a gigabyte, several times in one tree."""
     zeros = bytes(16 << 20)
@@ -129,10 +141,11 @@ async def test_a_zlib_bomb_costs_neither_memory_nor_disk(tmp_path: Path):
     tree = b"".join(line(b"100644", b"f%03d" % n, target) for n in range(300))
     commit = commit_of(tree)
     pack = pack_of((BLOB, zeros), (TREE, tree), (COMMIT, commit))
-    with pytest.raises(MeshError, match="bytes"):
-        await take(tmp_path / "t", commit, pack)
+    taken = await trio.run_process([sys.executable, "-c", TAKE_ALONE, tmp_path / "t", commit.hex()], stdin=pack, capture_stdout=True, cwd=Path(__file__).parents[5])
+    refusal, peak_kb = taken.stdout.decode().splitlines()
+    assert "bytes" in refusal
     assert sum(path.stat().st_size for path in (tmp_path / "t").rglob("*") if path.is_file()) < 1 << 20
-    assert resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss < 600_000
+    assert int(peak_kb) < 200_000
 
 
 async def test_a_deep_tree_is_refused(tmp_path: Path):
