@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection, HTTPResponse
 from urllib.parse import urlsplit
@@ -32,18 +33,24 @@ def _fetch(address: str, path: str, token: str = "", body: object = None) -> byt
         return answer.read()
 
 
-def page(turn: Turn) -> None:
-    """The requests of a page, without a browser: log in, fetch the views, follow the events, and vanish; half log out."""
-    url = urlsplit(ask(turn.here, "dashboard")["url"])
-    token = json.loads(_fetch(url.netloc, "/api/login", body={"code": url.fragment.removeprefix("code=")}))["token"]
-    with closing(HTTPConnection(url.netloc, timeout=PATIENCE_S)) as connection, _request(connection, "/api/events", token) as events:
-        for path in _ROUTES:
-            _fetch(url.netloc, path, token)
+def _follow(address: str, token: str) -> None:
+    with closing(HTTPConnection(address, timeout=PATIENCE_S)) as connection, _request(connection, "/api/events", token) as events:
         end_s, is_ready = time.monotonic() + OPEN_S, False
         while not is_ready or time.monotonic() < end_s:
             line = events.readline()
             assert line, "the stream of events ended"
             is_ready |= line.split() == [b"event:", b"ready"]
+
+
+def page(turn: Turn) -> None:
+    """The requests of a page, without a browser: log in, fetch the views, follow the events, and vanish; half log out."""
+    url = urlsplit(ask(turn.here, "dashboard")["url"])
+    token = json.loads(_fetch(url.netloc, "/api/login", body={"code": url.fragment.removeprefix("code=")}))["token"]
+    with ThreadPoolExecutor(1) as beside:  # As in a browser: the node closes a stream that is not read for ten seconds.
+        following = beside.submit(_follow, url.netloc, token)
+        for path in _ROUTES:
+            _fetch(url.netloc, path, token)
+        following.result()
     if turn.chance.random() < 0.5:
         _fetch(url.netloc, "/api/logout", token, {})
     turn.count("pages")
