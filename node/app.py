@@ -56,6 +56,7 @@ from node.api.events import EventHandlers, record_task
 from node.api.fleet import FleetHandlers
 from node.api.inbox import open_inbox
 from node.api.invites import InviteHandlers
+from node.api.jobs.compose import start_jobs
 from node.api.key_rotation import KeyRotationHandlers
 from node.api.learning import NodeParts, open_learning
 from node.api.limits.compose import open_limits
@@ -388,6 +389,7 @@ async def open_node(
                 sessions.parts, sessions.fleet, machines, partial(sessions.parts.callers.admit, guard), ending.set, {**verbs, **sessions.verbs}, warnings, sessions.limits, stores.databases(),
                 partial(base.task_changes.watch, _ANY_TASK), lambda: keeper.restored, base.on_resume,
             )  # fmt: skip
+            await start_jobs(parts, nursery)
             await start_operating(parts, nursery)
             yield Inside(parts.verbs, parts.admit, partial(start_facts, parts), over)
             overlay.close_nowait("the node is stopping")

@@ -1,0 +1,1 @@
+"""Connects jobs to the node, and handles their commands."""

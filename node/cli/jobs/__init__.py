@@ -1,0 +1,1 @@
+"""Commands for jobs, profiles and models."""

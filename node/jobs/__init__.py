@@ -1,0 +1,1 @@
+"""Jobs: steps that run as tasks, and are checked, reviewed and merged by a deterministic engine."""

@@ -1,0 +1,1 @@
+"""Decisions about planner and lead, and the approvals of their plans."""

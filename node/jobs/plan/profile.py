@@ -1,0 +1,47 @@
+"""A repository's profile and the table of models as values; a job keeps those with which it began."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+
+class Choice(Struct, frozen=True, omit_defaults=True):
+    """An agent with its model and effort; an empty field leaves the choice to the machine or the agent."""
+
+    agent: str = ""
+    model: str = ""
+    effort: str = ""
+
+
+class ModelRow(Struct, frozen=True, omit_defaults=True):
+    """The choice for one role, and its fallback if the user named one."""
+
+    choice: Choice = Choice()
+    fallback: Choice | None = None
+
+
+class Profile(Struct, frozen=True, omit_defaults=True):
+    """The commands and paths of a repository.
+
+    Attributes:
+        check: The full check.
+        test_one: Runs one test, whose name replaces ``{test}``.
+        test_passed: Text in its output that proves that the test ran and passed.
+        affected: Reads changed paths, and prints the command that tests them.
+        hub: Patterns of files on which much depends.
+        env: Variables of all commands.
+        ok_on: Platforms on which the check was proved; empty for all.
+        models: Rows by role: ``lead``, ``writer.small``, ``writer.medium``, ``writer.hard``, ``reviewer``, ``helper``, ``brainstorm``.
+    """
+
+    check: str = ""
+    test_one: str = ""
+    test_passed: str = ""
+    affected: str = ""
+    source: tuple[str, ...] = ()
+    protected: tuple[str, ...] = ()
+    hub: tuple[str, ...] = ()
+    generated: tuple[str, ...] = ()
+    env: dict[str, str] = {}
+    ok_on: tuple[str, ...] = ()
+    models: dict[str, ModelRow] = {}

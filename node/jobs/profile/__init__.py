@@ -1,0 +1,1 @@
+"""Profiles of repositories, and the table of models."""

@@ -1,0 +1,206 @@
+"""Actions of a job's engine.
+
+An action is committed together with the state before it is carried out, and carried out again after a crash, so
+each must be safe to repeat. It ends in exactly one event with its ``id`` (:mod:`node.jobs.state.events`): the one that
+its class names, or ``Failed``. An id is ``JOB/STEP/STAGE/NUMBER`` and is never used twice.
+"""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from msgspec import Struct
+
+from node.jobs.plan.profile import Choice
+
+
+class _Action(Struct, frozen=True, omit_defaults=True, tag=True, kw_only=True):
+    id: str
+
+
+class Placement(Struct, frozen=True, omit_defaults=True):
+    """The machines that may take a task.
+
+    Attributes:
+        on: A machine's name, or ``any``.
+        where: Conditions, as for ``--where``.
+        platforms: One of these, if any are named.
+        avoid: Ids of machines that are taken only if there is no other.
+    """
+
+    on: str = "any"
+    where: tuple[str, ...] = ()
+    platforms: tuple[str, ...] = ()
+    avoid: tuple[str, ...] = ()
+
+
+class Quote(Struct, frozen=True, omit_defaults=True):
+    """Text of an earlier step that goes into a prompt as quoted data, and whole into a file of the task.
+
+    Attributes:
+        task: The task whose ``message`` or ``stdout`` it is.
+        old: With ``new``, the commits whose ``diff`` it is.
+    """
+
+    step: str
+    kind: Literal["message", "stdout", "diff"]
+    task: str = ""
+    old: str = ""
+    new: str = ""
+
+
+class RunAgent(_Action, frozen=True, kw_only=True):
+    """Run an agent on a commit; ``Started``, then ``Ended``.
+
+    Attributes:
+        role: The row of the table of models.
+        fallback: Taken if the quota of ``choice`` is used up.
+        unlike: The author, whose agent, or else whose model, a reviewer must not have.
+        continues: The task whose conversation goes on, on its machine.
+        read_only: Its sandbox has only programs that read, and its changes are dropped.
+        files: Texts by name, put into its home.
+        letters: Names of the files in its home that come back.
+        tool_calls: With ``polite_s``, the budget at which it is told to finish; it is ended at 1.5 times.
+        is_begun: Continues begun work, so a hold lets it pass.
+    """
+
+    step: str
+    role: str
+    commit: str
+    prompt: tuple[str | Quote, ...]
+    choice: Choice = Choice()
+    fallback: Choice | None = None
+    unlike: Choice | None = None
+    placement: Placement = Placement()
+    cwd: str = ""
+    continues: str = ""
+    read_only: bool = False
+    files: dict[str, str] = {}
+    letters: tuple[str, ...] = ()
+    budget_usd: float | None = None
+    timeout_s: int | None = None
+    tool_calls: int | None = None
+    polite_s: int | None = None
+    is_begun: bool = False
+
+
+class RunCommand(_Action, frozen=True, kw_only=True):
+    """Run a shell command on a fresh checkout of a commit; ``Started``, then ``Ended``.
+
+    Attributes:
+        quotes: Put into files of the task.
+        is_check: Its changes are dropped, and a pass for the same tree, command and platform is taken from the history.
+        is_unproved: Found in the repository and not agreed to, so it needs a sandbox and gets no private files.
+    """
+
+    step: str
+    commit: str
+    command: str
+    placement: Placement = Placement()
+    cwd: str = ""
+    env: dict[str, str] = {}
+    stdin: str = ""
+    quotes: tuple[Quote, ...] = ()
+    timeout_s: int | None = None
+    is_check: bool = False
+    is_unproved: bool = False
+    is_begun: bool = False
+
+
+class AskModel(_Action, frozen=True, kw_only=True):
+    """Ask the gate's model about the change between two commits; ``Judged``."""
+
+    step: str
+    question: str
+    old: str
+    new: str
+
+
+class Inspect(_Action, frozen=True, kw_only=True):
+    """Compare a step's result with the commit that it started from; ``Inspected``.
+
+    Attributes:
+        commands: The commands whose files are pinned.
+        protect: Patterns that this step must not change, even if it owns them.
+        protected: The profile's additions to the paths that only an exact entry of ``owns`` opens.
+        red: The revision at which the writer says that its test fails.
+    """
+
+    old: str
+    new: str
+    owns: tuple[str, ...] | None = None
+    protect: tuple[str, ...] = ()
+    protected: tuple[str, ...] = ()
+    generated: tuple[str, ...] = ()
+    commands: tuple[str, ...] = ()
+    red: str = ""
+
+
+class Merge(_Action, frozen=True, kw_only=True):
+    """Merge the change from ``old`` to ``new`` onto a commit, as objects only; ``Merged``.
+
+    Attributes:
+        commands: The checks, for which the files that steer them are found.
+    """
+
+    onto: str
+    old: str
+    new: str
+    message: str
+    commands: tuple[str, ...] = ()
+
+
+class MoveLine(_Action, frozen=True, kw_only=True):
+    """Move the job's ref by compare-and-set; ``Done``, also if it is at ``new`` already."""
+
+    old: str
+    new: str
+
+
+class Ask(_Action, frozen=True, kw_only=True):
+    """Put an item into the inbox; ``Answered``.
+
+    Attributes:
+        options: Words that answer it; ``allow`` means the first, ``deny`` the last, and any other text is passed on.
+    """
+
+    kind: Literal["gate", "problem", "question", "proposal"]
+    step: str
+    title: str
+    text: str
+    options: tuple[str, ...] = ()
+
+
+class Cancel(_Action, frozen=True, kw_only=True):
+    """End the task or withdraw the item of another action; ``Done``. A task still reports ``Ended``, an item nothing."""
+
+    action: str
+
+
+class Record(_Action, frozen=True, kw_only=True):
+    """Add a finished or flaky step to the history; ``Done``.
+
+    Attributes:
+        kind: The step's class: its size, or ``file``.
+        notes: Reasons of its failed attempts, and the findings of its reviews.
+    """
+
+    step: str
+    outcome: Literal["merged", "failed", "blocked", "cancelled", "replaced", "flaky"]
+    kind: str = ""
+    attempts: int = 0
+    choice: Choice = Choice()
+    node: str = ""
+    platform: str = ""
+    took_s: float = 0
+    tokens: int = 0
+    cost_usd: float | None = None
+    commit: str = ""
+    changed: tuple[str, ...] = ()
+    tests: tuple[str, ...] = ()
+    tasks: tuple[str, ...] = ()
+    lessons: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+Action = RunAgent | RunCommand | AskModel | Inspect | Merge | MoveLine | Ask | Cancel | Record

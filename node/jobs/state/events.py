@@ -1,0 +1,157 @@
+"""Events of a job's engine: the results of its actions, a person's orders, and changes around it."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from msgspec import Struct
+
+from node.jobs.plan.plan import Plan
+from node.jobs.plan.profile import Choice, Profile
+
+
+class _Result(Struct, frozen=True, kw_only=True):
+    id: str
+
+
+class Started(_Result, frozen=True, kw_only=True):
+    """An action has its task; it may be reported again after a restart.
+
+    Attributes:
+        note: A sentence for the user, such as the reason for a failover.
+    """
+
+    task: str
+    node: str
+    name: str
+    platform: str = ""
+    choice: Choice = Choice()
+    note: str = ""
+
+
+class Ended(_Result, frozen=True, kw_only=True):
+    """An action's task has ended.
+
+    Attributes:
+        outcome: ``lost``, ``limited`` (by a quota) and ``refused`` are no attempts of the agent.
+        commit: The tree at its end; the commit that it started from if nothing changed.
+        message: The agent's last words.
+        tail: The last 4 KiB of output, without secrets.
+        tests: Names of the tests that failed, if the output tells them.
+        signature: Equal for failures that differ only in paths, numbers and times.
+        letters: The files of its home that were asked for, unchecked.
+        outside: The first source of text from outside the repository that the agent read.
+    """
+
+    outcome: Literal["ok", "failed", "timed_out", "stalled", "over_budget", "cancelled", "lost", "limited", "refused"]
+    task: str = ""
+    reason: str = ""
+    commit: str = ""
+    message: str = ""
+    tail: str = ""
+    tests: tuple[str, ...] = ()
+    signature: str = ""
+    letters: dict[str, bytes] = {}
+    cost_usd: float | None = None
+    tokens: int = 0
+    context_pct: int | None = None
+    took_ms: int = 0
+    outside: str = ""
+    is_cached: bool = False
+
+
+class Judged(_Result, frozen=True, kw_only=True):
+    """The verdict of a model; anything but a clear pass is a fail."""
+
+    passed: bool
+    reasons: tuple[str, ...] = ()
+    took_ms: int = 0
+
+
+class Inspected(_Result, frozen=True, kw_only=True):
+    """The paths that a result changed, by what they mean for the step.
+
+    Attributes:
+        unowned: Outside of ``owns``.
+        protected: Matched by ``protect``, or protected and not named exactly in ``owns``.
+        pinned: Named by a check's command and not exactly in ``owns``.
+        weakened: Sentences about removed tests, new skips and lost assertions.
+        markers: Files that still have conflict markers.
+        red: The commit of ``Inspect.red``, if it lies between the two.
+    """
+
+    changed: tuple[str, ...] = ()
+    unowned: tuple[str, ...] = ()
+    protected: tuple[str, ...] = ()
+    pinned: tuple[str, ...] = ()
+    weakened: tuple[str, ...] = ()
+    markers: tuple[str, ...] = ()
+    red: str = ""
+
+
+class Merged(_Result, frozen=True, kw_only=True):
+    """A merge; with ``conflicts``, its commit has the markers.
+
+    Attributes:
+        steering: Changed files that steer a check, such as manifests' scripts and existing tests.
+        control: The merge with the line's version of these files, which must pass too; empty without any.
+    """
+
+    commit: str
+    conflicts: tuple[str, ...] = ()
+    steering: tuple[str, ...] = ()
+    control: str = ""
+
+
+class Answered(_Result, frozen=True, kw_only=True):
+    """A person's answer: one of the item's options, or a text."""
+
+    option: str = ""
+    text: str = ""
+
+
+class Done(_Result, frozen=True, kw_only=True):
+    """An action without a result has been carried out."""
+
+
+class Failed(_Result, frozen=True, kw_only=True):
+    """An action could not be carried out."""
+
+    reason: str
+
+
+class Order(Struct, frozen=True, kw_only=True):
+    """A person's command; the engine raises ``Refused`` or ``Usage`` before it changes anything.
+
+    Attributes:
+        digest: The version of the plan that the person saw, if known.
+    """
+
+    verb: Literal["approve", "reject", "changes", "edit", "back", "rethink", "say", "change", "retry", "override", "resume", "cancel", "accept", "discard", "more"]
+    step: str = ""
+    text: str = ""
+    plan: Plan | None = None
+    digest: str = ""
+
+
+class Conditions(Struct, frozen=True, kw_only=True):
+    """The state of the fleet; the first event of a job, and sent again when it changes.
+
+    Attributes:
+        held: The reason why no new step may start, or empty.
+        left_usd: Money that the limits leave to this job, or None.
+        machines: Machines that can take its tasks.
+        profile: The repository's profile, once it is in use.
+    """
+
+    held: str = ""
+    left_usd: float | None = None
+    machines: int = 1
+    profile: Profile | None = None
+
+
+class Tick(Struct, frozen=True):
+    """The time that the engine asked for has come."""
+
+
+Event = Started | Ended | Judged | Inspected | Merged | Answered | Done | Failed | Order | Conditions | Tick

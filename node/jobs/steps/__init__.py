@@ -1,0 +1,1 @@
+"""Decisions about steps: schedule, checks, retries and the merge queue."""

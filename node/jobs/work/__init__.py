@@ -1,0 +1,1 @@
+"""Runs the agents and commands of a job as tasks."""
