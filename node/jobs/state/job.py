@@ -1,0 +1,337 @@
+"""The state of a job, which the engine changes in place and the service stores as JSON.
+
+Times are seconds since the epoch. Every list has a bound, so that the state can be written at each event.
+"""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+from msgspec import Struct, field
+
+from node.jobs.plan.plan import Plan, StepPlan
+from node.jobs.plan.profile import Choice, Profile
+from node.jobs.state.lead import Lead
+
+JobState = Literal["planning", "waiting", "running", "held", "ready", "accepted", "discarded", "failed", "cancelled"]
+StepState = Literal["waiting", "ready", "running", "checking", "needs_human", "done", "failed", "skipped", "cancelled"]
+CheckKind = Literal["red", "prove", "red_before", "run", "check", "model", "agent", "review", "control", "full"]
+
+ENDED: Final = frozenset({"ready", "accepted", "discarded", "failed", "cancelled"})
+"""States of a job in which nothing runs and nothing waits."""
+STEP_ENDED: Final = frozenset({"done", "failed", "skipped", "cancelled"})
+STEP_ACTIVE: Final = frozenset({"running", "checking"})
+
+LOG_MAX: Final = 400
+"""Entries of the log; the oldest go first."""
+
+
+class Settings(Struct, frozen=True):
+    """The settings and options with which a job began.
+
+    Attributes:
+        parallel: Steps of a task file that run at one time, unless its plan says otherwise.
+        writers: The same for a planned job.
+        rest_s: Time without a merge after which the full check runs.
+        handoff_pct: Use of its context at which a lead is replaced.
+        where: Conditions for the machines of all steps.
+        lead: The agent that plans, if the person named one.
+        yes: The person has agreed in advance to what ``--yes`` covers.
+        plan_only: The job ends with its plan, and runs no step.
+    """
+
+    parallel: int = 32
+    writers: int = 4
+    rest_s: int = 120
+    handoff_pct: int = 80
+    where: tuple[str, ...] = ()
+    design: Literal["auto", "full", "off"] = "auto"
+    lead: Choice = Choice()
+    yes: bool = False
+    plan_only: bool = False
+
+
+class Entry(Struct, frozen=True, array_like=True):
+    """A transition or a verdict in the log; ``step`` is empty for the job's own."""
+
+    at: float
+    step: str
+    text: str
+
+
+class Check(Struct, frozen=True, omit_defaults=True):
+    """One check that is to run on a commit.
+
+    Attributes:
+        text: The command or the question, as it is shown.
+        command: The command that runs, if it is not ``text``.
+        tries: Earlier runs that gave no verdict: lost tasks, or letters that were refused.
+        red: The tests that failed in its first run, if this is the second.
+    """
+
+    kind: CheckKind
+    text: str
+    commit: str
+    command: str = ""
+    cwd: str = ""
+    model: str = ""
+    budget_usd: float | None = None
+    timeout_s: int | None = None
+    tries: int = 0
+    red: tuple[str, ...] | None = None
+
+
+class Result(Struct, frozen=True, omit_defaults=True):
+    """The verdict of one check in one attempt."""
+
+    kind: CheckKind
+    text: str
+    passed: bool
+    attempt: int = 0
+    reasons: tuple[str, ...] = ()
+    took_ms: int = 0
+    cost_usd: float | None = None
+    task: str = ""
+    is_flaky: bool = False
+
+
+class Finding(Struct, frozen=True):
+    """A remark of a step's last review."""
+
+    weight: str
+    about: str
+    file: str
+    line: int | None
+    text: str
+
+
+class Failure(Struct, frozen=True, omit_defaults=True):
+    """The reason why an attempt was not merged.
+
+    Attributes:
+        kind: A kind of check, or ``agent``, ``letter``, ``blocked``, ``brief``, ``protected``, ``unowned``, ``pinned``,
+            ``conflict``, ``budget`` or ``machine``.
+        reason: One sentence.
+        source: The command or the agent that produced ``output``.
+        signature: Equal for the same failure.
+        paths: The files in conflict.
+    """
+
+    kind: str
+    reason: str
+    output: str = ""
+    source: str = ""
+    signature: str = ""
+    paths: tuple[str, ...] = ()
+
+
+class Attempt(Struct, frozen=True, omit_defaults=True):
+    """A failed attempt, as later ones and the history are told of it."""
+
+    reason: str
+    changed: tuple[str, ...] = ()
+    message: str = ""
+
+
+class Step(Struct, omit_defaults=True):
+    """A step and its progress.
+
+    Attributes:
+        stage: The part of its state: ``test`` or ``write`` while it runs; ``inspect``, ``verify``, ``queue``, ``merge`` or
+            ``lead`` (it waits for the lead) while it is checked.
+        is_approved: It may start.
+        is_fix: The engine added it for a red full check.
+        is_replaced: A change of the plan took it out, so its end does not fail the job.
+        attempt: The ladder's one counter; a lost task, a letter asked for again and a conflict do not count.
+        attempts_max: Set when the lead or a person grants another attempt.
+        next: The kind of its next turn: a first or fresh conversation, or one more turn of the same.
+        start: The commit of the line on which its work stands.
+        commit: Its work so far.
+        merged: Its commit on the line.
+        seen: Number of merges on the line when its last attempt began.
+        red: The commit at which ``test`` fails.
+        pair_files: The files that the other agent of a pair wrote.
+        words: Words of the person or the lead for its next turn.
+        waived: Kinds of failure that a person has accepted for this attempt.
+        losses: Tasks lost, limited or refused in a row.
+        letters: Times that its letter was asked for again in this attempt.
+        objections: Reviews that asked for changes.
+        lead_calls: Times that it went to the lead; ``lead_retries`` of them ended in another attempt.
+        was_asked: It has been with a person, and so no longer goes to the lead.
+        reserved_usd: Money set aside for it and not given to a task.
+        spent_usd: Money that its writers took from the step's own budget.
+        outside: The first source of text from outside the repository that its writer read.
+    """
+
+    plan: StepPlan
+    state: StepState = "waiting"
+    stage: str = ""
+    reason: str = ""
+    is_approved: bool = True
+    is_fix: bool = False
+    is_replaced: bool = False
+    attempt: int = 0
+    attempts_max: int = 0
+    next: Literal["first", "same", "fresh"] = "first"
+    not_before: float = 0
+    start: str = ""
+    commit: str = ""
+    merged: str = ""
+    seen: int = 0
+    task: str = ""
+    tasks: list[str] = []
+    node: str = ""
+    name: str = ""
+    platform: str = ""
+    choice: Choice = Choice()
+    wish: Choice | None = None
+    context_pct: int | None = None
+    message: str = ""
+    test: str = ""
+    red: str = ""
+    pair_files: tuple[str, ...] = ()
+    pair_choice: Choice | None = None
+    changed: tuple[str, ...] = ()
+    weakened: tuple[str, ...] = ()
+    todo: list[Check] = []
+    results: list[Result] = []
+    findings: tuple[Finding, ...] = ()
+    failure: Failure | None = None
+    earlier: list[Attempt] = []
+    words: str = ""
+    waived: list[str] = []
+    avoid: list[str] = []
+    losses: int = 0
+    letters: int = 0
+    conflicts: int = 0
+    objections: int = 0
+    lead_calls: int = 0
+    lead_retries: int = 0
+    was_asked: bool = False
+    reserved_usd: float = 0
+    spent_usd: float = 0
+    cost_usd: float | None = None
+    tokens: int = 0
+    outside: str = ""
+    began: float = 0
+    ended: float = 0
+
+
+class Pending(Struct, omit_defaults=True):
+    """An action whose result is awaited.
+
+    Attributes:
+        kind: The name of the action's class.
+        is_lead: Its result goes to :mod:`node.jobs.lead`.
+        is_dropped: Its task was cancelled, and only its cost still counts.
+        reserved_usd: The budget of its task.
+        title: The title of its inbox item.
+    """
+
+    kind: str
+    step: str
+    stage: str
+    is_lead: bool = False
+    is_dropped: bool = False
+    reserved_usd: float = 0
+    check: Check | None = None
+    title: str = ""
+    task: str = ""
+    node: str = ""
+    name: str = ""
+    choice: Choice = Choice()
+
+
+class Candidate(Struct, omit_defaults=True):
+    """A step's result merged onto the line, or onto the candidate before it in the train.
+
+    Attributes:
+        failure: Its conflict or red check, which counts only when all before it have been merged.
+    """
+
+    step: str
+    onto: str
+    state: Literal["merging", "checking", "green", "red", "moving"] = "merging"
+    commit: str = ""
+    todo: list[Check] = []
+    steering: tuple[str, ...] = ()
+    failure: Failure | None = None
+
+
+class Landing(Struct, frozen=True, array_like=True):
+    """A merge on the line."""
+
+    step: str
+    commit: str
+
+
+class Bisect(Struct, omit_defaults=True):
+    """The search for the merge that made the full check red.
+
+    A position is a number of merges, so 0 is the base.
+
+    Attributes:
+        good: The last position known to pass, or -1.
+        bad: The first position known to fail.
+    """
+
+    good: int
+    bad: int
+    tests: tuple[str, ...] = ()
+    tail: str = ""
+
+
+class Job(Struct, omit_defaults=True):
+    """A job.
+
+    Attributes:
+        text: The goal, or the name of the task file.
+        is_planned: It has a goal, and so a profile, a gate, reviews and a lead.
+        is_planning: The lead may still add steps, so the job does not end.
+        profile: The profile with which it began; a planned job waits for it.
+        reason: One sentence about its state.
+        halt: The reason why it starts nothing until a person resumes it.
+        held: With ``left_usd`` and ``machines``, the last ``Conditions``.
+        queue: Steps that wait for a place in the train.
+        checked: Number of merges up to which the full check has passed, or -1.
+        moved: The time of the last merge.
+        fixes: Fix steps since the full check last passed.
+        serial: Number of its last action.
+    """
+
+    id: str
+    project: str
+    text: str
+    base: str
+    line: str
+    created: float
+    settings: Settings
+    is_planned: bool = False
+    is_planning: bool = False
+    branch: str = ""
+    plan: Plan = field(default_factory=Plan)
+    profile: Profile | None = None
+    state: JobState = "running"
+    reason: str = ""
+    round: int = 1
+    halt: str = ""
+    held: str = ""
+    left_usd: float | None = None
+    machines: int = 1
+    parallel: int | None = None
+    budget_usd: float | None = None
+    cost_usd: float | None = None
+    tokens: int = 0
+    steps: dict[str, Step] = {}
+    pending: dict[str, Pending] = {}
+    queue: list[str] = []
+    train: list[Candidate] = []
+    landings: list[Landing] = []
+    checked: int = -1
+    moved: float = 0
+    bisect: Bisect | None = None
+    fixes: int = 0
+    lead: Lead = field(default_factory=Lead)
+    log: list[Entry] = []
+    serial: int = 0
+    ended: float = 0
