@@ -28,14 +28,14 @@ from node.inbox.exchange import ask_hooks, fetch_whole, run_serving
 from node.inbox.session_inbox import SessionInbox
 from node.inbox.upkeep import item_without_hook
 from node.journal.journal import Journal
-from node.messages.inbox import THERE, SessionRequest
+from node.messages.inbox import DECISION, THERE, SessionRequest
 from node.messages.tasks import REASON_BYTES_MAX, WaitingBody
 from node.sessions.sharing.session_records import remote_bodies_untrusted
 from node.sessions.watcher import Watcher
 from node.tasks.api import Tasks
 from node.tasks.inbox.history import is_standing
 from node.tasks.inbox.inbox import InboxItem
-from node.tasks.inbox.prompt_format import read_answer
+from node.tasks.inbox.prompt_format import PERMISSION, QUESTION, read_answer
 
 LOOK_S = 5.0
 """Longest time between two events of ``inbox --watch``."""
@@ -146,7 +146,7 @@ class InboxHandlers:
         reachable = machine is not None and (item.node == me.node or machine.linked or machine.state == "live")
         texts = {"agent": more.agent, "project": more.project, "cwd": more.folder, "mode": more.mode, "form": more.form, "why": more.why}
         row = self.runs.item_json(item) | {name: text or None for name, text in texts.items()}
-        row |= {"until": rfc3339(more.until_ms or None), "open": more.opener or None, "questions": more.questions or None}
+        row |= {"until": rfc3339(more.until_ms or None), "open": more.opener or None, "questions": more.questions or None, "options": list(more.options) or None}
         row |= {"reachable": reachable, "how": None}
         if item.body.of_session is not None and machine is not None:
             row["can_answer"], row["how"] = how_to_answer(item.body, me, machine)
@@ -193,7 +193,8 @@ class InboxHandlers:
         name, more = str(self.runs.item_json(item)["name"]), item.body.of_session
         if more is not None and more.mode == THERE and seen == item.body.digest.hex():
             raise Refused(answer_there(more, name, refusing=True), reason="answer_there")
-        allow, words = read_answer(item.body.kind, word, reason, item.text_id[:12])
+        kind = item.body.kind if more is None or more.mode != DECISION else PERMISSION if word == "allow" else QUESTION
+        allow, words = read_answer(kind, word, reason, item.text_id[:12])
         if contains_secret(words) and not call.flag("secret"):
             message = "this answer looks like a secret, and an agent would keep it in its transcript and send it to its model."
             raise Refused(message, reason="needs_yes", hint="to send it anyway, add --yes")

@@ -17,7 +17,7 @@ from node.tasks.policy.settings import RunSettings
 
 LIVE_KEYS = frozenset(
     {"name", "relay", "relay_on_battery", "runs", "updates", "policy", "answer_from", "notify", "rules", "danger", "sessions.answer_from", "sessions.codex_wait_s"}
-    | {setting.key for setting in SETTINGS if setting.key.startswith(("tasks.", "gate.", "hive.", "brain.", "terminals.", "git.", "bell.", "tui.", "limits.", "phone.", "sessions.checkpoints"))}
+    | {setting.key for setting in SETTINGS if setting.key.startswith(("tasks.", "gate.", "hive.", "brain.", "terminals.", "git.", "bell.", "tui.", "limits.", "jobs.", "phone.", "sessions.checkpoints"))}
 )
 """Settings whose changes apply at once; other settings change at the next start."""
 KEY_FOLDERS = ("~/.ssh", "~/.gnupg", "~/.aws", "~/.config/gh", "~/.kube", "~/.docker", "~/.netrc")
@@ -60,6 +60,10 @@ class LiveSettings:
     def session_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines that may allow the prompts of sessions here and speak to them."""
         return _machine_ids(self._settings.sessions_answer_from)
+
+    def task_answerers(self) -> tuple[NodeId, ...]:
+        """Return the machines of ``answer_from``; none means all of this owner."""
+        return _machine_ids(self._settings.answer_from)
 
     def name(self) -> str:
         """Return this machine's display name."""

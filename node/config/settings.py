@@ -156,6 +156,10 @@ SETTINGS: tuple[Setting, ...] = (
         "limits.resume", "choice", "ask", "A session that stopped at its quota, at the reset: ask (the inbox offers to go on), auto (it goes on) or off.",
         choices=("ask", "auto", "off"),
     ),
+    Setting("jobs.parallel", "number", 4, "Steps of one job that run at the same time, unless its plan or --parallel says otherwise.", 1, 32),
+    Setting("jobs.alone_s", "number", 0, "Seconds without any other own machine after which jobs start nothing, as a hold could go unheard; 0 never.", 0, 604_800),
+    Setting("jobs.handoff_pct", "number", 80, "Used percentage of its context from which a job's lead is replaced by a fresh one.", 10, 100),
+    Setting("jobs.keep_d", "number", 90, "Days that a finished job and its line are kept.", 1, 3_650),
     Setting("phone.interface", "line", "", "Network interface on which phones and links to sessions are served; the first use fills in a VPN's."),
     Setting("phone.port", "number", API_PORT + 1, "Port for phones and links to sessions.", 1, 65_535),
     Setting("phone.certificate", "file", "", "PEM file with a certificate that the phone trusts, and its chain; without one, only a VPN is served."),
@@ -244,6 +248,10 @@ class Settings:
     limits_quota_pause_7d_percent: int
     limits_quota_fresh_s: int
     limits_resume: str
+    jobs_parallel: int
+    jobs_alone_s: int
+    jobs_handoff_pct: int
+    jobs_keep_d: int
     phone_interface: str
     phone_port: int
     phone_certificate: str

@@ -81,6 +81,7 @@ PRIVILEGED = frozenset(
         *("terminal.restart", "terminal.rename", "terminal.attach", "terminal.type", "terminal.view", "terminal.close_all"),
         *("open", "open.port", "put", "move", "move.fork"),
         *("hold.off", "report"),
+        *("job.order", "job.accept", "job.discard"),
         *("dashboard", "api.token", "api.tokens", "api.revoke", "phone", "phone.list", "phone.push", "phone.revoke", "share.watch", "update", "backup", "debug.bundle"),
     }
 )
@@ -89,6 +90,7 @@ PRIVILEGED = frozenset(
 _SUBMITTING = {"allow": "--allow", "env": "--env", "yes": "--yes", "may_share": "--yes", "may_send": "--yes", "may_set_up": "--yes"}
 USER_OPTIONS: Mapping[str, Mapping[str, str]] = {
     **dict.fromkeys(("run", "run_with_input", "run_with_tty", "terminal.new", "delegate", "say", "retry"), _SUBMITTING),
+    "job.start": {"yes": "--yes", "on": "--on"},
     "apply": {"yes_executes": "--yes-executes"},
 }
 """Arguments that only a user may pass, with their options, by the operation; agents may call it without them."""
@@ -103,6 +105,7 @@ TYPED = {
     "terminal.type": "type",
     "terminal.view": "a live view of a terminal",
     "terminal.close_all": "down --terminals",
+    "job.order": "an order to a job",
     "open.port": "open --port",
     "phone.push": "phone --push",
     "share.watch": "share --watch",

@@ -16,7 +16,7 @@ from mesh.base.names import NodeId
 from mesh.base.ports import Directory, Member
 from node.gate.always import exact_rule
 from node.hooks.event import HookEvent, HookReply
-from node.inbox.answers import check_session_answer, hook_reply
+from node.inbox.answers import check_decision, check_session_answer, hook_reply
 from node.inbox.call_text import PLAN_TOOL, CallText
 from node.inbox.open_items import LIFE_MS, OpenItem, OpenItems
 from node.journal.journal import Journal
@@ -25,7 +25,10 @@ from node.messages.tasks import AnswerBody, Answered
 from node.sessions.watcher import Watcher
 from node.tasks.inbox.answer_rules import ALLOW
 from node.tasks.inbox.history import answer_fields, item_fields
+from node.tasks.state.task import truncate
 
+NOTE_BYTES = 200
+"""Bytes of the note about a decision that go to another machine."""
 PASS_MS = 10 * 60_000
 """Time after an answer in which the agent can repeat the call and get that answer, once."""
 TAKEN_S = 6.0
@@ -37,6 +40,10 @@ class Rights(Protocol):
 
     def session_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines of ``sessions.answer_from``."""
+        ...
+
+    def task_answerers(self) -> tuple[NodeId, ...]:
+        """Return the machines of ``answer_from``."""
         ...
 
     def add_rule(self, line: str) -> None:
@@ -78,6 +85,9 @@ class AnswerHandler:
             return None
         self._under_way[answer.request] = trio.Event()
         try:
+            if (decide := one.decide) is not None:
+                check_decision(one.item, answer, self._directory.me, answerer, self._rights.task_answerers(), self._items.now_ms())
+                return await self._settle(one, lambda yes: decide(yes, answer.reason), answer, answerer)
             return await self._apply(one, answer, answerer)
         finally:
             self._under_way.pop(answer.request).set()
@@ -130,7 +140,7 @@ class AnswerHandler:
         if not one.closed.is_set():
             self._items.close(one)
         notes = "; ".join(filter(None, (note, *await self._record(one, answer, answerer))))
-        return Answered(True, "", "", notes if answerer.node == self._directory.me.node else "")
+        return Answered(True, "", "", notes if answerer.node == self._directory.me.node else truncate(note, NOTE_BYTES) if one.decide else "")
 
     async def _record(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> list[str]:
         """Write an answer's row; if the disk refuses it, the row is queued and a note for the person is returned."""

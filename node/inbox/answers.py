@@ -11,9 +11,9 @@ from mesh.base.printable import escaped_exactly
 from node.hooks.event import HookEvent, HookReply
 from node.inbox.call_text import PLAN_TOOL
 from node.inbox.item import Item
-from node.messages.inbox import DIALOG, PASS, PROBLEM, PROPOSAL, THERE, SessionRequest
+from node.messages.inbox import DECISION, DIALOG, PASS, PROBLEM, PROPOSAL, THERE, SessionRequest
 from node.messages.tasks import AnswerBody, WaitingBody
-from node.tasks.inbox.answer_rules import ALLOW, check_expiry, naming_command, session_refusal
+from node.tasks.inbox.answer_rules import ALLOW, check_expiry, may_answer, naming_command, session_refusal
 from node.tasks.inbox.prompt_format import with_answers
 
 DENIED = "A person denied this call in the HiveMesh inbox."
@@ -32,6 +32,8 @@ def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[bool,
     request, short, here = body.of_session, base32(body.request)[:12], me.node == machine.node
     assert request is not None
     deny, named = f"hivemesh deny {short}", here or me.node[:4] in request.answerers
+    if request.mode == DECISION:
+        return _how_to_decide(body, request, me, machine)
     if request.mode not in (DIALOG, PASS, PROPOSAL, PROBLEM):
         return False, answer_there(request, machine.name)
     if request.mode == PROBLEM:
@@ -46,6 +48,47 @@ def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[bool,
     if not body.complete:
         return True, f"this is only the start; before you allow it, read all of it: hivemesh inbox {short}"
     return True, f"{_answer_command(short, request.questions) if request.questions else f'hivemesh allow {short}'}, or {deny}"
+
+
+def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machine: Member) -> tuple[bool, str]:
+    short, here, options = base32(body.request)[:12], me.node == machine.node, request.options
+    if not here and ("member" not in me.roles or (request.answerers and me.node[:4] not in request.answerers)):
+        return False, f"this machine may not answer for {machine.name}; type there: hivemesh inbox {short}"
+    if request.withheld:
+        return False, f"hivemesh deny {short}; for other answers go to {machine.name}: {WITHHELD.get(request.withheld, 'it is not shown in full')}"
+    if not body.complete:
+        return True, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
+    return True, f'hivemesh answer {short} {"|".join((*options, ""))}"TEXT"'
+
+
+def decision_refusal(me: Member, sender: Member | None, named: Sequence[NodeId]) -> Refused | None:
+    """Check the right to answer this machine's decisions and to steer its jobs: that of ``answer_from``, for the owner's machines only."""
+    if sender is not None and sender.node == me.node:
+        return None
+    if sender is not None and not sender.mine:
+        return Refused("only machines of the same owner may answer this", reason="other_person")
+    rejected = may_answer(me, sender, me.node, named)
+    return rejected and Refused(rejected.detail, reason=rejected.reason)
+
+
+def check_decision(item: Item, answer: AnswerBody, me: Member, answerer: Member, named: Sequence[NodeId], now_ms: int) -> None:
+    """Check an answer to a decision; its signature was checked before.
+
+    Raises:
+        Refused: The answer is not valid.
+    """
+    request, allowed = item.request, answer.decision == ALLOW
+    if refusal := decision_refusal(me, answerer, named):
+        raise refusal
+    if expired := check_expiry(answer, now_ms):
+        raise Refused(expired.detail, reason=expired.reason)
+    if answer.digest not in (item.body.digest, item.cut_digest):
+        raise Refused("the request differs from what was shown; look at it again", reason="changed")
+    if allowed and answerer.node != me.node and request.withheld:
+        raise Refused(f"only {me.name} can allow this: {WITHHELD[request.withheld]}", reason="incomplete")
+    if allowed and not request.options and not answer.reason.strip():
+        raise Refused(f"this needs words: {_answer_command(base32(answer.request)[:12], 1)}", reason="answers")
+    _check_fit(item, answer)
 
 
 def _answer_command(short: str, questions: int) -> str:

@@ -44,7 +44,8 @@ class OpenItem:
         files: Digest of its files when they were shown.
         line: The rule that an answer with ``--always`` proposed.
         settle: Applies the answer to any other proposal.
-        settling: That function runs.
+        decide: Applies the answer to a decision, with its words.
+        settling: One of these two runs.
         published: Other machines list it.
         on_close: Called when it closes.
         appeared: Claude Code has reported a dialog since the prompt began.
@@ -59,6 +60,7 @@ class OpenItem:
     files: bytes = b""
     line: str = ""
     settle: Callable[[bool], Awaitable[str]] | None = None
+    decide: Callable[[bool, str], Awaitable[str]] | None = None
     settling: bool = False
     published: bool = True
     on_close: Callable[[], None] | None = None
@@ -97,6 +99,7 @@ class OpenItems:
 
     Attributes:
         changed: Set at each change; its one reader replaces it.
+        on_room: Called after an item has closed.
     """
 
     def __init__(self, watcher: Watcher, journal: Journal, claude_dirs: Sequence[Path], clock: Callable[[], Now]) -> None:
@@ -107,6 +110,7 @@ class OpenItems:
         self._open: list[OpenItem] = []
         self._readers = trio.CapacityLimiter(4)
         self.changed = trio.Event()
+        self.on_room: list[Callable[[], None]] = []
 
     def __iter__(self) -> Iterator[OpenItem]:
         """Iterate over a copy, so that the loop may close items."""
@@ -177,6 +181,8 @@ class OpenItems:
         one.closed.set()
         if one.on_close is not None:
             one.on_close()
+        for listener in self.on_room:
+            listener()
         self.wake()
 
     def expire(self, one: OpenItem, reason: str) -> None:

@@ -16,6 +16,7 @@ from mesh.base.clock import Now
 from mesh.base.ports import Directory, Member
 from node.hooks.event import HookEvent, HookReply
 from node.inbox.answer_handler import AnswerHandler, Rights
+from node.inbox.decisions import Decisions
 from node.inbox.dialog import call_key, closes
 from node.inbox.item import Item
 from node.inbox.open_items import LIFE_MS, OpenItem, OpenItems
@@ -87,10 +88,11 @@ class SessionInbox:
         self._call_ids: dict[int, str] = {}
         self._items = OpenItems(watcher, journal, claude_dirs, clock)
         self._answers = AnswerHandler(self._items, directory, watcher, journal, rights)
-        self._upkeep = Upkeep(self._items, watcher, rights.session_answerers)
+        self._upkeep = Upkeep(self._items, watcher, rights.session_answerers, lambda: rights.task_answerers())
         self._watcher = watcher
         self._automatic: list[Callable[[HookEvent], None]] = []
         self.proposals = Proposals(self._items, directory.me.node)
+        self.decisions = Decisions(self._items, directory.me.node)
         self.consider: Callable[[HookEvent], Awaitable[Opinion]] = _no_opinion
 
     def on_answer(self, listener: Callable[[HookEvent, bool, str], None]) -> None:

@@ -12,7 +12,7 @@ from mesh.base.names import NodeId
 from node.inbox.call_text import CallText
 from node.inbox.item import Item, make_item
 from node.inbox.open_items import OpenItem, OpenItems, SessionKey
-from node.messages.inbox import ANSWERERS_MAX, DIALOG, PROBLEM, THERE, SessionRequest
+from node.messages.inbox import ANSWERERS_MAX, DECISION, DIALOG, PROBLEM, THERE, SessionRequest
 from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.watcher import Watcher
 from node.tasks.inbox.prompt_format import PERMISSION, QUESTION
@@ -36,12 +36,14 @@ class Upkeep:
         items: The open items.
         watcher: This machine's sessions.
         answerers: Returns the machines of ``sessions.answer_from``.
+        deciders: Returns those of ``answer_from``.
     """
 
-    def __init__(self, items: OpenItems, watcher: Watcher, answerers: Callable[[], tuple[NodeId, ...]]) -> None:
+    def __init__(self, items: OpenItems, watcher: Watcher, answerers: Callable[[], tuple[NodeId, ...]], deciders: Callable[[], tuple[NodeId, ...]]) -> None:
         self._items = items
         self._watcher = watcher
         self._answerers = answerers
+        self._deciders = deciders
         self._unlisted_since: dict[SessionKey, int] = {}
         self._warned: set[SessionKey] = set()
 
@@ -83,6 +85,7 @@ class Upkeep:
                     async for _ in changes:
                         self._items.wake()
         finally:
+            self._items.on_room.clear()
             for one in self._items:
                 self._items.expire(one, "node_stopped")
 
@@ -92,9 +95,10 @@ class Upkeep:
             self._items.close_ended()
             self._follow_sessions()
             self._items.changed = trio.Event()
-            answerers = tuple(node[:4] for node in self._answerers()[:ANSWERERS_MAX])
             wanted = {one.item.body.request: one.item for one in self._items if one.published}
             for request, item in wanted.items():
+                named = self._deciders() if item.request.mode == DECISION else self._answerers()
+                answerers = tuple(node[:4] for node in named[:ANSWERERS_MAX])
                 state, at_ms = published.get(request, (None, 0))
                 if state != (item.request, item.body.advice, answerers) or abs(self._items.now_ms() - at_ms) >= REFRESH_MS:
                     published[request] = (item.request, item.body.advice, answerers), self._items.now_ms()
@@ -107,7 +111,7 @@ class Upkeep:
     async def _wait_change(self) -> None:
         """Wait until the items need a check; a dialog that stands for hours costs only the reading of one small file."""
         unsettled = self._unlisted_since or any(self._items.now_ms() - one.shown_ms < 2 * SETTLE_MS for one in self._items)
-        rest_s = min((REFRESH_MS / 1000 if one.settle else REST_S for one in self._items), default=math.inf)
+        rest_s = min((REFRESH_MS / 1000 if one.settle or one.decide else REST_S for one in self._items), default=math.inf)
         with trio.move_on_after(LOOK_S if unsettled else rest_s):
             while not self._items.changed.is_set():
                 with trio.move_on_after(LOOK_S if any(one.mode == DIALOG for one in self._items) else math.inf):

@@ -14,6 +14,7 @@ from hive.redaction.redact import redact
 from node.agents.transcript import encodable, fit
 
 _TASK_STATES = ("queued", "offered", "asking", "accepted", "starting", "running", "done", "failed", "cancelled", "timed_out", "refused", "lost")
+_JOB_WORDS = ("started", "planning", "waiting", "running", "held", "ready", "accepted", "discarded", "failed", "cancelled", "step", "ordered", "stopped")
 EVENTS = (
     *("session.started", "session.status", "session.ended", "session.context"),
     *("gate.decided", "gate.amended", "gate.mode", "rule.added", "rule.removed", "insight.shown"),
@@ -25,6 +26,7 @@ EVENTS = (
     *("session.moved", "session.arrived", "session.paused", "session.resumed", "session.stopped", "session.restarted", "session.not_restarted", "session.checkpoint"),
     *("hold.on", "hold.off", "limit.near", "limit.reached", "quota.braked", "quota.freed", "health.on", "health.off"),
     *("token.issued", "token.revoked", "update.started", "update.done", "update.failed", "backup.made", "backup.restored"),
+    *(f"job.{word}" for word in _JOB_WORDS),
     *(f"task.{state}" for state in _TASK_STATES),
 )
 TEXT_BYTES_MAX = 1_024

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import LATER, Count, Range, Registry, Size
 
 PURPOSE_INBOX = 102
 WHOLE_BYTES_MAX = 128 * 1024
@@ -18,6 +18,10 @@ ANSWERERS_MAX = 32
 """Machines of ``sessions.answer_from`` that an item lists; further ones can answer, but their inbox does not say so."""
 REASONS_MAX = 8
 """Reasons of an item's advice; further ones are left out."""
+OPTIONS_MAX = 8
+"""Options that an item lists; further ones can be typed."""
+OPTION_BYTES_MAX = 24
+"""Bytes of a listed option; a longer one can only be typed."""
 SCORE_ZERO = 1 << 30
 
 DIALOG = "dialog"
@@ -30,6 +34,10 @@ PROPOSAL = "proposal"
 """Mode and kind of a proposed rule, which can be accepted only on the session's machine."""
 PROBLEM = "problem"
 """Mode and kind of a warning, which can only be dismissed."""
+DECISION = "decision"
+"""Mode of an item of the node itself, such as a job's, which takes an option or words."""
+GATE = "gate"
+"""Kind of the item by which a plan is approved."""
 
 _Word = Annotated[str, Size(0, 16)]
 _Field = Annotated[str, Size(0, FIELD_BYTES_MAX)]
@@ -40,7 +48,7 @@ class SessionRequest:
     """Further fields of a ``waiting`` record that belongs to an ordinary session.
 
     Attributes:
-        mode: The way in which an answer takes effect: DIALOG, PASS, THERE, PROPOSAL or PROBLEM.
+        mode: The way in which an answer takes effect: DIALOG, PASS, THERE, PROPOSAL, PROBLEM or DECISION.
         form: Format of the item's text: ``command``, ``diff`` or ``text``.
         why: The gate's reason for asking, or empty.
         opener: Command that opens the session on its machine, or empty.
@@ -49,7 +57,8 @@ class SessionRequest:
         questions: Number of questions, each of which needs an answer.
         text_bytes: Size of the whole text.
         withheld: Reason why the whole text cannot be fetched: ``secret``, ``size`` or empty.
-        answerers: First bytes of the ids of the machines that may allow it; only a hint for their inboxes.
+        answerers: First bytes of the ids of the machines that may allow it; only a hint for their inboxes. For a decision, none means all.
+        options: Words that answer a decision.
     """
 
     mode: _Word
@@ -65,6 +74,7 @@ class SessionRequest:
     text_bytes: Annotated[int, Range(0, 1 << 31)] = 0
     withheld: _Word = ""
     answerers: Annotated[tuple[Annotated[bytes, Size(4, 4)], ...], Count(ANSWERERS_MAX)] = ()
+    options: Annotated[tuple[Annotated[str, Size(0, OPTION_BYTES_MAX)], ...], Count(OPTIONS_MAX)] = field(default=(), metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,7 +53,7 @@ SERIES: Mapping[str, Series] = {
     "hivemesh_links": Series("gauge", "Links of this machine.", {"kind": ("direct", "circuit")}),
     "hivemesh_link_round_trip_seconds": Series("gauge", "Round trip of each link; peer is the start of the machine's id.", {"peer": None, "kind": ("direct", "circuit")}, dense=False),
     "hivemesh_sessions": Series("gauge", "Listed sessions of this machine and of the owner's other live ones.", {**_WHERE, "status": STATUSES}),
-    "hivemesh_inbox_items": Series("gauge", "Items that wait for a person on any own machine.", {"kind": ("permission", "question", "task", "proposal", "problem")}),
+    "hivemesh_inbox_items": Series("gauge", "Items that wait for a person on any own machine.", {"kind": ("permission", "question", "task", "proposal", "problem", "gate")}),
     "hivemesh_inbox_oldest_age_seconds": Series("gauge", "Age of the oldest item other than a proposal; 0 without one."),
     "hivemesh_tasks": Series("gauge", "Stored tasks that this machine requested or worked on.", {**_SIDE, "state": STATES}),
     "hivemesh_tasks_ended_total": Series("counter", "Tasks that ended since the node started.", {**_SIDE, "state": STATES[-len(FINAL) :]}),

@@ -30,7 +30,7 @@ _PHRASES = {
     "ended": "has ended",
     "died": "has died",
 }
-_KINDS = {"permission": "A request for permission", "question": "A question", "task": "A request to run", "proposal": "A proposal", "problem": "A problem"}
+_KINDS = {"permission": "A request for permission", "question": "A question", "task": "A request to run", "proposal": "A proposal", "problem": "A problem", "gate": "A plan"}
 
 
 def _item_text(notice: Notice) -> str:

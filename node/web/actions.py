@@ -46,6 +46,11 @@ def with_item_actions(row: Row, rights: Collection[str]) -> dict[str, Any]:
         "permission": [("allow", "Allow", "confirm"), ("always", "Allow always", "confirm")],
         "task": [("allow", "Allow", "confirm"), ("always", "Allow always", "confirm")],
     }.get(kind, [("allow", "Accept", "confirm")])
+    if row.get("mode") == "decision":
+        first = [("allow", option.capitalize(), "confirm") for option in (row["options"] or ())[:1]]
+        actions = [action(do, label, needs, answer_refusal(rights, kind, do) or no_yes) for do, label, needs in (*first, ("answer", "Answer", "text"))]
+        deny = answer_refusal(rights, kind, "deny") or (None if may_deny else how)
+        return {**row, "actions": [*actions, action("deny", (row["options"] or ["deny"])[-1].capitalize(), "confirm", deny)]}
     actions = [action(do, label, needs, answer_refusal(rights, kind, do) or no_yes) for do, label, needs in offered]
     deny = answer_refusal(rights, kind, "deny") or (None if may_deny else how)
     return {**row, "actions": [*actions, action("deny", "Dismiss" if kind == "problem" else "Deny", "text" if "say" in rights else None, deny)]}

@@ -186,8 +186,8 @@ def _find(console: Console, start: str) -> Any:
 def _print_answered(console: Console, word: str, item: Mapping[str, Any], found: Mapping[str, Any]) -> None:
     where = "" if item["kind"] == "task" else f" on {shown(item['name'])}"
     first, *further = str(item["command"] or "").split("\n")
-    subject = f": {shown(first)}{' ...' * bool(further)}" if first else ""
-    console.note(f"{'dismissed' if item['kind'] == 'problem' else word}: {shown(item['what'])}{where}{subject}", quotes=True)
+    subject = f": {shown(first)}{' ...' * bool(further)}" if first and item.get("mode") != "decision" else ""
+    console.note(f"{'dismissed' if item.get('mode') == 'problem' else word}: {shown(item['what'])}{where}{subject}", quotes=True)
     console.line(f"answered {shown(item['id'])}")
     if found.get("line"):
         effect = "this rule decides that call" if item.get("mode") else "this policy line decides such requests there"

@@ -56,7 +56,7 @@ _FORMS = {
     "for": (r"[0-9]{1,6}[smhd]?", "a duration such as 30s, 5m or 2h"),
     "project": (r"[a-z0-9._*-]{1,66}", "a project's name as `hivemesh fleet` shows it"),
     "agent": ("claude|codex|gemini|opencode", "claude, codex, gemini or opencode"),
-    "inbox": ("any|permission|question|task|proposal|problem", "any, permission, question, task, proposal or problem"),
+    "inbox": ("any|permission|question|task|proposal|problem|gate", "any, permission, question, task, proposal, problem or gate"),
     "content": _YES_OR_NO,
     "conflict": _YES_OR_NO,
     "exact": _YES_OR_NO,

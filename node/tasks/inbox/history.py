@@ -7,7 +7,7 @@ from collections.abc import Callable
 from mesh.base.names import base32
 from mesh.base.ports import Member
 from node.journal.journal import Journal
-from node.messages.inbox import PROPOSAL
+from node.messages.inbox import DECISION, PROPOSAL
 from node.messages.tasks import AnswerBody, WaitingBody
 from node.tasks.inbox.answer_rules import ALLOW, AnswerRejected
 from node.tasks.policy.rules import duration_text
@@ -28,8 +28,8 @@ ENDINGS = {
 
 
 def is_standing(body: WaitingBody) -> bool:
-    """Return whether an item is a proposal of the node itself, which belongs to no session and has no time limit."""
-    return body.kind == PROPOSAL and body.session is None
+    """Return whether an item is a proposal or decision of the node itself, which belongs to no session and has no time limit."""
+    return body.session is None and (body.kind == PROPOSAL or (body.of_session is not None and body.of_session.mode == DECISION))
 
 
 def item_fields(body: WaitingBody) -> dict[str, object]:

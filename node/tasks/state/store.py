@@ -78,6 +78,16 @@ SCHEMA = (
     CREATE INDEX task_totals ON task (side, requester, is_terminal, state, output_bytes, result_bytes);
     CREATE INDEX task_ended ON task (ended_ms);
     """,
+    """
+    CREATE TABLE job (
+        id TEXT PRIMARY KEY, created_ms INTEGER NOT NULL, ended_ms INTEGER, format INTEGER NOT NULL,
+        origin BLOB NOT NULL, summary BLOB NOT NULL, body BLOB NOT NULL
+    ) STRICT;
+    CREATE INDEX job_age ON job (ended_ms, created_ms);
+    CREATE TABLE job_action (job TEXT NOT NULL REFERENCES job ON DELETE CASCADE, id TEXT NOT NULL, body BLOB NOT NULL, UNIQUE (job, id)) STRICT;
+    CREATE TABLE job_task (task TEXT PRIMARY KEY, job TEXT NOT NULL REFERENCES job ON DELETE CASCADE) STRICT, WITHOUT ROWID;
+    CREATE INDEX job_tasks ON job_task (job);
+    """,
 )
 SPEC_BYTES_MAX = 60 * 1024
 """Upper bound for a stored task specification; a longer one cannot be read back."""
@@ -272,7 +282,7 @@ def agent_tasks(connection: Connection, caller: bytes) -> list[Task]:
 
 
 def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int, skip: int = 0, output_bytes_min: int = 0) -> list[Task]:
-    """Read tasks that may be deleted, at most EXPIRED_MAX, oldest first.
+    """Read tasks that may be deleted, at most EXPIRED_MAX, oldest first; those of unfinished jobs stay.
 
     Args:
         connection: Connection for reading.
@@ -284,6 +294,7 @@ def expired_tasks(connection: Connection, before_ms: int, unfetched_ms: int, ski
     rows = connection.execute(
         f"SELECT {_COLUMNS} FROM task WHERE final = 1 AND terminal = x'' AND ended_ms < ?1 AND output_bytes >= ?5"
         " AND (side = 'requested' OR result_bytes = 0 OR (fetched_ms > 0 AND fetched_ms < ?1) OR ended_ms < ?2)"
+        " AND NOT EXISTS (SELECT 1 FROM job_task JOIN job ON job.id = job_task.job WHERE job_task.task = text_id AND job.ended_ms IS NULL)"
         " ORDER BY ended_ms LIMIT ?3 OFFSET ?4",
         (before_ms, unfetched_ms, EXPIRED_MAX, skip, output_bytes_min),
     )
