@@ -1,0 +1,81 @@
+"""Reads the CI files and manifests of a work tree, without following its links."""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+from node.gate.storage import digest
+from node.system.files import inner_place, opened_folder
+
+FILE_BYTES_MAX = 256 << 10
+"""Bytes that are read of a CI file or a manifest; the rest is ignored."""
+WORKFLOWS_MAX = 32
+"""Workflows of GitHub Actions that are read, those named after tests first; further ones are ignored."""
+NAMES_MAX = 2_000
+"""Names that are listed of one folder; further ones are ignored."""
+MAKEFILES, JUSTFILES = ("GNUmakefile", "makefile", "Makefile"), ("justfile", "Justfile", ".justfile")
+MANIFESTS = (
+    ".gitlab-ci.yml", "pyproject.toml", "setup.cfg", "pytest.ini", "tox.ini", "tox.toml", "noxfile.py", "package.json", "Cargo.toml", "go.mod",
+    *MAKEFILES, *JUSTFILES, ".hivemesh/setup",
+)  # fmt: skip
+WORKFLOWS = ".github/workflows"
+
+
+class Files(NamedTuple):
+    """The part of a work tree from which a profile is detected.
+
+    Attributes:
+        contents: CI files and manifests, by path.
+        names: Paths in the top folder and in the usual folders of tests and scripts; those of folders end in a slash.
+    """
+
+    contents: dict[str, bytes]
+    names: tuple[str, ...] = ()
+
+    def digests(self) -> dict[str, str]:
+        """Return a hash of each content."""
+        return {path: digest(data) for path, data in self.contents.items()}
+
+
+def _open(top: int, path: str, flags: int) -> int:
+    with inner_place(top, os.fsencode(path)) as (parent, name):
+        return os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC | flags, dir_fd=parent)
+
+
+def _names(top: int, folder: str) -> list[str]:
+    with suppress(OSError):
+        handle = _open(top, folder, os.O_DIRECTORY) if folder else os.dup(top)
+        try:
+            with os.scandir(handle) as found:
+                names = [os.path.join(folder, one.name) + "/" * one.is_dir(follow_symlinks=False) for one in islice(found, NAMES_MAX)]
+        finally:
+            os.close(handle)
+        return sorted(name for name in names if name.isprintable())
+    return []
+
+
+def _read(top: int, path: str) -> bytes | None:
+    with suppress(OSError):
+        handle = _open(top, path, 0)
+        try:
+            return os.pread(handle, FILE_BYTES_MAX, 0) if stat.S_ISREG(os.fstat(handle).st_mode) else None
+        finally:
+            os.close(handle)
+    return None
+
+
+def read_files(top: Path) -> Files:
+    """Read a work tree; a file that cannot be read counts as absent."""
+    with suppress(OSError), opened_folder(top.resolve()) as at:
+        names = [name for folder in ("", "tests", "test", "scripts", "script") for name in _names(at, folder)]
+        workflows = [name for name in _names(at, WORKFLOWS) if name.endswith((".yml", ".yaml"))]
+        workflows.sort(key=lambda name: (not re.search(r"/(tests?|ci|checks?|main|build)\.ya?ml$", name, re.IGNORECASE), "test" not in name, len(name)))
+        paths = [*workflows[:WORKFLOWS_MAX], *(name for name in MANIFESTS if "/" in name or name in names or len(names) >= NAMES_MAX)]
+        return Files({path: data for path in paths if (data := _read(at, path)) is not None}, tuple(names))
+    return Files({})
