@@ -127,6 +127,7 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting("gate.insights", "switch", True, "Look for insights daily and every ten decisions, and mention new ones below the inbox."),
     Setting("hive.lessons", "switch", True, "Give lessons to new sessions and to delegated agents."),
+    Setting("hive.distil", "switch", True, "Have an agent write lessons about the steps and jobs that went badly, at most 20 times a day."),
     Setting("hive.share_categories", "words", list(_CLASSES), "Classes of lessons that may leave this machine.", choices=_CLASSES, stops=True),
     Setting("hive.exclude_tools", "words", [], "Tools whose lessons never leave this machine.", stops=True),
     Setting("hive.max_units", "number", 2000, "Lessons of this machine that are in use; the weakest further ones are archived.", 1, 10_000),
@@ -225,6 +226,7 @@ class Settings:
     gate_mode: str
     gate_insights: bool
     hive_lessons: bool
+    hive_distil: bool
     hive_share_categories: tuple[str, ...]
     hive_exclude_tools: tuple[str, ...]
     hive_max_units: int

@@ -9,6 +9,9 @@ from msgspec import Struct
 from node.jobs.plan.plan import Plan
 from node.jobs.plan.profile import Choice, Profile
 
+QUARANTINE_RUNS = 5
+"""Runs of a check in which only quarantined tests fail, before it counts as red."""
+
 
 class _Result(Struct, frozen=True, kw_only=True):
     id: str
@@ -41,6 +44,8 @@ class Ended(_Result, frozen=True, kw_only=True):
         signature: Equal for failures that differ only in paths, numbers and times.
         letters: The files of its home that were asked for, unchecked.
         outside: The first source of text from outside the repository that the agent read.
+        output: More of a failed command's output than ``tail``, for the history, which clears it.
+        is_quarantined: Only tests in quarantine failed.
     """
 
     outcome: Literal["ok", "failed", "timed_out", "stalled", "over_budget", "cancelled", "lost", "limited", "refused"]
@@ -58,6 +63,8 @@ class Ended(_Result, frozen=True, kw_only=True):
     took_ms: int = 0
     outside: str = ""
     is_cached: bool = False
+    output: str = ""
+    is_quarantined: bool = False
 
 
 class Judged(_Result, frozen=True, kw_only=True):

@@ -21,6 +21,7 @@ from node.messages.hold import Hold, HoldEnd
 from node.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskSpec
 from node.tasks.policy.rules import NO_CAPS, TaskCaps
 from node.tasks.state.brakes import is_braked
+from node.tasks.state.history_schema import SCHEMA as HISTORY_SCHEMA
 from node.tasks.state.holds import SCHEMA as HOLD_SCHEMA
 from node.tasks.state.holds import StoredHolds, hold_on, put_holds, read_holds
 from node.tasks.state.result import TaskResult
@@ -88,6 +89,7 @@ SCHEMA = (
     CREATE TABLE job_task (task TEXT PRIMARY KEY, job TEXT NOT NULL REFERENCES job ON DELETE CASCADE) STRICT, WITHOUT ROWID;
     CREATE INDEX job_tasks ON job_task (job);
     """,
+    HISTORY_SCHEMA,
 )
 SPEC_BYTES_MAX = 60 * 1024
 """Upper bound for a stored task specification; a longer one cannot be read back."""
