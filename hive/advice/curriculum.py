@@ -112,6 +112,13 @@ def build_curriculum(lessons: Iterable[Lesson], work: Work, sources: Sources, co
     return Curriculum(block(list(lines.values())), tuple(lines))
 
 
+def tellable(lessons: Iterable[Lesson], sources: Sources) -> list[bytes]:
+    """List the keys of the lessons that a curriculum could have now, the accepted ones first."""
+    found = [one for lesson in lessons if (one := _candidate(lesson, sources)) and sources.may_tell(one.part)]
+    worded = (one for one in found if one.is_accepted or counted_claim(one.part.unit, one.uses, mine=one.lesson.mine))
+    return [one.lesson.key for one in sorted(worded, key=lambda one: not one.is_accepted)]
+
+
 def _candidate(lesson: Lesson, sources: Sources) -> _Candidate | None:
     """Find the unit that may speak for a lesson. Where the user has evidence, nobody else's is counted."""
     if lesson.state in ("contested", "muted"):
@@ -123,6 +130,8 @@ def _candidate(lesson: Lesson, sources: Sources) -> _Candidate | None:
         return _Candidate(lesson, Contribution(lesson.author, lesson.owner, b"", 0, lesson.unit, lesson.key), True, uses)
     if accepted := next((part for part in trusted if part.unit.stance == lesson.stance and sources.is_accepted(part)), None):
         return _Candidate(lesson, accepted, True, uses)
+    if lesson.state == "trial":
+        return _Candidate(lesson, Contribution(lesson.author, lesson.owner, b"", 0, lesson.unit, lesson.key), False, uses)
     if not lesson.usable or lesson.category == LESSON or lesson.stance == APPROVE:
         return None
     witness = next((part for part in counted if part.unit.stance == lesson.stance and _uses(part.unit) > 0), None)
@@ -154,6 +163,8 @@ def _overlaps(path: str, file: str) -> bool:
 
 def _gist(unit: Unit, *, is_accepted: bool) -> frozenset[str]:
     """Reduce a lesson to the words by which its duplicates are found; the unaccepted failures of one file or program are one."""
+    if unit.category == LESSON and not is_accepted:
+        return frozenset({" ".join((unit.category, *unit.files))})
     if unit.category != LESSON:
         subject = unit.pattern if is_accepted else re.split(r"#|::", unit.pattern)[0]
         return frozenset({f"{unit.category} {unit.tool} {subject.rstrip(' *.-')}"})

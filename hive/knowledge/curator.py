@@ -560,7 +560,7 @@ class Curator:
         return self.view.resolve(prefix)
 
     def show(self, prefix: str) -> dict[str, Any]:
-        """Describe one lesson: its fields, its full ``id``, its ``machines``, and ``examples`` from this one; times are in ms.
+        """Describe one lesson: its fields, its full ``id``, its ``machines``, and ``examples`` and the ``source`` from this one; times are in ms.
 
         Raises:
             Usage: No lesson, or more than one, has an id with this prefix.
@@ -574,6 +574,7 @@ class Curator:
             "id": base32(lesson.key),
             "machines": [self.peers.machine(part) for part in published],
             "examples": self.database.read(partial(store.examples, key=lesson.key)),
+            "source": self.database.read(partial(store.first_source, key=lesson.key)),
         }
 
     def status(self) -> dict[str, Any]:

@@ -5,7 +5,8 @@ another person. Where the user has evidence, it alone decides stance and state; 
 The fold is total: no counter, time or clock makes it raise.
 
 The state is the first that applies: *muted*, *accepted* (by hand, this exact content), *stale* (not observed for
-90 days), *contested* (strong evidence for both sides), *mine* (observed by a machine of the user), *suggested*.
+90 days), *contested* (strong evidence for both sides), *mine* (observed by a machine of the user), *trial* (a pitfall
+that a job of the user met), *suggested*.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from hive.unit import (
     NOTE,
     PERMISSION,
     SHORT_CHARS,
+    TECHNIQUE,
     Unit,
 )
 from mesh.base.names import NodeId, OwnerId, base32
@@ -103,7 +105,7 @@ class Lesson:
     Attributes:
         key: 16 bytes that identify the topic.
         score: Weight of the approvals minus weight of the denials.
-        state: ``mine``, ``accepted``, ``suggested``, ``contested``, ``muted`` or ``stale``.
+        state: ``mine``, ``accepted``, ``trial``, ``suggested``, ``contested``, ``muted`` or ``stale``.
         owners: Names of the people whose machines observed it, sorted.
         last_observed: Time of the newest decision, in milliseconds since 1970.
         unit: The unit whose content stands for the lesson: the accepted one, else the user's, else the most trusted.
@@ -299,7 +301,8 @@ def _judge_own(own: Vote) -> tuple[Contribution, str, bool]:
     if not is_settled:
         return chosen, "contested", False
     if chosen.unit.category == LESSON and not any(part.unit.by_hand for part in own.parts):
-        return chosen, "suggested", False  # words from a transcript are only an agent's claim
+        is_pitfall = chosen.unit.class_ == TECHNIQUE
+        return chosen, "trial" if is_pitfall else "suggested", False  # words from a transcript are only an agent's claim
     return chosen, "mine", True
 
 

@@ -390,6 +390,12 @@ def examples(connection: Connection, key: bytes) -> list[dict[str, Any]]:
     ]
 
 
+def first_source(connection: Connection, key: bytes) -> str | None:
+    """Read the session, task or step that first showed a lesson on this machine."""
+    found: str | None = connection.execute("SELECT session FROM observations WHERE unit=? AND session<>'' ORDER BY at_ms LIMIT 1", (key,)).get
+    return found
+
+
 def counts(connection: Connection) -> dict[str, Any]:
     """Count decisions, findings and archived units; with the time of the last learning in ms, or None."""
     return {

@@ -29,6 +29,9 @@ _TESTS = re.compile(
     r"|Failed ([\w.]+) \["  # .NET
     r"|\[ERROR\] +([\w.]+) +(?:-- )?Time elapsed"  # Maven
     r"|\[  FAILED  \] (\w+\.\w+)"  # GoogleTest
+    r"|FAIL \[ *[0-9.]+s\] (?:\([ 0-9/]+\) )?\S+ (\S+)"  # nextest
+    r"|[0-9]+ - (\S+) \((?:Failed|Timeout|SEGFAULT)\)"  # CTest
+    r"|[0-9]+\) (?:\w++\\)*+(\w++::test\w*)"  # PHPUnit
     r"|([\w.]++ > \w++)(?:\(\))? FAILED)"  # Gradle
 )
 _TEST_NAME = re.compile(r"\w[\w./:-]{0,119}", re.ASCII)
@@ -88,6 +91,12 @@ def failures_untrusted(program: str, output: str, *, certain: bool = True) -> li
         return []
     name, mark = scrubbed(program), base32(digest("\n".join(sorted(decisive)).encode(), size=16, person=b"hivemesh-fail"))[:8]
     return [Failure(f"{re.sub(r'[^A-Za-z0-9.:]+', '-', name)[:40]}#{mark}", f"`{name}` failed: {' | '.join(decisive)}")]
+
+
+def last_lines_untrusted(output: str) -> list[str]:
+    """Return the end of an output without secrets, and without all that differs between two runs."""
+    lines = [line for line in uncoloured(output[-OUTPUT_CHARS_MAX:]).splitlines() if line.strip() and len(line) <= ERROR_CHARS_MAX]
+    return [_normalised(line) for line in scrubbed("\n".join(lines[-DECISIVE_MAX:])).splitlines()]
 
 
 def _test_names(text: str) -> list[str]:

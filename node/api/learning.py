@@ -58,6 +58,7 @@ class NodeParts:
     runs: Tasks
     callers: Callers
     notices: Notices
+    curator: Curator
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,9 +69,14 @@ class Learning:
     warnings: list[Callable[[], tuple[str, ...]]] = field(default_factory=list)
 
 
-def _connect_prompts(curator: Curator, node: NodeParts, learning: Learning) -> TaskLessons:
+def make_teacher(node: NodeParts) -> Teacher:
+    """Make a source of lessons for prompts that obeys the settings."""
     live = node.live
-    teacher = Teacher(curator, node.replica, lambda: live.current.hive_max_prompt_units if live.current.hive_lessons else 0, live.session_answerers)
+    return Teacher(node.curator, node.replica, lambda: live.current.hive_max_prompt_units if live.current.hive_lessons else 0, live.session_answerers)
+
+
+def _connect_prompts(curator: Curator, node: NodeParts, learning: Learning) -> TaskLessons:
+    teacher = make_teacher(node)
     SessionLessons(teacher).connect(node.hooks)
     tasks = TaskLessons(teacher, curator, node.runs, node.journal)
     node.runs.add_lessons(tasks.text_for)

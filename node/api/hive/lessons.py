@@ -175,7 +175,7 @@ def _row_for_agent(lesson: Lesson) -> dict[str, object]:
 
 
 def _statistics(lessons: list[Lesson]) -> dict[str, object]:
-    states = ("mine", "accepted", "suggested", "contested", "muted", "stale")
+    states = ("mine", "accepted", "trial", "suggested", "contested", "muted", "stale")
     return {
         "lessons": len(lessons),
         "categories": dict.fromkeys(CATEGORIES, 0) | Counter(lesson.category for lesson in lessons),

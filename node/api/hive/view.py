@@ -44,7 +44,7 @@ class ViewHandlers:
                 raise Refused("an agent reads no lesson of others that is not in use", reason="agent_caller", hint=RUN_IT_YOURSELF)
             if lesson.unit.topic.project:
                 call.check_read(lesson.unit.topic.project, "this lesson")
-            found |= {"examples": [], "warnings": [], "machines": [machine | {"text": ""} for machine in found["machines"]]}
+            found |= {"examples": [], "source": None, "warnings": [], "machines": [machine | {"text": ""} for machine in found["machines"]]}
             found |= {} if lesson.accepted else {"pattern": "", "text": "", "files": []}
         return {
             **found,

@@ -107,7 +107,7 @@ def _lessons(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "hive.lessons", args)
     empty = "no lesson matches" if args.keys() - {"all"} else "no lessons yet; they come from what you allow and deny in agent sessions"
     _answer(console, found, lambda: _print_lessons(console, found, empty))
-    if not console.as_json and any(row["state"] == "suggested" for row in found):
+    if not console.as_json and any(row["state"] in ("suggested", "trial") for row in found):
         console.flush()
         console.note("to use a suggested one: hivemesh hive accept LESSON; to weigh other people's: hivemesh hive trust")
     return 0

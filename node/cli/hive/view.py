@@ -56,7 +56,7 @@ def _show(arguments: argparse.Namespace, console: Console) -> int:
     if "people" not in found:  # the running node is of an older version
         print_fields(console, found)
         return 0
-    names = ("lesson", "scope", "category", "class", "tool", "pattern", "files", "stance", "state", "why", "last_observed")
+    names = ("lesson", "scope", "category", "class", "tool", "pattern", "files", "stance", "state", "why", "source", "last_observed")
     print_fields(console, {name: found[name] for name in names if found.get(name)})
     _print_score(console, found)
     for machine in found["machines"]:

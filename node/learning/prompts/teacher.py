@@ -7,7 +7,7 @@ from functools import cache
 
 import trio
 
-from hive.advice.curriculum import Curriculum, Sources, Work, build_curriculum
+from hive.advice.curriculum import Curriculum, Sources, Work, build_curriculum, tellable
 from hive.knowledge.curator import Curator
 from hive.knowledge.lessons import Contribution
 from hive.sharing.selection import reason_to_stay
@@ -44,11 +44,37 @@ class Teacher:
 
         An empty ``chosen`` gets the keys of the lessons, even after a cancellation; a further call then looks only at these.
         """
-        curator, me, count_max = self._curator, self._directory.me, self.count_max()
+        curator, count_max = self._curator, self.count_max()
+        if (sources := self._sources(requester)) is None:
+            return Curriculum()
+
+        def build() -> Curriculum:
+            work = find_work()
+            lessons = list(filter(None, map(curator.view.lesson, chosen))) if chosen else curator.view.lessons(scopes=work.scopes)
+            built = build_curriculum(lessons, work, sources, count_max, curator.view.viewpoint().now_ms)
+            if chosen == []:
+                chosen.extend(built.keys)
+            return built
+
+        return await trio.to_thread.run_sync(build, abandon_on_cancel=True, limiter=self._threads)
+
+    async def tellable(self, find_work: Callable[[], Work], count_max: int) -> list[bytes]:
+        """List the keys of the lessons that a task of this machine could get now, on whichever machine it runs."""
+        if (sources := self._sources(self._directory.me.node)) is None:
+            return []
+
+        def find() -> list[bytes]:
+            return tellable(self._curator.view.lessons(scopes=find_work().scopes), sources)[:count_max]
+
+        return await trio.to_thread.run_sync(find, abandon_on_cancel=True, limiter=self._threads)
+
+    def _sources(self, requester: NodeId | None) -> Sources | None:
+        """Decide whose lessons may be told; None if none may."""
+        curator, me = self._curator, self._directory.me
         named = [*self._answerers(), *filter(None, [requester])]
         speakers = {node for node in named if session_refusal(me, self._directory.member(node), named) is None}
-        if not count_max or not len(curator.view) or (requester is not None and requester not in speakers):
-            return Curriculum()
+        if not self.count_max() or not len(curator.view) or (requester is not None and requester not in speakers):
+            return None
         policy = curator.peers.sharing.policy() if requester else None
 
         def is_accepted(part: Contribution) -> bool:
@@ -57,13 +83,4 @@ class Teacher:
         def may_tell(part: Contribution) -> bool:
             return policy is None or part.author != me.node or not reason_to_stay(part.unit, policy)
 
-        def build() -> Curriculum:
-            work = find_work()
-            sources = Sources(cache(curator.peers.owner_name), cache(curator.peers.node_name), is_accepted, may_tell)
-            lessons = list(filter(None, map(curator.view.lesson, chosen))) if chosen else curator.view.lessons(scopes=work.scopes)
-            built = build_curriculum(lessons, work, sources, count_max, curator.view.viewpoint().now_ms)
-            if chosen == []:
-                chosen.extend(built.keys)
-            return built
-
-        return await trio.to_thread.run_sync(build, abandon_on_cancel=True, limiter=self._threads)
+        return Sources(cache(curator.peers.owner_name), cache(curator.peers.node_name), is_accepted, may_tell)

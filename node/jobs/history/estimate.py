@@ -1,0 +1,93 @@
+"""Estimates of the time that steps take: the critical path in the quartiles of earlier steps of their classes. Pure."""
+
+from __future__ import annotations
+
+import math
+import statistics
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+SAMPLES_MIN = 5
+"""Merged steps of a class below which its time is unknown."""
+SAMPLES_MAX = 50
+"""Latest merged steps of a class that are looked at."""
+LEFT_SHARE = 0.1
+"""Share of its usual time that a running step is still given, however long it has run."""
+
+
+class Remaining(NamedTuple):
+    """An unfinished step.
+
+    Attributes:
+        kind: Its class.
+        after: Names of the steps that it waits for; finished ones may be among them.
+        platform: That of its machine, if it has one.
+    """
+
+    name: str
+    kind: str
+    after: Sequence[str] = ()
+    elapsed_s: float = 0
+    platform: str = ""
+
+
+class Sample(NamedTuple):
+    """A merged step."""
+
+    platform: str
+    took_s: float
+    cost_usd: float | None
+
+
+class Estimate(NamedTuple):
+    """Seconds by the lower quartile, the median and the upper quartile; the cost is None unless every class has reported one."""
+
+    low_s: int
+    median_s: int
+    high_s: int
+    cost_usd: float | None
+
+
+def estimate(steps: Sequence[Remaining], samples_of: Callable[[str], Sequence[Sample]], parallel: int) -> Estimate | None:
+    """Estimate the rest of a job; None if a class has too few samples."""
+    classes = {}
+    for kind, platform in {(step.kind, step.platform) for step in steps}:
+        if len(found := samples_of(kind)) < SAMPLES_MIN:
+            return None
+        alike = [sample for sample in found if sample.platform == platform]
+        chosen = alike if len(alike) >= SAMPLES_MIN else found
+        costs = [sample.cost_usd for sample in chosen if sample.cost_usd is not None]
+        classes[kind, platform] = statistics.quantiles([sample.took_s for sample in chosen], method="inclusive"), statistics.median(costs) if costs else None
+
+    def duration_s(quartile: int) -> int:
+        usual = {step.name: classes[step.kind, step.platform][0][quartile] for step in steps}
+        left = {step.name: max(usual[step.name] - step.elapsed_s, LEFT_SHARE * usual[step.name]) for step in steps}
+        return math.ceil(max(_critical_path_s(steps, left), sum(left.values()) / max(1, parallel)))
+
+    known = [cost for step in steps if (cost := classes[step.kind, step.platform][1]) is not None]
+    return Estimate(duration_s(0), duration_s(1), duration_s(2), round(sum(known), 2) if len(known) == len(steps) else None)
+
+
+def _critical_path_s(steps: Sequence[Remaining], left_s: dict[str, float]) -> float:
+    after = {step.name: step.after for step in steps}
+    ends: dict[str, float] = {}
+
+    def end_s(name: str) -> float:
+        if name not in ends and name in after:
+            ends[name] = 0
+            ends[name] = left_s[name] + max(map(end_s, after[name]), default=0)
+        return ends.get(name, 0)
+
+    return max(map(end_s, after), default=0)
+
+
+def estimate_text(found: Estimate | None) -> str:
+    """Word an estimate for a gate."""
+    if found is None:
+        return f"unknown until {SAMPLES_MIN} steps of each size have been merged in this repository"
+    low, high = _rounded(found.low_s), _rounded(found.high_s)
+    return (f"about {low}" if low == high else f"{low} to {high}") + (f", about ${found.cost_usd:.2f}" if found.cost_usd else "")
+
+
+def _rounded(seconds: int) -> str:
+    return f"{seconds} s" if seconds < 90 else f"{round(seconds / 60)} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"

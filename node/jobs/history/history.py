@@ -1,0 +1,147 @@
+"""The history of jobs: what finished steps leave behind, and what later ones get from it.
+
+Every method is safe to repeat, since the shell carries an action out again after a crash.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from functools import partial
+
+import msgspec
+import trio
+
+from hive.knowledge.job import Job as Background
+from mesh.base.db import Database
+from node.jobs.history import store
+from node.jobs.history.distiller import Distiller
+from node.jobs.history.estimate import SAMPLES_MAX, Estimate, Remaining, Sample, estimate
+from node.jobs.history.failures import diagnose_untrusted
+from node.jobs.history.lessons import JobLessons
+from node.jobs.history.origin import Origin
+from node.jobs.history.passes import Passes
+from node.jobs.history.quarantine import Quarantine
+from node.jobs.history.stats import summarize
+from node.jobs.plan.profile import Profile
+from node.jobs.state.actions import Record, RunAgent, RunCommand
+from node.jobs.state.events import Ended
+
+UPKEEP_PERIOD_S = 3600.0
+"""Interval at which reverts are looked for and old entries deleted; the start of a job does so too."""
+PAGE_ROWS = 1000
+"""Rows that are read without a pause."""
+
+
+class History:
+    """The rows of finished steps, with the cache of passes, the quarantine, and the lessons of jobs."""
+
+    def __init__(self, database: Database, passes: Passes, quarantine: Quarantine, lessons: JobLessons, distiller: Distiller, now_ms: Callable[[], int]) -> None:
+        self._database, self._passes, self._quarantine, self._lessons, self._distiller = database, passes, quarantine, lessons, distiller
+        self._now_ms = now_ms
+        self.upkeep = Background("the history of jobs could not be kept up", self._keep_up)
+        self.distillation = Background("lessons could not be distilled", distiller.distil_all)
+
+    async def run(self) -> None:
+        """Distil lessons, look for reverts and delete old entries, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.upkeep.run, 1)
+            nursery.start_soon(self.distillation.run, 0)
+            self.distillation.ask()
+            while True:
+                self.upkeep.ask()
+                await trio.sleep(UPKEEP_PERIOD_S)
+
+    async def _keep_up(self) -> None:
+        await self._quarantine.open_proposals()
+        await self._lessons.credit_reverts()
+        await self._database.write(partial(store.delete_old_details, now_ms=self._now_ms()))
+
+    # Around a job's actions.
+
+    async def begin(self, origin: Origin) -> None:
+        """Freeze the lessons of a new job."""
+        await self._lessons.freeze(origin)
+        self.upkeep.ask()
+
+    async def with_lessons(self, origin: Origin, action: RunAgent, owns: Sequence[str] | None) -> RunAgent:
+        """Return an action with its step's lessons quoted below the prompt."""
+        return await self._lessons.add_to(origin, action, owns)
+
+    async def cached(self, origin: Origin, action: RunCommand, profile: Profile | None) -> Ended | None:
+        """Return the result of a check that need not run."""
+        return await self._passes.find(origin, action, profile)
+
+    async def checked(self, origin: Origin, action: RunCommand, profile: Profile | None, platform: str, ended: Ended) -> Ended:
+        """Learn from the end of a command; a failure comes back with its tests and its signature."""
+        if ended.outcome == "ok":
+            await self._passes.keep(origin, action, profile, platform, ended)
+        if ended.outcome not in ("failed", "timed_out"):
+            return ended
+        found = await trio.to_thread.run_sync(diagnose_untrusted, action.command, ended.output or ended.tail)
+        is_quarantined = self._quarantine.covers(origin, found.tests)
+        if not action.expects_failure and not is_quarantined:
+            await self._lessons.count_failure(origin, action.step, found)
+        return msgspec.structs.replace(ended, tests=found.tests, signature=found.signature, output="", is_quarantined=is_quarantined)
+
+    async def record(self, origin: Origin, record: Record, *, brief: str = "", line: str = "") -> None:
+        """Store a finished or flaky step, credit its lessons, and have it distilled if it met trouble.
+
+        Args:
+            origin: Its job.
+            record: The step.
+            brief: Its prompt.
+            line: The commit that the distiller reads if the step has none.
+        """
+        await self._database.write(partial(store.add_row, origin=origin, record=record, now_ms=self._now_ms()))
+        if record.outcome == "flaky":
+            await self._quarantine.review(origin)
+            return
+        await self._lessons.credit_step(origin, record)
+        had_trouble = record.outcome == "blocked" or (record.outcome == "merged" and (record.attempts > 1 or record.notes))
+        if had_trouble and record.step and record.choice.agent:
+            end = f"{record.step}: {record.outcome} in attempt {record.attempts}"
+            sections = [("Step", end), ("Its brief", brief), ("Files that it changed", "\n".join(record.changed))]
+            await self._distiller.add(origin, record.step, record.commit or line, [*sections, *(("Trouble", note) for note in record.notes)])
+            self.distillation.ask()
+
+    async def end(self, origin: Origin, state: str, reason: str = "", commit: str = "") -> None:
+        """Learn from a job that has become ready, failed, or was discarded with a reason."""
+        if state == "ready":
+            await self._lessons.credit_clean_job(origin.job)
+        if state == "discarded":
+            await self._database.write(partial(store.delete_merges, job=origin.job))
+        if state == "failed" or (state == "discarded" and reason):
+            rows = self._database.read(partial(store.rows_of_job, job=origin.job))
+            if any(agent for *_, agent in rows):  # A job of commands alone never spends money.
+                steps = "\n".join(f"{step}: {outcome} in attempt {attempts}" for step, outcome, attempts, _ in rows)
+                title = "The person's reason for discarding its work" if state == "discarded" else "Reason why it failed"
+                await self._distiller.add(origin, "", commit, [(title, reason), ("Steps", steps)])
+                self.distillation.ask()
+
+    # Reading.
+
+    def lessons_of(self, job: str) -> dict[str, list[str]]:
+        """List the ids of the lessons that each step of a job got."""
+        return {step: store.short_ids(keys) for step, keys in self._database.read(partial(store.lessons_by_step, job=job)).items()}
+
+    def estimate(self, origin: Origin, steps: Sequence[Remaining], parallel: int) -> Estimate | None:
+        """Estimate the time and cost of unfinished steps; None while too little is known."""
+
+        def samples_of(kind: str) -> list[Sample]:
+            return [Sample(*row) for row in self._database.read(partial(store.samples, repository=origin.repository, kind=kind, count=SAMPLES_MAX))]
+
+        return estimate(steps, samples_of, parallel) if steps else None
+
+    def left_s(self, origin: Origin, steps: Sequence[Remaining], parallel: int) -> int | None:
+        """Return the median of :meth:`estimate`."""
+        found = self.estimate(origin, steps, parallel)
+        return None if found is None else found.median_s
+
+    async def stats(self, repository: str | None, by: str, name_of: Callable[[str], str]) -> list[dict[str, object]]:
+        """Summarize the rows of a repository, or all; ``name_of`` runs in a thread."""
+        rows: list[store.Row] = []
+        while page := self._database.read(partial(store.rows_before, repository=repository, place=rows[-1].place if rows else sys.maxsize, count=PAGE_ROWS)):
+            rows += page
+            await trio.lowlevel.checkpoint()
+        return await trio.to_thread.run_sync(summarize, rows, by, name_of)

@@ -1,0 +1,23 @@
+"""The job and repository that an entry of the history belongs to."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+DAY_MS = 86_400_000
+
+
+class Origin(Struct, frozen=True):
+    """A job and its repository.
+
+    Attributes:
+        repository: The repository's id, or its top folder if it has none.
+        folder: The top folder of its work tree.
+        text: The job's goal or name.
+    """
+
+    job: str
+    repository: str
+    project: str
+    folder: str
+    text: str = ""

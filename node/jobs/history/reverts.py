@@ -1,0 +1,47 @@
+"""Finds out from a repository's history if a merged step was taken back."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+
+from node.tasks.git.command import Git, GitFailed
+
+REVERTS_MAX = 20
+"""Latest reverts since a step that are examined."""
+PATHS_MAX = 200
+"""Files of a step that are compared; a step with more is found only by the message of ``git revert``."""
+_REVERTS = re.compile(rb"^This reverts commit ([0-9a-f]{40,64})\b", re.MULTILINE)
+
+
+async def is_reverted(git: Git, folder: Path, commit: str, until_ms: int) -> bool:
+    """Tell if the checked-out branch had a step's commit at a time, and had undone it by ``git revert`` or by hand.
+
+    Raises:
+        GitFailed, Refused, OSError: The repository or the commit cannot be read.
+    """
+
+    async def run(*args: str) -> bytes:
+        return await git.run(list(args), cwd=folder, env={"GIT_LITERAL_PATHSPECS": "1"})
+
+    async def has(revision: str) -> bool:
+        try:
+            await run("merge-base", "--is-ancestor", commit, revision)
+        except GitFailed:
+            return False
+        return True
+
+    async def changed(new: str, *paths: str) -> list[str]:
+        return os.fsdecode(await run("diff-tree", "-r", "-z", "--name-only", "--no-renames", f"{commit}^", new, "--", *paths)).split("\0")[:-1]
+
+    tip = (await run("rev-list", "-1", "--first-parent", f"--min-age={until_ms // 1000}", "HEAD", "--")).decode().strip()
+    if not tip or not await has(tip):
+        return False
+    if 0 < len(paths := await changed(commit)) <= PATHS_MAX and not await changed(tip, *paths):
+        return True
+    messages = await run("rev-list", f"-{REVERTS_MAX}", "--format=%B", "--grep=^This reverts commit", f"{commit}..{tip}", "--")
+    for undone in map(bytes.decode, _REVERTS.findall(messages)):
+        if await has(undone) and not await has(f"{undone}^"):  # The commit itself, or the merge that brought it.
+            return True
+    return False
