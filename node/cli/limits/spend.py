@@ -43,7 +43,8 @@ def dollars(usd: float, *, at_least: bool = False) -> str:
     return "<$0.01" if 0 < usd < 0.005 else f"${usd:,.2f}{'+' * at_least}"
 
 
-def _tokens(count: int) -> str:
+def token_count(count: int) -> str:
+    """Format a number of tokens."""
     unit, letter = next(((unit, letter) for unit, letter in ((10**9, "B"), (10**6, "M"), (10**3, "k")) if count >= unit * 0.99995), (0, ""))
     return f"{count / unit:.1f}{letter}" if unit else str(count)
 
@@ -51,14 +52,14 @@ def _tokens(count: int) -> str:
 def print_spend(console: Console, found: Mapping[str, Any]) -> None:
     """Print the rows, the total, the limits, and whatever is missing."""
     since = f"since {local_time(found['since'])}" + (f" in {shown(found['project'])}" if found["project"] else "")
-    cells = [(dollars(row["usd"], at_least=row["approximate"]), _tokens(row["tokens"]), str(row["sessions"])) for row in found["rows"]]
+    cells = [(dollars(row["usd"], at_least=row["approximate"]), token_count(row["tokens"]), str(row["sessions"])) for row in found["rows"]]
     heads = ("COST", "TOKENS", "SESSIONS")
     widths = [max(map(len, column)) for column in zip(heads, *cells, strict=True)]
     rows = [(row["key"], *map(str.rjust, texts, widths)) for row, texts in zip(found["rows"], cells, strict=True)]
     print_table(console, [Column(found["by"].upper(), least=12), *map(str.rjust, heads, widths)], rows, empty=f"no agent has used anything {since}")
     if rows:
         console.line()
-        console.text(f"{'at least ' * found['approximate']}{dollars(found['total_usd'])} and {_tokens(found['tokens'])} tokens {since}")
+        console.text(f"{'at least ' * found['approximate']}{dollars(found['total_usd'])} and {token_count(found['tokens'])} tokens {since}")
     if found["limits"]:
         console.line()
         print_table(console, [Column("LIMIT", least=20), "USED", "REACHED IN"], [_limit_row(one) for one in found["limits"]], empty="")

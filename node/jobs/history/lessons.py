@@ -51,8 +51,8 @@ class JobLessons:
 
     async def freeze(self, origin: Origin) -> None:
         """Fix the lessons that a job's steps can get; a second call changes nothing."""
-        if keys := await self._teacher.tellable(partial(_work, origin, None), FROZEN_MAX):
-            await self._database.write(partial(store.put_lessons, job=origin.job, step=store.FROZEN, keys=keys, now_ms=self._now_ms()))
+        keys = await self._teacher.tellable(partial(_work, origin, None), FROZEN_MAX)
+        await self._database.write(partial(store.put_lessons, job=origin.job, step=store.FROZEN, keys=keys, now_ms=self._now_ms()))
 
     async def add_to(self, origin: Origin, action: RunAgent, owns: Sequence[str] | None) -> RunAgent:
         """Quote lessons below the prompt that opens a conversation; all agents of a step get the same ones."""

@@ -62,8 +62,8 @@ class Quarantine:
         for repository, test, project in self._database.read(partial(store.proposed_tests, since_ms=since_ms, count=PROPOSED_MAX)):
             if len(self._open) < PROPOSED_MAX and (repository, test) not in self._open:
                 settle = partial(self._settle, repository, test, project)
-                if await self._propose(f"quarantine {repository} {test}", f"quarantine the flaky test {test}", f"{test}\n{_TEXT}", project, settle):
-                    self._open.add((repository, test))
+                self._open.add((repository, test))
+                await self._propose(f"quarantine {repository} {test}", f"quarantine the flaky test {test}", f"{test}\n{_TEXT}", project, settle)
 
     async def _settle(self, repository: str, test: str, project: str, is_allowed: bool) -> str:
         state = "quarantined" if is_allowed else "denied"

@@ -160,9 +160,9 @@ def put_pass(connection: Connection, key: bytes, platform: str, task: str, tail:
 
 
 def find_pass(connection: Connection, key: bytes, platforms: Sequence[str], now_ms: int) -> tuple[str, str] | None:
-    """Read task and output of a pass on one of some platforms; none means any."""
+    """Read task and output of a pass on one of some platforms or systems; none means any."""
     found: Any = connection.execute("SELECT platform, task, tail FROM passed_check WHERE key = ? AND at_ms >= ?", (key, now_ms - PASS_KEPT_MS)).fetchall()
-    return next(((task, tail) for platform, task, tail in found if not platforms or platform in platforms), None)
+    return next(((task, tail) for platform, task, tail in found if not platforms or platform in platforms or platform.partition("-")[0] in platforms), None)
 
 
 # Quarantine.
