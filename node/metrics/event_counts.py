@@ -1,10 +1,12 @@
-"""Counters of tasks and decisions since the node started. They are kept in memory, so deleting old history lowers none."""
+"""Counters of tasks, decisions and verdicts since the node started. They are kept in memory, so deleting old history lowers none."""
 
 from __future__ import annotations
 
 from node.journal.store import Entry
 from node.metrics.series import Values, add
 from node.tasks.state.task import FINAL, REQUESTED
+
+_VERIFIERS = {"model": "model", "agent": "agent", "review": "agent"}
 
 
 def count_event(values: Values, entry: Entry) -> None:
@@ -17,3 +19,7 @@ def count_event(values: Values, entry: Entry) -> None:
         add(values, "hivemesh_tasks_ended_total", field("side"), state)
     elif entry.event == "task.queued" and field("side") == REQUESTED and field("attempt") != 1:
         add(values, "hivemesh_task_retries_total")
+    elif entry.event == "job.retried":
+        add(values, "hivemesh_job_retries_total")
+    elif entry.event == "job.checked":
+        add(values, "hivemesh_verdicts_total", _VERIFIERS.get(str(field("kind")), "run"), field("verdict"))

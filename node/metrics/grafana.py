@@ -62,6 +62,12 @@ _ROWS = (
         _Panel("Links", {"{{instance}} {{kind}}": "hivemesh_links{@}"}),
     ),
     (
+        _Panel("Jobs", {"{{state}}": 'sum by (state) (hivemesh_jobs{@,state=~"planning|waiting|running|held|ready"})'}, style="stacked"),
+        _Panel("Unfinished steps", {"{{state}}": 'sum by (state) (hivemesh_job_steps{@,state=~"waiting|ready|running|checking|needs_human"})'}, style="stacked"),
+        _Panel("Retries of steps, an hour", {"retries": "3600 * sum(rate(hivemesh_job_retries_total{@}[$__rate_interval]))"}),
+        _Panel("Checks passed since the start", {"{{kind}}": "avg by (kind) (hivemesh_verifier_pass_rate{@})"}, "percentunit"),
+    ),
+    (
         _Panel("Round trips", {"{{instance}} to {{peer}}": "max by (instance, peer) (hivemesh_link_round_trip_seconds{@})"}, "s"),
         _Panel("Memory", {"{{instance}}": "process_resident_memory_bytes{@}"}, "bytes"),
         _Panel("Processor", {"{{instance}}": "rate(process_cpu_seconds_total{@}[$__rate_interval])"}, "percentunit"),

@@ -46,6 +46,10 @@ OLD_STATES = {
 _SIDE, _WHERE = {"side": (REQUESTED, WORKED)}, {"where": ("here", "elsewhere")}
 _QUOTA = {"agent": tuple(KNOWN), "window": tuple(WINDOWS_MS)}
 _SOURCES = ("hold", "repository", "rule", "limit", "claim", "danger", "evidence", "model", "none", OTHER)
+JOB_STATES = ("planning", "waiting", "running", "held", "ready", "accepted", "discarded", "failed", "cancelled")
+STEP_STATES = ("waiting", "ready", "running", "checking", "needs_human", "done", "failed", "skipped", "cancelled")
+_VERIFIERS, _CAUSES = ("run", "model", "agent"), {"cause": ("manual", "step")}
+_BY_OLD_STATE = {"state": tuple(dict.fromkeys(OLD_STATES.values()))}
 SERIES: Mapping[str, Series] = {
     "hivemesh_build_info": Series("gauge", "Always 1; the label has this node's version.", {"version": None}, dense=False),
     "hivemesh_warnings": Series("gauge", "Warnings that hivemesh status shows."),
@@ -59,6 +63,10 @@ SERIES: Mapping[str, Series] = {
     "hivemesh_tasks_ended_total": Series("counter", "Tasks that ended since the node started.", {**_SIDE, "state": STATES[-len(FINAL) :]}),
     "hivemesh_task_retries_total": Series("counter", "Retries that this machine requested since the node started."),
     "hivemesh_task_slots": Series("gauge", "Tasks that may run here at the same time."),
+    "hivemesh_jobs": Series("gauge", "Unfinished jobs of this machine, and its 50 newest finished ones.", {"state": JOB_STATES}),
+    "hivemesh_job_steps": Series("gauge", "Steps of these jobs.", {"state": STEP_STATES}),
+    "hivemesh_job_retries_total": Series("counter", "Attempts at steps after their first, since the node started."),
+    "hivemesh_verdicts_total": Series("counter", "Verdicts of checks and reviews since the node started.", {"kind": _VERIFIERS, "verdict": ("pass", "fail")}),
     "hivemesh_cost_usd_total": Series("counter", "Cost of all agents at list prices, in US dollars; use without a price is missing.", _WHERE),
     "hivemesh_tokens_total": Series("counter", "Tokens of all agents.", _WHERE),
     "hivemesh_quota_used_ratio": Series("gauge", "Used part of the quota of the fullest login; absent without a reading.", _QUOTA, dense=False),
@@ -68,10 +76,14 @@ SERIES: Mapping[str, Series] = {
     "hivemesh_events_total": Series("counter", "Events of the journal since the node started.", {"event": EVENTS}),
     "hivemesh_store_bytes": Series("gauge", "Size of each database with its write-ahead log, and of the log files.", {"store": None}, dense=False),
     "hivemesh_disk_free_bytes": Series("gauge", "Free space on the disk of the node's data."),
-    "claudectl_tasks_by_state": Series("gauge", "Stored tasks of both sides, by claudectl's words.", {"state": tuple(dict.fromkeys(OLD_STATES.values()))}),
-    "claudectl_fleet_cost_usd_total": Series("counter", "The sum of hivemesh_cost_usd_total."),
-    "claudectl_retries_total": Series("counter", "The same as hivemesh_task_retries_total; each was asked for with hivemesh retry.", {"cause": ("manual",)}),
-    "claudectl_verifier_pass_rate": Series("gauge", "Passed part of the verifiers' verdicts; this version runs none, so it has no sample.", {"kind": ("run", "brain", "agent")}, dense=False),
+    "hivemesh_tasks_by_state": Series("gauge", "Stored tasks of both sides, by claudectl's words.", _BY_OLD_STATE),
+    "hivemesh_fleet_cost_usd_total": Series("counter", "The sum of hivemesh_cost_usd_total."),
+    "hivemesh_retries_total": Series("counter", "Retries of tasks by hand, and of the steps of jobs.", _CAUSES),
+    "hivemesh_verifier_pass_rate": Series("gauge", "Passed part of hivemesh_verdicts_total; absent without a verdict.", {"kind": _VERIFIERS}, dense=False),
+    "claudectl_tasks_by_state": Series("gauge", "The same as hivemesh_tasks_by_state.", _BY_OLD_STATE),
+    "claudectl_fleet_cost_usd_total": Series("counter", "The same as hivemesh_fleet_cost_usd_total."),
+    "claudectl_retries_total": Series("counter", "The same as hivemesh_retries_total.", _CAUSES),
+    "claudectl_verifier_pass_rate": Series("gauge", "The same as hivemesh_verifier_pass_rate; brain means model.", {"kind": ("run", "brain", "agent")}, dense=False),
 }
 
 
@@ -90,7 +102,14 @@ def completed(values: Values) -> Values:
         found[name] = dict.fromkeys(product(*(allowed or () for allowed in series.labels.values())) if series.dense else (), 0)
         found[name].update(values.get(name, {}))
     for (_, state), count in found["hivemesh_tasks"].items():
-        add(found, "claudectl_tasks_by_state", OLD_STATES.get(state), amount=count)
-    add(found, "claudectl_fleet_cost_usd_total", amount=sum(found["hivemesh_cost_usd_total"].values()))
-    add(found, "claudectl_retries_total", "manual", amount=found["hivemesh_task_retries_total"][()])
+        add(found, "hivemesh_tasks_by_state", OLD_STATES.get(state), amount=count)
+    add(found, "hivemesh_fleet_cost_usd_total", amount=sum(found["hivemesh_cost_usd_total"].values()))
+    add(found, "hivemesh_retries_total", "manual", amount=found["hivemesh_task_retries_total"][()])
+    add(found, "hivemesh_retries_total", "step", amount=found["hivemesh_job_retries_total"][()])
+    for kind in _VERIFIERS:
+        passed, failed = (found["hivemesh_verdicts_total"][kind, verdict] for verdict in ("pass", "fail"))
+        if passed or failed:
+            add(found, "hivemesh_verifier_pass_rate", kind, amount=passed / (passed + failed))
+    for name in ("tasks_by_state", "fleet_cost_usd_total", "retries_total", "verifier_pass_rate"):
+        found[f"claudectl_{name}"] = {("brain",) if labels == ("model",) else labels: value for labels, value in found[f"hivemesh_{name}"].items()}
     return found

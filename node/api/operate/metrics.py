@@ -21,6 +21,7 @@ from node.limits.spend import store as spend_store
 from node.limits.spend.ledger import FleetLedger
 from node.messages.hold import SCOPES
 from node.metrics.event_counts import count_event
+from node.metrics.job_counts import count_jobs
 from node.metrics.series import Values, add
 from node.system.free_space import free_bytes
 
@@ -76,6 +77,7 @@ class MetricHandlers:
         add(values, "hivemesh_inbox_oldest_age_seconds", amount=max([0, *(now_ms - item.since_ms for item in items if item.kind != "proposal")]) / 1000)
         for (side, state), count in node.runs.context.store.count_by_state().items():
             add(values, "hivemesh_tasks", side, state, amount=count)
+        next(one for one in self.parts.databases if one.path.name == "tasks.db").read(partial(count_jobs, values=values))
         add(values, "hivemesh_task_slots", amount=node.runs.context.settings.slots)
         for event, count in node.journal.counts.items():
             add(values, "hivemesh_events_total", event, amount=count)

@@ -6,15 +6,17 @@ import json
 import re
 import subprocess
 from pathlib import Path
+from typing import get_args
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from node.jobs.state.job import JobState, StepState
 from node.journal.store import Entry
 from node.messages.tasks import STATES
 from node.metrics.event_counts import count_event
 from node.metrics.exposition import render
 from node.metrics.grafana import dashboard
-from node.metrics.series import OLD_STATES, SERIES, Values, add, completed
+from node.metrics.series import JOB_STATES, OLD_STATES, SERIES, STEP_STATES, Values, add, completed
 from tests.fakes.agents import needs
 from tests.fakes.commands import call_here
 
@@ -53,6 +55,18 @@ def test_agents_c19_the_old_names_have_their_types_and_labels_and_no_invented_ra
     ]
     assert (families[-1].name, families[-1].samples) == ("claudectl_verifier_pass_rate", [])
     assert OLD_STATES.keys() == set(STATES)
+
+
+def test_agents_c_check_10_verdicts_and_retries_of_jobs_are_counted_under_both_names():
+    values: Values = {}
+    for kind, verdict in (("run", "pass"), ("check", "pass"), ("full", "pass"), ("prove", "fail"), ("model", "fail"), ("review", "pass")):
+        count_event(values, Entry(0, "job.checked", {"kind": kind, "verdict": verdict}))
+    count_event(values, Entry(0, "job.retried", {}))
+    found = completed(values)
+    assert found["hivemesh_verifier_pass_rate"] == {("run",): 0.75, ("model",): 0, ("agent",): 1}
+    assert found["claudectl_verifier_pass_rate"] == {("run",): 0.75, ("brain",): 0, ("agent",): 1}
+    assert found["claudectl_retries_total"] == found["hivemesh_retries_total"] == {("manual",): 0, ("step",): 1}
+    assert (JOB_STATES, STEP_STATES) == (get_args(JobState), get_args(StepState))
 
 
 def test_the_dashboard_uses_only_series_labels_and_values_that_exist():
