@@ -2,8 +2,143 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
+from typing import Literal
+
+from msgspec import Struct, field
+
+from node.jobs.plan.plan import Part, Plan
+from node.jobs.plan.profile import Choice
+
+ErrandKind = Literal["draft", "brainstorm", "spec", "read_spec", "plan", "read_plan", "part", "lead"]
+GateKind = Literal["brainstorm", "spec", "plan", "part", "proposal", "question", "problem"]
+
+
+class Conversation(Struct, frozen=True, omit_defaults=True):
+    """An agent's conversation, named by its last task; without one, the next turn begins a new one."""
+
+    task: str = ""
+    choice: Choice = Choice()
+    context_pct: int | None = None
+    context_tokens: int | None = None
+
+
+class Errand(Struct, omit_defaults=True):
+    """A turn of an agent that is due or running.
+
+    Attributes:
+        part: The part to plan.
+        words: Words of the person for it.
+        steps: The steps on which the lead decides.
+        action: The id of its running action.
+        task: The conversation in which a refused letter is asked for again.
+        problems: The objections to its last letter.
+        refusals: Letters that were refused.
+        losses: Tasks that ended without a result.
+    """
+
+    kind: ErrandKind
+    part: str = ""
+    words: str = ""
+    steps: tuple[str, ...] = ()
+    action: str = ""
+    task: str = ""
+    problems: tuple[str, ...] = ()
+    refusals: int = 0
+    losses: int = 0
+
+
+class Decision(Struct, frozen=True, omit_defaults=True):
+    """One decision of the lead; ``plan`` stands for the change of the plan that came with them."""
+
+    do: Literal["retry", "cancel", "override", "ask", "person", "plan"]
+    step: str = ""
+    text: str = ""
+    why: str = ""
+
+
+class Gate(Struct, omit_defaults=True):
+    """Something that waits for a person.
+
+    Attributes:
+        part: The part whose plan it is.
+        plan: The steps, requirements and statements that a yes adds or changes.
+        decisions: The decisions that a yes carries out.
+        steps: The steps that wait for it.
+        text: The question, the problem, or the reason why the lead only proposes.
+        errand: The turn that failed.
+        action: The id of its inbox item.
+        digest: Of all that its item shows.
+    """
+
+    kind: GateKind
+    part: str = ""
+    plan: Plan = field(default_factory=Plan)
+    decisions: tuple[Decision, ...] = ()
+    steps: tuple[str, ...] = ()
+    text: str = ""
+    errand: Errand | None = None
+    action: str = ""
+    digest: str = ""
+    version: int = 0
+    since: float = 0
+
+
+class Handled(Struct, frozen=True):
+    """A matter that the lead settled without a person."""
+
+    at: float
+    what: str
+    why: str
+
+
+class Outside(Struct, frozen=True):
+    """The first text from outside the repository that reached the lead."""
+
+    source: str
+    at: float
 
 
 class Lead(Struct, omit_defaults=True):
-    """The state of a job's planner and lead."""
+    """The state of a job's planner and lead.
+
+    Attributes:
+        is_begun: The first round has been set going.
+        is_led: Failed steps go to the lead before they go to a person.
+        request: The text of this round, after the first.
+        before: A summary of the job whose lead this one took over.
+        drafts: With ``brainstorm`` and ``spec``, the documents of ``--design full``.
+        author: The agent that wrote the first draft.
+        remarks: The findings of an independent reader, by document.
+        previous: The last plan that was sent back, as a file.
+        parts: Approved parts without a plan.
+        owned: The patterns of all approved steps and parts; ``**`` for a step without ``owns``.
+        said: Words of the person that the lead has not had yet.
+        reply: The lead's last words.
+        noted: Steps whose findings about their brief the lead has had.
+        turns: Turns of the lead in this round that no person asked for.
+        versions: Times that each kind of gate has opened.
+    """
+
+    is_begun: bool = False
+    is_led: bool = False
+    request: str = ""
+    before: str = ""
+    conversation: Conversation = Conversation()
+    outside: Outside | None = None
+    errands: list[Errand] = []
+    gates: list[Gate] = []
+    drafts: list[str] = []
+    author: Choice | None = None
+    brainstorm: str = ""
+    spec: str = ""
+    remarks: dict[str, tuple[str, ...]] = {}
+    previous: str = ""
+    parts: list[Part] = []
+    owned: list[str] = []
+    said: list[str] = []
+    reply: str = ""
+    noted: list[str] = []
+    handled: list[Handled] = []
+    turns: int = 0
+    questions: int = 0
+    versions: dict[str, int] = {}
