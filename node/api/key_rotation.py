@@ -78,7 +78,7 @@ class KeyRotationHandlers:
         if me.node in members.frozen:
             raise Refused("two certificates of this machine contradict each other, so its key cannot be replaced", reason="contested", hint="on an admin machine, expel it and invite it again")
         if busy := self.busy():
-            raise Refused(f"unfinished tasks depend on the present key: {busy}", reason="busy", hint="wait for them or cancel them: hivemesh tasks; hivemesh cancel ID")
+            raise Refused(f"unfinished tasks or jobs depend on the present key: {busy}", reason="busy", hint="wait for them or cancel them: hivemesh tasks; hivemesh job list")
         when_ms = self.rotating.possible_ms(me.node)
         if when_ms is not None:
             raise too_soon(me.name, when_ms)

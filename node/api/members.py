@@ -95,7 +95,7 @@ class MemberHandlers:
         """Leave the mesh: this machine gets a new key and a mesh of its own, and the other members never accept the old key again."""
         me = self.replica.me
         others = [m for m in self.replica.members() if m.is_in]
-        doubts = [f"{busy} tasks are unfinished"] if (busy := self.busy()) else []
+        doubts = [f"{busy} tasks or jobs are unfinished"] if (busy := self.busy()) else []
         if "admin" in me.roles and others:
             doubts.append("without another admin machine, nobody can invite or expel machines any more")
         if doubts and not call.flag("yes"):

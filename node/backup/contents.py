@@ -56,7 +56,7 @@ PARTS = (
     Part(Fate.SAVED, "the journal", ("journal.db",)),
     Part(Fate.SAVED, "members and shares", ("mesh.db", "hivemesh.mark")),
     Part(Fate.VOID, "tokens of dashboards, phones and watch links", ("tokens/",)),
-    Part(Fate.LEFT, "output and work trees of tasks and terminals", ("tasks/", "repos/", "checkouts/", "put/")),
+    Part(Fate.LEFT, "output and work trees of tasks and terminals", ("tasks/", "repos/", "checkouts/", "put/", "jobs/")),
     Part(Fate.LEFT, "indexes (`query index` makes them again)", ("index/", "index-models/", "index-private/")),
     Part(Fate.LEFT, "the agents' transcripts, with checkpoints and waiting messages", ("checkpoints/", "say.db", "moves/", "claude-changes/")),
     Part(Fate.LEFT, "hooks (`init` installs them)", ("plugins.json", "gate/")),

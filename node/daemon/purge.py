@@ -27,7 +27,7 @@ _OF_NODE = (
 )
 _FOLDERS_OF_INIT = {
     "gate": r"(rules|learned|model|facts|pauses|limits|budgets)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions|moves",
-    "run": r"(lock|makers|restart(\.token)?|inherited|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|tmux\.(sock|at|conf)|terminfo|api\.(json|token|chosen)|dashboard\.html)(\.\d+)?",
+    "run": r"(lock|makers|jobs\.anchor|restart(\.token)?|inherited|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|tmux\.(sock|at|conf)|terminfo|api\.(json|token|chosen)|dashboard\.html)(\.\d+)?",
 }
 _FOLDERS_OF_NODE = {
     "identity": r"(node|owner|root|next)\.(key|part)",
@@ -40,6 +40,7 @@ _FOLDERS_OF_NODE = {
     "moves": r"tmp\w{8}",
     "restore": r"staged|ready|replaced-[0-9-]+",
     "update": r"((last|offer)\.json|offer\.whl)(\.part)?|trial\.log|copies",
+    "jobs": r"[0-9a-f]{16}",
     "put": r"[0-9a-f]{8}",
     "claude-changes": r"[0-9a-f-]+\.(export|offer|backup)|\.hivemesh-\w+\.tmp",
     "index": rf".+({_DATABASE}|\.(head|vectors)(\.\d+\.new)?)",

@@ -86,6 +86,8 @@ class AnswerHandler:
         self._under_way[answer.request] = trio.Event()
         try:
             if (decide := one.decide) is not None:
+                if answerer.node == one.barred:
+                    raise Refused(f"the machine that asks cannot answer; do it on {self._directory.me.name} or on another machine", reason="requester")
                 check_decision(one.item, answer, self._directory.me, answerer, self._rights.task_answerers(), self._items.now_ms())
                 return await self._settle(one, lambda yes: decide(yes, answer.reason), answer, answerer)
             return await self._apply(one, answer, answerer)

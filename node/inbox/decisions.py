@@ -31,7 +31,7 @@ class Decision:
         text: All that the person decides about. It reaches neither the journal nor agents.
         settle: Commits the option and the words, and returns a note for the person; after a ``MeshError`` the item stays open.
         options: Words that answer it; ``allow`` means the first and ``deny`` the last.
-        since_ms: Time at which it was first asked; 0 for now.
+        barred: A machine that may not answer, because the request is its own.
     """
 
     key: str
@@ -41,7 +41,7 @@ class Decision:
     settle: Callable[[str, str], Awaitable[str]]
     options: tuple[str, ...] = ()
     project: str = ""
-    since_ms: int = 0
+    barred: NodeId | None = None
 
 
 def chosen(options: tuple[str, ...], allowed: bool, words: str) -> tuple[str, str]:
@@ -71,12 +71,12 @@ class Decisions:
         if one is None or one.bound != content:
             options = tuple(option for option in decision.options if len(option.encode()) <= OPTION_BYTES_MAX)[:OPTIONS_MAX]
             request, text = SessionRequest(DECISION, "", decision.project, options=options), CallText(decision.what, "text", decision.text)
-            make = partial(make_item, decision.kind, "", text, request, now_ms=decision.since_ms or self._items.now_ms())
+            make = partial(make_item, decision.kind, "", text, request, now_ms=self._items.now_ms())
             item = await trio.to_thread.run_sync(partial(make, nonce=content))
             if item.request.withheld == "secret":  # Else it could be guessed from the id.
                 item = replace(item, body=(await trio.to_thread.run_sync(partial(make, nonce=secrets.token_bytes(48)))).body)
             self.withdraw(decision.key)
-            one = OpenItem(item, ("", decision.key), bound=content, on_close=lambda: self._forget(decision.key, content))
+            one = OpenItem(item, ("", decision.key), bound=content, barred=decision.barred, on_close=lambda: self._forget(decision.key, content))
             self._known[decision.key] = self._backlog[decision.key] = one
         one.decide = lambda allowed, words: decision.settle(*chosen(decision.options, allowed, words))
         self._fill()

@@ -11,7 +11,7 @@ from typing import Any
 import trio
 
 from mesh.base.clock import Now
-from mesh.base.names import base32
+from mesh.base.names import NodeId, base32
 from node.hooks.event import HookEvent, HookReply
 from node.inbox.call_text import CallText, call_text_untrusted
 from node.inbox.dialog import dialog_stands, locate, read_status
@@ -45,6 +45,7 @@ class OpenItem:
         line: The rule that an answer with ``--always`` proposed.
         settle: Applies the answer to any other proposal.
         decide: Applies the answer to a decision, with its words.
+        barred: A machine that may not answer that decision.
         settling: One of these two runs.
         published: Other machines list it.
         on_close: Called when it closes.
@@ -61,6 +62,7 @@ class OpenItem:
     line: str = ""
     settle: Callable[[bool], Awaitable[str]] | None = None
     decide: Callable[[bool, str], Awaitable[str]] | None = None
+    barred: NodeId | None = None
     settling: bool = False
     published: bool = True
     on_close: Callable[[], None] | None = None

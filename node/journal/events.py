@@ -14,7 +14,7 @@ from hive.redaction.redact import redact
 from node.agents.transcript import encodable, fit
 
 _TASK_STATES = ("queued", "offered", "asking", "accepted", "starting", "running", "done", "failed", "cancelled", "timed_out", "refused", "lost")
-_JOB_WORDS = ("started", "planning", "waiting", "running", "held", "ready", "accepted", "discarded", "failed", "cancelled", "step", "checked", "retried", "ordered", "stopped")
+_JOB_WORDS = ("started", "planning", "waiting", "running", "held", "ready", "accepted", "discarded", "failed", "cancelled", "step", "checked", "retried", "ordered", "blocked", "stopped")
 EVENTS = (
     *("session.started", "session.status", "session.ended", "session.context"),
     *("gate.decided", "gate.amended", "gate.mode", "rule.added", "rule.removed", "insight.shown"),

@@ -53,6 +53,7 @@ PURPOSES = {
     240: Purpose("report"),
     245: Purpose("clock"),
     250: Purpose("update", role="member"),
+    252: Purpose("jobs"),
 }
 
 

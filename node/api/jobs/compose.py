@@ -1,11 +1,110 @@
-"""Connects jobs, profiles and their history to the node."""
+"""Connects jobs, profiles and their history to the node. Their code is loaded only when it is needed."""
 
 from __future__ import annotations
 
+import logging
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
 import trio
 
+from mesh.base.errors import MeshError
+from mesh.base.ports import Incoming
 from node.api.operate.parts import OperateParts
+from node.control.call import Call
+from node.messages.jobs import GIVE, JOB_MESSAGES, PURPOSE_JOBS, JobCall, JobEnd
+from node.tasks.state.channels import closing, serve_channels
+
+if TYPE_CHECKING:
+    from node.api.jobs.parts import JobParts
+
+OPERATIONS = (
+    *("job.start", "job.list", "job.show", "job.follow", "job.order", "job.cancel", "job.discard"),
+    *("job.diff", "job.accept", "job.apply", "job.stats"),
+    *("profile.show", "profile.detect", "profile.use", "profile.reject", "profile.edit", "models.show", "models.set"),
+)
+"""Operations whose first call loads the code."""
+CHANNELS_MAX = 32
+"""Operations of other machines that are served at once; the next one is closed as busy."""
+LOOK_S = 86_400.0
+"""Interval at which a node without loaded jobs looks for old ones to delete."""
+DRAIN_S = 5.0
+"""Time in which another machine must have sent the arguments of an operation that is not served."""
+
+_log = logging.getLogger(__name__)
+
+
+def anchor_file(parts: OperateParts) -> Path:
+    """Return the file of :mod:`node.jobs.service.anchor`."""
+    return Path(parts.node.home.data_dir, "run", "jobs.anchor")
+
+
+class LazyJobs:
+    """Stands for the jobs until a command, another machine or a stored job needs them."""
+
+    def __init__(self, parts: OperateParts, nursery: trio.Nursery) -> None:
+        self._parts, self._nursery = parts, nursery
+        self._database = next(one for one in parts.databases if one.path == parts.node.home.tasks_db)
+        self._loaded: JobParts | None = None
+        self._loading = trio.Lock()
+
+    async def load(self) -> JobParts:
+        """Load and start the jobs, unless that has been done."""
+        async with self._loading:
+            if self._loaded is None:
+                with trio.CancelScope(shield=True):
+                    await trio.to_thread.run_sync(__import__, "node.api.jobs.assembly")  # In a thread, so that hooks are still answered.
+                    from node.api.jobs.assembly import assemble
+
+                    self._loaded = await assemble(self._parts, self._database, anchor_file(self._parts), self._nursery)
+        return self._loaded
+
+    async def call(self, call: Call) -> object:
+        """Run an operation."""
+        return await (await self.load()).verbs[call.verb](call)
+
+    async def serve(self, incoming: Incoming) -> None:
+        """Serve an operation of another machine; the table of purposes admits only the owner's."""
+        try:
+            async with closing(incoming.channel):
+                opened = JOB_MESSAGES.decode_untrusted(incoming.request, bytes_max=256)
+                if isinstance(opened, JobCall) and (opened.verb == GIVE or self._count_jobs(1 << 62)):
+                    await (await self.load()).jobs.serve(opened.verb, incoming.channel)
+                else:
+                    with trio.move_on_after(DRAIN_S):
+                        while await incoming.channel.receive() not in (None, JOB_MESSAGES.encode(JobEnd())):
+                            pass
+        except MeshError as error:
+            _log.info("a request about jobs failed: %s", error.message)
+
+    async def run(self) -> None:
+        """Load the jobs once there is something to do."""
+        while self._loaded is None:
+            try:
+                if self._is_needed():
+                    await self.load()
+                    return
+            except MeshError as error:
+                _log.error("the jobs cannot be loaded: %s", error.message)
+            await trio.sleep(LOOK_S)
+
+    def _count_jobs(self, before_ms: int) -> int:
+        """Count the unfinished jobs, and those that finished before a time."""
+        query = "SELECT count(*) FROM job WHERE ended_ms IS NULL OR ended_ms < ?"
+        return int(self._database.read(lambda connection: connection.execute(query, (before_ms,)).fetchall())[0][0])
+
+    def _is_needed(self) -> bool:
+        node = self._parts.node
+        return bool(self._count_jobs(node.replica.now_ms() - node.live.current.jobs_keep_d * 86_400_000))
 
 
 async def start_jobs(parts: OperateParts, nursery: trio.Nursery) -> None:
     """Start the jobs of this machine, and add the handlers of their commands."""
+    if parts.is_restored():
+        with suppress(OSError):
+            anchor_file(parts).unlink()
+    jobs = LazyJobs(parts, nursery)
+    parts.verbs.update(dict.fromkeys(OPERATIONS, jobs.call))
+    nursery.start_soon(jobs.run)
+    nursery.start_soon(serve_channels, parts.node.channels.incoming(range(PURPOSE_JOBS, PURPOSE_JOBS + 1)), parts.node.replica, jobs.serve, CHANNELS_MAX)

@@ -27,6 +27,7 @@ class LimitParts:
         life: Restarts a session from its checkpoint.
         ledger: Set by ``start_spend``.
         quota: Set by ``start_quota``.
+        left_usd: Returns the money that the limits leave to the tasks of a project, or None; set by ``start_budgets``.
         pauses: The sessions that are paused at the gate.
     """
 
@@ -40,6 +41,7 @@ class LimitParts:
     life: SessionLife = field(default_factory=SessionLife)
     ledger: Ledger | None = None
     quota: QuotaTracker | None = None
+    left_usd: Callable[[str], float | None] = field(init=False)
     pauses: Pauses = field(init=False)
 
     def __post_init__(self) -> None:

@@ -149,6 +149,13 @@ class Budgets:
             self.wake()
         return next((("a limit is reached" if one.is_reached else "a limit cannot be checked", one.line.text) for one in held), ("", ""))
 
+    def left_usd(self, project: str) -> float | None:
+        """Return the money that the limits of the day, the week and a project leave to all its agents; None without such a line."""
+        lines = [line for line in self._own if line.measure == "usd" and line.per in ("day", "week", "project")]
+        if lines:
+            self.meter.begin()
+        return min((max(0, one.bound - (one.used or 0)) / 1e6 for one in self.meter.standings(lines, Subject("", "", project, True))), default=None)
+
     def veto(self, agent: str, session: str) -> str:
         """Return the reason why a session must not be replaced by a new one, which would have a new count."""
         if self.acts.pauses.of(agent, session):

@@ -1,0 +1,28 @@
+"""The anchor of a home: an empty file whose change time no copy keeps, so that a job does not also run in a clone or a restored backup."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from mesh.base.errors import OurFault
+
+
+def read_anchor(path: Path) -> str:
+    """Return the mark of this home, and create its file if it is missing.
+
+    Raises:
+        OurFault: The file cannot be created.
+    """
+    try:
+        if not path.exists():
+            path.touch(0o600)
+            for synced in (path, path.parent):
+                handle = os.open(synced, os.O_RDONLY)
+                try:
+                    os.fsync(handle)
+                finally:
+                    os.close(handle)
+        return str(path.stat().st_ctime_ns)
+    except OSError as error:
+        raise OurFault(f"{path} cannot be created: {error.strerror}", hint="check the disk and the permissions of the folder") from None

@@ -1,0 +1,514 @@
+"""All jobs of this machine: starts, loads, shows, steers and deletes them."""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import msgspec
+import trio
+
+from mesh.base.clock import rfc3339
+from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.names import base32
+from node.inbox.decisions import Decision, Decisions
+from node.jobs import engine, view
+from node.jobs.history.history import History
+from node.jobs.line.base import Base, take_base
+from node.jobs.line.line import Line
+from node.jobs.profile.profiles import Profiles
+from node.jobs.service.anchor import read_anchor
+from node.jobs.service.journal_rows import notice_of, rows_of
+from node.jobs.service.performer import Performer, history_origin, remaining, site_of
+from node.jobs.service.runner import FAULTS, JobRun
+from node.jobs.service.start import UNFINISHED_MAX, Brief, StartRequest, check_agent
+from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Json, Origin, Stored, UnreadableJob
+from node.jobs.state.actions import Action, Ask, Record
+from node.jobs.state.events import Conditions, Event, Order
+from node.jobs.state.job import ENDED, Job
+from node.jobs.work.work import Work
+from node.journal.journal import Journal
+from node.tasks.requester.agent_limits import caller_id
+from node.tasks.state.brakes import wait_for_hold
+from node.tasks.state.context import TaskContext
+
+MACHINES_S = 30.0
+"""Interval at which the machines that can take a job's tasks are counted."""
+SWEEP_S = 3_600.0
+"""Interval at which old jobs are deleted."""
+CLOSE_S = 5.0
+"""Time for which an order that ends a job waits until its tasks and refs are gone."""
+GIVEN_D_MIN = 90
+"""Days for which the base of a job that runs elsewhere is kept at least."""
+DAY_MS = 86_400_000
+COPIED = "this home is a copy or was restored from a backup, so the job may have gone on elsewhere"
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class JobPorts:
+    """The parts of the node that jobs use.
+
+    Attributes:
+        anchor: The file of :mod:`node.jobs.service.anchor`.
+        is_restored: Returns whether the home was restored from a backup and has not resumed.
+        left_usd: Returns the money that the limits leave to a project, or None.
+        announce: Sends a notice with the name of its event.
+        keep_d: Returns the setting ``jobs.keep_d``.
+        cancel_task: Cancels a task by its id.
+    """
+
+    context: TaskContext
+    store: JobStore
+    journal: Journal
+    decisions: Decisions
+    work: Work
+    history: History
+    profiles: Profiles
+    anchor: Path
+    is_restored: Callable[[], bool]
+    left_usd: Callable[[str], float | None]
+    announce: Callable[[str, str], None]
+    keep_d: Callable[[], int]
+    cancel_task: Callable[[str], Awaitable[None]]
+
+
+class Jobs:
+    """The jobs whose home is this machine. Unfinished ones are in memory, each with its runner.
+
+    Attributes:
+        hold_by: Each gets the id and the tag of a job, and returns a reason why it must start no new step, or nothing.
+        followers: Commands that follow each job; without one, its end is sent as a notice.
+    """
+
+    def __init__(self, ports: JobPorts, nursery: trio.Nursery) -> None:
+        self.ports = ports
+        self.hold_by: list[Callable[[str, str], str]] = [lambda id_, _: self._held.get(id_, "")]
+        self.followers = Counter[str]()
+        self._nursery = nursery
+        self._performer = Performer(ports.context, ports.work, ports.history, ports.decisions, nursery, self._notify)
+        self._anchor = read_anchor(ports.anchor)
+        self._runs: dict[str, JobRun] = {}
+        self._held: dict[str, str] = {}
+        self._changed = trio.Event()
+        self._starting = trio.Lock()
+        ports.work.on_change = self._notify
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Go on with the unfinished jobs, and wake them when a brake changes, until cancelled."""
+        for id_ in self.ports.store.unfinished():
+            try:
+                self._load(id_)
+            except (UnreadableJob, MeshError) as error:
+                _log.error("job %s cannot go on: %s", id_, error)
+        task_status.started()
+        while True:
+            await self.ports.context.brakes.changed().wait()
+            self.wake()
+
+    def changed(self) -> trio.Event:
+        """Return the event that the next change of any job sets."""
+        return self._changed
+
+    def wake(self) -> None:
+        """Have the conditions of all jobs looked at."""
+        for run in self._runs.values():
+            run.wake()
+
+    def hold(self, id_: str, reason: str) -> None:
+        """Keep a job from starting new steps while the node runs; an empty reason frees it."""
+        self._held = {key: why for key, why in (self._held | {id_: reason}).items() if why}
+        self.wake()
+
+    def _notify(self) -> None:
+        self._changed.set()
+        self._changed = trio.Event()
+
+    # Loading ---------------------------------------------------------------------------------------------------
+
+    def _load(self, id_: str) -> JobRun:
+        if id_ not in self._runs:
+            run = JobRun(self.ports.store.get(id_), self.ports.store, self)
+            if not run.is_closed and run.origin.anchor != self._anchor:
+                run.stop = COPIED
+            self._add(run)
+        return self._runs[id_]
+
+    def _add(self, run: JobRun) -> None:
+        async def keep() -> None:
+            try:
+                await run.run()
+            finally:
+                del self._runs[run.id]
+
+        self._runs[run.id] = run
+        self._nursery.start_soon(keep)
+
+    @contextmanager
+    def using(self, id_: str) -> Iterator[JobRun]:
+        """Keep a job loaded during a block.
+
+        Raises:
+            Refused: It cannot be read.
+        """
+        try:
+            run = self._load(id_)
+        except UnreadableJob as error:
+            raise Refused(f"job {id_[:12]} cannot be read: {error}", reason="unreadable", hint=f"see hivemesh job show {id_[:12]}") from None
+        run.users += 1
+        try:
+            yield run
+        finally:
+            run.users -= 1
+            if run.is_closed:
+                run.wake()
+
+    def find(self, prefix: str) -> str | None:
+        """Return the id of the one job here with a prefix, or None; raises Usage for several."""
+        found = self.ports.store.find(prefix) if prefix else []
+        if len(found) > 1:
+            raise Usage(f"{prefix[:40]!r} matches several jobs: {', '.join(one[:12] for one in found)}", hint="type more characters of the id")
+        return found[0] if found else None
+
+    def origin_of(self, id_: str) -> Origin | None:
+        """Return the origin of a job; None if it cannot be read."""
+        try:
+            return self._runs[id_].origin if id_ in self._runs else self.ports.store.get(id_).origin
+        except UnreadableJob:
+            return None
+
+    # Starting --------------------------------------------------------------------------------------------------
+
+    async def start(self, request: StartRequest) -> Json:
+        """Start a job on this machine; returns it with ``notes`` for the person.
+
+        Raises:
+            Refused: There is no repository, the tree needs a yes, a goal meets a hold, or a limit is reached.
+        """
+        async with self._starting:
+            id_, base, notes = await self.prepare(request)
+            try:
+                caller = base32(caller_id(self.ports.context, request.agent)) if request.agent else ""
+                found = await self.create(id_, request.brief(), Origin(base, caller=caller, tag=request.tag))
+            except BaseException:
+                with trio.CancelScope(shield=True):
+                    await self.forget_base(id_, base)
+                raise
+        limits = [f"limits of this job, because an agent started it: ${found['budget_usd']:.2f}"] if request.agent else []
+        return found | {"notes": [*notes, *limits]}
+
+    async def prepare(self, request: StartRequest) -> tuple[str, Base, tuple[str, ...]]:
+        """Check a request and store its tree; returns the id of its job, the base, and notes for the person."""
+        context, agent, yes = self.ports.context, request.agent, request.settings.yes
+        self.check_room()
+        if agent is not None:
+            caller = base32(caller_id(context, agent))
+            check_agent(context, agent, None, has_job=any(run.origin.caller == caller and run.job.state not in ENDED for run in self._runs.values()))
+        id_ = base32(context.entropy(16))
+        try:
+            taken = await take_base(context, id_, request.cwd, yes=yes, setup_yes=yes)
+        except trio.Cancelled:
+            with trio.CancelScope(shield=True):
+                await self.forget_base(id_, Base(str(request.cwd), "", ""))
+            raise
+        try:
+            if agent is not None:
+                check_agent(context, agent, taken.base.project, has_job=False)
+            self.check_not_held(request.brief(), taken.base.project)
+        except Refused:
+            await self.forget_base(id_, taken.base)
+            raise
+        return id_, taken.base, taken.notes
+
+    async def forget_base(self, id_: str, base: Base) -> None:
+        """Delete the refs of a job that was not stored."""
+        if not self.ports.store.find(id_):
+            await Line(self.ports.context, id_, base).remove()
+
+    def check_room(self) -> None:
+        """Refuse a further job if there are too many."""
+        if len(self.ports.store.unfinished()) >= UNFINISHED_MAX:
+            raise Refused(f"this machine has {UNFINISHED_MAX} unfinished jobs, which is the limit", reason="limit", hint="wait for one or cancel one: hivemesh job list")
+
+    def check_not_held(self, brief: Brief, project: str) -> None:
+        """Refuse a new goal under a hold, since its plan would be out of date by the end of it; a task file waits."""
+        if brief.is_planned and (hold := self.ports.context.store.hold_on(project)):
+            raise Refused(f"no new goal starts: {wait_for_hold(hold, mine=True).detail}", reason="hold")
+
+    def new_job(self, id_: str, brief: Brief, base: Base) -> Job:
+        """Make the first state of a job."""
+        return engine.new_job(
+            id_, project=base.project, text=brief.text, base=base.commit, now=self.now(), settings=brief.settings, plan=brief.plan, branch=base.branch,
+            budget_usd=brief.budget_usd, parallel=brief.parallel,
+        )  # fmt: skip
+
+    async def create(self, id_: str, brief: Brief, origin: Origin) -> Json:
+        """Store a job whose base is in its repository, and run it."""
+        ports, top, job = self.ports, Path(origin.base.top), self.new_job(id_, brief, origin.base)
+        origin = msgspec.structs.replace(origin, anchor=self._anchor)
+        profile = await (ports.profiles.current if job.is_planned else ports.profiles.for_task_file)(top, job.plan.profile)
+        await ports.history.begin(history_origin(job, origin))
+        run = JobRun(Stored(origin, msgspec.json.encode(job)), ports.store, self, is_new=True)
+        run.machines = max(1, len(await ports.work.machines(top)))
+        with trio.CancelScope(shield=True):
+            self._runs[id_] = run  # So that other jobs count its money during the commit.
+            try:
+                await run.apply(None, profile=profile)
+            finally:
+                del self._runs[id_]
+            self._add(run)
+        return self._json(run, details=True)
+
+    # The surroundings of runners -------------------------------------------------------------------------------
+
+    def now(self) -> float:
+        """Return the seconds since the epoch."""
+        return self.ports.context.now_ms() / 1000
+
+    def conditions(self, run: JobRun) -> Conditions:
+        """Return the present conditions of a job; a brake that cannot be read holds."""
+        ports, project = self.ports, run.job.project
+        try:
+            hold, left_usd = ports.context.store.hold_on(project), ports.left_usd(project)
+        except MeshError:
+            return Conditions(held="its holds or limits cannot be read; see hivemesh doctor", left_usd=run.job.left_usd, machines=run.machines)
+        reasons = (
+            "it waits for a yes in the inbox" if run.origin.approval else "",
+            wait_for_hold(hold, mine=True).detail if hold else "",
+            ports.work.alone(),
+            *(ask(run.id, run.origin.tag) for ask in self.hold_by),
+        )
+        if left_usd is not None:
+            others_usd = sum(other.reserved_usd for other in self._runs.values() if other is not run)
+            left_usd = max(0, math.floor(round(100 * (left_usd - others_usd), 4))) / 100
+        return Conditions(held=next(filter(None, reasons), ""), left_usd=left_usd, machines=run.machines)
+
+    def summary(self, job: Job, origin: Origin) -> Json:
+        """Return a job's row in lists."""
+        me = self.ports.context.directory.me
+        return view.job_json(job, node=base32(me.node), name=me.name, details=False) | _more_fields(job, origin)
+
+    def committed(self, run: JobRun, before: Job | None, event: Event | None) -> None:
+        """Write the journal's rows, and send the notice."""
+        for name, fields in rows_of(before, run.job, event):
+            self.ports.journal.record(name, **fields)
+            if not self.followers[run.id] and (text := notice_of(name, run.job)):
+                self.ports.announce(name, text)
+        if before is not None and run.job.left_usd is not None:
+            self.wake()
+        self._notify()
+
+    def stopped(self, run: JobRun) -> None:
+        """Tell of a job that cannot go on."""
+        if run.stop:
+            self.ports.journal.record("job.stopped", job=run.id, project=run.job.project or None, what=run.job.text.partition("\n")[0], reason=run.stop)
+            self.ports.announce("job.stopped", f"job {run.id[:12]} is stopped: hivemesh job show {run.id[:12]}")
+        self._notify()
+
+    async def perform(self, run: JobRun, action: Action, begin: Callable[[], None]) -> Event | None:
+        """Carry out an action."""
+        return await self._performer.perform(run, action, begin)
+
+    async def finish(self, run: JobRun) -> None:
+        """Do what follows from the end of a job."""
+        self._held.pop(run.id, None)
+        await self._performer.finish(run)
+
+    async def accompany(self, run: JobRun) -> None:
+        """Get a job its approval and its profile, and count its machines, until cancelled."""
+        top = Path(run.origin.base.top)
+        if run.origin.approval and run.job.state not in ENDED:
+            await self._wait_approval(run)
+        if run.job.profile is None and run.job.state not in ENDED:
+            try:
+                profile = await self.ports.profiles.wait(top, run.job.plan.profile)
+            except (Refused, Usage) as error:
+                await run.insist(partial(run.fail, error.message))
+            else:
+                await run.insist(partial(run.apply, None, profile=profile))
+        while True:
+            await trio.sleep(MACHINES_S)
+            with suppress(MeshError):
+                run.machines = max(1, len(await self.ports.work.machines(top))) if run.job.state == "running" else run.machines
+
+    async def _wait_approval(self, run: JobRun) -> None:
+        key, done = f"{run.id}/approval", trio.Event()
+        giver = next((one for one in self.ports.context.directory.members() if base32(one.node) == run.origin.given_by), None)
+
+        async def settle(option: str, _: str) -> str:
+            if option == "run":
+                await run.set_origin(msgspec.structs.replace(run.origin, approval=""))
+                done.set()
+            elif option == "refuse":
+                await run.fail(f"it was refused on {self.ports.context.directory.me.name}")
+            else:
+                raise Usage("that item takes allow or deny")
+            return ""
+
+        what = f"job {run.id[:12]}: {giver.name if giver else 'another machine'} wants to run a job here"
+        try:
+            decision = Decision(key, "gate", what, run.origin.approval, settle, ("run", "refuse"), run.job.project, barred=giver and giver.node)
+            run.items[key] = await self.ports.decisions.open(decision)
+            self._notify()
+            await done.wait()
+        finally:
+            run.items.pop(key, None)
+            self.ports.decisions.withdraw(key)
+
+    async def run_anchor(self) -> None:
+        """Stop the unfinished jobs if the home turns out to be restored, as the first synchronisation may show."""
+        while self.ports.is_restored():
+            await trio.sleep(CLOSE_S)  # The anchor was replaced at the start.
+        while not self.ports.is_restored():
+            await (trio.sleep(1) if self._runs else self._changed.wait())
+        with suppress(OSError, MeshError):
+            self.ports.anchor.unlink(missing_ok=True)
+            self._anchor = read_anchor(self.ports.anchor)
+        for run in self._runs.values():
+            if not run.is_closed:
+                run.stop = COPIED
+                run.wake()
+                self.stopped(run)
+
+    # Showing ---------------------------------------------------------------------------------------------------
+
+    def listed(self, *, all_: bool = False) -> list[Json]:
+        """List the unfinished jobs and the newest finished ones, newest first."""
+        store = self.ports.store
+        unfinished = [self.json(id_, details=False) for id_ in store.unfinished()]
+        return sorted([*unfinished, *map(self._completed, store.finished(ALL_MAX if all_ else LISTED_MAX))], key=lambda row: row["created"] or "", reverse=True)
+
+    def json(self, id_: str, *, details: bool = True) -> Json:
+        """Convert a job to the JSON object that scripts rely on; of one that cannot be read, as much as is known."""
+        store = self.ports.store
+        try:
+            return self._json(self._runs.get(id_) or JobRun(store.get(id_), store, self), details=details)
+        except UnreadableJob as error:
+            row = self._completed(store.summary(id_))
+            if id_ not in store.unfinished():
+                return row
+            return row | {"state": "held", "reason": f"{error}; to give it up: hivemesh job cancel {id_[:12]}", "needs_person": True, "actions": []}
+
+    def _completed(self, summary: Json) -> Json:
+        me = self.ports.context.directory.me
+        empty = Job(summary["job"], "", "", "", "", 0, engine.Settings(), state="cancelled")
+        here = {} if summary.get("given_to") else {"node": base32(me.node), "name": me.name}
+        return self.summary(empty, Origin(Base("", "", ""))) | summary | here
+
+    def _json(self, run: JobRun, *, details: bool) -> Json:
+        job, ports, me = run.job, self.ports, self.ports.context.directory.me
+        left_s = None if job.state in ENDED else ports.history.left_s(history_origin(job, run.origin), *remaining(job, self.now()))
+        lessons = ports.history.lessons_of(job.id) if details else {}
+        row = view.job_json(job, node=base32(me.node), name=me.name, inbox=list(run.items.values()), left_s=left_s, lessons=lessons, details=details)
+        row |= _more_fields(job, run.origin)
+        waits = {pending.step: why for id_, pending in job.pending.items() if (why := ports.work.waiting(id_))}
+        for step in row["steps"]:
+            step["reason"] = waits.get(step["step"], step.get("reason"))
+        if job.is_planned and job.profile is None and job.state == "waiting":
+            row["reason"] = ports.profiles.why(Path(run.origin.base.top))
+        if "" in waits and job.state not in ENDED:
+            row["reason"] = waits[""]
+        if run.origin.approval and run.items:
+            row["needs_person"] = True
+        if run.stop:
+            ways = f"to go on here: hivemesh job resume {job.id[:12]}; to give it up: hivemesh job cancel {job.id[:12]}"
+            return row | {"state": "held", "reason": f"{run.stop}; {ways}", "needs_person": True, "actions": _STOPPED_ACTIONS}
+        return row | ({"state": "held", "reason": run.trouble} if run.trouble else {})
+
+    def is_at_rest(self, row: Json, *, through: bool) -> bool:
+        """Return whether a command that follows a job ends at this row of it; with ``through`` only at the job's end."""
+        run = self._runs.get(row["job"])
+        outbox = () if run is None or run.stop else run.outbox.values()
+        if row["state"] in ENDED:
+            return not any(isinstance(action, Record) for action in outbox)
+        if through or (run is not None and any(isinstance(action, Ask) and action.id not in run.items for action in outbox)):
+            return False
+        return bool(row["needs_person"]) or (run is not None and run.job.is_planned and run.job.profile is None and not run.origin.approval)
+
+    # Steering --------------------------------------------------------------------------------------------------
+
+    async def order(self, id_: str, order: Order) -> Json:
+        """Give a job an order, and return the job after it.
+
+        Raises:
+            Refused, Usage: The order does not apply.
+        """
+        is_giving_up = order.verb in ("cancel", "discard") and not order.step
+        try:
+            self._load(id_)
+        except UnreadableJob:
+            if is_giving_up:
+                return await self._abandon(id_, order, with_tasks=True)
+        with self.using(id_) as run:
+            if run.stop and is_giving_up:
+                return await self._abandon(id_, order, with_tasks=run.stop != COPIED)
+            if run.stop and order.verb != "resume":
+                raise Refused(f"job {id_[:12]} takes no orders: {run.stop}", reason="stopped", hint=f"hivemesh job resume {id_[:12]}, or hivemesh job cancel {id_[:12]}")
+            if run.origin.anchor != self._anchor:
+                await run.set_origin(msgspec.structs.replace(run.origin, anchor=self._anchor))
+            if run.stop:
+                run.stop = ""
+                run.wake()
+                self._notify()
+            else:
+                await run.apply(order)
+            with trio.move_on_after(CLOSE_S):
+                while run.job.state in ENDED and not run.is_closed and not run.stop:
+                    await self._changed.wait()
+            return self._json(run, details=True)
+
+    async def _abandon(self, id_: str, order: Order, *, with_tasks: bool) -> Json:
+        """End a job whose engine cannot be used; its refs stay until it is deleted."""
+        store = self.ports.store
+        if id_ in store.unfinished():
+            for task in store.tasks(id_) if with_tasks else ():
+                await self.ports.cancel_task(task)
+            ended = {"state": "cancelled", "reason": order.text or "it was given up", "ended": rfc3339(self.ports.context.now_ms()), "needs_person": False, "actions": []}
+            await store.abandon(id_, store.summary(id_) | ended | {"steps": [], "inbox": []}, self.ports.context.now_ms())
+            self.ports.journal.record("job.cancelled", job=id_, reason=ended["reason"])
+        if run := self._runs.get(id_):
+            run.is_closed, run.reserved_usd = True, 0
+            run.wake()
+        self._notify()
+        return self._completed(store.summary(id_))
+
+    async def run_sweeps(self, after: Callable[[], Awaitable[None]]) -> None:
+        """Delete the jobs that finished long ago with their refs, and then call a function; now and every hour."""
+        while True:
+            try:
+                await self._sweep()
+                await after()
+            except FAULTS as fault:
+                _log.warning("old jobs were not all deleted: %s", fault)
+            await trio.sleep(SWEEP_S)
+
+    async def _sweep(self) -> None:
+        ports, now_ms = self.ports, self.ports.context.now_ms()
+        oldest = set(ports.store.finished_before(now_ms - GIVEN_D_MIN * DAY_MS))
+        for id_ in ports.store.finished_before(now_ms - ports.keep_d() * DAY_MS):
+            origin = self.origin_of(id_)
+            if id_ in self._runs or (origin is not None and origin.given_to and id_ not in oldest):
+                continue
+            if origin is not None:
+                await Line(ports.context, id_, origin.base).remove()
+            await ports.store.delete(id_)
+
+
+_STOPPED_ACTIONS = [{"do": do, "label": do.capitalize(), "needs": "confirm", "refused": None} for do in ("resume", "cancel")]
+
+
+def _more_fields(job: Job, origin: Origin) -> Json:
+    return {
+        "repository": None if origin.given_by else origin.base.top or None,
+        "created": rfc3339(int(job.created * 1000) or None),
+        "ended": rfc3339(int(job.ended * 1000) or None) if job.state in ENDED else None,
+        "needs_person": engine.needs_person(job),
+        "reachable": True,
+    }

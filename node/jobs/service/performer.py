@@ -1,0 +1,136 @@
+"""Carries out the actions of jobs, each by the part that it belongs to: tasks, the line, the history or the inbox."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import MeshError, Refused
+from node.inbox.decisions import Decision, Decisions
+from node.jobs.history.estimate import Remaining, estimate_text
+from node.jobs.history.history import History
+from node.jobs.history.origin import Origin as HistoryOrigin
+from node.jobs.line.line import Line
+from node.jobs.service.runner import JobRun
+from node.jobs.service.start import within_agent_limits
+from node.jobs.service.store import Origin
+from node.jobs.state.actions import Action, Ask, Inspect, Merge, MoveLine, Record, RunAgent, RunCommand
+from node.jobs.state.events import Answered, Done, Ended, Event, Started
+from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job
+from node.jobs.work.ports import JobSite
+from node.jobs.work.work import Work
+from node.tasks.state.context import TaskContext
+
+
+def history_origin(job: Job, origin: Origin) -> HistoryOrigin:
+    """Return a job as the history knows it."""
+    return HistoryOrigin(job.id, origin.base.repository_id or origin.base.top, job.project, origin.base.top, job.text)
+
+
+def site_of(job: Job, origin: Origin) -> JobSite:
+    """Return a job as its tasks know it."""
+    return JobSite(job=job.id, top=Path(origin.base.top), title=job.text.partition("\n")[0], by_agent=bool(origin.caller))
+
+
+def remaining(job: Job, now: float) -> tuple[list[Remaining], int]:
+    """Return the unfinished steps of a job for an estimate, and the number that may run at one time."""
+    steps = [
+        Remaining(name, step.plan.size if job.is_planned else "file", step.plan.after, now - step.began if step.state in STEP_ACTIVE and step.began else 0)
+        for name, step in job.steps.items()
+        if step.state not in STEP_ENDED
+    ]
+    return steps, job.parallel or job.plan.parallel or (job.settings.writers if job.is_planned else job.settings.parallel)
+
+
+@dataclass(frozen=True, slots=True)
+class Performer:
+    """The parts that act for all jobs.
+
+    Attributes:
+        changed: Called when a job has a new inbox item.
+    """
+
+    context: TaskContext
+    work: Work
+    history: History
+    decisions: Decisions
+    nursery: trio.Nursery
+    changed: Callable[[], None]
+
+    async def perform(self, run: JobRun, action: Action, begin: Callable[[], None]) -> Event | None:
+        """Carry out an action; see :meth:`node.jobs.service.runner.Surroundings.perform`."""
+        if isinstance(action, RunAgent | RunCommand):
+            return await self._run_task(run, action, begin)
+        begin()
+        if isinstance(action, Inspect | Merge | MoveLine):
+            return await Line(self.context, run.id, run.origin.base).perform(action)
+        if isinstance(action, Record):
+            step = run.job.steps.get(action.step)
+            await self.history.record(history_origin(run.job, run.origin), action, brief=step.plan.prompt if step else "", line=run.job.line)
+            return Done(id=action.id)
+        if isinstance(action, Ask):
+            await self._ask(run, action)
+            return None
+        return await self.work.perform(action, site_of(run.job, run.origin), None)
+
+    async def _run_task(self, run: JobRun, action: RunAgent | RunCommand, begin: Callable[[], None]) -> Event:
+        origin, platform = history_origin(run.job, run.origin), ""
+
+        async def started(event: Started) -> None:
+            nonlocal platform
+            platform = event.platform
+            await run.insist(partial(run.apply, event))
+
+        if run.origin.caller:
+            action = within_agent_limits(action)
+        if isinstance(action, RunAgent):
+            step = run.job.steps.get(action.step)
+            action = await self.history.with_lessons(origin, action, step.plan.owns if step else None)
+        elif not run.job.pending[action.id].task and (cached := await self.history.cached(origin, action, run.job.profile)):
+            return cached
+        begin()
+        event = await self.work.perform(action, site_of(run.job, run.origin), started)
+        if isinstance(event, Ended) and isinstance(action, RunCommand):
+            return await self.history.checked(origin, action, run.job.profile, platform, event)
+        return event
+
+    async def _ask(self, run: JobRun, action: Ask) -> None:
+        """Keep an item open until its action leaves the outbox."""
+
+        async def withdraw() -> None:
+            self.decisions.withdraw(action.id)
+
+        async def settle(option: str, words: str) -> str:
+            try:
+                if run.stop:
+                    raise Refused(f"job {run.id[:12]} takes no answer: {run.stop}", reason="stopped")
+                await run.apply(Answered(id=action.id, option=option, text=words))
+            except MeshError:
+                if run.stop or action.id not in run.outbox:
+                    self.nursery.start_soon(withdraw)  # Not possible while its answer is being applied.
+                raise
+            return f"to follow the job: hivemesh job show {run.id[:12]}"
+
+        job, text = run.job, action.text
+        if action.kind == "gate" and (estimate := self.history.estimate(history_origin(job, run.origin), *remaining(job, 0))):
+            text = f"{text.rstrip()}\n\n{estimate_text(estimate)}"
+        try:
+            run.items[action.id] = await self.decisions.open(Decision(action.id, action.kind, f"job {run.id[:12]}: {action.title}", text, settle, action.options, job.project))
+            self.changed()
+            await trio.sleep_forever()
+        finally:
+            run.items.pop(action.id, None)
+            self.decisions.withdraw(action.id)
+
+    async def finish(self, run: JobRun) -> None:
+        """Tell the history of a job's end, and drop the refs that it no longer needs."""
+        job = run.job
+        await self.history.end(history_origin(job, run.origin), job.state, job.reason, job.line)
+        if job.state in ("accepted", "discarded"):
+            await self.work.release(site_of(job, run.origin))
+        if job.state == "discarded":
+            await Line(self.context, job.id, run.origin.base).remove()

@@ -1,0 +1,176 @@
+"""The tables of jobs in ``tasks.db``: each job with its outbox and its tasks. Contains only SQL and encoding."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+import msgspec
+from msgspec import Struct
+
+from mesh.base.db import Connection, Database
+from node.jobs.line.base import Base
+from node.jobs.state.actions import Action
+from node.jobs.state.job import Job
+
+FORMAT = 1
+"""Version of the stored state; a job with a higher one is left alone."""
+LISTED_MAX = 50
+"""Finished jobs that are listed without ``--all``, the newest."""
+ALL_MAX = 2_000
+"""Finished jobs that are listed with it."""
+
+Json = dict[str, Any]
+_Value = TypeVar("_Value")
+_JOBS, _ACTIONS = msgspec.json.Decoder(Job), msgspec.json.Decoder(Action)
+
+
+class UnreadableJob(ValueError):
+    """A row is damaged, or of a newer version."""
+
+
+class Origin(Struct, frozen=True, omit_defaults=True):
+    """The facts of a job that its engine does not know.
+
+    Attributes:
+        anchor: Mark of the home in which it may run; a copy of that home has another.
+        caller: Id of the agent that started it, or empty.
+        tag: Word of the part of the node that started it, such as ``idle``.
+        given_to: The machine that runs it after ``--on``; this row then only keeps its base.
+        given_by: The machine that has its repository; ``base`` then names a private one.
+        approval: The question that a person must answer before a job of another machine starts.
+    """
+
+    base: Base
+    anchor: str = ""
+    caller: str = ""
+    tag: str = ""
+    given_to: str = ""
+    given_by: str = ""
+    approval: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Stored:
+    """A job as it is on disk."""
+
+    origin: Origin
+    body: bytes
+    outbox: tuple[Action, ...] = ()
+    is_closed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """One transaction of a job.
+
+    Attributes:
+        summary: Its row in lists, which is shown even if the rest cannot be read.
+        removed: Ids of the actions that leave the outbox.
+        task: A task that is kept as long as the job is unfinished.
+        ended_ms: Set once nothing is left to do.
+    """
+
+    id: str
+    created_ms: int
+    origin: Origin
+    body: bytes
+    summary: Json
+    added: Sequence[Action] = ()
+    removed: Sequence[str] = ()
+    task: str = ""
+    ended_ms: int | None = None
+
+
+def decode_job(body: bytes) -> Job:
+    """Decode the state of a job; raises UnreadableJob."""
+    return _decoded(_JOBS, body)
+
+
+def _decoded(decoder: msgspec.json.Decoder[_Value], data: bytes) -> _Value:
+    try:
+        return decoder.decode(data)
+    except (ValueError, RecursionError, msgspec.MsgspecError) as error:
+        raise UnreadableJob(f"its stored state is damaged ({str(error)[:100]})") from None
+
+
+def _put(connection: Connection, change: Change) -> None:
+    encode = msgspec.json.encode
+    connection.execute(
+        "INSERT INTO job (id, created_ms, ended_ms, format, origin, summary, body) VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET"
+        " ended_ms = excluded.ended_ms, format = excluded.format, origin = excluded.origin, summary = excluded.summary, body = excluded.body",
+        (change.id, change.created_ms, change.ended_ms, FORMAT, encode(change.origin), encode(change.summary), change.body),
+    )
+    connection.executemany("INSERT INTO job_action (job, id, body) VALUES (?, ?, ?)", [(change.id, one.id, encode(one)) for one in change.added])
+    connection.executemany("DELETE FROM job_action WHERE job = ? AND id = ?", [(change.id, id_) for id_ in change.removed])
+    if change.task:
+        connection.execute("INSERT INTO job_task (task, job) VALUES (?, ?) ON CONFLICT DO NOTHING", (change.task, change.id))
+
+
+def _summary(id_: str, data: bytes) -> Json:
+    try:
+        found = msgspec.json.decode(data, type=Json)
+    except (ValueError, RecursionError, msgspec.MsgspecError):
+        found = {}
+    return found | {"job": id_}
+
+
+class JobStore:
+    """Reads and writes jobs. A failure raises StorageFull, Damaged or OurFault, and then nothing was written."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+
+    def _rows(self, query: str, *values: str | int) -> list[tuple[Any, ...]]:
+        return self._database.read(lambda connection: connection.execute(query, values).fetchall())
+
+    async def put(self, change: Change) -> None:
+        """Write a job and the change of its outbox; returns once they are on disk."""
+        await self._database.write(lambda connection: _put(connection, change))
+
+    async def abandon(self, id_: str, summary: Json, now_ms: int) -> None:
+        """Finish a job without its engine, for good."""
+
+        def write(connection: Connection) -> None:
+            connection.execute("UPDATE job SET ended_ms = ?, summary = ?, body = x'' WHERE id = ?", (now_ms, msgspec.json.encode(summary), id_))
+            connection.execute("DELETE FROM job_action WHERE job = ?", (id_,))
+
+        await self._database.write(write)
+
+    async def delete(self, id_: str) -> None:
+        """Delete a finished job."""
+        await self._database.write(lambda connection: connection.execute("DELETE FROM job WHERE id = ? AND ended_ms IS NOT NULL", (id_,)).fetchall())
+
+    def get(self, id_: str) -> Stored:
+        """Read a job with its outbox; raises UnreadableJob."""
+        for format_, origin, body, ended_ms in self._rows("SELECT format, origin, body, ended_ms FROM job WHERE id = ?", id_):
+            if format_ > FORMAT:
+                raise UnreadableJob("a newer version of HiveMesh has stored it")
+            outbox = tuple(_decoded(_ACTIONS, data) for (data,) in self._rows("SELECT body FROM job_action WHERE job = ? ORDER BY rowid", id_))
+            return Stored(_decoded(msgspec.json.Decoder(Origin), origin), body, outbox, ended_ms is not None)
+        raise UnreadableJob("it has been deleted")
+
+    def find(self, prefix: str) -> list[str]:
+        """List some ids with a prefix."""
+        return [id_ for (id_,) in self._rows("SELECT id FROM job WHERE id >= ?1 AND id < ?1 || '{' LIMIT 5", prefix)]
+
+    def unfinished(self) -> list[str]:
+        """List the ids of the jobs with something left to do, oldest first."""
+        return [id_ for (id_,) in self._rows("SELECT id FROM job WHERE ended_ms IS NULL ORDER BY created_ms")]
+
+    def finished_before(self, before_ms: int) -> list[str]:
+        """List the ids of the jobs that finished before a time."""
+        return [id_ for (id_,) in self._rows("SELECT id FROM job WHERE ended_ms < ?", before_ms)]
+
+    def summary(self, id_: str) -> Json:
+        """Read a job's row of lists."""
+        return next((_summary(id_, data) for (data,) in self._rows("SELECT summary FROM job WHERE id = ?", id_)), {"job": id_})
+
+    def finished(self, count: int) -> list[Json]:
+        """Read the rows of the newest finished jobs."""
+        return [_summary(*row) for row in self._rows("SELECT id, summary FROM job WHERE ended_ms IS NOT NULL ORDER BY ended_ms DESC LIMIT ?", count)]
+
+    def tasks(self, id_: str) -> list[str]:
+        """List the ids of a job's tasks."""
+        return [task for (task,) in self._rows("SELECT task FROM job_task WHERE job = ?", id_)]
