@@ -45,7 +45,7 @@ class NodeHandlers:
         value = CHANGES[how](self.home, key, text) if how in CHANGES else None
         if value is None:
             raise Usage(f"how a setting changes must be one of {', '.join(CHANGES)}")
-        return {"key": key, "value": value, "applied": key in self.reload()}
+        return {"key": key, "value": value, "applied": key in self.reload() or key.startswith("models.")}
 
     def _save(self, call: Call) -> object:
         if not isinstance(changes := call.args["changes"], dict) or not changes:

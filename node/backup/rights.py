@@ -95,8 +95,8 @@ def _gate(folder: Path, restored: bool) -> Iterator[Right]:
 
 
 def _files(folder: Path) -> Iterator[Right]:
-    """List the files that get into tasks, and the prices by which limits are counted."""
-    for name in ("prices.txt", *(CARRY + name for name in names_below(str(folder / CARRY)))):
+    """List the files that get into tasks, the prices by which limits are counted, and the commands that jobs run."""
+    for name in ("prices.txt", "profiles.json", *(CARRY + name for name in names_below(str(folder / CARRY)))):
         if (folder / name).exists():
             with (folder / name).open("rb") as file:
                 yield Right("file", name, file_digest(file, "blake2b").digest())

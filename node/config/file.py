@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import Damaged, OurFault, Refused, Usage
+from node.config.models import flat_keys
 
 FILE_BYTES_MAX = 256 * 1024
 """Bytes of the settings file; a larger one is refused."""
@@ -250,7 +251,9 @@ def _flat(path: Path, text: str) -> dict[str, object]:
         raise Usage(f"{path} is not valid TOML: {_copied(text) or error}", hint="fix that line, or move the file away") from None
     flat: dict[str, object] = {}
     for key, value in tree.items():
-        if isinstance(value, dict):
+        if key == "models":
+            flat.update(flat_keys(key, value))
+        elif isinstance(value, dict):
             flat.update({f"{key}.{inner}": deeper for inner, deeper in value.items()})
         else:
             flat[key] = value

@@ -11,6 +11,7 @@ from mesh.base.errors import Usage
 from mesh.base.names import NAME_BYTES_MAX, clean_name
 from node.config.addresses import read_endpoint
 from node.config.file import Value
+from node.config.models import check_field, split_key
 from node.gate.rules.grammar import parse_rule_untrusted
 from node.messages.tasks import VARIABLES_MAX
 from node.tasks.executor.egress_rules import is_place
@@ -31,7 +32,7 @@ PATHS_MAX = 32
 
 Kind = Literal[
     "text", "line", "switch", "number", "choice", "addresses", "address or off", "folders", "paths", "places", "policy", "rules",
-    "variables", "machines", "names", "words", "url", "file",
+    "variables", "machines", "names", "words", "url", "file", "model",
 ]  # fmt: skip
 
 
@@ -254,6 +255,10 @@ def _check_file(setting: Setting, raw: object) -> Value | None:
     return path
 
 
+def _check_model(setting: Setting, raw: object) -> Value | None:
+    return check_field(split_key(setting.key)[1], raw)
+
+
 _WORD = re.compile(r"[\w.:-]{1,64}", re.ASCII)
 _NAME = re.compile(r"(?!.{200})(~/)?(?!\.{1,2}(/|$)|\.git(/|$))[\w.+@-]+(/(?!\.{1,2}(/|$))[\w.+@-]+)*", re.ASCII)
 _MACHINE = re.compile(r"([^~]{1,63}~)?[a-z2-7]{26}")
@@ -276,6 +281,7 @@ _CHECKS = {
     "line": _check_line,
     "url": _check_url,
     "file": _check_file,
+    "model": _check_model,
 }
 SINGLE_WORDS = ("switch", "number", "choice", "address or off")
 """Kinds of settings whose value is one word or number; letter case and quotation marks make no difference."""

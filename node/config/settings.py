@@ -15,6 +15,7 @@ from mesh.base.errors import Usage
 from mesh.base.names import clean_name
 from node.config.addresses import API_PORT, MESH_PORT, Endpoint, parse_endpoint
 from node.config.file import Value, insert_item, read_keys, remove_item, write_key
+from node.config.models import split_key
 from node.config.setting import LISTS, Setting, check_value, read_typed
 from node.home.paths import Home
 from node.tasks.policy.rules import PolicyRule, read_line
@@ -262,6 +263,7 @@ class Settings:
     query_allowed_hosts: tuple[str, ...]
     log_level: str
     log_bytes_max: int
+    models: Mapping[str, str]
     warnings: tuple[str, ...] = ()
     stated: frozenset[str] = frozenset()
 
@@ -327,6 +329,7 @@ def _with_types(values: Mapping[str, Value], environ: Mapping[str, str], warning
         else:
             typed[setting.field] = value
     typed["name"] = values["name"] or clean_name(socket.gethostname().split(".")[0])
+    typed["models"] = {key: value for key, value in values.items() if key.startswith("models.")}
     assert set(typed) | {"warnings", "stated"} == {field.name for field in fields(Settings)}
     return Settings(**typed, warnings=warnings, stated=stated)  # type: ignore[arg-type]
 
@@ -354,6 +357,8 @@ def value_of(settings: Settings, key: str) -> Value | None:
     Raises:
         Usage: The setting does not exist.
     """
+    if setting_of(key).kind == "model":
+        return settings.models.get(key, "")
     value: object = getattr(settings, setting_of(key).field)
     if value is None:
         return "off"
@@ -375,6 +380,8 @@ def setting_of(key: str) -> Setting:
     """
     if key in _BY_KEY:
         return _BY_KEY[key]
+    if key.startswith("models."):
+        return Setting(key, "model", "", f"The {split_key(key)[1]} of a role in jobs.")
     close = difflib.get_close_matches(key[:64], _BY_KEY, 1)
     hint = f"did you mean {close[0]}?" if close else "list them with: hivemesh config show"
     raise Usage(f"{key[:64]!r} is not a setting", hint=hint)

@@ -82,6 +82,7 @@ PRIVILEGED = frozenset(
         *("open", "open.port", "put", "move", "move.fork"),
         *("hold.off", "report"),
         *("job.order", "job.accept", "job.discard"),
+        *("profile.use", "profile.edit", "models.set", "idle.set", "idle.run"),
         *("dashboard", "api.token", "api.tokens", "api.revoke", "phone", "phone.list", "phone.push", "phone.revoke", "share.watch", "update", "backup", "debug.bundle"),
     }
 )
@@ -105,6 +106,7 @@ TYPED = {
     "terminal.type": "type",
     "terminal.view": "a live view of a terminal",
     "terminal.close_all": "down --terminals",
+    "idle.set": "a change of the idle work",
     "job.order": "an order to a job",
     "open.port": "open --port",
     "phone.push": "phone --push",

@@ -26,7 +26,7 @@ MARK = "hivemesh.mark"
 
 def path_of(home: Home, name: str) -> str:
     """Return the place of a file in a home, whose folders for settings, data and state may be apart."""
-    if name in ("config.toml", "prices.txt") or name.partition("/")[0] == "carry":
+    if name in ("config.toml", "prices.txt", "profiles.json") or name.partition("/")[0] == "carry":
         return os.path.join(home.config_dir, name)
     return os.path.join(os.path.dirname(home.log_dir) if name in (MARK, "hivemesh.revoked") else home.data_dir, name)
 

@@ -92,6 +92,16 @@ class Home:
         return self.config_file.with_name("prices.txt")
 
     @property
+    def profiles_file(self) -> Path:
+        """The profiles of repositories."""
+        return self.config_file.with_name("profiles.json")
+
+    @property
+    def idle_file(self) -> str:
+        """The task file for the user's absences, and its state."""
+        return os.path.join(self.data_dir, "idle.json")
+
+    @property
     def say_db(self) -> Path:
         """Database of the messages that wait for sessions."""
         return self._data("say.db")

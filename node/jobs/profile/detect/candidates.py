@@ -58,7 +58,7 @@ class Candidates(NamedTuple):
 
     Attributes:
         paths: A profile with only the keys that need no proof.
-        setup: The commands that a missing ``.hivemesh/setup`` probably needs.
+        setup: The command that a missing ``.hivemesh/setup`` probably needs.
     """
 
     checks: tuple[Check, ...]
@@ -168,12 +168,14 @@ def find_candidates_untrusted(files: Files) -> Candidates:
     """Derive the candidates: what CI runs comes first, then the repository's own recipes, then the usual command of each language."""
     from_ci, by_language = _from_ci(files), (_from_python(files), _from_javascript(files), _from_compilers(files))
     found = [check for rank, check in from_ci if rank == 0] + [*_from_recipes(files), *_from_scripts(files)]
-    found += [check for checks, _ in by_language for check in checks] + [check for rank, check in from_ci if rank]
+    found += [check for rank, check in from_ci if rank == 1] + [check for checks, _ in by_language for check in checks]
+    # A guess that passes would hide tests that fail, so it is tried only if nothing else is known.
+    found = found or [check for _, check in from_ci]
     checks: dict[str, Check] = {}
     for check in found:
         checks.setdefault(check.command, check)
-    installs = [command for name, command in _LOCKS.items() if name in files.names] or ["npm install"] * bool(_package(files).get("devDependencies"))
-    setup = "" if ".hivemesh/setup" in files.contents else "; ".join(dict.fromkeys(installs))
+    installs = [command for name, command in _LOCKS.items() if name in files.names][:1] or ["npm install"] * bool(_package(files).get("devDependencies"))
+    setup = "" if ".hivemesh/setup" in files.contents else "".join(installs)
     return Candidates(tuple(checks.values())[:CHECKS_MAX], tuple(one for _, tests in by_language for one in tests), _paths(files), setup)
 
 

@@ -14,23 +14,25 @@ from typing import NamedTuple
 COMMAND_CHARS_MAX = 300
 """Characters of a command in a CI file; a longer one is no candidate."""
 _DEPTH_MAX = 16
+_JOINED_MAX = 4
 _KEY = re.compile(r"""("[^"]*"|'[^']*'|[^\s"'\[{#][^:#]*(?::[^\s:#][^:#]*)*):(?:\s+|$)""")
 _BLOCK = re.compile(r"([|>])[+\-\d]{0,2}\s*(#.*)?")
 _QUOTED = re.compile(r"""'((?:[^']|'')*)'|"((?:[^"\\]|\\.)*)\"""")
 _RUNNER = re.compile(
     r"(?<![\w-])(pytest|py\.test|unittest|tox|nox|jest|vitest|mocha|rspec|ctest|phpunit|bats|nextest|gotestsum|--test"
     r"|(cargo|go|deno|bun|mix|dotnet|swift|zig|hatch|pdm|dart|flutter|meson|bazel|mvnw?|gradlew?|rake|composer|manage\.py)( \S+){0,4} test"
-    r"|(npm|pnpm|yarn|bun|make|just|task|hatch|pdm|poe)( \S+){0,3} (test|check|ci$|verify)\S*)(?![\w./-])"
+    r"|(npm|pnpm|yarn|bun|make|just|task|hatch|pdm|poe)( \S+){0,3} (test|ci$)\S*)(?![\w./-])"
 )
-_SCRIPT = re.compile(r"(\w+=\S* )*((sh|bash|python3?|node|perl|ruby) |(?=\S*/))\S*(test|check|verify|\bci\b)\S*( |$)")
+_RECIPE = re.compile(r"\b(npm|pnpm|yarn|bun|make|just|task|hatch|pdm|poe)( \S+){0,3} (check|verify)$")
+_SCRIPT = re.compile(r"(\w+=\S* )*((sh|bash|python3?|node|perl|ruby) (\S*/)?|\S*/)(run[_-]?)?(all[_-])?(tests?|checks?|verify|ci)([_-]all)?(\.\w+)?( |$)")
 _UNFIT = re.compile(
     r"[$`]|<<|\|\| *(true|:)|[&|\\]$|(?<![\w-])(sudo|curl|wget|docker|podman|ssh|scp|apt|apt-get|apk|brew|gh|git|rm|install|uninstall|add|publish|deploy|release"
     r"|upload|push|login|--notest|--no-run|--collect-only|--version|--help|--watch|version)(?![\w-])|^(npm|yarn|pnpm) (ci|i)\b|^(yarn|pnpm)$"
 )
-_NO_WORK = re.compile(r"(echo|printf|export|set|source|\.|cd|mkdir|cp|mv|ls|cat|chmod|pwd|env|which|sleep|exit|pip3?|rustup|uv (sync|pip|venv|python))( |$)|\w+=\S*$|#")
+_NO_WORK = re.compile(r"(echo|printf|export|set|source|\.|cd|mkdir|cp|mv|ls|cat|chmod|pwd|env|which|sleep|exit|pip3?|rustup|tar|find|npm config|uv (sync|pip|venv|python))( |$)|\w+=\S*$|#")
 _CONTROL = re.compile(r"(if|then|else|elif|fi|for|while|do|done|case|esac)\b|[{}]")
 _ABOUT_TESTS = re.compile(r"test|check|verify|\bci\b", re.IGNORECASE)
-_ELSEWHERE = re.compile(r"release|publish|deploy|docs|pages|bench|fuzz|nightly|windows|e2e|integration|label|stale|lint|format|typing|codeql", re.IGNORECASE)
+_ELSEWHERE = re.compile(r"release|publish|deploy|docs|pages|bench|fuzz|nightly|windows|e2e|integration|label|stale|lint|format|typ(ing|es|echeck)|codeql", re.IGNORECASE)
 
 
 class Scalar(NamedTuple):
@@ -44,7 +46,7 @@ class CiCommand(NamedTuple):
     """A command of a CI file.
 
     Attributes:
-        rank: 0 for a known way to run tests, 1 for such a one in a job about something else, 2 for any other work.
+        rank: 0 for a known way to run tests, 1 for a recipe named check, 2 for other work that may be the tests.
     """
 
     rank: int
@@ -101,11 +103,11 @@ def _commands(script: str, folder: str, about: str) -> Iterator[CiCommand]:
             continue
         parts = [part for part in map(str.strip, line.split("&&")) if part.startswith("cd ") or not (_UNFIT.search(part) or _NO_WORK.match(part))]
         if work := [part for part in parts if part and not part.startswith("cd ")]:
-            runs_tests = any(_RUNNER.search(part) or _SCRIPT.match(part) for part in work)
+            rank = min(0 if _RUNNER.search(part) or _SCRIPT.match(part) else 1 if _RECIPE.search(part) else 2 for part in work)
             is_elsewhere = _ELSEWHERE.search(about) or _ELSEWHERE.search(line)
-            if runs_tests or not is_elsewhere:
+            if rank < 2 or not is_elsewhere:
                 moves = [f"cd {shlex.quote(folder)}"] if folder not in ("", ".", "./") else []
-                yield CiCommand(int(bool(is_elsewhere)) if runs_tests else 2, " && ".join([*moves, *filter(None, parts)]))
+                yield CiCommand(2 if is_elsewhere else rank, " && ".join([*moves, *filter(None, parts)]))
 
 
 def parse_ci_untrusted(path: str, data: bytes) -> list[CiCommand]:
@@ -120,10 +122,19 @@ def parse_ci_untrusted(path: str, data: bytes) -> list[CiCommand]:
             scripts.setdefault((keys[:4], folder[: COMMAND_CHARS_MAX + 1], about), []).append(text)
         elif keys[1:2] == ("script",):
             scripts.setdefault((keys[:1], "", f"{keys[0]} {values.get((keys[0], 'stage'), '')[:100]}"), []).append(text)
-    name = path.rpartition("/")[2]
-    return [
-        one
-        for (_, folder, about), lines in scripts.items()
-        for one in _commands("\n".join(lines), folder, f"{name} {about}")
-        if one.rank < 2 or _ABOUT_TESTS.search(about) or (len(scripts) == 1 and _ABOUT_TESTS.search(name))
-    ]
+    name, by_job = path.rpartition("/")[2], dict[object, list[CiCommand]]()
+    for (keys, folder, about), lines in scripts.items():
+        may_be_tests = _ABOUT_TESTS.search(about) or (len(scripts) == 1 and _ABOUT_TESTS.search(name))
+        by_job.setdefault(keys[:2], []).extend(one for one in _commands("\n".join(lines), folder, f"{name} {about}") if one.rank < 2 or may_be_tests)
+    return [one for commands in by_job.values() for one in (*_joined(commands), *commands)]
+
+
+def _joined(commands: list[CiCommand]) -> list[CiCommand]:
+    """Return the tests of a job as one command, if it has a few."""
+    tests = list(dict.fromkeys(one.command for one in commands if one.rank == 0))
+    return [CiCommand(0, all_of(tests))] if 1 < len(tests) <= _JOINED_MAX else []
+
+
+def all_of(commands: list[str]) -> str:
+    """Join commands to one that passes if each does."""
+    return " && ".join(f"({command})" if len(commands) > 1 and re.search(r"\bcd |[;|]", command) else command for command in commands)

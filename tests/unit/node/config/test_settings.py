@@ -36,7 +36,7 @@ def state(home, text: str) -> None:
 
 
 def test_every_row_of_the_table_has_a_field_a_sentence_and_a_valid_default():
-    assert {setting.field for setting in SETTINGS} == {field.name for field in fields(Settings)} - {"warnings", "stated"}
+    assert {setting.field for setting in SETTINGS} == {field.name for field in fields(Settings)} - {"models", "warnings", "stated"}
     for setting in SETTINGS:
         assert setting.about.endswith(".")
         assert check_value(setting, setting.default) == setting.default

@@ -1,0 +1,389 @@
+"""The profiles of this machine: detection, review, edits, and the jobs that wait for one."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any, Protocol
+
+import trio
+from msgspec.structs import replace
+
+from mesh.base.errors import MeshError, Refused, Usage
+from node.inbox.decisions import Decision, Decisions
+from node.jobs.plan.profile import ModelRow, Profile
+from node.jobs.plan.profile_keys import KEYS, override, with_value
+from node.jobs.profile.detect.candidates import find_candidates_untrusted, sample_for
+from node.jobs.profile.detect.files import read_files
+from node.jobs.profile.detection import Detection
+from node.jobs.profile.proof import Prover
+from node.jobs.profile.record import (
+    SET_CHECK,
+    Checked,
+    Record,
+    Version,
+    card_text,
+    changed_keys,
+    record_json,
+    state_of,
+    with_edit,
+    with_proof,
+)
+from node.jobs.profile.store import ProfileStore, key_of
+from node.tasks.git.repository import Repository
+
+_log = logging.getLogger(__name__)
+
+
+class Surroundings(Protocol):
+    """The parts of the node that profiles need."""
+
+    def now_ms(self) -> int:
+        """Return the time."""
+
+    def models(self) -> dict[str, ModelRow]:
+        """Return the rows of the settings."""
+
+    async def find(self, cwd: Path) -> Repository:
+        """Find the repository of a folder, or raise ``Refused``."""
+
+    def open_prover(self, name: str, repository: Repository) -> AbstractAsyncContextManager[Prover]:
+        """Record the work tree and find the machines, or raise ``Refused``."""
+
+    async def copy(self, repository_id: bytes) -> tuple[Version, bool] | None:
+        """Return another machine's profile, and whether that machine may decide for this one."""
+
+
+@dataclass(slots=True)
+class _Live:
+    """The state of a repository that does not outlive the node.
+
+    Attributes:
+        detecting: Held while a detection or a later proof runs; ``scope`` ends that.
+        progress: The present step of the detection; empty if none runs.
+        waiting: The work tree of each job that waits.
+    """
+
+    writing: trio.Lock = field(default_factory=trio.Lock)
+    detecting: trio.Lock = field(default_factory=trio.Lock)
+    editing: trio.Lock = field(default_factory=trio.Lock)
+    changed: trio.Event = field(default_factory=trio.Event)
+    scope: trio.CancelScope = field(default_factory=trio.CancelScope)
+    progress: str = ""
+    rejections: int = 0
+    waiting: list[Path] = field(default_factory=list)
+
+    def tell(self, progress: str) -> None:
+        self.progress = progress
+        self.changed.set()
+        self.changed = trio.Event()
+
+    def stop(self) -> None:
+        self.scope.cancel()
+        self.tell("")
+
+
+class Profiles:
+    """Keeps one profile for each repository. Only a person's yes or edit changes the one in use."""
+
+    def __init__(self, store: ProfileStore, around: Surroundings, decisions: Decisions, nursery: trio.Nursery) -> None:
+        self._store = store
+        self._around = around
+        self._decisions = decisions
+        self._nursery = nursery
+        self._live: dict[str, _Live] = {}
+
+    async def open_cards(self) -> None:
+        """Put the stored proposals into the inbox."""
+        for key in self._store.proposed():
+            await self._change(key, lambda record: record)
+
+    async def find(self, cwd: Path) -> Repository:
+        """Find the repository of a folder.
+
+        Raises:
+            Refused: There is none.
+        """
+        repository = await self._around.find(cwd)
+        await self._store.follow_first_commit(repository)
+        return repository
+
+    def record(self, repository: Repository) -> Record:
+        """Return the stored state of a repository."""
+        return replace(self._store.read(key_of(repository)), project=repository.project, top=str(repository.top).encode(errors="replace").decode())
+
+    async def show(self, repository: Repository) -> dict[str, Any]:
+        """Return the JSON of ``profile show``."""
+        files, key = await trio.to_thread.run_sync(read_files, repository.top), key_of(repository)
+        return record_json(self.record(repository), files.digests(), self._of(key).progress) | {"inbox": self._decisions.id_of(f"profile/{key}")}
+
+    async def for_task_file(self, top: Path, overrides: Mapping[str, object]) -> Profile:
+        """Return the profile in use, else an empty one, with all models and a plan's overrides.
+
+        Raises:
+            Usage, Refused: The overrides are invalid, or there is no repository.
+        """
+        return self._complete(await self.find(top), overrides)
+
+    async def current(self, top: Path, overrides: Mapping[str, object]) -> Profile | None:
+        """Return the profile of a planned job if it need not wait for one. Raises as :meth:`for_task_file`."""
+        await self.copy(repository := await self.find(top))
+        return profile if (profile := self._complete(repository, overrides)).check else None
+
+    async def wait(self, top: Path, overrides: Mapping[str, object]) -> Profile:
+        """Return the profile of a planned job, after a detection and a person's yes if there is none.
+
+        Raises:
+            Refused: The person rejected it, or there is no repository.
+            Usage: The overrides are invalid.
+        """
+        if profile := await self.current(top, overrides):
+            return profile
+        live = self._of(key := key_of(repository := await self.find(top)))
+        rejections = live.rejections
+        live.waiting.append(top)
+        try:
+            if not (self.record(repository).is_proposed or self.record(repository).is_in_use):
+                self.detect(repository)
+            while not (profile := self._complete(repository, overrides)).check:
+                if live.rejections != rejections:
+                    raise Refused("the repository's profile was rejected", reason="no_profile", hint=SET_CHECK)
+                await live.changed.wait()
+            return profile
+        finally:
+            live.waiting.remove(top)
+            if not live.waiting and not self._store.read(key).is_proposed:
+                self._decisions.withdraw(f"profile/{key}")
+
+    def why(self, top: Path) -> str:
+        """Say why the jobs of a work tree wait."""
+        key = next((key for key, live in self._live.items() if top in live.waiting), None)
+        state, why = ("detecting", "starting") if key is None else state_of(self._store.read(key), {}, self._of(key).progress)
+        if state == "proposed":
+            return "the repository's profile waits for your review: hivemesh profile show, then hivemesh profile use"
+        return f"the repository has no profile: {why}; name its check: {SET_CHECK}" if state == "none" else f"finding out how the repository is tested: {why}"
+
+    async def copy(self, repository: Repository) -> None:
+        """Copy the profile of another machine, unless there is something here."""
+
+        def is_empty(record: Record) -> bool:
+            return not (record.is_in_use or record.is_proposed or record.used.edited or record.trouble or self._of(key_of(repository)).progress)
+
+        def take(version: Version, is_trusted: bool, record: Record) -> Record:
+            version = _with_models(version, version.profile.models | record.used.profile.models)
+            return replace(record, **{"used" if is_trusted else "proposal": version}) if is_empty(record) else record
+
+        if repository.repository_id and is_empty(self.record(repository)) and (found := await self._around.copy(repository.repository_id)):
+            await self._change(repository, partial(take, *found))
+
+    def detect(self, repository: Repository, agreed: tuple[str, ...] = ()) -> None:
+        """Start a detection unless one runs."""
+        if not (live := self._of(key_of(repository))).progress:
+            self._start(live, partial(self._detect, repository, agreed))
+            live.tell("reading CI files and manifests")
+
+    async def follow(self, repository: Repository, tell: Callable[[str], Awaitable[None]]) -> None:
+        """Pass on the steps of a detection until none runs."""
+        live, told = self._of(key_of(repository)), ""
+        while live.progress:
+            changed = live.changed
+            if live.progress != told:
+                await tell(told := live.progress)
+            await changed.wait()
+
+    async def use(self, repository: Repository, digest: str = "") -> None:
+        """Say yes to the proposal; without one, confirm the profile for the manifests as they are.
+
+        Raises:
+            Refused: There is nothing to use, or the proposal is not the one with this digest.
+        """
+        manifests, agreed = (await trio.to_thread.run_sync(read_files, repository.top)).digests(), list[str]()
+
+        def accept(record: Record) -> Record:
+            if digest not in ("", record.digest):
+                raise Refused("the proposal has changed meanwhile", reason="changed", hint="hivemesh profile show")
+            if not (record.is_proposed or record.is_in_use):
+                raise Refused(f"there is no profile to use: {record.trouble or 'none was proposed'}", reason="no_profile", hint=f"hivemesh profile detect, or {SET_CHECK}")
+            agreed.extend(record.unproved)
+            if record.proposal:
+                return replace(record, used=record.proposal, proposal=None)
+            return replace(record, unproved=()) if record.unproved else replace(record, used=replace(record.used, manifests=manifests), trouble="", tried={})
+
+        checked = (await self._change(repository, accept)).used.checked.get("check")
+        if agreed:
+            self.detect(repository, tuple(agreed))
+        elif checked and checked.not_run_on and not self._of(key_of(repository)).progress:
+            self._start(self._of(key_of(repository)), partial(self._prove_everywhere, repository))
+
+    async def reject(self, subject: Repository | str) -> None:
+        """Drop the proposal, and end a detection and the jobs that wait for it; a profile in use stays.
+
+        Raises:
+            Refused: There is nothing to reject.
+        """
+        live = self._of(key := subject if isinstance(subject, str) else key_of(subject))
+        if not (self._store.read(key).is_proposed or live.progress or live.waiting):
+            raise Refused("no profile is proposed for this repository", reason="no_proposal", hint="hivemesh profile show")
+        live.stop()
+        live.rejections += 1
+        await self._change(key, lambda record: replace(record, proposal=None, unproved=(), trouble="" if record.is_in_use else "the proposal was rejected"))
+
+    async def prove_edit(self, repository: Repository, key: str, value: object, *, of_proposal: bool) -> Checked | None:
+        """Run the command that an edit concerns; None if there is none, or no test's name is known for it.
+
+        Raises:
+            Refused: No machine takes tasks, or git cannot read the tree.
+        """
+        record, files = self.record(repository), await trio.to_thread.run_sync(read_files, repository.top)
+        profile = with_value(((of_proposal and record.proposal) or record.used).profile, key, value)
+        command = "test_one" if key == "test_passed" else key
+        sample = sample_for(profile.test_one, files) if command == "test_one" else next((name for name in files.names if not name.endswith("/")), "")
+        if KEYS[command].kind != "command" or not value or not getattr(profile, command) or (command == "test_one" and not sample):
+            return None
+        async with self._of(key_of(repository)).editing, self._around.open_prover("profile-edit", repository) as prover:
+            return await prover.prove(command, profile, is_agreed=key == command or not of_proposal, sample=sample)
+
+    async def edit(self, repository: Repository, key: str, value: object, checked: Checked | None, *, of_proposal: bool = False) -> None:
+        """Store a validated value, also in the proposal; a check takes the proposal's place.
+
+        Raises:
+            Usage: Only the proposal should change, and there is none or it would lose its check.
+        """
+        manifests, now_ms = (await trio.to_thread.run_sync(read_files, repository.top)).digests(), self._around.now_ms()
+
+        def change(record: Record) -> Record:
+            proposal = record.proposal and with_edit(record.proposal, key, value, checked, now_ms)
+            if of_proposal and not (proposal and proposal.profile.check):
+                raise Usage("there is no proposal, or it would have no check", hint="hivemesh profile show")
+            used = record.used if of_proposal else with_edit(record.used, key, value, checked, now_ms)
+            if key == "check" and not of_proposal:
+                return Record(record.project, record.top, replace(used, manifests=manifests))
+            return _settled(replace(record, used=used, proposal=proposal))
+
+        await self._change(repository, change)
+        if key == "check" and not of_proposal:
+            self._of(key_of(repository)).stop()
+
+    async def set_row(self, repository: Repository, role: str, row: ModelRow | None) -> None:
+        """Store or remove a repository's row of models."""
+
+        def with_row(version: Version) -> Version:
+            return _with_models(version, {name: one for name, one in (version.profile.models | {role: row}).items() if one is not None})
+
+        await self._change(repository, lambda record: replace(record, used=with_row(record.used), proposal=record.proposal and with_row(record.proposal)))
+
+    def _of(self, key: str) -> _Live:
+        return self._live.setdefault(key, _Live())
+
+    def _complete(self, repository: Repository, overrides: Mapping[str, object]) -> Profile:
+        profile = self.record(repository).used.profile
+        return override(replace(profile, models=self._around.models() | profile.models), overrides)
+
+    async def _change(self, subject: Repository | str, change: Callable[[Record], Record]) -> Record:
+        """Change a record, and make the inbox and those who wait follow it."""
+        live = self._of(key := subject if isinstance(subject, str) else key_of(subject))
+        async with live.writing:
+            with trio.CancelScope(shield=True):
+                before = self._store.read(key) if isinstance(subject, str) else self.record(subject)
+                if (record := change(before)) != before:
+                    await self._store.write(key, record)
+                await self._show_card(key, record)
+                live.tell(live.progress)
+        return record
+
+    async def _show_card(self, key: str, record: Record) -> None:
+        name, settle = f"profile/{key}", partial(self._settle, key, record)
+        if record.is_proposed:
+            what = f"Use this {'changed ' * record.is_in_use}profile for the jobs in {record.project}?"
+            await self._decisions.open(Decision(name, "proposal", what, card_text(record), settle, ("use", "reject"), record.project))
+        elif record.trouble and not record.is_in_use and self._of(key).waiting and record.trouble != "the proposal was rejected":
+            text = f"{record.trouble}.\n\nIn {record.top}:\n  hivemesh profile show\n  {SET_CHECK}"
+            await self._decisions.open(Decision(name, "problem", f"A job in {record.project} needs a check", text, settle, ("detect", "reject"), record.project))
+        else:
+            self._decisions.withdraw(name)
+
+    async def _settle(self, key: str, shown: Record, option: str, words: str) -> str:
+        if option == "reject":
+            await self.reject(key)
+            return "the profile is rejected"
+        if not option:
+            raise Usage("this item takes allow or deny", hint="to change a row: hivemesh profile edit KEY VALUE")
+        repository = await self.find(Path(shown.top))
+        if option == "detect":
+            self.detect(repository)
+            return "the detection runs again"
+        await self.use(repository, shown.digest)
+        return "the commands are being tried" if shown.unproved else "the profile is in use"
+
+    def _start(self, live: _Live, work: Callable[[], Awaitable[None]]) -> None:
+        async def run(scope: trio.CancelScope) -> None:
+            with scope:
+                try:
+                    async with live.detecting:
+                        await work()
+                except MeshError as fault:
+                    _log.warning("a profile was not stored: %s", fault.message)
+            if live.scope is scope:
+                live.tell("")
+
+        live.scope.cancel()
+        live.scope = trio.CancelScope()
+        self._nursery.start_soon(run, live.scope)
+
+    async def _detect(self, repository: Repository, agreed: tuple[str, ...]) -> None:
+        live, files = self._of(key_of(repository)), await trio.to_thread.run_sync(read_files, repository.top)
+        candidates, version = await trio.to_thread.run_sync(find_candidates_untrusted, files), None
+        unproved, tried = tuple[str, ...](), dict[str, Checked]()
+        helper = self._complete(repository, {}).models.get("helper", ModelRow())
+        scope = live.scope
+        try:
+            async with self._around.open_prover("profile-detect", repository) as prover:
+                detection = Detection(prover, files, candidates, self.record(repository).used, agreed, helper, lambda text: None if scope.cancel_called else live.tell(text))
+                if not (unproved := detection.needs_yes()):
+                    version, tried = await detection.run(self._around.now_ms), detection.tried
+            setup = f"dependencies are installed by .hivemesh/setup, which is missing ({candidates.setup})" if candidates.setup and tried else ""
+            trouble = "; ".join(filter(None, ("no check passes" if tried else "no CI file or manifest names a check", detection.trouble, setup)))
+        except MeshError as fault:
+            trouble = "; ".join(filter(None, (fault.message, fault.hint)))
+
+        def finish(record: Record) -> Record:
+            found = version and _with_edits_of(record.used, version)
+            record = replace(record, proposal=found, unproved=unproved, trouble="" if found or unproved else trouble, tried=tried)
+            return replace(record, used=found, proposal=None) if found and agreed else _settled(record)
+
+        await self._change(repository, finish)
+
+    async def _prove_everywhere(self, repository: Repository) -> None:
+        """Prove a check that was agreed to on the machines without a sandbox too."""
+        profile = self.record(repository).used.profile
+
+        def finish(checked: Checked, record: Record) -> Record:
+            is_news = checked.on and record.used.profile.check == profile.check
+            return replace(record, used=with_proof(record.used, "check", checked, self._around.now_ms())) if is_news else record
+
+        with suppress(Refused):
+            async with self._around.open_prover("profile-detect", repository) as prover:
+                await self._change(repository, partial(finish, await prover.prove("check", profile, is_agreed=True)))
+
+
+def _with_models(version: Version, rows: dict[str, ModelRow]) -> Version:
+    return replace(version, profile=replace(version.profile, models=rows))
+
+
+def _settled(record: Record) -> Record:
+    """Take a proposal that changes no row without a review."""
+    if record.proposal is None or changed_keys(record):
+        return record
+    return replace(record, used=record.proposal, proposal=None)
+
+
+def _with_edits_of(used: Version, found: Version) -> Version:
+    """Add what a person changed while the detection ran."""
+    profile = replace(found.profile, models=used.profile.models)
+    for key in used.edited:
+        profile = with_value(profile, key, getattr(used.profile, key, ""))
+    return replace(found, profile=profile, edited=used.edited)

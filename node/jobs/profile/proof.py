@@ -1,0 +1,128 @@
+"""Proves commands by tasks in a fresh tree, on each machine that takes tasks."""
+
+from __future__ import annotations
+
+import re
+import secrets
+import shlex
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+import trio
+
+from node.jobs.plan.profile import Profile
+from node.jobs.profile.record import Checked
+from node.jobs.state.actions import Cancel, Placement, RunAgent, RunCommand
+from node.jobs.state.events import Ended, Event, Failed
+
+PROOF_S = 1_800
+"""Running time of a command that is proved; a slower one has failed."""
+MACHINES_MAX = 8
+"""Machines on which a command is proved, each platform first; for the others their platform's result counts."""
+TAIL_CHARS = 2_000
+"""Characters of output that are kept with a proof, the last."""
+CANCEL_S = 3.0
+"""Time in which the task of an abandoned proof is told to end; else it runs to its own end."""
+_NO_TESTS = re.compile(r"(?m)^Ran 0 tests in ")
+
+Perform = Callable[[RunAgent | RunCommand | Cancel], Awaitable[Event]]
+
+
+class Machine(Protocol):
+    """A machine that takes tasks."""
+
+    @property
+    def node(self) -> str: ...
+    @property
+    def name(self) -> str: ...
+    @property
+    def platform(self) -> str: ...
+    @property
+    def has_sandbox(self) -> bool: ...
+
+
+def checked_of(results: Sequence[tuple[Machine, Ended]], expected: str = "") -> Checked:
+    """Sum up the results of one command; a pass must have printed a text, if one is expected."""
+    ran = [(machine, one) for machine, one in results if one.outcome in ("ok", "failed", "timed_out", "stalled")]
+    green = [(machine, one) for machine, one in ran if one.outcome == "ok" and expected in one.tail and not _NO_TESTS.search(one.tail)]
+    red = [pair for pair in ran if pair not in green]
+    split = {machine.platform for machine, _ in red}
+    telling = next((one for _, one in (*red, *green, *results)), Ended(id="", outcome="refused"))
+    reason = f"the output lacks {expected!r}" if red and telling.outcome == "ok" and expected not in telling.tail else telling.reason * (telling.outcome != "ok")
+    return Checked(
+        on=tuple(machine.name for machine, _ in green),
+        failed_on=tuple(machine.name for machine, _ in red),
+        not_run_on=tuple(pair[0].name for pair in results if pair not in ran),
+        ok_on=tuple(dict.fromkeys(machine.node if machine.platform in split else machine.platform for machine, _ in green)),
+        seconds=max((one.took_ms for _, one in green or red), default=0) / 1000,
+        tail="\n".join(filter(None, (telling.tail.rstrip(), reason)))[-TAIL_CHARS:],
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Prover:
+    """Runs commands and agents on one commit.
+
+    Attributes:
+        name: Start of the ids of its actions.
+    """
+
+    name: str
+    commit: str
+    machines: Sequence[Machine]
+    perform: Perform
+
+    @property
+    def has_sandbox(self) -> bool:
+        """True if commands can be proved that nobody has agreed to."""
+        return any(machine.has_sandbox for machine in self.machines)
+
+    def new_id(self, step: str) -> str:
+        """Return an id for an action."""
+        return f"{self.name}/{step}/prove/{secrets.randbits(60)}"
+
+    async def run(self, action: RunAgent | RunCommand) -> Ended:
+        """Carry out an action. If cancelled, its task is cancelled too."""
+        event: Event | None = None
+        try:
+            event = await self.perform(action)
+        finally:
+            if event is None:
+                with trio.move_on_after(CANCEL_S, shield=True):
+                    await self.perform(Cancel(id=self.new_id(action.step), action=action.id))
+        return event if isinstance(event, Ended) else Ended(id=action.id, outcome="refused", reason=event.reason if isinstance(event, Failed) else "")
+
+    async def prove(self, key: str, profile: Profile, *, is_agreed: bool, sample: str = "") -> Checked:
+        """Run the command of a key; where it fails although it passes elsewhere, once more.
+
+        Args:
+            key: ``check``, ``test_one`` or ``affected``.
+            profile: Has the command.
+            is_agreed: A person has said yes to its text; else it runs only in a sandbox, without private files.
+            sample: The name of a test, or a changed path.
+        """
+        command, expected = getattr(profile, key).replace("{test}", shlex.quote(sample)), profile.test_passed * (key == "test_one")
+        first_of = {machine.platform: machine for machine in reversed(self.machines)}
+        machines = sorted(self.machines, key=lambda machine: first_of[machine.platform] is not machine)[:MACHINES_MAX]
+        results = {machine.node: Ended(id="", outcome="refused", reason=f"{machine.name} has no sandbox") for machine in machines}
+
+        async def run_on(machine: Machine) -> None:
+            results[machine.node] = await self.run(RunCommand(
+                id=self.new_id(key), step=key, commit=self.commit, command=command, placement=Placement(on=machine.node), env=profile.env,
+                stdin=f"{sample}\n" * (key == "affected"), timeout_s=PROOF_S, is_check=True, is_unproved=not is_agreed,
+            ))  # fmt: skip
+
+        async def run_all(chosen: Sequence[Machine]) -> Checked:
+            async with trio.open_nursery() as nursery:
+                for machine in chosen:
+                    nursery.start_soon(run_on, machine)
+            return checked_of([(machine, results[machine.node]) for machine in machines], expected)
+
+        checked = await run_all([machine for machine in machines if is_agreed or machine.has_sandbox])
+        return await run_all([machine for machine in machines if machine.name in checked.failed_on]) if checked.on and checked.failed_on else checked
+
+
+def failures_text(tried: Mapping[str, Checked]) -> str:
+    """List failed commands with the ends of their outputs, for an agent."""
+    return "\n\n".join(f"$ {command}\n{checked.tail[-600:]}" for command, checked in tried.items())
