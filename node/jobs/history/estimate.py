@@ -84,9 +84,9 @@ def _critical_path_s(steps: Sequence[Remaining], left_s: dict[str, float]) -> fl
 def estimate_text(found: Estimate | None) -> str:
     """Word an estimate for a gate."""
     if found is None:
-        return f"unknown until {SAMPLES_MIN} steps of each size have been merged in this repository"
+        return f"Estimate: unknown until {SAMPLES_MIN} steps of each size have been merged in this repository"
     low, high = _rounded(found.low_s), _rounded(found.high_s)
-    return (f"about {low}" if low == high else f"{low} to {high}") + (f", about ${found.cost_usd:.2f}" if found.cost_usd else "")
+    return "Estimate: " + (f"about {low}" if low == high else f"{low} to {high}") + (f", about ${found.cost_usd:.2f}" if found.cost_usd else "")
 
 
 def _rounded(seconds: int) -> str:

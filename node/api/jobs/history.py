@@ -1,0 +1,96 @@
+"""Connects the history of jobs to the hive, the inbox and the tasks, and handles ``job stats``."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+
+import msgspec
+import trio
+
+from mesh.base.errors import Usage
+from mesh.base.names import base32
+from node.api.jobs.parts import JobParts
+from node.api.learning import make_teacher
+from node.control.call import Call
+from node.inbox.decisions import Decision
+from node.jobs.history.distiller import Distiller
+from node.jobs.history.history import History
+from node.jobs.history.lessons import JobLessons
+from node.jobs.history.origin import Origin
+from node.jobs.history.passes import Passes
+from node.jobs.history.quarantine import Quarantine
+from node.jobs.service.performer import site_of
+from node.jobs.service.store import UnreadableJob, decode_job
+from node.jobs.state.actions import RunAgent
+from node.jobs.state.events import Ended
+from node.jobs.steps.budget import free_usd
+from node.jobs.steps.models import placement, row_of
+from node.tasks.git.repository import find_repository
+
+HELPER_USD_MAX = 0.5
+"""Budget of the distiller's task; less if its job has less left."""
+HELPER_USD_MIN = 0.05
+"""Rest of a job's budget below which nothing is distilled."""
+_OPTIONS = ("quarantine", "decline")
+
+
+def start_history(parts: JobParts, nursery: trio.Nursery) -> History:
+    """Start the history, and add the handler of ``job.stats``."""
+    node, database = parts.node, parts.database
+    git, now_ms = node.runs.context.own_git, node.replica.now_ms
+
+    def distils() -> bool:
+        return node.live.current.hive_distil and node.live.current.hive_lessons
+
+    history = History(
+        database, Passes(database, git, now_ms), Quarantine(database, partial(_propose, parts), now_ms),
+        JobLessons(database, node.curator, make_teacher(node), git, now_ms), Distiller(database, node.curator, partial(_run_helper, parts), distils, now_ms), now_ms,
+    )  # fmt: skip
+    nursery.start_soon(history.run)
+    parts.verbs["job.stats"] = partial(_stats, parts)
+    return history
+
+
+async def _propose(parts: JobParts, key: str, what: str, text: str, project: str, settle: Callable[[bool], Awaitable[str]]) -> None:
+    async def answered(option: str, _: str) -> str:
+        if option not in _OPTIONS:
+            raise Usage("this proposal takes no words", hint="answer it with hivemesh allow or hivemesh deny")
+        return await settle(option == _OPTIONS[0])
+
+    await parts.node.inbox.sessions.decisions.open(Decision(key, "proposal", what, text, answered, _OPTIONS, project))
+
+
+async def _run_helper(parts: JobParts, origin: Origin, action: RunAgent) -> dict[str, bytes]:
+    """Run an agent with the model, the machines and the money of a job; one that an agent started gets none."""
+    store = parts.jobs.here.ports.store
+    try:
+        stored = store.get(origin.job)
+        job = decode_job(stored.body)
+    except UnreadableJob:
+        return {}
+    left_usd = free_usd(job)
+    if stored.origin.caller or (left_usd is not None and left_usd < HELPER_USD_MIN):
+        return {}
+    row, site = row_of(job, action.role), site_of(job, stored.origin)
+    budget_usd = min(HELPER_USD_MAX, left_usd or HELPER_USD_MAX)
+    ended = await parts.work.perform(msgspec.structs.replace(action, choice=row.choice, fallback=row.fallback, placement=placement(job), budget_usd=budget_usd), site, None)
+    if store.summary(origin.job).get("state") in ("accepted", "discarded"):
+        await parts.work.release(site)
+    return ended.letters if isinstance(ended, Ended) else {}
+
+
+async def _stats(parts: JobParts, call: Call) -> object:
+    """Summarize the history of a folder's repository, or that of all."""
+    by, cwd = call.optional_text("by", bytes_max=16) or "agent", call.optional_text("cwd", bytes_max=4096)
+    if by not in ("agent", "machine"):
+        raise Usage("by must be agent or machine")
+    if cwd is not None and (not cwd.startswith("/") or "\0" in cwd):
+        raise Usage("cwd must be an absolute path")
+    node = parts.node
+    found = None if cwd is None else await find_repository(node.runs.context.own_git, Path(cwd))
+    call.check_read(found.project if found else None, "these statistics")
+    repository = None if found is None else found.repository_id.hex() if found.repository_id else str(found.top)
+    names = {base32(one.node): one.name for one in (node.replica.me, *node.replica.members())}
+    return await parts.history.stats(repository, by, lambda id_: names.get(id_, id_[:8]))
