@@ -102,12 +102,14 @@ class Merged(_Result, frozen=True, kw_only=True):
     Attributes:
         steering: Changed files that steer a check, such as manifests' scripts and existing tests.
         control: The merge with the line's version of these files, which must pass too; empty without any.
+        steered: The commands that must pass on it; one that asks for a new test by name cannot.
     """
 
     commit: str
     conflicts: tuple[str, ...] = ()
     steering: tuple[str, ...] = ()
     control: str = ""
+    steered: tuple[str, ...] = ()
 
 
 class Answered(_Result, frozen=True, kw_only=True):

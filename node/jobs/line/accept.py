@@ -1,0 +1,229 @@
+"""``job accept`` and ``job apply``: the only places where a job changes a branch, an index or a work tree.
+
+``accept`` works everything out first, and then changes the files, the index and the branch, in this order. Each of the
+three is safe to repeat, so after a crash the same command goes on. The branch moves by compare-and-set together with
+the ref ``accepted/LINE-COMMIT``, by which a later round knows how much of the line a branch has.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+import trio
+
+from mesh.base.errors import OurFault, Refused
+from node.jobs.line.base import named
+from node.jobs.line.checkout import Checkout
+from node.jobs.line.commits import Commits, Delivery, Trees, staged_tree, update_index
+from node.jobs.line.line import Line
+from node.jobs.line.objects import Change, Objects, Signature, open_scratch
+from node.jobs.line.refs import JobRefs
+from node.jobs.line.target import Target, branch_tip, find_target, is_ancestor, publishing_commands
+from node.tasks.apply.merge import TreeMerge
+from node.tasks.apply.plan import MergePlan, runs_later
+from node.tasks.git.command import GitFailed, last_line
+from node.tasks.git.repository import Repository, find_repository
+
+
+@dataclass(frozen=True, slots=True)
+class Accepted:
+    """The outcome of ``accept``.
+
+    Attributes:
+        branch: Empty for a detached HEAD.
+        commit: The branch's commit now; empty if it has none.
+        top: The work tree that was changed; empty if the branch is not checked out.
+        files: The changes of the branch.
+        uncommitted: Files whose changes are only in the work tree.
+        next: Command lines that publish the branch.
+    """
+
+    branch: str
+    commit: str
+    top: str
+    files: Sequence[Change]
+    runs_later: Sequence[str]
+    uncommitted: Sequence[str]
+    next: Sequence[str]
+
+
+async def relocated(line: Line, cwd: Path | None) -> Line:
+    """Return the line; if its work tree was moved or removed, in the one around ``cwd``, if that has the job's refs."""
+    git = line.context.own_git
+    for folder in filter(None, (Path(line.base.top), cwd)):
+        try:
+            found = await find_repository(git, folder)
+            if found is not None and await JobRefs(git, found.top, line.job).own("base"):
+                return Line(line.context, line.job, msgspec.structs.replace(line.base, top=str(found.top), objects=str(found.objects)))
+        except (Refused, GitFailed):
+            continue
+    return line
+
+
+async def accept(line: Line, end: str, title: str, *, into: str = "", yes_executes: bool = False) -> Accepted:
+    """Merge a line into a branch, and into its work tree if it is checked out.
+
+    Args:
+        line: The job's line.
+        end: Its last commit.
+        title: The first line of the merge's message.
+        into: The branch, which is made if it does not exist; by default the one on which the job started.
+        yes_executes: The user agrees although programs run changed files later.
+
+    Raises:
+        Usage: ``into`` is no name for a branch.
+        Refused: Reason ``conflict``, ``uncommitted``, ``runs_later``, ``busy``, ``branch``, ``moved``, ``no_repository`` or ``git``.
+        OurFault: The disk cannot be written; the same command continues.
+
+    If cancelled: the change is completed all the same, or did not start.
+    """
+    async with _opened(line, end) as session:
+        return await session.accept(title, into, yes_executes=yes_executes)
+
+
+async def apply(line: Line, end: str, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]]) -> tuple[str, MergePlan]:
+    """Put the changes of a line into a work tree, without a commit.
+
+    Args:
+        line: The job's line.
+        end: Its last commit.
+        cwd: The user's folder; its work tree is taken if it belongs to the job's repository.
+        agree: Gets the work tree and the plan, and raises if that must not be carried out.
+
+    Raises:
+        Refused, OurFault: As for :func:`accept`.
+    """
+    async with _opened(line, end) as session:
+        return await session.apply(cwd, agree)
+
+
+@asynccontextmanager
+async def _opened(line: Line, end: str) -> AsyncIterator[_Session]:
+    try:
+        async with line.open_objects() as objects, open_scratch(line.context) as scratch:
+            repository = await find_repository(line.context.own_git, Path(line.base.top))
+            if repository is None or not await line.refs.own("base"):
+                raise Refused(f"the repository of that job is no longer at {line.base.top}", reason="no_repository", hint="run the command in the directory to which it was moved")
+            order = (await objects.run("rev-list", "--reverse", end, f"^{line.base.commit}")).decode().split()
+            yield _Session(line, repository, objects, scratch, (line.base.commit, *order))
+    except GitFailed as failed:
+        raise Refused(f"git cannot merge the job: {last_line(failed.text)}", reason="git", hint="see git status; the same command continues") from failed
+    except OSError as error:
+        name = f"{os.fsdecode(error.filename)}: " if error.filename else ""
+        raise OurFault(f"{name}{error.strerror}", hint="check the disk and the file permissions, then run the same command again to continue") from error
+
+
+class _Session:
+    """One ``accept`` or ``apply``; ``order`` lists the commits of the line from its base on."""
+
+    def __init__(self, line: Line, repository: Repository, objects: Objects, scratch: Path, order: tuple[str, ...]) -> None:
+        self._line = line
+        self._git = line.context.own_git
+        self._repository = repository
+        self._objects = objects
+        self._scratch = scratch
+        self._order = order
+        self._end = order[-1]
+        self._job = line.job[:12]
+
+    async def apply(self, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]]) -> tuple[str, MergePlan]:
+        here = await find_repository(self._git, cwd) if cwd else None
+        repository = here if here is not None and here.objects == self._repository.objects else self._repository
+        checkout = Checkout(self._line, repository, self._scratch)
+        change = await checkout.plan(await self._since(repository.head or ""), self._end, self._order)
+        await agree(str(repository.top), change.plan)
+        self._refuse_conflicts(list(map(os.fsdecode, change.plan.conflicts)), "your work tree")
+        with trio.CancelScope(shield=True):
+            await checkout.write(change, self._end, f"hivemesh job apply {self._job}")
+        return str(repository.top), change.plan
+
+    async def accept(self, title: str, into: str, *, yes_executes: bool) -> Accepted:
+        target = await find_target(self._git, self._repository, self._line.base, into)
+        repository = target.checkout or self._repository
+        commits = Commits(self._git, self._objects, repository)
+        delivery, trees = await self._merged(target, commits)
+        checkout = Checkout(self._line, repository, self._scratch) if target.checkout else None
+        change = await checkout.plan(delivery.since, self._end, self._order) if checkout else None
+        changed = {one.path for one in await self._objects.changes(delivery.since, self._end)}
+        held = [path for path in trees.held if path in changed]
+        if change is not None:
+            self._refuse_conflicts(list(map(os.fsdecode, change.plan.conflicts)), "your work tree")
+        elif held:
+            await self._refuse_held(held, target, commits)
+        self._refuse_conflicts(trees.conflicts, target.name)
+        files = await self._objects.changes(trees.before, trees.after)
+        later = await self._runs_later(repository, [*(one.path for one in files), *(os.fsdecode(one.path) for one in (change.plan.changes if change else ()))], yes_executes)
+        signature = Signature(repository.user_name, repository.user_email, self._line.context.now_ms() // 1000)
+        commit = await commits.write(delivery, trees, f"{title}\n\nJob: {self._line.job}", signature, with_merge=bool(target.tip))
+        with trio.CancelScope(shield=True):
+            if checkout is not None and change is not None:
+                await checkout.write(change, self._end, f"hivemesh job accept {self._job}")
+                await update_index(self._git, repository, {one.path: one.after for one in await self._objects.changes(delivery.staged, trees.staged)})
+            await self._move(target, repository, commit)
+        following = await publishing_commands(self._git, repository.top, self._line.base, into) if into and commit else []
+        return Accepted(target.branch, commit, str(repository.top) if checkout else "", files, later, held, following)
+
+    async def _merged(self, target: Target, commits: Commits) -> tuple[Delivery, Trees]:
+        """Merge onto the target. A new branch starts where the job did, or where its branch is now if that has work which the job needs."""
+        base, top = self._line.base, self._repository.top
+        if target.tip or target.checkout:
+            staged = await staged_tree(self._git, target.checkout, self._scratch) if target.checkout else ""
+            delivery = Delivery(await self._since(target.tip), self._end, target.tip, staged)
+            return delivery, await commits.trees(delivery)
+        first = Delivery(base.commit, self._end, base.head)
+        now = await branch_tip(self._git, top, base.branch) if base.branch else self._repository.head or ""
+        later = Delivery(await self._since(now), self._end, now)
+        # After an accepted round, the branch starts behind that round.
+        tries = [later, first] if later.since not in (base.commit, self._end) else [first, later][: 2 if now else 1]
+        found = [(tries[0], await commits.trees(tries[0]))]
+        if tries[1:] and (found[0][1].held or found[0][1].conflicts):
+            found.append((tries[1], await commits.trees(tries[1])))
+        return next((one for one in found if not one[1].held and not one[1].conflicts), found[0])
+
+    async def _since(self, tip: str) -> str:
+        """Return the last commit of the line that a branch has accepted, or the base."""
+        records = [(name.removeprefix("accepted/").partition("-")[0], commit) for name, commit in (await self._line.refs.own("accepted")).items()]
+        for one in reversed(self._order):
+            for line, commit in records:
+                if line == one and await is_ancestor(self._git, self._repository.top, commit, tip):
+                    return one
+        return self._order[0]
+
+    def _refuse_conflicts(self, paths: Sequence[str], other: str) -> None:
+        if paths:
+            hint = f"to resolve them with git: hivemesh job accept {self._job} --into NEW-BRANCH, then git merge NEW-BRANCH"
+            raise Refused(f"the job conflicts with {other} in {named(paths)}; nothing was changed", reason="conflict", hint=hint)
+
+    async def _refuse_held(self, held: list[str], target: Target, commits: Commits) -> None:
+        """Refuse changes that neither a commit nor a work tree can take."""
+        base = self._line.base
+        alone = await commits.trees(Delivery(base.commit, self._end, base.head))
+        self._refuse_conflicts([path for path in held if path not in alone.held], target.name)
+        message = f"the job's changes of {named(held)} build on your uncommitted work, or are in a submodule or under a filter such as LFS; nothing was changed"
+        hint = f"commit your work first, or accept with the branch checked out, which leaves these files uncommitted: git switch {'' if target.tip else '-c '}{target.name}"
+        raise Refused(message, reason="uncommitted", hint=hint)
+
+    async def _runs_later(self, repository: Repository, paths: list[str], is_agreed: bool) -> list[str]:
+        known = await TreeMerge(self._git, self._line.context.isolated_git, self._scratch, repository).find_run_later()
+        later = sorted({path for path in paths if runs_later(os.fsencode(path), known)})
+        if later and not is_agreed:
+            hint = f"check these files first (hivemesh job diff {self._job}), then add --yes-executes"
+            raise Refused(f"the job changes files that programs run later without asking: {named(later, 50)}", reason="runs_later", hint=hint)
+        return later
+
+    async def _move(self, target: Target, repository: Repository, commit: str) -> None:
+        if not commit:
+            return
+        refs = JobRefs(self._git, repository.top, self._line.job)
+        orders = [f"update {refs.prefix}accepted/{self._end}-{commit} {commit}", f"update {target.ref} {commit} {target.tip or '0' * len(commit)}"]
+        try:
+            await refs.change(orders, f"hivemesh job accept {self._job}")
+        except GitFailed as failed:
+            if not target.tip and not target.checkout:
+                raise Refused(f"the branch cannot be created: {last_line(failed.text)}", reason="branch", hint="choose another name") from None
+            raise Refused(f"{target.name} cannot be moved: {last_line(failed.text)}", reason="moved", hint=f"to continue: hivemesh job accept {self._job}") from None

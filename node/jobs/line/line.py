@@ -1,0 +1,118 @@
+"""The line of a job: its merged steps, one commit each, under a ref in the user's repository. Nothing is checked out."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+from mesh.base.errors import MeshError, Refused
+from node.jobs.line.base import HEADS, Base, as_text
+from node.jobs.line.control import Control, make_control
+from node.jobs.line.inspection import inspect_result, listed
+from node.jobs.line.objects import Objects, Signature, open_scratch
+from node.jobs.line.refs import JobRefs
+from node.jobs.state.actions import Inspect, Merge, MoveLine
+from node.jobs.state.events import Done, Failed, Inspected, Merged
+from node.tasks.state.context import TaskContext
+
+DIFF_BYTES_MAX = 4 << 20
+"""Size of the text of a diff; the rest is cut off, and a last line says so."""
+DATED_S_MAX = 90 * 86_400
+"""Time after a job's start up to which the date of a result is believed and becomes that of its merge."""
+_DIFF = ("diff-tree", "-r", "-M", "--no-ext-diff", "--no-textconv")
+
+_log = logging.getLogger(__name__)
+
+
+class Line:
+    """All git of one job; it keeps no state of its own.
+
+    Args:
+        context: Shared dependencies of the task code.
+        job: Id of the job.
+        base: Its base.
+    """
+
+    def __init__(self, context: TaskContext, job: str, base: Base) -> None:
+        self.context = context
+        self.job = job
+        self.base = base
+        self.refs = JobRefs(context.own_git, Path(base.top), job)
+
+    async def perform(self, action: Inspect | Merge | MoveLine) -> Inspected | Merged | Done | Failed:
+        """Carry out an action of the engine; repeating it gives the same result."""
+        try:
+            if isinstance(action, MoveLine):
+                if await self.refs.move_line(action.old, action.new):
+                    return Done(id=action.id)
+                return Failed(id=action.id, reason=f"{self.refs.prefix}line was moved or deleted by somebody else; git update-ref {self.refs.prefix}line {action.old} restores it")
+            async with self.open_objects() as objects:
+                if isinstance(action, Merge):
+                    return await self._merge(objects, action)
+                await self.keep(action.new)
+                return await inspect_result(objects, action, self.base.commit)
+        except (MeshError, OSError) as fault:
+            return Failed(id=action.id, reason=as_text(fault.message if isinstance(fault, MeshError) else str(fault)))
+
+    async def keep(self, commit: str) -> None:
+        """Keep a task's result until the job is removed; the task's own ref is then removed too."""
+        await self.refs.keep(commit)
+
+    async def diff_text(self, old: str, new: str, bytes_max: int = DIFF_BYTES_MAX) -> str:
+        """Return the change between two commits as a unified diff; binary files are only named."""
+        async with self.open_objects() as objects:
+            try:
+                patch = await objects.run(*_DIFF, "-p", old, new)
+            except Refused as refused:
+                if refused.reason != "limit":
+                    raise
+                patch = b"[the diff is too large; these files changed]\n" + await objects.run(*_DIFF, "--stat", old, new)
+        if len(patch) > bytes_max:
+            shown = patch[: max(0, bytes_max - 80)]
+            shown = shown[: shown.rfind(b"\n") + 1]
+            patch = shown + b"[cut off: %d more bytes of this diff are not shown]\n" % (len(patch) - len(shown))
+        return patch.decode("utf-8", "replace")
+
+    async def moved(self) -> bool:
+        """Return whether the base branch has left the commit at which the job started; False if that cannot be read."""
+        ref = HEADS + self.base.branch
+        try:
+            return bool(self.base.branch) and (await self.refs.read(ref)).get(ref, "") != self.base.head
+        except MeshError:
+            return False
+
+    async def remove(self) -> None:
+        """Delete the job's refs, so that ``git gc`` frees its objects; a repository that is gone is no error."""
+        try:
+            await self.refs.remove()
+        except MeshError as fault:
+            _log.info("the refs of job %s were not deleted: %s", self.job, fault.message)
+
+    @asynccontextmanager
+    async def open_objects(self) -> AsyncIterator[Objects]:
+        """Open the objects of the repository.
+
+        Raises:
+            Refused: The repository is gone.
+        """
+        if not Path(self.base.objects).is_dir():  # noqa: ASYNC240
+            raise Refused(f"the repository of that job is no longer at {self.base.top}", reason="no_repository")
+        async with open_scratch(self.context) as scratch:
+            yield Objects(self.context, scratch, Path(self.base.objects), sha256=len(self.base.commit) == 64)
+
+    async def _merge(self, objects: Objects, action: Merge) -> Merged:
+        commits = {commit: await objects.read_commit(commit) for commit in {action.onto, action.old, action.new}}
+        onto, new = commits[action.onto], commits[action.new]
+        tree, conflicts = await objects.merge(commits[action.old].tree, onto.tree, new.tree)
+        # The date depends on nothing but the action, and a worker's wrong clock stays out of the user's history.
+        at_s = max(self.base.at_s, onto.signature.at_s, new.signature.at_s if new.signature.at_s < self.base.at_s + DATED_S_MAX else 0)
+        signature = Signature(self.base.user_name, self.base.user_email, at_s)
+        commit = action.onto if tree == onto.tree else await objects.write_commit(tree, [action.onto], action.message, signature)
+        if commit == action.onto:
+            return Merged(id=action.id, commit=commit, conflicts=listed(conflicts))
+        found = Control() if conflicts else await make_control(objects, action, tree)
+        control = await objects.write_commit(found.tree, [action.onto], "The step with the checks and tests of the line", signature) if found.steering else ""
+        await self.refs.keep(commit, control or commit)
+        return Merged(id=action.id, commit=commit, conflicts=listed(conflicts), steering=listed(found.steering), control=control, steered=found.commands)
