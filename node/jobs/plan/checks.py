@@ -7,16 +7,15 @@ from collections.abc import Collection, Iterator
 from graphlib import CycleError, TopologicalSorter
 from itertools import chain, islice
 
-from msgspec import convert, to_builtins
-
 from node.jobs.plan.errors import PROBLEMS_MAX, Place, Problem, quoted, suggestion
 from node.jobs.plan.patterns import PATTERN_CHARS_MAX, is_in_tree
 from node.jobs.plan.placeholders import KINDS, dotted_words
 from node.jobs.plan.plan import Part, Plan, StepPlan
 from node.jobs.plan.profile import Profile
+from node.jobs.plan.profile_keys import override
 from node.jobs.plan.size import FILES_MAX, judge_size, source_entries, with_sizes
 
-__all__ = ["check_graph", "check_plan", "find_problems", "judge_size", "with_overrides", "with_sizes"]
+__all__ = ["check_graph", "check_plan", "find_problems", "judge_size", "with_sizes"]
 
 STEPS_MAX = 200
 PARTS_MAX = 20
@@ -58,17 +57,8 @@ def find_problems(plan: Plan, profile: Profile | None, known: Collection[str] = 
     if by_agent:
         found.append(_rights(plan))
     if profile is not None and (plan.goal or by_agent):
-        found += [_coverage(plan, known), _sizes(plan, profile if by_agent else with_overrides(profile, plan))]
+        found += [_coverage(plan, known), _sizes(plan, profile if by_agent else override(profile, plan.profile))]
     return list(islice(chain(*found), PROBLEMS_MAX))
-
-
-def with_overrides(profile: Profile, plan: Plan) -> Profile:
-    """Return a profile with the keys that a plan overrides; ``protected`` only grows, and rows of models are replaced whole."""
-    if not plan.profile:
-        return profile
-    merged = convert({**to_builtins(profile), **plan.profile}, Profile)
-    more = {"protected": list(dict.fromkeys(profile.protected + merged.protected)), "models": to_builtins(profile.models | merged.models)}
-    return convert({**to_builtins(merged), **more}, Profile)
 
 
 def _members(plan: Plan) -> list[tuple[Place, StepPlan | Part]]:

@@ -7,6 +7,7 @@ import json
 import re
 import tomllib
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -156,11 +157,17 @@ class _Lines:
             for length in range(1, len(place) + 1):
                 self._lines.setdefault(place[:length], self._tokens[-1][1])
 
+    def _name(self) -> str:
+        token = self._take()
+        with suppress(ValueError):
+            return str(json.loads(token)) if token.startswith('"') else token.strip("'")
+        return token
+
     def _key(self) -> list[str]:
-        parts = [self._take().strip("\"'")]
+        parts = [self._name()]
         while self._peek() == ".":
             self._take()
-            parts.append(self._take().strip("\"'"))
+            parts.append(self._name())
         return parts
 
     def _header(self) -> Place:

@@ -8,13 +8,17 @@ from typing import Any, Literal
 
 from msgspec.structs import replace
 
+from mesh.base.errors import Usage
+from mesh.base.printable import one_line
 from node.jobs.plan.checks import find_problems
 from node.jobs.plan.document import read_document_untrusted
-from node.jobs.plan.errors import Place, PlanError, Problem, quoted
+from node.jobs.plan.errors import PROBLEMS_MAX, Place, PlanError, Problem, quoted
 from node.jobs.plan.fields import Fields
+from node.jobs.plan.patterns import names
 from node.jobs.plan.placeholders import KINDS, dotted_words, step_name
 from node.jobs.plan.plan import Part, Plan, Requirement, StepPlan, Verifier
 from node.jobs.plan.profile import Profile
+from node.jobs.plan.profile_keys import override
 
 RETRIES_MAX = 4
 """Retries of a step, which has five attempts at most."""
@@ -26,7 +30,7 @@ _UNUSED_OF_PLAN = ("max_readers", "max_bounces")
 _UNUSED_OF_STEP = ("interface_change", "test_mode_reason", "priority", "epic", "scout_refs", "strength", "tool_calls", "tokens", "resume", "atomic", "atomic_reason", "race")
 _UNUSED_OF_PROFILE = (
     "setup", "modules", "module_graph", "module_names", "module_test", "module_tests", "build_check", "check_timeout_secs",
-    "full_triggers", "slow_tests", "timing_tests", "test_paths", "skip_markers", "full_shards", "toolchain_id", "deliver",
+    "full_triggers", "slow_tests", "timing_tests", "test_paths", "skip_markers", "full_shards", "toolchain_id",
 )  # fmt: skip
 """Keys of other tools that are accepted and have no effect; the reader is told."""
 
@@ -51,7 +55,7 @@ def parse_plan_untrusted(
         known: Names of the steps and parts that the job has already.
         is_change: It changes a plan, so it need not state ``decided`` and ``out_of_scope``.
         profile: With it, coverage and sizes are checked too.
-        resolve: Turns a ``cwd`` as it is written into a folder of the repository.
+        resolve: Turns a ``cwd`` into a folder of the repository, or raises ``Usage``. In a task file a missing one is ``.``.
         notes: Gets a sentence for each key that has no effect.
 
     Raises:
@@ -98,11 +102,14 @@ class _Reader:
     def plan(self, top: Fields, known: Collection[str]) -> Plan:
         self._tables[()] = top
         retries = _retries(top)
-        steps = [self._step(one, retries) for one in self._list("steps", top.tables("task", "tasks", "step", "steps"))]
+        goal = top.text("goal").strip()
+        # The table of idle work is read by node.jobs.profile.
+        top.table("idle")
+        steps = [self._step(one, retries, "" if goal else ".") for one in self._list("steps", top.tables("task", "tasks", "step", "steps"))]
         plan = Plan(
             steps=_after_quoted(steps, known),
             name=top.text("name", chars_max=200),
-            goal=top.text("goal").strip(),
+            goal=goal,
             decided=top.texts("decided") or (),
             out_of_scope=top.texts("out_of_scope") or (),
             requirements=tuple(map(_requirement, self._list("requirements", top.tables("requirement", "requirements")))),
@@ -124,7 +131,7 @@ class _Reader:
                 self.unused[key] = None
         fields.close()
 
-    def _step(self, fields: Fields, retries: int | None) -> StepPlan:
+    def _step(self, fields: Fields, retries: int | None, cwd: str) -> StepPlan:
         self.is_anthrex |= fields.has("acceptance")
         for inner in ("how", "route", "budget"):
             fields.lift(inner)
@@ -136,7 +143,6 @@ class _Reader:
         if size == "L":
             fields.report("size", "a task of size L is too large; split it")
         own_retries = _retries(fields)
-        cwd = fields.text("cwd", chars_max=1024)
         step = StepPlan(
             name=step_name(fields.text("name", "id", chars_max=200)),
             prompt=fields.text("prompt", "brief"),
@@ -150,7 +156,7 @@ class _Reader:
             test=fields.word(("tdd", "check", "none"), "test", "test_mode") or "",  # type: ignore[arg-type]
             stage=fields.whole("stage", low=1, high=200) or 1,
             replaces=step_name(fields.text("replaces", chars_max=200)),
-            cwd=self._resolve(cwd) if self._resolve else _folder(cwd),
+            cwd=self._folder(fields, cwd),
             on=fields.text("on", "peer", chars_max=200) or "any",
             where=fields.texts("where", chars_max=200) or (),
             role=fields.text("role", chars_max=200),
@@ -167,54 +173,36 @@ class _Reader:
         self._close(fields, _UNUSED_OF_STEP)
         return step
 
+    def _folder(self, fields: Fields, default: str) -> str:
+        cwd = fields.text("cwd", chars_max=1024) or default
+        if self._resolve is None or not cwd:
+            return cwd if cwd.startswith("/") else "/".join(names(cwd))
+        try:
+            return self._resolve(cwd)
+        except Usage as error:
+            fields.report("cwd", error.message)
+            return ""
+
     def _profile(self, fields: Fields | None) -> dict[str, object]:
         if fields is None:
             return {}
-        is_regex = fields.has("single_test")
         found: dict[str, object] = {}
-        for keys in (("check",), ("test_one", "single_test"), ("test_passed",), ("affected",)):
-            text = fields.text(*keys, chars_max=4096)
-            if keys[0] in fields.places:
-                # anthrex takes `test_passed` for a regular expression; here it is plain text.
-                found[keys[0]] = re.sub(r"\\(\W)", r"\1", text.strip("^$")) if is_regex and keys[0] == "test_passed" else text
-        for key in ("source", "protected", "hub", "generated"):
-            if (patterns := fields.texts(key, chars_max=256)) is not None:
-                found[key] = list(patterns)
-        if (env := fields.table("env")) is not None:
-            found["env"] = _variables(env)
-        if (models := fields.table("models")) is not None:
-            found["models"] = _models(models, "")
+        is_anthrex = fields.has("single_test")
+        for key in [key for key in fields.unread() if key not in _UNUSED_OF_PROFILE][:PROBLEMS_MAX]:
+            value = fields.raw(key)
+            if key == "test_passed" and is_anthrex and isinstance(value, str):
+                # There it is a regular expression, here plain text.
+                value = re.sub(r"\\(\W)", r"\1", value.strip("^$"))
+            elif key == "env" and isinstance(value, dict):
+                value = {name: one.replace("{worktree}", ".") if isinstance(one, str) else one for name, one in value.items()}
+            try:
+                override(Profile(), {key: value})
+            except Usage as error:
+                fields.report(key, one_line("; ".join(filter(None, (error.message, error.hint))), 300))
+            else:
+                found[key] = value
         self._close(fields, _UNUSED_OF_PROFILE)
         return found
-
-
-def _variables(fields: Fields) -> dict[str, str]:
-    found = {name: fields.text(name, chars_max=4096).replace("{worktree}", ".") for name in fields.unread()}
-    for name in found:
-        if not (name.isidentifier() and name.isascii()):
-            fields.report(name, f"{quoted(name)} cannot be the name of a variable")
-    return found
-
-
-def _models(fields: Fields, above: str) -> dict[str, object]:
-    """Read rows such as ``reviewer = { model = "codex:gpt-5", effort = "high", fallback = "claude:opus" }``."""
-    rows: dict[str, object] = {}
-    for role in ("small", "medium", "hard") if above else ("lead", "reviewer", "helper", "brainstorm", "writer.small", "writer.medium", "writer.hard"):
-        if (row := fields.table(role)) is not None:
-            choice = _choice(row, "model") | {"effort": row.text("effort", chars_max=32)}
-            rows[above + role] = {"choice": choice, "fallback": _choice(row, "fallback") if row.has("fallback") else None}
-            row.close()
-    if not above and (writers := fields.table("writer")) is not None:
-        rows |= _models(writers, "writer.")
-    fields.close()
-    return rows
-
-
-def _choice(row: Fields, key: str) -> dict[str, str]:
-    agent, _, model = row.text(key, chars_max=128).partition(":")
-    if agent not in ("", "claude", "codex") or model.startswith("-"):
-        row.report(key, f"{quoted(key)} is AGENT or AGENT:MODEL, such as claude:opus")
-    return {"agent": agent, "model": "" if model == "default" else model}
 
 
 def _verifier(fields: Fields) -> Verifier:
@@ -275,10 +263,6 @@ def _timeout(fields: Fields) -> int | None:
         fields.report("timeout_s", "'timeout_s' and 'timeout_min' mean the same; keep one")
     fields.places["timeout_s"] = fields.places["timeout_min"]
     return max(1, round(minutes * 60))
-
-
-def _folder(cwd: str) -> str:
-    return cwd if cwd.startswith("/") else "/".join(name for name in cwd.split("/") if name not in ("", "."))
 
 
 def _after_quoted(steps: list[StepPlan], known: Collection[str]) -> tuple[StepPlan, ...]:

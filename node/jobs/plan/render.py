@@ -21,24 +21,13 @@ def to_toml(plan: Plan) -> str:
         top |= {"decided": plan.decided, "out_of_scope": plan.out_of_scope}
     blocks = [_table("", top)] if top else []
     if plan.profile:
-        blocks.append(_table("[profile]", _profile(plan.profile)))
+        blocks.append(_table("[profile]", plan.profile))
     blocks += [_table("[[requirement]]", to_builtins(one)) for one in plan.requirements]
     blocks += [_table("[[part]]", to_builtins(one)) for one in plan.parts]
     for step in plan.steps:
         blocks.append(_table("[[task]]", _in_minutes({key: value for key, value in to_builtins(step).items() if key != "verify"})))
         blocks += [_table("[[task.verify]]", _verifier(one)) for one in step.verify]
     return "\n".join(blocks)
-
-
-def _profile(profile: Mapping[str, Any]) -> dict[str, Any]:
-    def choice(one: Mapping[str, str]) -> str:
-        return f"{one.get('agent', '')}:{one.get('model', '')}".rstrip(":")
-
-    rows = {}
-    for role, row in profile.get("models", {}).items():
-        first = row.get("choice", {})
-        rows[role] = {"model": choice(first), "effort": first.get("effort", "")} | ({"fallback": choice(row["fallback"])} if row.get("fallback") else {})
-    return {**profile, "models": rows} if "models" in profile else dict(profile)
 
 
 def _verifier(verifier: Verifier) -> dict[str, Any]:

@@ -14,7 +14,8 @@ from node.jobs.plan.profile import Profile
 FILES_MAX = 3
 """Source files of one step. Tests, documents and generated files are not counted."""
 _COMPANION = re.compile(
-    r"(?:^|/)(?:tests?|specs?|__tests__|testdata|fixtures|docs?)(?:/|$)|(?:^|/)test_[^/]*$|(?:[._](?:test|spec)|Tests?)\.\w+$|\.(?:md|rst)$"
+    r"(?:^|/)(?:tests?|specs?|__tests__|testdata|fixtures|docs?)(?:/|$)|(?:^|/)test_[^/]*$|(?:[._](?:test|spec)|Tests?)\.\w+$|\.(?:md|rst|lock)$"
+    r"|(?:^|/)(?:package-lock\.json|pnpm-lock\.yaml|go\.sum)$"
 )
 _CONTAINERS = frozenset({"src", "lib", "app", "apps", "crates", "packages", "pkg", "internal", "cmd", "services", "modules"})
 """Top folders in which each folder is a module."""
