@@ -30,6 +30,7 @@ from tests.fuzz.doors_notices import NOTICES
 from tests.fuzz.doors_observation import OBSERVATION
 from tests.fuzz.doors_pair import PAIR
 from tests.fuzz.doors_phone import PHONE
+from tests.fuzz.doors_plans import PLAN_DOORS
 from tests.fuzz.doors_plugins import PLUGINS
 from tests.fuzz.doors_query import QUERY
 from tests.fuzz.doors_quota import QUOTA
@@ -52,6 +53,7 @@ DOORS: dict[str, Door] = {**MESH_DOORS, **LINKS, **JOIN, **PAIR, **PLUGINS, **RO
 DOORS |= {**ATTACH, **CHECKOUTS, **MOVE, **REACH, **SCREEN, **TERMINALS}
 DOORS |= {**BUDGETS, **CHECKPOINTS, **HOLD, **QUOTA, **SPEND}
 DOORS |= {**BACKUP, **PHONE, **UPDATE, **WEB}
+DOORS |= PLAN_DOORS
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])
