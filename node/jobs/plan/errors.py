@@ -32,7 +32,7 @@ class PlanError(Usage):
 
     def __init__(self, problems: Iterable[str]) -> None:
         self.problems = tuple(problems)[:PROBLEMS_MAX]
-        super().__init__("\n".join(self.problems))
+        super().__init__(" | ".join(self.problems))
 
 
 def quoted(word: object) -> str:
