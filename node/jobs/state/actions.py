@@ -124,6 +124,7 @@ class Inspect(_Action, frozen=True, kw_only=True):
         protect: Patterns that this step must not change, even if it owns them.
         protected: The profile's additions to the paths that only an exact entry of ``owns`` opens.
         red: The revision at which the writer says that its test fails.
+        verifiers: The step's own commands, which run in ``cwd``; only the scripts that they run are pinned.
     """
 
     old: str
@@ -134,6 +135,8 @@ class Inspect(_Action, frozen=True, kw_only=True):
     generated: tuple[str, ...] = ()
     commands: tuple[str, ...] = ()
     red: str = ""
+    verifiers: tuple[str, ...] = ()
+    cwd: str = ""
 
 
 class Merge(_Action, frozen=True, kw_only=True):
@@ -141,6 +144,7 @@ class Merge(_Action, frozen=True, kw_only=True):
 
     Attributes:
         commands: The checks, for which the files that steer them are found.
+        cwd: The folder in which the step's own commands among them run.
     """
 
     onto: str
@@ -148,6 +152,7 @@ class Merge(_Action, frozen=True, kw_only=True):
     new: str
     message: str
     commands: tuple[str, ...] = ()
+    cwd: str = ""
 
 
 class MoveLine(_Action, frozen=True, kw_only=True):

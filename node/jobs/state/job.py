@@ -67,6 +67,7 @@ class Check(Struct, frozen=True, omit_defaults=True):
         command: The command that runs, if it is not ``text``.
         tries: Earlier runs that gave no verdict: lost tasks, or letters that were refused.
         red: The tests that failed in its first run, if this is the second.
+        avoid: Machines on which it was red or lost.
     """
 
     kind: CheckKind
@@ -79,6 +80,7 @@ class Check(Struct, frozen=True, omit_defaults=True):
     timeout_s: int | None = None
     tries: int = 0
     red: tuple[str, ...] | None = None
+    avoid: tuple[str, ...] = ()
 
 
 class Result(Struct, frozen=True, omit_defaults=True):
@@ -109,8 +111,8 @@ class Failure(Struct, frozen=True, omit_defaults=True):
     """The reason why an attempt was not merged.
 
     Attributes:
-        kind: A kind of check, or ``agent``, ``letter``, ``blocked``, ``brief``, ``protected``, ``unowned``, ``pinned``,
-            ``conflict``, ``budget`` or ``machine``.
+        kind: A kind of check, or ``agent``, ``letter``, ``blocked``, ``protected``, ``unowned``, ``pinned`` or
+            ``conflict``.
         reason: One sentence.
         source: The command or the agent that produced ``output``.
         signature: Equal for the same failure.
@@ -123,6 +125,26 @@ class Failure(Struct, frozen=True, omit_defaults=True):
     source: str = ""
     signature: str = ""
     paths: tuple[str, ...] = ()
+
+
+class Obstacle(Struct, frozen=True, omit_defaults=True):
+    """A reason to ask a person that is no fault of the step's work, and so costs no attempt.
+
+    Attributes:
+        is_written: The work exists, and only its checks or its merge are left.
+        lacks_usd: The amount by which the job's budget is too small.
+    """
+
+    reason: str
+    is_written: bool = False
+    lacks_usd: float = 0
+
+
+class Remark(Struct, frozen=True):
+    """A reviewer's serious finding that the step's author cannot act on, such as one about the brief."""
+
+    step: str
+    text: str
 
 
 class Attempt(Struct, frozen=True, omit_defaults=True):
@@ -144,12 +166,15 @@ class Step(Struct, omit_defaults=True):
         is_replaced: A change of the plan took it out, so its end does not fail the job.
         attempt: The ladder's one counter; a lost task, a letter asked for again and a conflict do not count.
         attempts_max: Set when the lead or a person grants another attempt.
-        next: The kind of its next turn: a first or fresh conversation, or one more turn of the same.
+        next: The kind of its next turn: one more of the ``same`` conversation, a ``fresh`` one on the line, or a new one
+            that is to ``resume`` the work so far.
         start: The commit of the line on which its work stands.
         commit: Its work so far.
         merged: Its commit on the line.
         seen: Number of merges on the line when its last attempt began.
-        red: The commit at which ``test`` fails.
+        task: Its writer's last task; ``report`` is the one whose words and output other steps quote.
+        choice: The agent that ran last; ``wish`` is the ladder's choice for the next.
+        red: The commit at which ``test`` fails; ``is_proved`` once that was seen.
         pair_files: The files that the other agent of a pair wrote.
         words: Words of the person or the lead for its next turn.
         waived: Kinds of failure that a person has accepted for this attempt.
@@ -172,13 +197,14 @@ class Step(Struct, omit_defaults=True):
     is_replaced: bool = False
     attempt: int = 0
     attempts_max: int = 0
-    next: Literal["first", "same", "fresh"] = "first"
+    next: Literal["same", "fresh", "resume"] = "fresh"
     not_before: float = 0
     start: str = ""
     commit: str = ""
     merged: str = ""
     seen: int = 0
     task: str = ""
+    report: str = ""
     tasks: list[str] = []
     node: str = ""
     name: str = ""
@@ -189,6 +215,7 @@ class Step(Struct, omit_defaults=True):
     message: str = ""
     test: str = ""
     red: str = ""
+    is_proved: bool = False
     pair_files: tuple[str, ...] = ()
     pair_choice: Choice | None = None
     changed: tuple[str, ...] = ()
@@ -197,6 +224,7 @@ class Step(Struct, omit_defaults=True):
     results: list[Result] = []
     findings: tuple[Finding, ...] = ()
     failure: Failure | None = None
+    obstacle: Obstacle | None = None
     earlier: list[Attempt] = []
     words: str = ""
     waived: list[str] = []
@@ -296,6 +324,7 @@ class Job(Struct, omit_defaults=True):
         checked: Number of merges up to which the full check has passed, or -1.
         moved: The time of the last merge.
         fixes: Fix steps since the full check last passed.
+        remarks: Findings for the lead, which takes them out.
         serial: Number of its last action.
     """
 
@@ -331,6 +360,7 @@ class Job(Struct, omit_defaults=True):
     moved: float = 0
     bisect: Bisect | None = None
     fixes: int = 0
+    remarks: list[Remark] = []
     lead: Lead = field(default_factory=Lead)
     log: list[Entry] = []
     serial: int = 0

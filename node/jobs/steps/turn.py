@@ -17,6 +17,7 @@ class Turn:
         self.job = job
         self.now = now
         self.actions: list[Action] = []
+        self.changes = 0
 
     def new_id(self, step: str, stage: str) -> str:
         """Make the id of an action; ``step`` is empty for the job's own."""
@@ -26,6 +27,7 @@ class Turn:
     def emit(self, action: Action, *, is_lead: bool = False, check: Check | None = None) -> None:
         """Add an action. An agent's budget is set aside until its task has ended."""
         self.actions.append(action)
+        self.changes += 1
         if isinstance(action, Cancel | Record):
             return
         step, stage, _ = action.id.removeprefix(f"{self.job.id}/").rsplit("/", 2)
@@ -72,6 +74,7 @@ class Turn:
         reason = brief(reason)
         if state != step.state or (reason and reason != step.reason):
             self.log(step.plan.name, f"{state}: {reason}" if reason else state)
+        self.changes += (state, stage) != (step.state, step.stage)
         step.state, step.stage, step.reason = state, stage, reason
 
 
@@ -82,6 +85,11 @@ def awaited(job: Job, step: str, stages: Collection[str] | None = None) -> list[
         for action, one in job.pending.items()
         if one.step == step and not one.is_lead and not one.is_dropped and (stages is None or one.stage in stages)
     ]
+
+
+def is_working(job: Job) -> bool:
+    """Tell whether a result is awaited that comes without a person."""
+    return any(one.kind != "Ask" for one in job.pending.values())
 
 
 def brief(text: str, chars_max: int = 400) -> str:
