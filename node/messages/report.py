@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import LATER, Count, Range, Registry, Size
 
 PURPOSE_REPORT = 240
 SPANS_MAX = 64
@@ -61,7 +61,7 @@ class ReportItem:
     Attributes:
         why: Reason why it stopped; empty if it is done.
         of_worker: The machine only ran this task; its requester knows more.
-        can_apply: The task's changes can be applied on this machine.
+        can_apply: The task's changes can be applied on this machine, or the job can be accepted.
     """
 
     at_ms: Number
@@ -74,6 +74,7 @@ class ReportItem:
     cost_micro: Number | None = None
     of_worker: bool = False
     can_apply: bool = False
+    job: Text = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

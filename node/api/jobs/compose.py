@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -12,7 +13,8 @@ import trio
 from mesh.base.errors import MeshError
 from mesh.base.ports import Incoming
 from node.api.operate.parts import OperateParts
-from node.control.call import Call
+from node.control.call import AfterReply, Call
+from node.control.server import VerbHandler
 from node.messages.jobs import GIVE, JOB_MESSAGES, PURPOSE_JOBS, JobCall, JobEnd
 from node.tasks.state.channels import closing, serve_channels
 
@@ -64,6 +66,14 @@ class LazyJobs:
         """Run an operation."""
         return await (await self.load()).verbs[call.verb](call)
 
+    async def down(self, stop: VerbHandler, call: Call) -> object:
+        """Stop the node, and tell how many jobs that interrupts."""
+        reply = await stop(call)
+        with suppress(MeshError):
+            if isinstance(reply, AfterReply) and (count := self._count_jobs(-1)):
+                return AfterReply({"stopping": True, "jobs": count}, reply.act)
+        return reply
+
     async def serve(self, incoming: Incoming) -> None:
         """Serve an operation of another machine; the table of purposes admits only the owner's."""
         try:
@@ -105,6 +115,6 @@ async def start_jobs(parts: OperateParts, nursery: trio.Nursery) -> None:
         with suppress(OSError):
             anchor_file(parts).unlink()
     jobs = LazyJobs(parts, nursery)
-    parts.verbs.update(dict.fromkeys(OPERATIONS, jobs.call))
+    parts.verbs.update(dict.fromkeys(OPERATIONS, jobs.call), down=partial(jobs.down, parts.verbs["down"]))
     nursery.start_soon(jobs.run)
     nursery.start_soon(serve_channels, parts.node.channels.incoming(range(PURPOSE_JOBS, PURPOSE_JOBS + 1)), parts.node.replica, jobs.serve, CHANNELS_MAX)

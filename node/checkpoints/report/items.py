@@ -23,7 +23,10 @@ _BRAKES = {
 }
 """Words for the events that stop work, and the event that ends each."""
 _OF_SESSIONS = ("session.status", "session.ended")
-EVENTS = (*(f"task.{state}" for state in sorted(FINAL)), *_OF_SESSIONS, *_BRAKES, "session.resumed", "quota.freed", "hold.off", "inbox.expired")
+_JOB_ENDS = {"job.ready": "", "job.accepted": "", "job.failed": "it failed", "job.cancelled": "it was cancelled", "job.blocked": "it waited for you", "job.stopped": "it stopped"}
+"""Events after which a job rests, each with its words if it is not done."""
+_OF_JOBS = (*_JOB_ENDS, "job.running", "job.discarded")
+EVENTS = (*_OF_JOBS, *(f"task.{state}" for state in sorted(FINAL)), *_OF_SESSIONS, *_BRAKES, "session.resumed", "quota.freed", "hold.off", "inbox.expired")
 """Events from which the items are made."""
 _TROUBLES = {"limited": "its quota is used up", "died": "its process died", "api_error": "the model's API failed", "stuck": "it seems stuck"}
 _ENDS = {"timed_out": "it reached its time limit", "cancelled": "it was cancelled", "lost": "it was lost", "refused": "it was refused"}
@@ -50,7 +53,7 @@ def items_of(rows: Sequence[Entry], sources: ItemSources) -> list[ReportItem]:
     def clean(text: str) -> str:
         return one_line(sources.redact(text[: 8 * TEXT_BYTES_MAX]), TEXT_BYTES_MAX)
 
-    items = sorted((*_of_tasks(rows, sources), *_of_sessions(rows, sources), *_of_brakes(rows, sources)), key=lambda item: item.at_ms)
+    items = sorted((*_of_jobs(rows), *_of_tasks(rows, sources), *_of_sessions(rows, sources), *_of_brakes(rows, sources)), key=lambda item: item.at_ms)
     return [
         replace(one, what=clean(one.what), why=clean(one.why), project=clean(one.project), session=one_line(one.session, 64), task=one_line(one.task, 64))
         for one in items
@@ -63,6 +66,17 @@ def _text(fields: Mapping[str, Any], *names: str) -> str:
 
 def _bounded(number: int | None) -> int | None:
     return None if number is None else min(number, NUMBER_MAX)
+
+
+def _of_jobs(rows: Sequence[Entry]) -> Iterator[ReportItem]:
+    """Tell the last state of each job, and the question at which one waits."""
+    for job, row in {_text(row.fields, "job"): row for row in rows if row.event in _OF_JOBS}.items():
+        if row.event in _JOB_ENDS:
+            why, cost_usd = _JOB_ENDS[row.event], row.fields.get("cost_usd")
+            yield ReportItem(
+                row.at_ms, _text(row.fields, "what") or "a job", why and ": ".join(filter(None, (why, _text(row.fields, "reason")))), _text(row.fields, "project"),
+                cost_micro=_bounded(max(0, round(cost_usd * 1e6))) if isinstance(cost_usd, int | float) else None, can_apply=row.event == "job.ready", job=job[:26],
+            )  # fmt: skip
 
 
 def _of_tasks(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportItem]:

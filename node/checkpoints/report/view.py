@@ -30,8 +30,10 @@ def _shown(text: str) -> str | None:
 
 
 def _row(machine: Member, item: ReportItem) -> dict[str, Any]:
+    command, id_ = ("job accept", item.job) if item.job else ("apply", item.task)
     return {
         "task": _shown(item.task),
+        "job": _shown(item.job),
         "session": _shown(item.session),
         "what": _shown(item.what) or "",
         "node": base32(machine.node),
@@ -40,5 +42,5 @@ def _row(machine: Member, item: ReportItem) -> dict[str, Any]:
         "at": rfc3339(item.at_ms),
         "files_changed": item.files_changed,
         "cost_usd": None if item.cost_micro is None else item.cost_micro / 1_000_000,
-        "apply": f"hivemesh apply {item.task[:12]}" if item.can_apply and _TASK_ID.fullmatch(item.task) else None,
+        "apply": f"hivemesh {command} {id_[:12]}" if item.can_apply and _TASK_ID.fullmatch(id_) else None,
     }

@@ -79,7 +79,7 @@ def report_lines(report: _Row, rows_max: int | None) -> Iterator[str]:
 
     here, spent = report["node"], report["spent_usd"]
     yield f"Since {datetime.fromisoformat(report['from']).astimezone():%a %b %d %H:%M %Z}, on {shown(', '.join(report['checked']))}"
-    waits = [(f"{_place(row)}  {_cut(row['command'] or row['what'])}",) for row in report["waits"]]
+    waits = [(f"{_place(row)}  {_cut(row['what'] if row.get('mode') == 'decision' else row['command'] or row['what'])}",) for row in report["waits"]]
     yield from section("Waits for you", waits)
     yield from ["    hivemesh inbox"] if waits else []
     yield from section("Done", [(_head(row), _figures(row), _apply(row, here)) for row in reversed(report["done"])])
@@ -97,7 +97,7 @@ def _cut(text: str) -> str:
 
 
 def _place(row: _Row) -> str:
-    return shown("  ".join(filter(None, (row["name"], row.get("project"), (row["task"] or row["session"] or "")[:8]))))
+    return shown("  ".join(filter(None, (row["name"], row.get("project"), (row["task"] or row["session"] or row.get("job") or "")[:8]))))
 
 
 def _head(row: _Row) -> str:

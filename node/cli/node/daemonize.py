@@ -86,11 +86,12 @@ def run_in_background(console: Console, overrides: Mapping[str, Value]) -> dict[
     return _read_report(console, reading)
 
 
-def stop_node(home: Home) -> int | None:
+def stop_node(home: Home, on_reply: Callable[[Any], None] = lambda reply: None) -> int | None:
     """Stop the running node, and wait until it has ended.
 
     Args:
         home: The node's folders.
+        on_reply: Called with the reply of ``down``.
 
     Returns:
         The node's process id, or None if it is unknown.
@@ -101,7 +102,7 @@ def stop_node(home: Home) -> int | None:
     """
     pid = lock_holder(home)
     try:
-        call(home, "down", timeout_s=DOWN_S)
+        on_reply(call(home, "down", timeout_s=DOWN_S))
     except NotRunning:
         if pid is None:
             raise

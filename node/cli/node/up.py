@@ -90,10 +90,14 @@ def _end_terminals(console: Console) -> None:
 
 
 def _down(arguments: argparse.Namespace, console: Console) -> int:
+    def name_jobs(reply: Any) -> None:
+        if count := reply.get("jobs"):
+            console.note(f"unfinished jobs: {count}; their running tasks go on, and nothing new starts before hivemesh up")
+
     try:
         if arguments.terminals:
             _end_terminals(console)
-        pid = stop_node(console.home)
+        pid = stop_node(console.home, name_jobs)
     except NotRunning as error:
         raise NotRunning(f"nothing to stop: {error.message}") from None
     if console.as_json:

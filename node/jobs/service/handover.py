@@ -28,7 +28,14 @@ from node.jobs.line.objects import open_scratch
 from node.jobs.line.refs import JobRefs
 from node.jobs.plan.checks import check_graph
 from node.jobs.plan.render import to_toml
-from node.jobs.service.exchange import NoJobs, open_call, receive_parts, receive_reply, send_document, send_parts
+from node.jobs.service.exchange import (
+    NoJobs,
+    open_call,
+    receive_parts,
+    receive_reply,
+    send_document,
+    send_parts,
+)
 from node.jobs.service.jobs import Jobs
 from node.jobs.service.start import Brief, StartRequest
 from node.jobs.service.store import Change, Json, Origin

@@ -25,7 +25,7 @@ from node.jobs.line.line import Line
 from node.jobs.profile.profiles import Profiles
 from node.jobs.service.anchor import read_anchor
 from node.jobs.service.journal_rows import notice_of, rows_of
-from node.jobs.service.performer import Performer, history_origin, remaining, site_of
+from node.jobs.service.performer import Performer, history_origin, remaining
 from node.jobs.service.runner import FAULTS, JobRun
 from node.jobs.service.start import UNFINISHED_MAX, Brief, StartRequest, check_agent
 from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Json, Origin, Stored, UnreadableJob
@@ -364,10 +364,11 @@ class Jobs:
 
     async def run_anchor(self) -> None:
         """Stop the unfinished jobs if the home turns out to be restored, as the first synchronisation may show."""
-        while self.ports.is_restored():
-            await trio.sleep(CLOSE_S)  # The anchor was replaced at the start.
-        while not self.ports.is_restored():
-            await (trio.sleep(1) if self._runs else self._changed.wait())
+        was_restored = is_restored = self.ports.is_restored()  # Then the anchor was replaced at the start.
+        while was_restored or not is_restored:
+            with trio.move_on_after(1 if self._runs else math.inf):
+                await self._changed.wait()
+            was_restored, is_restored = is_restored, self.ports.is_restored()
         with suppress(OSError, MeshError):
             self.ports.anchor.unlink(missing_ok=True)
             self._anchor = read_anchor(self.ports.anchor)

@@ -36,8 +36,18 @@ _ACTS = {"o": "open", "m": "say", ".": "actions"}
 Item = dict[str, Any]
 
 
+def _takes_words(item: Item) -> bool:
+    return bool(item["kind"] == "question" or item.get("mode") == "decision")
+
+
+def _is_warning(item: Item) -> bool:
+    return bool(item["kind"] == "problem" and item.get("mode") != "decision")
+
+
 def numbered_options(item: Item) -> list[dict[int, str]]:
     """List for each question of an item the answers that it offers, by the index of their line."""
+    if item.get("mode") == "decision":
+        return [dict(enumerate(item["options"] or (), item["command"].count("\n") + 1))]
     if item["kind"] != "question":
         return []
     count = item.get("questions") or 1
@@ -60,7 +70,7 @@ def item_lines(item: Item, now: datetime) -> Iterator[Line]:
     yield from field_lines(fields)
     form = item.get("form") or ("text" if item["kind"] == "question" else "command")
     numbers = {at: number for options in numbered_options(item) for number, at in enumerate(options, 1)}
-    for at, text in enumerate(item["command"].split("\n") if item["command"] else ()):
+    for at, text in enumerate([*item["command"].split("\n"), *(item.get("options") or ())] if item["command"] or item.get("options") else ()):
         if at in numbers:
             yield Line(text.removeprefix(_OPTION), "", f"| [{numbers[at]}] ", ">     ", YELLOW)
         else:
@@ -161,8 +171,8 @@ class InboxPane(ListPane):
     def _hint_for(self, item: Item | None) -> str:
         if item is None:
             return "q close"
-        if item["kind"] == "problem" or item["can_answer"] is False:
-            return f"N {'dismiss' if item['kind'] == 'problem' else 'deny'}  o open  Space more"
+        if _is_warning(item) or item["can_answer"] is False:
+            return f"N {'dismiss' if _is_warning(item) else 'deny'}  o open  Space more"
         if options := numbered_options(item):
             which = f"question {len(self._answers) + 1} of {len(options)}: " * (len(options) > 1)
             count = len(options[len(self._answers)])
@@ -200,7 +210,7 @@ class InboxPane(ListPane):
     def press(self, key: str, event: events.Key) -> bool:
         """Answer the shown item, or go to its session."""
         item = self._shown
-        answering = key in ("y", "A", "N") or re.fullmatch("[1-9]", key) or (key == "enter" and item and item["kind"] == "question")
+        answering = key in ("y", "A", "N") or re.fullmatch("[1-9]", key) or (key == "enter" and item and _takes_words(item))
         if not answering and key not in (*_ACTS, "enter"):
             return super().press(key, event)
         if item is None:
@@ -228,7 +238,7 @@ class InboxPane(ListPane):
             return answer_elsewhere(item)
         if not item["complete"] or not self.detail.end_drawn:
             return "not answered: read it to its end first" + " (Space)" * bool(item["complete"])
-        if (key in ("y", "A")) == (item["kind"] == "question"):
+        if (key in ("y", "A")) == _takes_words(item):
             return "this is a question; Enter types an answer" if key in ("y", "A") else "this is no question; y allows it and N denies it"
         return None
 
@@ -277,6 +287,6 @@ class InboxPane(ListPane):
         finally:
             if found is None:
                 self._answered = None
-        word = "dismissed" if item["kind"] == "problem" else {"allow": "allowed", "deny": "denied"}.get(str(answer["answer"]), "answered")
+        word = "dismissed" if _is_warning(item) else {"allow": "allowed", "deny": "denied"}.get(str(answer["answer"]), "answered")
         more = [f"from now on: {found['line']}"] * bool(found["line"]) + [found["note"]] * bool(found["note"])
         self.tell("; ".join([f"{word} {item['id'][:8]} on {item['name']}", *more]))

@@ -10,13 +10,15 @@ import { action, badge, button, dot, draft, empty, field, heading, meta, paged, 
 const SETTLED_MS = 4000;
 const LONG_LINES = 12;
 /** The right that a yes needs; for other kinds it is "always". */
-const RIGHTS = { permission: "answer", task: "work", question: "say" };
+const RIGHTS = { permission: "answer", task: "work" };
 const VERBS = { proposal: ["Accept", "Reject"], problem: [null, "Dismiss"] };
 /** Requests in the order in which they came into sight. One that is over keeps its place for a moment, so that the others do not jump. */
 const places = new Map();
 
-const hasRight = (item) => may("answer") && may(RIGHTS[item.kind] ?? "always");
-const canAllow = (item) => hasRight(item) && item.complete && refusal(item, item.kind === "question" ? "answer" : "allow") === "";
+const decides = (item) => item.mode === "decision";
+const takesWords = (item) => item.kind === "question" || decides(item);
+const hasRight = (item) => may("answer") && may(takesWords(item) ? "say" : (RIGHTS[item.kind] ?? "always"));
+const canAllow = (item) => hasRight(item) && item.complete && refusal(item, takesWords(item) ? "answer" : "allow") === "";
 
 export function listed() {
   const waiting = new Set(state.inbox.map((item) => item.id));
@@ -31,6 +33,7 @@ export function listed() {
 
 /** Split a question's text into questions with their options; without options if the text has another form. */
 export function questionsOf(item) {
+  if (decides(item)) return [{ options: item.options ?? [] }];
   const count = item.questions ?? 1;
   const found = [];
   for (const line of item.command.split("\n")) {
@@ -71,6 +74,7 @@ function withoutBareOptions(item) {
 
 function text(item) {
   if (!item.command) return null;
+  if (decides(item)) return h("pre.command.prose", item.command);
   if (item.kind === "question") return h("pre.command.prose", withoutBareOptions(item));
   if (item.form !== "diff") return h("pre.command", item.command);
   const colour = (line, at) => (at === 0 || line.startsWith("@@") ? "dim" : { "+": "added", "-": "removed" }[line[0]]);
@@ -90,8 +94,9 @@ function alwaysQuestion(item) {
 }
 
 function controls(item, over, answering) {
-  const [yes, no] = VERBS[item.kind] ?? ["Allow", item.kind === "question" ? "Decline" : "Deny"];
-  const asks = item.kind === "question";
+  const asks = takesWords(item);
+  const last = item.options?.at(-1);
+  const [yes, no] = asks ? ["Answer", last ? last[0].toUpperCase() + last.slice(1) : "Decline"] : (VERBS[item.kind] ?? ["Allow", "Deny"]);
   const off = over || answering.blocked || Boolean(answering.result);
   const allowable = canAllow(item);
   const whyNot = !item.can_answer || !yes ? (item.how ?? refusal(item, "allow"))
@@ -117,8 +122,8 @@ function controls(item, over, answering) {
     asks && allowable && questionFields(item),
     !allowable && h("p.hint", whyNot),
     h("div.tools.answers",
-      allowable && guardedButton(asks ? "Answer" : yes, allow, { class: "primary", key: "y", unready: !answers.every(Boolean) }),
-      canDeny && button(no, () => off || deny(), { "aria-disabled": String(off), "data-answer": "N" }),
+      allowable && guardedButton(yes, allow, { class: "primary", key: "y", unready: !answers.every(Boolean) }),
+      canDeny && !(allowable && last) && button(no, () => off || (last && !confirm(`${no}?`)) || deny(), { "aria-disabled": String(off), "data-answer": "N" }),
       allowable && may("always") && refusal(item, "always") === "" && guardedButton("Always allow", always, { class: "quiet" }),
       canDeny && !asks && may("say") && !VERBS[item.kind] && field("input.reason", `reason ${item.id}`, { placeholder: "Why not?", "aria-label": "Reason, if you deny", onkeydown: pressing("N") })),
     problem(secret ? { message: answering.error.message } : answering.error),
