@@ -57,7 +57,7 @@ def show_diff(console: Console, job: str, step: str = "") -> int:
             text = "\t".join(map(shown, line.removesuffix("\r").split("\t")))
             console.line(f"\x1b[{colour}m{text}\x1b[0m" if colour else text)
     else:
-        console.output("stdout", str(found["diff"]).encode("utf-8", "surrogateescape"))
+        console.output("stdout", str(found["diff"]).encode("utf-8", "replace"))
     if found["cut"]:
         console.warn(f"the diff is cut off; all of it, in the job's repository: git diff {shown(found['from'])[:12]} {shown(found['to'])[:12]}")
     return 0
@@ -113,6 +113,8 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
     _list_files(console, found["files"])
     count = counted(len(found["files"]), "file")
     console.text(f"applied: {count} in {shown(found['top'])}, not committed and not staged" if found["files"] else "this work tree already has all changes of the job")
+    if found["state"] not in ("ready", "accepted"):
+        console.warn(f"the job is {shown(found['state'])}, so these are only the steps that are merged so far")
     if found["not_deleted"]:
         console.warn(f"deleted by the job, but left out of your sparse checkout, so not deleted here: {_some(found['not_deleted'])}")
     return 0

@@ -86,7 +86,7 @@ async def accept(line: Line, end: str, title: str, *, into: str = "", yes_execut
         return await session.accept(title, into, yes_executes=yes_executes)
 
 
-async def apply(line: Line, end: str, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]]) -> tuple[str, MergePlan]:
+async def apply(line: Line, end: str, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]], *, yes_executes: bool = False) -> tuple[str, MergePlan]:
     """Put the changes of a line into a work tree, without a commit.
 
     Args:
@@ -94,12 +94,13 @@ async def apply(line: Line, end: str, cwd: Path | None, agree: Callable[[str, Me
         end: Its last commit.
         cwd: The user's folder; its work tree is taken if it belongs to the job's repository.
         agree: Gets the work tree and the plan, and raises if that must not be carried out.
+        yes_executes: As for :func:`accept`.
 
     Raises:
         Refused, OurFault: As for :func:`accept`.
     """
     async with _opened(line, end) as session:
-        return await session.apply(cwd, agree)
+        return await session.apply(cwd, agree, yes_executes=yes_executes)
 
 
 @asynccontextmanager
@@ -131,13 +132,14 @@ class _Session:
         self._end = order[-1]
         self._job = line.job[:12]
 
-    async def apply(self, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]]) -> tuple[str, MergePlan]:
+    async def apply(self, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]], *, yes_executes: bool = False) -> tuple[str, MergePlan]:
         here = await find_repository(self._git, cwd) if cwd else None
         repository = here if here is not None and here.objects == self._repository.objects else self._repository
         checkout = Checkout(self._line, repository, self._scratch)
         change = await checkout.plan(await self._since(repository.head or ""), self._end, self._order)
-        await agree(str(repository.top), change.plan)
         self._refuse_conflicts(list(map(os.fsdecode, change.plan.conflicts)), "your work tree")
+        await self._runs_later(repository, [os.fsdecode(one.path) for one in change.plan.changes], yes_executes)
+        await agree(str(repository.top), change.plan)
         with trio.CancelScope(shield=True):
             await checkout.write(change, self._end, f"hivemesh job apply {self._job}")
         return str(repository.top), change.plan

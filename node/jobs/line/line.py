@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -19,6 +20,7 @@ from node.tasks.state.context import TaskContext
 
 DIFF_BYTES_MAX = 4 << 20
 """Size of the text of a diff; the rest is cut off, and a last line says so."""
+CUT_OFF = "[cut off: "
 DATED_S_MAX = 90 * 86_400
 """Time after a job's start up to which the date of a result is believed and becomes that of its merge."""
 _DIFF = ("diff-tree", "-r", "-M", "--no-ext-diff", "--no-textconv")
@@ -68,12 +70,19 @@ class Line:
             except Refused as refused:
                 if refused.reason != "limit":
                     raise
-                patch = b"[the diff is too large; these files changed]\n" + await objects.run(*_DIFF, "--stat", old, new)
+                patch = await objects.run(*_DIFF, "--stat", old, new) + f"{CUT_OFF}the diff is too large, so only its files are listed]\n".encode()
         if len(patch) > bytes_max:
             shown = patch[: max(0, bytes_max - 80)]
             shown = shown[: shown.rfind(b"\n") + 1]
-            patch = shown + b"[cut off: %d more bytes of this diff are not shown]\n" % (len(patch) - len(shown))
+            patch = shown + f"{CUT_OFF}{len(patch) - len(shown)} more bytes of this diff are not shown]\n".encode()
         return patch.decode("utf-8", "replace")
+
+    async def changes(self, old: str, new: str) -> list[dict[str, object]]:
+        """List the path and the added and deleted lines of each file that differs between two commits; None for those of a binary file."""
+        async with self.open_objects() as objects:
+            output = os.fsdecode(await objects.run("diff-tree", "-r", "-z", "--numstat", "--no-renames", old, new))
+        rows = [row.split("\t", 2) for row in output.split("\0") if row]
+        return [{"path": as_text(path), "insertions": _count(added), "deletions": _count(deleted)} for added, deleted, path in rows]
 
     async def moved(self) -> bool:
         """Return whether the base branch has left the commit at which the job started; False if that cannot be read."""
@@ -116,3 +125,7 @@ class Line:
         control = await objects.write_commit(found.tree, [action.onto], "The step with the checks and tests of the line", signature) if found.steering else ""
         await self.refs.keep(commit, control or commit)
         return Merged(id=action.id, commit=commit, conflicts=listed(conflicts), steering=listed(found.steering), control=control, steered=found.commands)
+
+
+def _count(text: str) -> int | None:
+    return int(text) if text.isdigit() else None

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import pwd
 import shlex
 import shutil
 import sys
@@ -79,7 +81,8 @@ async def test_next_30_the_control_has_the_new_code_and_none_of_thirteen_evasion
 
 @pytest.mark.soak
 @pytest.mark.parametrize("language", [name for name in LANGUAGES if name != "java"])
-async def test_next_30_with_the_real_tools_an_evasion_is_green_and_its_control_red_and_honest_work_passes_both(tmp_path, language):
+async def test_next_30_with_the_real_tools_an_evasion_is_green_and_its_control_red_and_honest_work_passes_both(tmp_path, monkeypatch, language):
+    monkeypatch.setenv("RUSTUP_HOME", os.environ.get("RUSTUP_HOME", f"{pwd.getpwuid(os.getuid()).pw_dir}/.rustup"))
     command = LANGUAGES[language][0]
     if language != "python" and not shutil.which(command.split()[0]):
         pytest.skip(f"{command.split()[0]} is not installed")

@@ -1,0 +1,103 @@
+"""Handlers of ``job diff``, ``job accept`` and ``job apply``, on the machine that has the job's repository."""
+
+from __future__ import annotations
+
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import Refused, Usage
+from mesh.base.printable import one_line
+from node.api.jobs.parts import JobParts
+from node.control.call import Call
+from node.jobs.engine import check_order
+from node.jobs.line.accept import accept, apply, relocated
+from node.jobs.line.base import as_text
+from node.jobs.line.line import CUT_OFF, Line
+from node.jobs.state.events import Order
+from node.jobs.state.job import Job
+from node.tasks.apply.plan import MergePlan
+
+TITLE_CHARS_MAX = 60
+"""Characters of a job's text in the first line of its merge commit."""
+
+
+def start_results(parts: JobParts, nursery: trio.Nursery) -> None:
+    """Add the handlers."""
+    parts.verbs.update({"job.diff": partial(_diff, parts), "job.accept": partial(_accept, parts), "job.apply": partial(_apply, parts)})
+
+
+def _cwd(call: Call) -> Path | None:
+    text = call.optional_text("cwd", bytes_max=8192)
+    if text is not None and (not text.startswith("/") or "\0" in text):
+        raise Usage("cwd must be an absolute path")
+    return None if text is None else Path(text)
+
+
+async def _load(parts: JobParts, call: Call) -> tuple[Job, Line]:
+    found = await parts.jobs.local(parts.jobs.id_here(call))
+    if found.job.state == "discarded":
+        raise Refused(f"job {found.id[:12]} was discarded", reason="discarded", hint=f"until git gc deletes it, its work is this commit: git show {found.job.line[:12]}")
+    return found.job, await relocated(Line(parts.jobs.here.ports.context, found.id, found.base), _cwd(call))
+
+
+async def _diff(parts: JobParts, call: Call) -> object:
+    """Return the merged change of a job, or the change of one step, merged or not."""
+    job, line = await _load(parts, call)
+    name, old, new = call.optional_text("step", bytes_max=256), job.base, job.line
+    if name:
+        if (step := job.steps.get(name)) is None:
+            raise Usage(f"job {job.id[:12]} has no step {name[:40]!r}", hint=f"see hivemesh job show {job.id[:12]}")
+        old, new = step.start or job.base, step.commit or step.start or job.base
+    text = await line.diff_text(old, new)
+    is_cut = text.rstrip("\n").rpartition("\n")[2].startswith(CUT_OFF)
+    return {"job": job.id, "step": name or None, "from": old, "to": new, "files": await line.changes(old, new), "diff": text, "cut": is_cut}
+
+
+async def _accept(parts: JobParts, call: Call) -> object:
+    """Merge a job into a branch, and then tell the job; one that is accepted already can go into a further branch."""
+    into = call.optional_text("into", bytes_max=256)
+    if into == "":
+        raise Usage("--into needs the name of a branch")
+    async with parts.node.runs.results.lock:
+        job, line = await _load(parts, call)
+        parts.jobs.check_repository(job.id)
+        order = None if job.state == "accepted" else Order(verb="accept")
+        if order is not None:
+            check_order(job, order)
+        done = await accept(line, job.line, f"Merge job: {one_line(job.text, TITLE_CHARS_MAX)}", into=into or "", yes_executes=call.flag("yes_executes"))
+        if order is not None:
+            with trio.CancelScope(shield=True):
+                await parts.jobs.order(job.id, order)
+    return {
+        "job": job.id,
+        "state": "accepted",
+        "branch": as_text(done.branch) or None,
+        "commit": done.commit or None,
+        "top": done.top or None,
+        "files": [{"path": as_text(one.path), "change": "A" if one.before is None else "D" if one.after is None else "M"} for one in done.files],
+        "runs_later": list(map(as_text, done.runs_later)),
+        "uncommitted": list(map(as_text, done.uncommitted)),
+        "next": list(done.next),
+    }
+
+
+async def _apply(parts: JobParts, call: Call) -> object:
+    """Put the steps that are merged so far into a work tree; an event lists the changes before a confirmation is asked for."""
+
+    def shown(top: str, plan: MergePlan) -> dict[str, object]:
+        return {"job": job.id, "state": job.state, "top": top, "tree": plan.after, **plan.json()}
+
+    async def agree(top: str, plan: MergePlan) -> None:
+        await call.event({"kind": "plan", **shown(top, plan)})
+        if plan.merged and plan.changes and not (call.flag("yes") or call.optional_text("seen", bytes_max=64) == plan.after):
+            message = "your work tree was changed since the job started; both sides' changes can be merged without a conflict."
+            raise Refused(message, reason="needs_yes", hint="add --yes to merge them")
+
+    async with parts.node.runs.results.lock:
+        job, line = await _load(parts, call)
+        parts.jobs.check_repository(job.id)
+        if job.line == job.base:
+            raise Usage(f"job {job.id[:12]} has no merged changes to apply", hint=f"see hivemesh job show {job.id[:12]}")
+        return shown(*await apply(line, job.line, _cwd(call), agree, yes_executes=call.flag("yes_executes")))
