@@ -1,4 +1,4 @@
-"""Messages between machines of one owner about jobs: tags 252 to 254, in a registry of their own.
+"""Messages between machines of one owner about jobs: tags 260 to 262.
 
 A channel carries one operation. Its arguments, events and reply are JSON documents, and a pack is bytes; each is sent in parts.
 """
@@ -36,5 +36,5 @@ class JobEnd:
     """End of a document or pack."""
 
 
-JOB_MESSAGES = Registry({252: JobCall, 253: JobPart, 254: JobEnd})
+JOB_MESSAGES = Registry({260: JobCall, 261: JobPart, 262: JobEnd})
 """Messages on channels with purpose 252 only."""
