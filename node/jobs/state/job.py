@@ -111,8 +111,8 @@ class Failure(Struct, frozen=True, omit_defaults=True):
     """The reason why an attempt was not merged.
 
     Attributes:
-        kind: A kind of check, or ``agent``, ``letter``, ``blocked``, ``protected``, ``unowned``, ``pinned`` or
-            ``conflict``.
+        kind: A kind of check, or ``agent``, ``letter``, ``blocked``, ``protected``, ``unowned``, ``pinned``,
+            ``pair`` or ``conflict``.
         reason: One sentence.
         source: The command or the agent that produced ``output``.
         signature: Equal for the same failure.
@@ -176,7 +176,7 @@ class Step(Struct, omit_defaults=True):
         choice: The agent that ran last; ``wish`` is the ladder's choice for the next.
         red: The commit at which ``test`` fails; ``is_proved`` once that was seen.
         pair_files: The files that the other agent of a pair wrote.
-        words: Words of the person or the lead for its next turn.
+        words: Words of the person or the lead for its next turn; ``told`` is the part that a running turn has.
         waived: Kinds of failure that a person has accepted for this attempt.
         losses: Tasks lost, limited or refused in a row.
         letters: Times that its letter was asked for again in this attempt.
@@ -227,6 +227,7 @@ class Step(Struct, omit_defaults=True):
     obstacle: Obstacle | None = None
     earlier: list[Attempt] = []
     words: str = ""
+    told: str = ""
     waived: list[str] = []
     avoid: list[str] = []
     losses: int = 0

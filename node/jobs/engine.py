@@ -1,0 +1,246 @@
+"""The engine of a job: a pure function from an event to the job's next state and actions.
+
+An event is first handed to the part that awaits it. Then the lead and the scheduler look at the state as it stands and start
+whatever can start, until neither changes anything. So the state alone says what comes next, and may be stored and read back
+between any two events.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from mesh.base.errors import Refused, Usage
+from node.jobs.lead import lead
+from node.jobs.plan.plan import Plan
+from node.jobs.state.actions import Action
+from node.jobs.state.events import (
+    Answered,
+    Conditions,
+    Done,
+    Ended,
+    Event,
+    Failed,
+    Inspected,
+    Judged,
+    Merged,
+    Order,
+    Started,
+    Tick,
+)
+from node.jobs.state.job import ENDED, STEP_ACTIVE, STEP_ENDED, Job, JobState, Pending, Settings
+from node.jobs.steps import budget, full_check, graph, ladder, orders, review, schedule, train, verify, write
+from node.jobs.steps.turn import Turn, is_working, listed
+
+LEAD_VERBS: Final = ("approve", "reject", "changes", "edit", "back", "rethink", "more")
+TASKS_MAX: Final = 12
+"""Ids of its writers' tasks that a step keeps."""
+_PASSES_MAX: Final = 10_000
+
+_Outcome = Ended | Judged | Inspected | Merged | Answered | Done | Failed
+
+
+def new_job(
+    id: str,
+    *,
+    project: str,
+    text: str,
+    base: str,
+    now: float,
+    settings: Settings = Settings(),  # noqa: B008 - frozen
+    plan: Plan | None = None,
+    branch: str = "",
+    budget_usd: float | None = None,
+    parallel: int | None = None,
+) -> Job:
+    """Make a job from a plan that has been checked, or from the goal ``text``. Its first event is ``Conditions``."""
+    plan = Plan(goal=text) if plan is None else plan
+    is_planned = bool(plan.goal)
+    job = Job(
+        id=id,
+        project=project,
+        text=plan.goal or text,
+        base=base,
+        line=base,
+        created=now,
+        settings=settings,
+        is_planned=is_planned,
+        is_planning=is_planned,
+        branch=branch,
+        plan=plan,
+        state="planning" if is_planned else "running",
+        parallel=parallel,
+        budget_usd=plan.budget_usd if budget_usd is None else budget_usd,
+    )
+    if not is_planned:
+        graph.set_plan(Turn(job, now), plan)
+    return job
+
+
+def handle(job: Job, event: Event, now: float) -> list[Action]:
+    """Change a job by one event, and return the actions that follow. A result that nothing awaits is ignored.
+
+    Raises:
+        Refused: An order cannot be carried out now; nothing has changed.
+        Usage: An order is wrong; nothing has changed.
+    """
+    turn = Turn(job, now)
+    if isinstance(event, Order):
+        check_order(job, event)
+        (lead.on_order if _is_for_lead(job, event.verb, event.step) else orders.carry_out)(turn, event)
+    elif isinstance(event, Conditions):
+        job.held, job.left_usd, job.machines = event.held, event.left_usd, event.machines
+        job.profile = job.profile or event.profile
+    elif isinstance(event, Started):
+        _on_started(turn, event)
+    elif not isinstance(event, Tick) and (pending := job.pending.pop(event.id, None)) is not None:
+        if isinstance(event, Ended):
+            budget.book(job, pending, event)
+        if not pending.is_dropped:
+            (lead.on_result if pending.is_lead else _on_result)(turn, pending, event)
+    _advance(turn)
+    return turn.actions
+
+
+def fail(job: Job, reason: str, now: float) -> list[Action]:
+    """End a job as failed for a reason from outside, such as a profile that was rejected."""
+    turn = Turn(job, now)
+    if job.state not in ENDED:
+        graph.end_job(turn, "failed", reason)
+    return turn.actions
+
+
+def wake_at(job: Job) -> float | None:
+    """Return the time of the next ``Tick``, if one is needed."""
+    if job.state in ENDED:
+        return None
+    times = [one.not_before for one in job.steps.values() if one.state == "ready"]
+    return min(filter(None, (*times, full_check.due_at(job))), default=None)
+
+
+def refusal(job: Job, verb: str, step: str = "") -> str | None:
+    """Return why an order cannot be carried out now, or None; ``step`` must be one of the job's."""
+    if _is_for_lead(job, verb, step):
+        return lead.refusal(job, verb, step)
+    if verb in LEAD_VERBS:
+        return "a task file has no lead and no gate"
+    return orders.refusal(job, verb, job.steps[step] if step else None)
+
+
+def check_order(job: Job, order: Order) -> None:
+    """Raise as ``handle`` would for an order that is wrong or refused."""
+    if not _is_for_lead(job, order.verb, order.step):
+        if order.step and order.step not in job.steps:
+            raise Usage(f"the job has no step {order.step!r}", hint=f"its steps are {listed(job.steps, 10) or 'not planned yet'}")
+        orders.check(job, order)
+    if (why := refusal(job, order.verb, order.step)) is not None:
+        raise Refused(why, reason="state")
+
+
+def is_idle(job: Job) -> bool:
+    """Tell whether a job has ended and awaits no result."""
+    return job.state in ENDED and not job.pending
+
+
+def needs_person(job: Job) -> bool:
+    """Tell whether nothing goes on until a person answers."""
+    is_asking = any(one.kind == "Ask" for one in job.pending.values())
+    return is_asking and job.state in ("waiting", "held") and not _is_busy(job)
+
+
+def _is_for_lead(job: Job, verb: str, step: str) -> bool:
+    return job.is_planned and (verb in LEAD_VERBS or (verb == "say" and not step))
+
+
+def _on_started(turn: Turn, event: Started) -> None:
+    pending = turn.job.pending.get(event.id)
+    if pending is None or pending.task == event.task:
+        return
+    pending.task, pending.node, pending.name, pending.choice = event.task, event.node, event.name, event.choice
+    if pending.is_dropped:
+        return
+    if event.note:
+        turn.log(pending.step, event.note)
+    if not pending.is_lead and pending.stage in ("write", "test"):
+        step = turn.job.steps[pending.step]
+        step.node, step.name, step.platform, step.choice = event.node, event.name, event.platform, event.choice
+        step.tasks = [*step.tasks[-TASKS_MAX + 1 :], event.task]
+        turn.log(pending.step, f"attempt {step.attempt} is task {event.task[:8]} on {event.name}")
+
+
+def _on_result(turn: Turn, pending: Pending, event: _Outcome) -> None:
+    """Hand a result to the part that awaits it."""
+    step = turn.job.steps.get(pending.step)
+    match pending.stage, event:
+        case "full" | "bisect", Ended() | Failed():
+            full_check.on_checked(turn, pending, event)
+        case "red", Answered() | Failed() if step is None:
+            full_check.on_answer(turn, event)
+        case "write" | "test", Ended() | Failed() if step:
+            write.on_ended(turn, step, pending, event)
+        case "inspect" | "inspect-red" | "inspect-pair", Inspected() | Failed() if step:
+            verify.on_inspected(turn, step, pending, event)
+        case "red" | "prove" | "red_before" | "run" | "check", Ended() | Failed() if step:
+            verify.on_command(turn, step, pending, event)
+        case "model" | "agent" | "review", Ended() | Judged() | Failed() if step:
+            review.on_result(turn, step, pending, event)
+        case "merge", Merged() | Failed() if step:
+            train.on_merged(turn, step, event)
+        case "train", Ended() | Failed() if step:
+            train.on_checked(turn, step, pending, event)
+        case "move", Done() | Failed() if step:
+            train.on_moved(turn, step, event)
+        case "ask", Answered() | Failed() if step:
+            ladder.on_answer(turn, step, event)
+        case _:
+            raise AssertionError(f"{type(event).__name__} is no result of {event.id}")
+
+
+def _advance(turn: Turn) -> None:
+    job = turn.job
+    for _ in range(_PASSES_MAX):
+        changes = turn.changes
+        if job.is_planned and job.state not in ENDED:
+            lead.advance(turn)
+        if job.state in ENDED:
+            return
+        schedule.advance(turn)
+        if changes == turn.changes:
+            break
+    else:
+        raise AssertionError("the engine does not come to rest")
+    state, reason = _state_of(job)
+    if state == "ready" or state == "failed":  # noqa: PLR1714 - narrows the type
+        graph.end_job(turn, state, reason)
+        return
+    if state != job.state:
+        turn.log("", f"{state}: {reason}" if reason else state)
+    job.state, job.reason = state, reason
+
+
+def _is_busy(job: Job) -> bool:
+    """Tell whether the job goes on by itself, now or after a pause."""
+    return is_working(job) or any(one.not_before for one in job.steps.values())
+
+
+def _state_of(job: Job) -> tuple[JobState, str]:
+    steps = job.steps.values()
+    if job.halt:
+        return "held", job.halt
+    is_active = any(one.state in STEP_ACTIVE for one in steps)
+    if job.is_planned and not is_active and (found := lead.state_of(job)) is not None:
+        return found
+    if job.held and any(one.state == "ready" and not one.began for one in steps):
+        return "held", job.held
+    awaited = [one for one in job.pending.values() if not one.is_dropped]
+    if any(one.kind != "Ask" for one in awaited) or any(one.not_before for one in steps):
+        return "running", ""
+    if awaited:
+        return ("running", "") if is_working(job) else ("waiting", awaited[0].title)
+    if any(one.reason == schedule.NO_MONEY for one in steps):
+        return ("running", "") if is_working(job) else ("held", "a limit leaves too little money for its next step")
+    if job.is_planning or any(one.stage == "lead" or not one.is_approved for one in steps if one.state not in STEP_ENDED):
+        return ("held", job.held) if job.held else ("running", "")
+    if stuck := [name for name, one in job.steps.items() if one.state not in STEP_ENDED]:
+        return "failed", f"these steps wait for steps that cannot come: {listed(stuck)}"
+    lost = [name for name, one in job.steps.items() if one.state in ("failed", "cancelled") and not one.is_replaced]
+    return ("failed", f"not done: {listed(lost)}") if lost else ("ready", "")

@@ -1,0 +1,140 @@
+"""A job's money: set aside for a step before it starts, handed to its tasks, and given back.
+
+At all times the cost so far and everything set aside together stay within the job's budget. A step holds the money for its
+writer and for its checkers, so that work which has been paid for can also be checked.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from node.jobs.state.events import Ended
+from node.jobs.state.job import Job, Pending, Step
+
+CENT: Final = 0.01
+USEFUL_USD: Final = 0.5
+"""A share below which a step without its own budget rather waits for money that others will give back."""
+_CHECKERS_PART: Final = 0.25
+_ROUNDING: Final = 1e-9
+
+
+def reserved_usd(job: Job) -> float:
+    """Add up the money that is set aside."""
+    return sum(one.reserved_usd for one in job.pending.values()) + sum(one.reserved_usd for one in job.steps.values())
+
+
+def free_usd(job: Job) -> float | None:
+    """Return the money that may still be set aside, or None without a limit."""
+    limits = [one for one in (own_left_usd(job), job.left_usd) if one is not None]
+    return min(limits) - reserved_usd(job) if limits else None
+
+
+def own_left_usd(job: Job) -> float | None:
+    """Return the unspent part of the job's own budget, if it has one."""
+    return None if job.budget_usd is None else job.budget_usd - (job.cost_usd or 0)
+
+
+def writer_left_usd(step: Step) -> float | None:
+    """Return the unspent part of a step's own budget, if it has one."""
+    if step.plan.run or step.plan.budget_usd is None:
+        return None
+    return max(0.0, step.plan.budget_usd - step.spent_usd)
+
+
+def is_spent(step: Step) -> bool:
+    """Tell whether a step's own budget is too far gone for another turn."""
+    left = writer_left_usd(step)
+    return left is not None and step.spent_usd > 0 and left < CENT
+
+
+def need_usd(job: Job, step: Step) -> float:
+    """Return the least money with which a step's turn can start."""
+    known, unknown = _checkers(job, step)
+    own = writer_left_usd(step)
+    if own is None:
+        return known + CENT * (unknown + (not step.plan.run))
+    return known + own
+
+
+def set_aside(job: Job, step: Step, sharers: int) -> bool:
+    """Set aside the money for a step's next turn and its checks, if there is enough.
+
+    Args:
+        job: The job.
+        step: The step, which holds nothing yet.
+        sharers: Steps that may come to run beside it, itself included; one without a budget takes an equal share.
+    """
+    free, need = free_usd(job), need_usd(job, step)
+    known, unknown = _checkers(job, step)
+    own = writer_left_usd(step)
+    if free is None:
+        step.reserved_usd = known + (own or 0)
+    elif not need:
+        step.reserved_usd = 0
+    elif free + _ROUNDING < need:
+        return False
+    elif own is not None:
+        step.reserved_usd = max(need, min(free, need + own * _CHECKERS_PART * unknown))
+    elif step.plan.run and not unknown:
+        step.reserved_usd = need
+    elif free - known < USEFUL_USD and reserved_usd(job) > 0:
+        return False
+    else:
+        step.reserved_usd = known + min(free - known, max((free - known) / sharers, USEFUL_USD))
+    return True
+
+
+def writer_usd(job: Job, step: Step) -> float | None:
+    """Work out the budget of a step's next writer."""
+    amount = writer_left_usd(step)
+    if amount is None and free_usd(job) is not None:
+        known, unknown = _checkers(job, step)
+        amount = max(CENT, (step.reserved_usd - known) / (1 + _CHECKERS_PART * unknown))
+    return amount
+
+
+def checker_usd(job: Job, step: Step) -> float | None:
+    """Work out the budget of a step's next checker."""
+    check, *later = step.todo
+    free = free_usd(job)
+    if check.budget_usd is not None or free is None:
+        return check.budget_usd
+    paid = [one.budget_usd for one in later if one.kind in ("agent", "review")]
+    share = (step.reserved_usd - sum(one or 0 for one in paid)) / (1 + paid.count(None))
+    return max(share, min(USEFUL_USD, step.reserved_usd + free), CENT)
+
+
+def lacks_usd(job: Job, step: Step, amount: float | None) -> float:
+    """Return how much of an amount neither the step's money nor the job's free money covers."""
+    free = free_usd(job)
+    lack = 0 if free is None or amount is None else amount - step.reserved_usd - free
+    return lack if lack > _ROUNDING else 0
+
+
+def take(step: Step, amount: float | None) -> float | None:
+    """Hand money to a task: the step's first, and the rest from the job's."""
+    step.reserved_usd = max(0.0, step.reserved_usd - (amount or 0))
+    return None if amount is None else int(amount * 1e4 + 1e-3) / 1e4
+
+
+def book(job: Job, pending: Pending, ended: Ended) -> None:
+    """Count a task's cost, and return the rest of its budget to its step."""
+    step = None if pending.is_lead else job.steps.get(pending.step)
+    cost = ended.cost_usd or 0
+    for account in filter(None, (job, step)):
+        account.tokens += ended.tokens
+        if ended.cost_usd is not None:
+            account.cost_usd = round((account.cost_usd or 0) + cost, 6)
+    if job.left_usd is not None:
+        job.left_usd -= cost
+    if step is not None and not pending.is_dropped:
+        step.reserved_usd = max(0.0, step.reserved_usd + pending.reserved_usd - cost)
+        if pending.stage in ("write", "test"):
+            step.spent_usd += cost
+
+
+def _checkers(job: Job, step: Step) -> tuple[float, int]:
+    """Add up the budgets of a step's checking agents, and count those that have none."""
+    budgets = [one.budget_usd for one in step.plan.verify if one.kind == "agent"]
+    is_reviewed = job.is_planned and step.plan.owns != ()
+    return sum(one or 0 for one in budgets), budgets.count(None) + is_reviewed

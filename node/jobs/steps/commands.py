@@ -1,0 +1,132 @@
+"""The checks that a step's result must pass, and their shell commands."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from typing import Final, Literal
+
+from msgspec.structs import replace
+
+from node.jobs.plan.profile import Profile
+from node.jobs.state.job import Check, Job, Step
+
+CHANGED_MAX: Final = 100
+"""Changed paths that are kept of a step; with so many the whole check runs, not the affected tests."""
+_TEST_NAME: Final = re.compile(r"[^-\s'\"`$\\;|&<>][^\x00-\x1f\x7f'\"`$\\;|&<>]{0,499}")
+
+
+def profile_of(job: Job) -> Profile:
+    """Return the profile that binds a job's steps; that of a task file is empty."""
+    return job.profile if job.is_planned and job.profile else Profile()
+
+
+def env_of(job: Job) -> dict[str, str]:
+    """Return the variables of a job's commands."""
+    return dict(profile_of(job).env)
+
+
+def test_mode(job: Job, step: Step) -> Literal["tdd", "check", "none"]:
+    """Return the mode to which a step is held; without a command for one test nothing can be proved."""
+    plan = step.plan
+    if not job.is_planned or plan.owns == () or (plan.test == "none" and not plan.pair):
+        return "none"
+    return "tdd" if (plan.test == "tdd" or plan.pair) and profile_of(job).test_one and not plan.run else "check"
+
+
+def is_paired(job: Job, step: Step) -> bool:
+    """Tell whether another agent writes a step's test first."""
+    return step.plan.pair and test_mode(job, step) == "tdd"
+
+
+def is_test_name(text: str) -> bool:
+    """Tell whether an agent's text can be the name of a test, and is no option and no piece of shell."""
+    return _TEST_NAME.fullmatch(text) is not None
+
+
+def profile_commands(job: Job) -> tuple[str, ...]:
+    """List the profile's commands, whose files are pinned."""
+    profile = profile_of(job)
+    return tuple(filter(None, (profile.check, profile.test_one, profile.affected)))
+
+
+def verifier_commands(step: Step) -> tuple[str, ...]:
+    """List a step's own commands."""
+    return tuple(one.text for one in step.plan.verify if one.kind == "run")
+
+
+def checks_of(job: Job, step: Step) -> list[Check]:
+    """List the checks of a step's result, cheapest first."""
+    mode, plan, todo = test_mode(job, step), step.plan, []
+    if mode == "tdd":
+        command = one_test(profile_of(job), step.test)
+        if not step.is_proved:
+            todo.append(Check("red", step.test, step.red, command))
+        todo.append(Check("prove", step.test, step.commit, command))
+    own = [
+        Check(one.kind, one.text, step.commit, "", plan.cwd, one.model, one.budget_usd, one.timeout_s) for one in plan.verify
+    ]
+    for verifier, check in zip(plan.verify, own, strict=True):
+        if verifier.kind == "run":
+            todo += [replace(check, kind="red_before", commit=step.start)] * verifier.red_before + [check]
+    if mode != "none":
+        todo += _affected(job, step, step.commit)
+    todo += [one for kind in ("model", "agent") for one in own if one.kind == kind]
+    if job.is_planned and step.commit != step.start:
+        todo.append(Check("review", "", step.commit))
+    return todo
+
+
+def merge_checks(job: Job, step: Step, onto: str, commit: str, control: str) -> list[Check]:
+    """List the checks of a candidate: those that have not passed on its tree, and all of them on the control."""
+    own = [
+        Check("run", one.text, commit, cwd=step.plan.cwd, timeout_s=one.timeout_s)
+        for one in step.plan.verify
+        if one.kind == "run" and "verify" not in step.waived
+    ]
+    check = [] if "check" in step.waived else _affected(job, step, commit)
+    is_same_tree = onto == step.start
+    has_passed = is_same_tree and test_mode(job, step) != "none" and "verify" not in step.waived
+    todo = [*([] if is_same_tree else own), *([] if has_passed else check)]
+    if control and "control" not in step.waived:
+        todo += [replace(one, kind="control", commit=control) for one in (*own, *check)]
+    return todo
+
+
+def one_test(profile: Profile, test: str) -> str:
+    """Build the command that passes only if a test ran and passed.
+
+    The profile's words for a pass are looked for where the whole output is, so that a stored pass includes them.
+    """
+    command = _with_test(profile.test_one, test)
+    if not profile.test_passed:
+        return command
+    words = shlex.quote(profile.test_passed.replace("{test}", test))
+    return (
+        f"out=$(sh -c {shlex.quote(command)} 2>&1); code=$?; printf '%s\\n' \"$out\"; [ $code = 0 ] || exit $code; "
+        f'case "$out" in *{words}*) ;; *) printf \'The test did not run: the output lacks %s\\n\' {words}; exit 1;; esac'
+    )
+
+
+def _with_test(template: str, test: str) -> str:
+    """Put a name into a template as one word, wherever in quotes the placeholder stands."""
+    pieces, quote, command = template.split("{test}"), "", ""
+    for piece in pieces[:-1]:
+        for sign in re.sub(r"\\.", "", piece):
+            quote = "" if sign == quote else quote or (sign if sign in "'\"" else "")
+        command += piece + (test if quote else shlex.quote(test))
+    return command + pieces[-1]
+
+
+def _affected(job: Job, step: Step, commit: str) -> list[Check]:
+    """Build the check of a step's change: the tests that the profile finds affected, else all."""
+    profile = profile_of(job)
+    if not profile.check:
+        return []
+    if not profile.affected or len(step.changed) >= CHANGED_MAX or step.plan.size == "hub":
+        return [Check("check", profile.check, commit)]
+    command = (
+        f"tests=$(printf '%s\\n' {shlex.join(step.changed)} | sh -c {shlex.quote(profile.affected)}) || tests=; "
+        f'case "$tests" in *[![:space:]]*) ;; *) tests={shlex.quote(profile.check)};; esac; exec sh -c "$tests"'
+    )
+    return [Check("check", "the affected tests", commit, command)]

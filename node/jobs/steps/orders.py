@@ -1,0 +1,152 @@
+"""A person's orders about steps and about the job as a whole: when they are refused, and what they do."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from mesh.base.errors import Usage
+from node.jobs.plan.checks import check_graph, check_plan
+from node.jobs.plan.errors import PlanError
+from node.jobs.state.events import Order
+from node.jobs.state.job import ENDED, STEP_ENDED, Job, Step
+from node.jobs.steps import full_check, graph, ladder, write
+from node.jobs.steps.turn import Turn, brief, listed
+
+_CLOSED: Final = ("accepted", "discarded")
+_OF_JOB: Final = ("accept", "discard", "change")
+
+
+def refusal(job: Job, verb: str, step: Step | None) -> str | None:
+    """Return why an order cannot be carried out now, or None."""
+    if verb == "cancel":
+        return _cancel_refusal(job, step)
+    if job.state in _CLOSED and (verb, job.state) != ("discard", "discarded"):
+        return f"the job has been {job.state}"
+    if verb in ("accept", "discard"):
+        return _accept_refusal(job) if verb == "accept" else None
+    if verb == "resume":
+        return None if job.halt else "the job is held; `hivemesh hold status` tells why" if job.held else "the job is not halted"
+    if verb == "change":
+        is_early = job.is_planned and not any(one.is_approved for one in job.steps.values())
+        return "the job has no approved plan yet" if is_early else "the job was cancelled" if job.state == "cancelled" else None
+    if job.ended and job.is_planning:
+        return "the job ended before its plan was whole"
+    if step is not None:
+        return _step_refusal(job, verb, step)
+    if verb == "say":
+        return "a task file has no lead; name a step, as in JOB/STEP"
+    able = _targets(job, verb)
+    if verb == "override" and len(able) > 1:
+        return f"name one of the steps {listed([one.plan.name for one in able])}, as in JOB/STEP"
+    return None if able else "no step has stopped" if verb == "retry" else "no step waits with a result"
+
+
+def check(job: Job, order: Order) -> None:
+    """Check the arguments of an order.
+
+    Raises:
+        Usage: They are wrong.
+    """
+    if order.step and order.verb in _OF_JOB:
+        raise Usage(f"`{order.verb}` is for the whole job", hint="`job override JOB/STEP` accepts one step's result")
+    if order.verb == "say" and not order.text.strip():
+        raise Usage("there are no words to say")
+    if len(order.text) > ladder.WORDS_MAX:
+        raise Usage(f"the text has more than {ladder.WORDS_MAX} characters")
+    if order.verb != "change":
+        return
+    if order.plan is None or not order.plan.steps:
+        raise Usage("`change` needs a file with all the steps of the job")
+    if bool(order.plan.goal) != job.is_planned:
+        raise Usage("the file must have the job's `goal`" if job.is_planned else "a task file cannot get a `goal`; start a new job")
+    known = set(job.steps) - {one.name for one in order.plan.steps}
+    problems = check_plan(order.plan, job.profile, known) if job.is_planned and job.profile else check_graph(order.plan, known)
+    if problems:
+        raise PlanError(problems)
+
+
+def carry_out(turn: Turn, order: Order) -> None:
+    """Carry out an order that is not refused."""
+    job, step = turn.job, turn.job.steps.get(order.step)
+    if order.verb == "cancel" and step is not None:
+        if step.state not in STEP_ENDED:
+            graph.cancel_step(turn, step, order.text or "cancelled by a person")
+    elif order.verb == "cancel":
+        if job.state not in ENDED:
+            graph.end_job(turn, "cancelled", order.text)
+    elif order.verb in ("accept", "discard"):
+        if job.state not in _CLOSED:
+            graph.end_job(turn, "accepted" if order.verb == "accept" else "discarded", order.text)
+    elif order.verb == "change":
+        assert order.plan is not None
+        graph.reopen(turn)
+        turn.log("", "a person changes the plan")
+        job.budget_usd = order.plan.budget_usd if order.plan.budget_usd != job.plan.budget_usd else job.budget_usd
+        graph.set_plan(turn, order.plan)
+    elif order.verb == "say":
+        assert step is not None
+        _say(turn, step, order.text)
+    elif order.verb == "override":
+        ladder.override(turn, target := step or _targets(job, "override")[0])
+        if order.text:
+            turn.log(target.plan.name, f"the reason: {order.text}")
+    else:
+        graph.reopen(turn)
+        for one in [step] if step and order.verb == "retry" else _targets(job, order.verb):
+            ladder.retry(turn, one, order.text)
+
+
+def _say(turn: Turn, step: Step, words: str) -> None:
+    turn.log(step.plan.name, f"a person says: {brief(words, 200)}")
+    if _has_stopped(step):
+        ladder.retry(turn, step, words)
+        return
+    ladder.add_words(step, words)
+    if step.state == "checking":
+        write.continue_with_words(turn, step)
+
+
+def _targets(job: Job, verb: str) -> list[Step]:
+    """List the steps that an order without a step means."""
+    if verb == "resume":
+        return [one for one in job.steps.values() if ladder.is_halting(one)]
+    return [one for one in job.steps.values() if _step_refusal(job, verb, one) is None]
+
+
+def _has_stopped(step: Step) -> bool:
+    return step.state == "needs_human" or step.stage == "lead"
+
+
+def _step_refusal(job: Job, verb: str, step: Step) -> str | None:
+    name = step.plan.name
+    if graph.is_landed(job, step):
+        return f"{name} is done"
+    if step.is_replaced:
+        return f"{name} is no longer in the plan"
+    if verb == "retry":
+        if step.state == "skipped":
+            return f"{name} is skipped because {step.reason}; retry that step"
+        return None if _has_stopped(step) or step.state in ("failed", "cancelled") else f"{name} has not stopped"
+    if step.state in STEP_ENDED:
+        return f"{name} is {step.state}"
+    if verb == "say":
+        return f"{name} is a command, and has no agent to tell" if step.plan.run else None
+    return ladder.override_refusal(step) if _has_stopped(step) else f"{name} waits for no decision"
+
+
+def _cancel_refusal(job: Job, step: Step | None) -> str | None:
+    if step is not None:
+        return f"{step.plan.name} is done" if graph.is_landed(job, step) else None
+    if job.state == "ready":
+        return "the job is ready; accept or discard it"
+    return "the job has been accepted" if job.state == "accepted" else None
+
+
+def _accept_refusal(job: Job) -> str | None:
+    if job.state not in ENDED or job.train:
+        return "the job has not ended"
+    if job.state == "ready":
+        return None
+    if not job.landings:
+        return "no step of the job was merged"
+    return None if full_check.is_checked(job) else "the full check has not passed on the job's work"

@@ -1,0 +1,257 @@
+"""The turns of a step's writer, or the run of its command."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from node.jobs.plan.errors import PlanError
+from node.jobs.plan.letters import DoneLetter, parse_done_untrusted
+from node.jobs.plan.placeholders import Placeholder, split_prompt
+from node.jobs.state.actions import Quote, RunAgent, RunCommand
+from node.jobs.state.events import Ended, Failed
+from node.jobs.state.job import Failure, Job, Obstacle, Pending, Step
+from node.jobs.steps import budget, commands, graph, ladder, models, prompts
+from node.jobs.steps.turn import Turn, brief
+
+LETTERS_MAX: Final = 3
+MESSAGE_MAX: Final = 2000
+_SIZES: Final = {"S": (40, 20 * 60), "M": (150, 60 * 60), "hub": (150, 60 * 60)}
+"""Tool calls and seconds after which the writer of a planned step is told to finish."""
+_ENDS: Final = {
+    "failed": "failed",
+    "timed_out": "ran out of time",
+    "stalled": "stalled",
+    "over_budget": "used up its budget",
+}
+
+
+def assignment(job: Job, step: Step) -> prompts.Assignment:
+    """Gather what a step's agents are told."""
+    return prompts.Assignment(
+        plan=job.plan,
+        step=replace(step.plan, test=commands.test_mode(job, step)),
+        profile=job.profile if job.is_planned else None,
+        quote=lambda name, kind: _quote(job, name, kind),
+    )
+
+
+def start(turn: Turn, step: Step) -> None:
+    """Begin the next turn of a step whose money is set aside."""
+    job = turn.job
+    meanwhile = sorted({path for one in job.landings[step.seen :] for path in job.steps[one.step].changed})
+    if step.plan.run or step.next == "fresh":
+        step.start = step.commit = job.line
+        step.seen = len(job.landings)
+        step.test, step.red, step.report, step.is_proved, step.pair_files, step.changed = "", "", "", False, (), ()
+    step.attempt = max(step.attempt, 1)
+    if step.plan.run:
+        _run_command(turn, step)
+    elif commands.is_paired(job, step) and not step.red:
+        _run_agent(turn, step, "test", prompts.pair_writer(assignment(job, step)))
+    else:
+        _run_agent(turn, step, "write", _prompt(job, step, meanwhile), continues=step.task if step.next == "same" else "")
+    step.began = step.began or turn.now
+
+
+def on_ended(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) -> None:
+    """Take the end of a writer's task, or of a step's command."""
+    if isinstance(event, Failed):
+        if step.next == "same":
+            ladder.lose(turn, step, "lost", event.reason, "")
+        else:
+            ladder.park(turn, step, Obstacle(f"It could not start: {event.reason}"))
+        return
+    if event.outcome in ("lost", "limited", "refused"):
+        ladder.lose(turn, step, event.outcome, event.reason, pending.node)
+        return
+    if event.outcome == "cancelled":
+        step.next = "resume" if step.next == "same" else step.next
+        ladder.park(turn, step, Obstacle("Its task was cancelled."))
+        return
+    _keep(step, pending, event)
+    if event.outcome != "ok":
+        _fail(turn, step, pending, event)
+    elif step.words and pending.stage == "write":
+        continue_with_words(turn, step)
+    elif step.plan.run:
+        turn.move(step, "checking", "inspect")
+    else:
+        _read_letter(turn, step, pending, event)
+
+
+def continue_with_words(turn: Turn, step: Step) -> None:
+    """Give a step's writer another turn for a person's words; that is no attempt."""
+    graph.stop(turn, step)
+    step.failure, step.waived = None, []
+    step.next = "same" if ladder.can_continue(step) else "resume"
+    turn.move(step, "ready", reason="a person has words for it")
+
+
+def _prompt(job: Job, step: Step, meanwhile: list[str]) -> prompts.Prompt:
+    work, failure, is_fresh = assignment(job, step), step.failure, step.next != "same"
+    test = step.test if commands.is_paired(job, step) else ""
+    words = prompts.section("Directions from the job's owner", step.words).rstrip()
+    if failure is None:
+        begun = "\n\nThe checkout has the work on this step so far." if step.next == "resume" else ""
+        first = prompts.writer(work, test=test) if is_fresh else ()
+        return (*first, f"{begun}\n\n{words}") if begun or words else first
+    if failure.paths and step.next != "fresh":
+        return (*prompts.conflict(work, failure.paths, is_fresh=is_fresh), *([f"\n\n{words}"] if words else []))
+    return prompts.retry(
+        work,
+        prompts.Failure(failure.reason, failure.output, failure.source or "the check"),
+        is_fresh=is_fresh,
+        earlier=[prompts.Earlier(one.changed, one.message) for one in step.earlier],
+        meanwhile=meanwhile if step.next == "fresh" else (),
+        advice=step.words,
+        has_work=step.next == "resume",
+        test=test,
+    )
+
+
+def _run_agent(turn: Turn, step: Step, stage: str, prompt: prompts.Prompt, *, continues: str = "") -> None:
+    job, plan = turn.job, step.plan
+    amount = budget.writer_usd(job, step)
+    if budget.is_spent(step) or budget.lacks_usd(job, step, amount):
+        reason = "The budget was used up before the agent had finished."
+        ladder.fail(turn, step, Failure("agent", reason, signature=ladder.signature(reason)))
+        return
+    tool_calls, polite_s = _SIZES.get(plan.size, (None, None)) if job.is_planned else (None, None)
+    turn.move(step, "running", stage)
+    turn.emit(
+        RunAgent(
+            id=turn.new_id(plan.name, stage),
+            step=plan.name,
+            role=models.role_of(step),
+            commit=step.commit,
+            prompt=prompt,
+            choice=models.choice_of(job, step),
+            fallback=models.fallback_of(job, step),
+            unlike=step.pair_choice if stage == "write" and step.red and not continues else None,
+            placement=models.placement(job, step, step.avoid),
+            cwd=plan.cwd,
+            continues=continues,
+            read_only=plan.owns == () and job.is_planned,
+            letters=(prompts.DONE,),
+            budget_usd=budget.take(step, amount),
+            timeout_s=plan.timeout_s,
+            tool_calls=tool_calls,
+            polite_s=None if plan.timeout_s else polite_s,
+            is_begun=bool(step.began),
+        )
+    )
+    if stage == "write" and not step.letters:
+        step.told = step.words
+
+
+def _run_command(turn: Turn, step: Step) -> None:
+    job, plan = turn.job, step.plan
+    found = dict.fromkeys(one for one in split_prompt(plan.run) if isinstance(one, Placeholder))
+    turn.move(step, "running", "write")
+    turn.emit(
+        RunCommand(
+            id=turn.new_id(plan.name, "write"),
+            step=plan.name,
+            commit=step.commit,
+            command=plan.run,
+            placement=models.placement(job, step, step.avoid),
+            cwd=plan.cwd,
+            env=commands.env_of(job),
+            quotes=tuple(_quote(job, one.step, one.kind) for one in found),
+            timeout_s=plan.timeout_s,
+            is_begun=bool(step.began),
+        )
+    )
+
+
+def _quote(job: Job, name: str, kind: prompts.QuoteKind) -> Quote:
+    step = job.steps.get(name)
+    if step is None or step.is_replaced:
+        step = next((one for one in job.steps.values() if one.plan.replaces == name and one.state == "done"), None)
+    if step is None or not step.report:
+        return Quote(name, "diff", old=job.base, new=job.base)
+    return Quote(name, kind, task=step.report, old=step.start, new=step.commit)
+
+
+def _keep(step: Step, pending: Pending, event: Ended) -> None:
+    """Keep what a task that really ran has left."""
+    step.task = event.task or pending.task
+    step.losses, step.context_pct = 0, event.context_pct
+    step.outside = step.outside or brief(event.outside, 200)
+    step.words, step.told = step.words.removeprefix(step.told).strip(), ""
+    if event.commit and step.plan.owns != ():
+        step.commit = event.commit
+    if not step.letters or not step.report:
+        step.report, step.message = step.task, (event.message or event.tail)[-MESSAGE_MAX:]
+
+
+def _fail(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
+    who = "command" if step.plan.run else "agent"
+    reason = f"The {who} {_ENDS[event.outcome]}" + (f": {brief(event.reason, 300)}" if event.reason else ".")
+    output = event.tail if step.plan.run else event.message or event.tail
+    if event.outcome == "stalled" or pending.stage == "test":
+        step.context_pct = 100
+    if event.outcome == "over_budget" and step.plan.budget_usd is not None and not step.plan.size:
+        step.spent_usd = max(step.spent_usd, step.plan.budget_usd)
+    mark = event.signature if step.plan.run and event.signature else ladder.signature(reason, output)
+    ladder.fail(turn, step, Failure("agent", reason, output[-4096:], f"the {who}", mark))
+
+
+def _read_letter(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
+    job = turn.job
+    needs_test = commands.test_mode(job, step) == "tdd" and (pending.stage == "test" or not commands.is_paired(job, step))
+    letter, problems = None, []
+    if prompts.DONE in event.letters:
+        try:
+            letter = parse_done_untrusted(event.letters[prompts.DONE])
+        except PlanError as error:
+            problems = list(error.problems)
+    if letter is not None and letter.blocked:
+        reason = {"question": "The agent has a question.", "size": "The agent finds the step too large."}.get(
+            letter.blocked, "The agent lacks something on its machine."
+        )
+        step.context_pct = 100 if pending.stage == "test" else step.context_pct
+        ladder.fail(turn, step, Failure("blocked", reason, letter.text[:4096], "the agent"), is_final=True)
+        return
+    if letter is not None and needs_test:
+        problems = _take_test(step, letter, pending.stage == "test")
+    is_owed = letter is None and job.is_planned and step.plan.owns != () and not step.letters
+    if (problems and job.is_planned) or is_owed or (needs_test and not step.test):
+        _ask_again(turn, step, pending, problems)
+        return
+    if letter is not None and letter.summary and step.plan.owns != ():
+        step.message = letter.summary[:MESSAGE_MAX]
+    if pending.stage == "test":
+        step.red, step.pair_choice, step.letters, step.next = step.commit, step.choice, 0, "resume"
+        graph.stop(turn, step)
+        turn.move(step, "ready", reason=f"the test {step.test} is written")
+    else:
+        step.letters = 0
+        turn.move(step, "checking", "inspect")
+
+
+def _take_test(step: Step, letter: DoneLetter, is_pair: bool) -> list[str]:
+    """Keep the test that a letter names; return the objections to it."""
+    if not letter.test and step.test:
+        return []
+    if not commands.is_test_name(letter.test):
+        return ['"test" must name one test, without quotes or other signs that a shell reads.']
+    is_known = step.is_proved and letter.test == step.test
+    if not (letter.red or is_pair or is_known):
+        return ['"red" must name the commit at which the test fails.']
+    if not is_known:
+        step.test, step.red, step.is_proved = letter.test, "" if is_pair else letter.red, False
+    return []
+
+
+def _ask_again(turn: Turn, step: Step, pending: Pending, problems: list[str]) -> None:
+    step.letters += 1
+    if step.letters < LETTERS_MAX:
+        step.next = "same"
+        _run_agent(turn, step, pending.stage, prompts.letter_again(prompts.DONE, problems), continues=step.task)
+        return
+    reason = f"The agent did not write a usable {prompts.DONE} in {LETTERS_MAX} turns."
+    step.context_pct = 100 if pending.stage == "test" else step.context_pct
+    ladder.fail(turn, step, Failure("letter", reason, "\n".join(problems)[:4096], "its check", ladder.signature(reason)))

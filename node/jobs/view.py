@@ -1,0 +1,144 @@
+"""The JSON shape of a job, which every screen draws from."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from node.jobs import engine
+from node.jobs.lead import lead
+from node.jobs.state.job import STEP_ENDED, Job, Result, Step
+from node.jobs.steps import budget, commands, full_check
+from node.jobs.steps.turn import brief
+
+_Row = dict[str, Any]
+
+_JOB_ACTIONS: Final = (
+    ("approve", "Approve the plan", None),
+    ("changes", "Ask for changes", "text"),
+    ("reject", "Reject the plan", None),
+    ("back", "Go back one gate", None),
+    ("rethink", "Think again", "text"),
+    ("say", "Tell the lead", "text"),
+    ("more", "Ask for more", "text"),
+    ("accept", "Accept", None),
+    ("retry", "Retry the stopped steps", None),
+    ("resume", "Resume", None),
+    ("cancel", "Cancel", None),
+    ("discard", "Discard", None),
+)
+_STEP_ACTIONS: Final = (("say", "Tell its agent", "text"), ("retry", "Retry", None), ("override", "Accept as it is", None), ("cancel", "Cancel", None))
+
+
+def job_json(
+    job: Job,
+    *,
+    node: str = "",
+    name: str = "",
+    inbox: Sequence[str] = (),
+    left_s: int | None = None,
+    lessons: Mapping[str, Sequence[str]] | None = None,
+    details: bool = True,
+) -> _Row:
+    """Describe a job.
+
+    Args:
+        job: The job.
+        node: The id of its home machine.
+        name: The name of that machine.
+        inbox: The ids of its open items.
+        left_s: The estimate of the time that it still needs.
+        lessons: Ids of the lessons that each step was shown.
+        details: False leaves the log and the steps' checks, findings, reports and actions empty.
+    """
+    actions = [one for one in _JOB_ACTIONS if job.is_planned or one[0] not in (*engine.LEAD_VERBS, "say")]
+    return {
+        "job": job.id,
+        "node": node,
+        "name": name,
+        "project": job.project,
+        "text": job.text,
+        "title": job.plan.name or brief(job.text, 80),
+        "planned": job.is_planned,
+        "state": job.state,
+        "reason": job.reason or None,
+        "needs_person": engine.needs_person(job),
+        "round": job.round,
+        "gate": None,
+        "base": {"branch": job.branch or None, "commit": job.base},
+        "line": job.line,
+        "checked": full_check.is_checked(job),
+        "steps": [_step_json(job, step, (lessons or {}).get(key, ()), details) for key, step in job.steps.items()],
+        "inbox": list(inbox),
+        "handled": [],
+        "untrusted": None,
+        "left_s": None if job.ended else left_s,
+        "budget_usd": job.budget_usd,
+        "reserved_usd": round(budget.reserved_usd(job), 4),
+        "cost_usd": job.cost_usd,
+        "tokens": job.tokens,
+        "log": [{"at": one.at, "step": one.step or None, "text": one.text} for one in job.log] if details else [],
+        "actions": _actions(job, "", actions),
+        **(lead.view(job) if job.is_planned else {}),
+    }
+
+
+def _step_json(job: Job, step: Step, lessons: Sequence[str], details: bool) -> _Row:
+    plan = step.plan
+    return {
+        "step": plan.name,
+        "title": plan.title or brief(plan.prompt or plan.run, 80),
+        "state": step.state,
+        "stage": (step.todo[0].kind if step.todo else step.stage) or None,
+        "after": list(plan.after),
+        "owns": None if plan.owns is None else list(plan.owns),
+        "covers": list(plan.covers),
+        "size": plan.size or None,
+        "test": commands.test_mode(job, step),
+        "replaces": plan.replaces or None,
+        "task": step.tasks[-1] if step.tasks else None,
+        "attempt": step.attempt,
+        "node": step.node or None,
+        "name": step.name or None,
+        "agent": step.choice.agent or None,
+        "model": step.choice.model or None,
+        "effort": step.choice.effort or None,
+        "checks": [_check_json(one) for one in step.results] if details else [],
+        "flaky": any(one.is_flaky for one in step.results),
+        "findings": msgspec.to_builtins(list(step.findings)) if details else [],
+        "message": step.message or None if details else None,
+        "commit": step.merged or None,
+        "lessons": list(lessons),
+        "cost_usd": step.cost_usd,
+        "tokens": step.tokens,
+        "reason": step.reason or None,
+        "actions": _actions(job, plan.name, _STEP_ACTIONS) if details else [],
+    }
+
+
+def _check_json(result: Result) -> _Row:
+    return {
+        "kind": result.kind,
+        "text": result.text,
+        "verdict": "pass" if result.passed else "fail",
+        "flaky": result.is_flaky,
+        "attempt": result.attempt,
+        "reasons": list(result.reasons),
+        "took_ms": result.took_ms,
+        "cost_usd": result.cost_usd,
+        "task": result.task or None,
+    }
+
+
+def _actions(job: Job, step: str, actions: Sequence[tuple[str, str, str | None]]) -> list[_Row]:
+    """Describe orders by the predicate that they obey. One that would succeed and change nothing is left out."""
+    is_over = job.steps[step].state in STEP_ENDED if step else bool(job.ended)
+    rows = []
+    for do, label, needs in actions:
+        refused = engine.refusal(job, do, step)
+        is_idle = (do == "cancel" and is_over) or (do == "discard" and job.state == "discarded")
+        if refused is not None or not is_idle:
+            rows.append({"do": do, "label": label, "needs": needs, "refused": refused})
+    return rows
