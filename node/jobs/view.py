@@ -18,18 +18,18 @@ _Row = dict[str, Any]
 _JOB_ACTIONS: Final = (
     ("approve", "Approve the plan", None),
     ("changes", "Ask for changes", "text"),
-    ("reject", "Reject the plan", None),
+    ("reject", "Reject the plan", "confirm"),
     ("back", "Go back one gate", None),
     ("rethink", "Think again", "text"),
     ("say", "Tell the lead", "text"),
     ("more", "Ask for more", "text"),
-    ("accept", "Accept", None),
+    ("accept", "Accept", "confirm"),
     ("retry", "Retry the stopped steps", None),
     ("resume", "Resume", None),
-    ("cancel", "Cancel", None),
-    ("discard", "Discard", None),
+    ("cancel", "Cancel", "confirm"),
+    ("discard", "Discard", "confirm"),
 )
-_STEP_ACTIONS: Final = (("say", "Tell its agent", "text"), ("retry", "Retry", None), ("override", "Accept as it is", None), ("cancel", "Cancel", None))
+_STEP_ACTIONS: Final = (("say", "Tell its agent", "text"), ("retry", "Retry", None), ("override", "Accept as it is", "confirm"), ("cancel", "Cancel", "confirm"))
 
 
 def job_json(

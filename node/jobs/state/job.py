@@ -66,7 +66,7 @@ class Check(Struct, frozen=True, omit_defaults=True):
         text: The command or the question, as it is shown.
         command: The command that runs, if it is not ``text``.
         tries: Earlier runs that gave no verdict: lost tasks, or letters that were refused.
-        red: The tests that failed in its first run, if this is the second.
+        reds: Earlier runs that were red; ``tests`` failed in the first.
         avoid: Machines on which it was red or lost.
     """
 
@@ -79,7 +79,8 @@ class Check(Struct, frozen=True, omit_defaults=True):
     budget_usd: float | None = None
     timeout_s: int | None = None
     tries: int = 0
-    red: tuple[str, ...] | None = None
+    reds: int = 0
+    tests: tuple[str, ...] = ()
     avoid: tuple[str, ...] = ()
 
 
@@ -178,7 +179,7 @@ class Step(Struct, omit_defaults=True):
         pair_files: The files that the other agent of a pair wrote.
         words: Words of the person or the lead for its next turn; ``told`` is the part that a running turn has.
         waived: Kinds of failure that a person has accepted for this attempt.
-        losses: Tasks lost, limited or refused in a row.
+        losses: Tasks lost or limited in a row.
         letters: Times that its letter was asked for again in this attempt.
         objections: Reviews that asked for changes.
         lead_calls: Times that it went to the lead; ``lead_retries`` of them ended in another attempt.

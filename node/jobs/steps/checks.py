@@ -7,7 +7,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from node.jobs.state.actions import Record, RunCommand
-from node.jobs.state.events import Ended, Failed
+from node.jobs.state.events import QUARANTINE_RUNS, Ended, Failed
 from node.jobs.state.job import Check, Failure, Obstacle, Pending, Result, Step
 from node.jobs.steps import commands, ladder, models
 from node.jobs.steps.turn import Turn, brief
@@ -15,6 +15,7 @@ from node.jobs.steps.turn import Turn, brief
 TRIES_MAX: Final = 4
 RESULTS_MAX: Final = 16
 NO_VERDICT: Final = frozenset({"lost", "limited", "refused", "cancelled"})
+HOPELESS: Final = frozenset({"refused", "cancelled"})
 _MUST_FAIL: Final = frozenset({"red", "red_before"})
 
 
@@ -35,6 +36,7 @@ def run(turn: Turn, name: str, stage: str, check: Check) -> None:
             env=commands.env_of(job),
             timeout_s=check.timeout_s or (step.plan.timeout_s if step and check.kind in ("run", "red_before") else None),
             is_check=True,
+            expects_failure=check.kind in _MUST_FAIL or check.kind == "control" or stage == "bisect",
             is_begun=True,
         ),
         check=check,
@@ -47,21 +49,21 @@ def settle(turn: Turn, pending: Pending, event: Ended | Failed) -> Result | Obst
     assert check is not None
     avoid = (*check.avoid, pending.node) if pending.node else check.avoid
     if isinstance(event, Failed) or event.outcome in NO_VERDICT:
-        if isinstance(event, Failed) or event.outcome == "cancelled" or check.tries + 1 >= TRIES_MAX:
+        if isinstance(event, Failed) or event.outcome in HOPELESS or check.tries + 1 >= TRIES_MAX:
             why = event.reason or "its task was cancelled or lost"
             return Obstacle(f"{label(check)} could not run: {brief(why, 300)}", is_written=True)
         run(turn, pending.step, pending.stage, replace(check, tries=check.tries + 1, avoid=avoid))
         return None
     passed = event.outcome == ("failed" if check.kind in _MUST_FAIL else "ok")
-    if event.outcome == "failed" and not passed and check.red is None:
-        run(turn, pending.step, pending.stage, replace(check, red=event.tests[:20], avoid=avoid))
+    if event.outcome == "failed" and not passed and check.reds + 1 < (QUARANTINE_RUNS if event.is_quarantined else 2):
+        run(turn, pending.step, pending.stage, replace(check, reds=check.reds + 1, tests=check.tests or event.tests[:20], avoid=avoid))
         return None
-    is_flaky = passed and check.red is not None
+    is_flaky = passed and check.reds > 0
     if is_flaky:
         flaky = turn.new_id(pending.step, "record")
-        turn.emit(Record(id=flaky, step=pending.step, outcome="flaky", tests=check.red or (), node=avoid[0] if avoid else ""))
+        turn.emit(Record(id=flaky, step=pending.step, outcome="flaky", tests=check.tests, node=avoid[0] if avoid else ""))
     if passed:
-        reasons = ["flaky: it failed once, and passed at the second try"] * is_flaky + [event.reason] * (event.outcome == "ok")
+        reasons = ["flaky: it failed, and then passed on the same commit"] * is_flaky + [event.reason] * (event.outcome == "ok")
     else:
         reasons = [_reason(check, event), event.tail[-300:].strip()]
     return Result(

@@ -8,7 +8,9 @@ from typing import Final, Literal
 
 from msgspec.structs import replace
 
+from node.jobs.plan.placeholders import split_prompt
 from node.jobs.plan.profile import Profile
+from node.jobs.state.events import Merged
 from node.jobs.state.job import Check, Job, Step
 
 CHANGED_MAX: Final = 100
@@ -77,8 +79,9 @@ def checks_of(job: Job, step: Step) -> list[Check]:
     return todo
 
 
-def merge_checks(job: Job, step: Step, onto: str, commit: str, control: str) -> list[Check]:
-    """List the checks of a candidate: those that have not passed on its tree, and all of them on the control."""
+def merge_checks(job: Job, step: Step, onto: str, merged: Merged) -> list[Check]:
+    """List the checks of a candidate: those that have not passed on its tree, and those that it steers on the control."""
+    commit = merged.commit
     own = [
         Check("run", one.text, commit, cwd=step.plan.cwd, timeout_s=one.timeout_s)
         for one in step.plan.verify
@@ -88,8 +91,9 @@ def merge_checks(job: Job, step: Step, onto: str, commit: str, control: str) -> 
     is_same_tree = onto == step.start
     has_passed = is_same_tree and test_mode(job, step) != "none" and "verify" not in step.waived
     todo = [*([] if is_same_tree else own), *([] if has_passed else check)]
-    if control and "control" not in step.waived:
-        todo += [replace(one, kind="control", commit=control) for one in (*own, *check)]
+    if merged.control and "control" not in step.waived:
+        steered = [one for one in own if one.text in merged.steered] + check
+        todo += [replace(one, kind="control", commit=merged.control) for one in steered]
     return todo
 
 
@@ -108,14 +112,34 @@ def one_test(profile: Profile, test: str) -> str:
     )
 
 
+def with_quotes(command: str) -> str:
+    """Make each placeholder of a step's command read its text from the task's file, so that the text is never run."""
+    done = ""
+    for part in split_prompt(command):
+        if isinstance(part, str):
+            done += part
+            continue
+        read = f'$(cat "$HOME/quotes/{part.step}.{part.kind}")'
+        done += {"": f'"{read}"', '"': read, "'": f"'\"{read}\"'"}[_open_quote(done)]
+    return done
+
+
 def _with_test(template: str, test: str) -> str:
     """Put a name into a template as one word, wherever in quotes the placeholder stands."""
-    pieces, quote, command = template.split("{test}"), "", ""
-    for piece in pieces[:-1]:
-        for sign in re.sub(r"\\.", "", piece):
-            quote = "" if sign == quote else quote or (sign if sign in "'\"" else "")
-        command += piece + (test if quote else shlex.quote(test))
-    return command + pieces[-1]
+    done, *rest = template.split("{test}")
+    for piece in rest:
+        done += (test if _open_quote(done) else shlex.quote(test)) + piece
+    return done
+
+
+def _open_quote(command: str) -> str:
+    """Return the quotation mark that is open at the end of a piece of shell, or an empty text."""
+    quote, is_escaped = "", False
+    for sign in command:
+        if not is_escaped and sign in "'\"" and quote in ("", sign):
+            quote = "" if quote else sign
+        is_escaped = sign == "\\" and not is_escaped and quote != "'"
+    return quote
 
 
 def _affected(job: Job, step: Step, commit: str) -> list[Check]:

@@ -24,7 +24,7 @@ LEAD_CALLS_MAX: Final = 3
 LEAD_RETRIES_MAX: Final = 2
 LOSSES_MAX: Final = 5
 WORDS_MAX: Final = 16_000
-_PAUSE_S: Final = {"lost": 0, "refused": 2, "limited": 60}
+_PAUSE_S: Final = {"lost": 0, "limited": 60}
 _AMOUNT: Final = re.compile(r"\$?\s*(\d{1,6}(?:\.\d{1,4})?)")
 
 
@@ -80,7 +80,7 @@ def can_continue(step: Step) -> bool:
 
 
 def lose(turn: Turn, step: Step, outcome: str, reason: str, node: str) -> None:
-    """Repeat a turn whose task was lost, limited or refused; that is no attempt, but it is bounded too."""
+    """Repeat a turn whose task was lost or met a quota; that is no attempt, but it is bounded too."""
     graph.stop(turn, step)
     step.losses += 1
     step.avoid = [*step.avoid[-3:], node] if node else step.avoid

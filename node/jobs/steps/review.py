@@ -75,7 +75,7 @@ def on_result(turn: Turn, step: Step, pending: Pending, event: Ended | Judged | 
     elif isinstance(event, Failed):
         _without_verdict(turn, step, pending, event.reason, may_repeat=check.tries > 0 and check.kind == "review")
     elif event.outcome in checks.NO_VERDICT:
-        _without_verdict(turn, step, pending, event.reason or f"its task was {event.outcome}", may_repeat=event.outcome != "cancelled")
+        _without_verdict(turn, step, pending, event.reason or f"its task was {event.outcome}", may_repeat=event.outcome not in checks.HOPELESS)
     elif check.kind == "agent":
         passed, reasons = _verifier_verdict(event)
         _conclude(turn, step, _result(check, pending, event, passed, reasons))

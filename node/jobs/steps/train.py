@@ -45,7 +45,7 @@ def on_merged(turn: Turn, step: Step, event: Merged | Failed) -> None:
         reason = f"The result is in conflict with the merged steps in {listed(event.conflicts)}."
         candidate.state, candidate.failure = "red", Failure("conflict", reason, paths=event.conflicts[:40])
         return
-    candidate.todo = commands.merge_checks(turn.job, step, candidate.onto, event.commit, event.control)
+    candidate.todo = commands.merge_checks(turn.job, step, candidate.onto, event)
     _check(turn, candidate)
 
 

@@ -57,13 +57,13 @@ def start(turn: Turn, step: Step) -> None:
 
 def on_ended(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) -> None:
     """Take the end of a writer's task, or of a step's command."""
-    if isinstance(event, Failed):
+    if isinstance(event, Failed) or event.outcome == "refused":
         if step.next == "same":
             ladder.lose(turn, step, "lost", event.reason, "")
         else:
             ladder.park(turn, step, Obstacle(f"It could not start: {event.reason}"))
         return
-    if event.outcome in ("lost", "limited", "refused"):
+    if event.outcome in ("lost", "limited"):
         ladder.lose(turn, step, event.outcome, event.reason, pending.node)
         return
     if event.outcome == "cancelled":
@@ -155,7 +155,7 @@ def _run_command(turn: Turn, step: Step) -> None:
             id=turn.new_id(plan.name, "write"),
             step=plan.name,
             commit=step.commit,
-            command=plan.run,
+            command=commands.with_quotes(plan.run),
             placement=models.placement(job, step, step.avoid),
             cwd=plan.cwd,
             env=commands.env_of(job),
