@@ -29,6 +29,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "fleet": ("sessions.fleet", "list the agent sessions on your machines"),
     "run": ("tasks.run", "run a command on another machine, with your work tree"),
     "delegate": ("tasks.delegate", "run a coding agent on another machine, with your work tree"),
+    "job": ("jobs.job", "have agents plan, do, test and review a goal or a task file"),
     "inbox": ("tasks.inbox", "list prompts and tasks that wait for you on all machines"),
     "doctor": ("setup.doctor", "check everything the node needs and show how to fix it"),
     "init": ("setup.init", "set this machine up: agents' hooks, start at login, rights"),
@@ -60,15 +61,18 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "tasks": ("tasks.tasks", "list tasks, newest first"),
     "task": ("tasks.tasks", "show one task"),
     "logs": ("tasks.run", "print the output of a task"),
-    "diff": ("tasks.results", "show what a task changed"),
+    "diff": ("tasks.results", "show what a task or a job changed"),
     "apply": ("tasks.results", "add a task's changes to your work tree"),
-    "wait": ("tasks.wait", "wait for the end of a task, or until a session is idle or needs you"),
+    "wait": ("tasks.wait", "wait for a task or a job, or until a session is idle or needs you"),
     "say": ("tasks.delegate", "send a message to a session, or continue a finished agent's task"),
     "cancel": ("tasks.tasks", "end a task and all its processes"),
     "retry": ("tasks.tasks", "run a task again, on the same machine with the same tree"),
     "answer": ("tasks.inbox", "answer an inbox item with allow, deny or a text"),
     "allow": ("tasks.inbox", "allow what an inbox item asks for"),
     "deny": ("tasks.inbox", "deny what an inbox item asks for"),
+    "jobs": ("jobs.job", "the same as job list"),
+    "goal": ("jobs.job", "the same as job"),
+    "goals": ("jobs.job", "the same as job list"),
     "spend": ("limits.spend", "show what agents have cost on all machines, and how far the limits are"),
     "hold": ("limits.hold", "keep all machines from starting new work, or let them again"),
     "drain": ("limits.hold", "the same as hold on"),
@@ -102,14 +106,14 @@ SHOWN = ("up", "join", "invite", "fleet", "run", "delegate", "inbox", "doctor")
 """Commands that ``hivemesh --help`` describes, in this order; it only names the others."""
 TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "supervisor", "access", "ls", "tree")
 """First words of command lines that may be those of another program."""
-DEFAULT_SUBCOMMANDS = {"gate": "status", "stats": "impact", "lessons": "list"}
+DEFAULT_SUBCOMMANDS = {"gate": "status", "stats": "impact", "lessons": "list", "job": "list", "goal": "list"}
 """Subcommands that run when none is named, also with options."""
 SHORT = frozenset("vqdfh")
 """Letters of all short options, which can be combined, as in ``-vq``."""
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
 PAGES = (
     "two-machines", "team", "outsider",
-    "cli", "sessions", "terminals", "tui", "dashboard", "move", "spend", "hold", "health", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "http", "phone", "sharing",
+    "cli", "jobs", "sessions", "terminals", "tui", "dashboard", "move", "spend", "hold", "health", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "http", "phone", "sharing",
     "index", "search", "server", "access", "migrating", "operating", "metrics", "limits", "threats", "glossary",
 )  # fmt: skip
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""

@@ -10,34 +10,16 @@ import os
 import re
 import shlex
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 from mesh.base.errors import Usage
+from node.cli.agents.old_jobs import ANTHREX_JOBS, CLAUDECTL_JOBS
+from node.cli.agents.old_row import HELP_FLAGS, Option, Row, with_node
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.node.api_token import hide_token
 from node.gate.rules.claudectl_import import status_of, webhook_lines
 from node.gate.rules.grammar import format_rule, masked
-from node.home.lock import lock_holder
-
-Option = str | Callable[[str], list[str]] | None
-"""New form of an option: words in which ``{}`` is its value, a function of the value, or None if ``finish`` gets the value."""
-
-
-class Row(NamedTuple):
-    """Translation of one old command.
-
-    Attributes:
-        new: The new command.
-        options: Options that differ.
-        finish: Returns the new command's last arguments, from the remaining ones and the values of the options that are None.
-        bare: The new command on a terminal if there are no arguments, for which the node is started.
-    """
-
-    new: str
-    options: Mapping[str, Option] = {}
-    finish: Callable[[list[str], dict[str, str], Console], list[str]] | None = None
-    bare: str = ""
 
 
 def _status(value: str) -> list[str]:
@@ -68,21 +50,11 @@ def _budget(rest: list[str], values: dict[str, str], console: Console) -> list[s
     return [line, *(word for word in rest[1:] if word != _KILL)]
 
 
-def _with_node(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    """Start the node if none runs, unless only the help is wanted."""
-    if _HELP_FLAGS.isdisjoint(rest) and lock_holder(console.home) is None:
-        from node.cli.node.service import start_in_background
-
-        console.note("runs: hivemesh up -d")
-        start_in_background(console, {})
-    return rest
-
-
 def _with_mode(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Start the node if none runs, and set the gate's mode that the flags name."""
-    if _HELP_FLAGS.intersection(rest):
+    if HELP_FLAGS.intersection(rest):
         return ["--help"]
-    _with_node(rest, values, console)
+    with_node(rest, values, console)
     if mode := next((mode for flag, mode in _MODE_FLAGS.items() if flag in rest), None):
         console.note(f"runs: hivemesh gate {mode}")
         call(console.home, "gate.mode", {"mode": mode})
@@ -168,7 +140,6 @@ def _interrupt(rest: list[str], values: dict[str, str], console: Console) -> lis
 
 
 _HELP = "list the lines that work: hivemesh {} --help"
-_HELP_FLAGS = frozenset({"-h", "--help"})
 _VARIABLES = {
     **dict.fromkeys(("ANTHREX_SOCKET", "ANTHREX_DATA_DIR", "ANTHREX_CONFIG"), "HIVEMESH_HOME"),
     "ANTHREX_LOG": "the setting log.level",
@@ -199,6 +170,7 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "init": Row("init", {"--non-interactive": "--yes", "--budget": "--weekly-usd {}", "--skip-budget": "--weekly-usd 0"}),
         "doctor": Row("doctor"),
         "coord events": Row("events"),
+        **CLAUDECTL_JOBS,
         "supervisor metrics": Row("metrics --serve"),
         "supervisor drain": Row("hold on"),
         "supervisor undrain": Row("hold off"),
@@ -224,8 +196,8 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "access revoke": Row("access revoke"),
         "query serve": Row("query serve"),
         "query stdio": Row("query stdio"),
-        "--new": Row("new --agent claude", finish=_with_node),
-        "--resume": Row("new --agent claude --resume", finish=_with_node),
+        "--new": Row("new --agent claude", finish=with_node),
+        "--resume": Row("new --agent claude --resume", finish=with_node),
         "--demo": Row("demo"),
         "--init": Row("init"),
         "--uninstall": Row("init --remove"),
@@ -252,12 +224,14 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "": Row("fleet", _FLEET, bare="tui"),
     },
     "anthrex": {
-        "attach": Row("attach", finish=_with_node),
-        "new": Row("new", {"--runtime": "--agent {}"}, _with_node),
+        "attach": Row("attach", finish=with_node),
+        "new": Row("new", {"--runtime": "--agent {}"}, with_node),
         "ls": Row("fleet"),
         "tree": Row("fleet --tree", {"--project": _project}),
         **{word: Row(word) for word in ("rename", "restart", "kill", "rm")},
         **{f"lessons {word}": Row(f"lessons {word}") for word in ("list", "approve", "reject", "forget")},
+        **ANTHREX_JOBS,
+        **{f"hold {word}": Row(f"hold {word}") for word in ("on", "off", "status")},
         "daemon start --foreground": Row("up"),
         "daemon start": Row("up -d"),
         "daemon stop": Row("down --terminals"),
@@ -270,7 +244,7 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare ``claudectl`` or ``anthrex`` for its help; the entry point translates its arguments before any are parsed."""
-    pairs = [(old or "--watch, --search, filters", row.new or "cancel, or say") for old, row in TABLE[name].items() if old or row.options]
+    pairs = [(old or "--watch, --search, filters", row.new or "cancel, or say") for old, row in TABLE[name].items() if (old or row.options) and not row.instead]
     lines = [f"  {old:<28}{new}" for old, new in (*pairs, ("without arguments", TABLE[name][""].bare))]
     parser.usage = "\n".join([f"hivemesh {name} ARGUMENTS", "", f"  {name.upper():<28}HIVEMESH", *lines])
 
@@ -294,12 +268,14 @@ def translate(words: list[str], console: Console, parser_of: Callable[[str], arg
     is_old_grant = old[1:2] == ["grant"] and _GRANT.keys() & old
     if words[0] == "access" and not is_old_grant:
         return None
-    if (words[1:] in (["-h"], ["--help"], ["help"]) and words[0] not in _OWN_TOO) or old in (["relay"], ["supervisor"]):
+    if (words[1:] in (["-h"], ["--help"], ["help"]) and words[0] not in _OWN_TOO) or old in (["relay"], ["supervisor"], ["run"], ["profile"]):
         return [program, "--help"]
     old = _common_to_anthrex(old, console) if words[0] == "anthrex" else old
     row, rest = _find(program, old)
+    if row.instead:
+        raise Usage(row.instead[0], hint=row.instead[1])
     if not old and console.on_terminal and console.may_ask():
-        row = Row(row.bare, finish=_with_node)
+        row = Row(row.bare, finish=with_node)
     new = shlex.split(row.new)
     rest, values = _options(program, row, rest, _own_options(parser_of(new[0]), new[1:]) if new else set(), console)
     new += row.finish(rest, values, console) if row.finish else rest

@@ -63,7 +63,7 @@ def _inbox(arguments: argparse.Namespace, console: Console) -> int:
 def _print_inbox(console: Console, found: list[dict[str, Any]]) -> None:
     now = datetime.now(UTC)
     rows = [(str(row["id"])[:12], row["kind"], machine(row), age((now - datetime.fromisoformat(row["since"])).total_seconds())) for row in found]
-    below = [_asked(console, row, now) for row in found]
+    below = [item_lines(console, row, now) for row in found]
     print_table(console, ("ID", "KIND", "MACHINE", "SINCE"), rows, empty="nothing waits for you", below=below)
 
 
@@ -84,7 +84,7 @@ def _print_hooks(console: Console) -> None:
         console.note("; ".join(parts))
 
 
-def _asked(console: Console, row: Mapping[str, Any], now: datetime) -> list[str]:
+def item_lines(console: Console, row: Mapping[str, Any], now: datetime) -> list[str]:
     """Return the lines below an inbox item: its description, the command or question, and how to answer."""
     lines = [str(row["what"]), *_quoted(row, console.columns), *item_notes(row, now)]
     if row.get("can_answer") is False and not row.get("how"):

@@ -1,4 +1,4 @@
-"""``wait``: waits for the end of a task, or until an agent session is idle or needs somebody."""
+"""``wait``: waits for the end of a task or a job, or until an agent session is idle or needs somebody."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from node.cli.client import NodeError, NodeGone, call, stream
 from node.cli.console import Console, shown
 from node.cli.tasks.follow import RESTART_LOOK_S, RESTART_S, end, follow
 from node.cli.tasks.run import live_argument
-from node.cli.tasks.task_id import task_id
+from node.cli.tasks.task_id import is_job, task_id
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ class _OutOfTime(BaseException):
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``wait``."""
-    parser.add_argument("id", metavar="ID", nargs="?", help="id of a task or session, or its start; default on a terminal: the newest task")
+    parser.add_argument("id", metavar="ID", nargs="?", help="id of a task, a session or a job, or its start; default on a terminal: the newest task")
     parser.add_argument("--timeout", metavar="10m", help="stop waiting after this time, with exit code 124; the work goes on")
     parser.set_defaults(act=_wait)
 
@@ -85,6 +85,10 @@ def _wait_for_either(named: str, console: Console) -> int:
     except NodeError as error:
         if not (_is_missing(error, "session") or error.reason == "version"):
             raise
+    if is_job(named, console):
+        from node.cli.jobs.job_follow import wait_job
+
+        return wait_job(console, named)
     raise Usage(f"no task {named[:40]!r} on this machine, and no such session", hint="see hivemesh tasks --all, hivemesh fleet --all")
 
 

@@ -1,0 +1,93 @@
+"""The rows for claudectl's supervisor and task files, and for the runs and profiles of anthrex."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from mesh.base.errors import Usage
+from node.cli.agents.old_row import Row, with_node
+from node.cli.console import Console
+
+_STATES = {
+    **dict.fromkeys(("pending", "ready", "assigned", "running", "verifying", "retrying", "resuming"), "running"),
+    "needs_human": "waiting",
+    "done": "ready",
+}
+"""States of claudectl's tasks, with that of a job whose one step is in it."""
+_POLICY = {"--trust-project": "--trust-project", "--unconfined-checks": "--unconfined-checks"}
+_PULL_REQUESTS = Row("", instead=("a job opens no pull requests", "hivemesh job accept JOB --into BRANCH prints the commands for one"))
+
+
+def _state(value: str) -> list[str]:
+    return ["--state", _STATES.get(value.lower(), value.lower())]
+
+
+def _one_by_one(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    """Run one step at a time, as claudectl does without ``--parallel``."""
+    if "--parallel" not in rest:
+        return _with_node_unless_dry([*rest, "--parallel", "1"], values, console)
+    at = rest.index("--parallel")
+    has_number = "".join(rest[at + 1 : at + 2]).isdecimal()
+    return _with_node_unless_dry(rest if has_number else [*rest[:at], *rest[at + 1 :]], values, console)
+
+
+def _with_node_unless_dry(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    return rest if "--dry-run" in rest else with_node(rest, values, console)
+
+
+def _start(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    for option in _POLICY:
+        if option in rest:
+            console.warn(f"warning: {option} has no effect; each machine decides that by its settings tasks.*")
+    words = [word for word in rest if word not in _POLICY]
+    goal = values.get("--goal")
+    return _with_node_unless_dry(words, values, console) + ([] if goal is None else ["--", goal] if goal.startswith("-") else [goal])
+
+
+def _status(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    return ["show" if rest and not rest[0].startswith("-") else "list", *rest]
+
+
+def _message(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    if len(rest) < 3 or rest[1] == "running" or not set(",:").isdisjoint(rest[1]):
+        raise Usage("anthrex run message has a counterpart only for RUN TASK TEXT, with one task", hint='to tell the lead: hivemesh job say JOB "TEXT"')
+    return [f"{rest[0]}/{rest[1]}", " ".join(rest[2:])]
+
+
+def _confirmed(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    if "--confirm" in values and not (rest and values["--confirm"].startswith(rest[0])):
+        raise Usage("--confirm names another run")
+    return rest
+
+
+def _file_last(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    return [*rest, *values.values()]
+
+
+CLAUDECTL_JOBS: Mapping[str, Row] = {
+    "supervisor submit": Row("job add --detach"),
+    "supervisor run": Row("job run --detach"),
+    "supervisor status": Row("job list", {"--state": _state}),
+    "supervisor logs": Row("job show --log"),
+    "supervisor cancel": Row("job cancel"),
+    "supervisor init": Row("job init"),
+    "supervisor validate": Row("job check"),
+    "supervisor pr": _PULL_REQUESTS,
+    "--run": Row("job run", finish=_one_by_one),
+    "--decompose": Row("job start --plan-only", finish=with_node),
+}
+ANTHREX_JOBS: Mapping[str, Row] = {
+    "run start": Row("job start --detach", {"--goal": None, "--delivery": "--deliver {}", "--orchestrator": "--lead {}", "--continue": "--after {}", **_POLICY}, _start),
+    "run status": Row("job", finish=_status),
+    **{f"run {word}": Row(f"job {word}") for word in ("approve", "changes", "rethink", "back", "retry", "override", "cancel", "resume", "accept", "stats")},
+    **{f"run {word}": Row(f"job {word}", {"--confirm": None}, _confirmed) for word in ("reject", "discard")},
+    "run show": Row("job show", {"--doc": "--document {}"}),
+    "run edit-doc": Row("job edit", {"--file": None}, _file_last),
+    "run edit": Row("job change", {"--file": None}, _file_last),
+    "run message": Row("job say", finish=_message),
+    "run iterate": Row("job more"),
+    "run promote": Row("", instead=("a job needs no promotion; its planner takes any further request", 'hivemesh job more JOB "TEXT"')),
+    "run refresh": Row("", instead=("a step needs no refresh; it is merged with the newest work, and gets any conflict back", "hivemesh job show JOB")),
+    **{f"run {word}": _PULL_REQUESTS for word in ("prs", "deliver", "watch")},
+    **{f"profile {word}": Row(f"profile {word}") for word in ("status", "detect", "show", "use", "confirm", "reject", "edit")},
+}

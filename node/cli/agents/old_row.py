@@ -1,0 +1,41 @@
+"""A row of the table that translates the command lines of claudectl and anthrex."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+from node.cli.console import Console
+from node.home.lock import lock_holder
+
+Option = str | Callable[[str], list[str]] | None
+"""New form of an option: words in which ``{}`` is its value, a function of the value, or None if ``finish`` gets the value."""
+HELP_FLAGS = frozenset({"-h", "--help"})
+
+
+class Row(NamedTuple):
+    """Translation of one old command.
+
+    Attributes:
+        new: The new command.
+        options: Options that differ.
+        finish: Returns the new command's last arguments, from the remaining ones and the values of the options that are None.
+        bare: The new command on a terminal if there are no arguments, for which the node is started.
+        instead: For a command without a counterpart: the reason, and what to do.
+    """
+
+    new: str
+    options: Mapping[str, Option] = {}
+    finish: Callable[[list[str], dict[str, str], Console], list[str]] | None = None
+    bare: str = ""
+    instead: tuple[str, str] | None = None
+
+
+def with_node(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    """Start the node if none runs, unless only the help is wanted."""
+    if HELP_FLAGS.isdisjoint(rest) and lock_holder(console.home) is None:
+        from node.cli.node.service import start_in_background
+
+        console.note("runs: hivemesh up -d")
+        start_in_background(console, {})
+    return rest

@@ -1,0 +1,169 @@
+"""``job``, also called ``goal``: the arguments of all its subcommands. ``jobs`` and ``goals`` are ``job list``."""
+
+from __future__ import annotations
+
+import argparse
+from importlib import import_module
+
+from mesh.base.errors import Usage, outside
+from node.cli.console import Console, shown
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any
+
+    from node.jobs.plan.errors import PlanError
+
+STATES = ("planning", "waiting", "running", "held", "ready", "accepted", "discarded", "failed", "cancelled")
+_AT_GATE = {
+    "approve": ("let a job go on with the plan that it shows", ""),
+    "reject": ("refuse a job's plan, or the steps that wait in a hold", "the reason"),
+    "changes": ("have the planner change its plan", "what should be different"),
+    "back": ("return from the plan to the specification (--design full)", "what should be different"),
+    "rethink": ("have the approach thought through again (--design full)", "what was wrong with it"),
+}
+_ON_STEPS = {
+    "retry": "give a step, or all that failed, another attempt",
+    "override": "merge a step although its check or review objects",
+    "resume": "let a job go on that has stopped for you",
+    "cancel": "end a job, or one step and those that need it",
+}
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of these commands."""
+    if name in ("jobs", "goals"):
+        _add_list(parser)
+        return
+    from node.cli.jobs import results, stats
+
+    commands = parser.add_subparsers(metavar="COMMAND", required=True)
+    _add_starts(commands)
+    _add_list(commands.add_parser("list", help="list the jobs of your machines, newest first"))
+    show = _command(commands, "show", "show a job: its steps, their checks, and what it needs", "job_show.show")
+    _add_id(show)
+    show.add_argument("--log", action="store_true", help="print every transition and verdict")
+    show.add_argument("--document", metavar="plan|spec|report", choices=("plan", "spec", "report"), help="print this document instead")
+    show.add_argument("--diff", action="store_true", help="print the change instead")
+    _add_orders(commands)
+    results.register_diff(commands.add_parser("diff", help="show what a job or one step changed"))
+    results.register_accept(commands.add_parser("accept", help="commit a job's work to your branch, or to a new one"))
+    results.register_apply(commands.add_parser("apply", help="add a job's work to your work tree, not committed"))
+    discard = _command(commands, "discard", "throw a job's work away", "job_orders.discard")
+    _add_id(discard)
+    discard.add_argument("--reason", metavar="TEXT", default="", help="why; later jobs learn from it")
+    stats.register_stats(commands.add_parser("stats", help="count this repository's finished steps, their times and costs"))
+
+
+def _command(commands: Any, name: str, about: str, act: str) -> argparse.ArgumentParser:
+    parser: argparse.ArgumentParser = commands.add_parser(name, help=about)
+    parser.set_defaults(act=_lazy(act), verb=name)
+    return parser
+
+
+def _lazy(act: str) -> Callable[[argparse.Namespace, Console], int]:
+    """Return a function of this package, such as ``job_show.show``, whose module is imported at the call."""
+    module, _, function = act.partition(".")
+
+    def run(arguments: argparse.Namespace, console: Console) -> int:
+        try:
+            return int(getattr(import_module(f"node.cli.jobs.{module}"), function)(arguments, console))
+        except Usage as error:
+            from node.jobs.plan.errors import PlanError
+
+            if not isinstance(error, PlanError):
+                raise
+            _print_problems(error, console)
+            return outside(error).exit_code
+
+    return run
+
+
+def _print_problems(error: PlanError, console: Console) -> None:
+    """Print a plan's problems one a line, as a compiler does, so that editors can jump to them."""
+    if console.as_json:
+        console.json({"error": {"kind": error.kind, "message": error.message, "hint": console.advice(error.hint), "problems": error.problems}})
+        return
+    for problem in error.problems:
+        console.warn(shown(problem), quotes=True)
+    if error.hint:
+        console.warn(f"  {shown(error.hint)}")
+
+
+def _add_id(parser: argparse.ArgumentParser, metavar: str = "JOB") -> None:
+    parser.add_argument("id", metavar=metavar, help="id of the job, or the start of the id" + ", and the name of a step" * ("/" in metavar))
+
+
+def _add_list(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--all", action="store_true", help="also finished jobs beyond the newest 50")
+    parser.add_argument("--state", metavar="STATE", type=str.lower, choices=STATES, help=f"only jobs in this state: {', '.join(STATES)}")
+    parser.add_argument("--here", action="store_true", help="only the jobs of this machine")
+    parser.set_defaults(act=_lazy("job_show.list_jobs"))
+
+
+def _add_starts(commands: Any) -> None:
+    run = _command(commands, "run", "run the steps of a task file or a plan", "job_start.run")
+    run.add_argument("file", metavar="FILE", help="TOML or JSON; - reads it from stdin")
+    start = _command(commands, "start", "have an agent plan a goal, and others carry it out", "job_start.start")
+    start.add_argument("text", metavar="TEXT", nargs="*", help="the goal, in quotes; - reads it from stdin")
+    start.add_argument("--plan", metavar="FILE", help="take this plan instead of a goal")
+    start.add_argument("--design", metavar="auto|full|off", choices=("auto", "full", "off"), help="full: approaches and a specification before the plan; off: no planner")
+    start.add_argument("--lead", metavar="AGENT[:MODEL]", help="the agent that plans and leads")
+    start.add_argument("--deliver", metavar="local", help="accepted work arrives in your repository; there is no other way yet")
+    start.add_argument("--plan-only", action="store_true", help="print the plan as a file, and run none of its steps")
+    add = _command(commands, "add", "run one prompt as a job, with checks and retries", "job_start.add")
+    add.add_argument("text", metavar="PROMPT", nargs="*", help="what the agent should do, in quotes; - reads it from stdin")
+    add.add_argument("--prompt", metavar="TEXT", help="the same as PROMPT")
+    add.add_argument("--verify", metavar="CMD", action="append", help="a command that must pass on the result; repeatable")
+    for option, metavar, about in (
+        ("--name", "NAME", "name of the step"),
+        ("--cwd", "DIR", "its folder, which also chooses the repository"),
+        ("--agent", "claude|codex", "the agent"),
+        ("--model", "M", "model, as the agent names it"),
+        ("--role", "ROLE", "kept with the step; an agent is started for it"),
+    ):
+        add.add_argument(option, metavar=metavar, help=about)
+    add.add_argument("--max-retries", metavar="2", type=int, help="attempts after the first")
+    add.add_argument("--timeout-min", metavar="45", type=float, help="minutes of one attempt")
+    for parser in (run, start, add):
+        parser.add_argument("--on", metavar="NODE", help="let this machine keep the job, so that this one may sleep")
+        parser.add_argument("--where", metavar="WISH", action="append", help="only machines that meet this, as for run; repeatable")
+        parser.add_argument("--after", metavar="JOB", help="follow up this job, which must be accepted")
+        parser.add_argument("--parallel", metavar="N", type=int, help="steps at one time")
+        parser.add_argument("--budget-usd", metavar="5", type=float, help="money for the whole job")
+        parser.add_argument("--dry-run", action="store_true", help="show what would run, and start nothing")
+        parser.add_argument("--detach", action="store_true", help="print the id of the job and return")
+    check = _command(commands, "check", "say what is wrong with a task file or a plan", "job_file.check")
+    check.add_argument("file", metavar="FILE", help="TOML or JSON; - reads it from stdin")
+    init = _command(commands, "init", "write a task file to begin with", "job_file.init")
+    init.add_argument("file", metavar="FILE", nargs="?", default="tasks.toml", help="default: tasks.toml")
+    init.add_argument("--force", action="store_true", help="overwrite the file")
+
+
+def _add_orders(commands: Any) -> None:
+    for verb, (about, text) in _AT_GATE.items():
+        parser = _command(commands, verb, about, "job_orders.at_gate")
+        _add_id(parser)
+        parser.set_defaults(text=[], hold=None, gate=None)
+        if text:
+            parser.add_argument("text", metavar="TEXT", nargs="*", help=text)
+        parser.add_argument("--digest", metavar="D", default="", help="only if this is still the version that waits")
+        if verb in ("approve", "reject"):
+            parser.add_argument("--hold", metavar="NAME", help="the steps that were added later under this name")
+            parser.add_argument("--gate", metavar="KIND", help="only if a gate of this kind is open, such as spec or plan")
+    edit = _command(commands, "edit", "edit the plan or the specification that waits for you", "job_orders.edit")
+    _add_id(edit)
+    edit.add_argument("file", metavar="FILE", nargs="?", help="take this file instead of opening $EDITOR")
+    change = _command(commands, "change", "replace the plan of a job; finished steps stay", "job_orders.change")
+    _add_id(change)
+    change.add_argument("file", metavar="FILE", help="the whole new plan; - reads it from stdin")
+    for verb, about, metavar in (("say", "send words to a job's lead, or to one step", "JOB[/STEP]"), ("more", "have a finished job do more, in a new round", "JOB")):
+        parser = _command(commands, verb, about, "job_orders.with_text")
+        _add_id(parser, metavar)
+        parser.add_argument("text", metavar="TEXT", nargs="+", help="in quotes; - reads it from stdin")
+    for verb, about in _ON_STEPS.items():
+        parser = _command(commands, verb, about, "job_orders.on_step")
+        _add_id(parser, "JOB[/STEP]")
+        parser.add_argument("step", metavar="STEP", nargs="?", default="", help=argparse.SUPPRESS)
+        parser.add_argument("--reason", metavar="TEXT", default="", help="words for the next attempt" if verb == "retry" else "why; it stands in the job's log")

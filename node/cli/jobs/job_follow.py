@@ -1,0 +1,100 @@
+"""A job in the foreground: a line for each transition, a status line on terminals, and the exit code of its end."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+from mesh.base.errors import NotRunning
+from node.cli.client import NodeGone, stream
+from node.cli.console import Console, shown
+from node.cli.jobs.job_text import next_steps, short, summary, waiting_lines
+from node.cli.tasks.status_line import LiveLine
+
+RESTART_S = 60.0
+"""Longest wait for this machine's node to restart; then the command ends, and the job continues at the next start."""
+RESTART_LOOK_S = 0.2
+EXIT_NEEDS_PERSON = 5
+
+
+def wait_job(console: Console, named: str) -> int:
+    """Follow a job until it ends or needs a person, report it, and return the exit code."""
+    return report_end(follow(console, named), console)
+
+
+def follow(console: Console, named: str) -> Any:
+    """Print the progress of a job, also across a restart of the node, and return it when it ends or needs a person.
+
+    Raises:
+        KeyboardInterrupt: After a note on how to go on; the job continues.
+        NodeGone: The node stopped and did not start again.
+    """
+    progress = _Progress(console)
+    give_up_s = None
+    try:
+        while True:
+            try:
+                with stream(console.home, "job.follow", {"job": named}) as conversation:
+                    for event, _ in conversation.events():
+                        give_up_s = None
+                        progress.take(event)
+                    progress.take({"kind": "job", "job": conversation.result})
+                    return conversation.result
+            except (NodeGone, NotRunning):
+                if give_up_s is None:
+                    give_up_s = time.monotonic() + RESTART_S
+                    progress.say("this machine's node stopped; waiting for its restart")
+                elif time.monotonic() > give_up_s:
+                    raise NodeGone("this machine's node stopped; the job goes on when it runs again", hint=f"hivemesh up -d, then hivemesh wait {named[:12]}") from None
+            time.sleep(RESTART_LOOK_S)
+    except KeyboardInterrupt:
+        progress.line.interrupt()
+        console.warn(f"job {shown(named[:12])} goes on")
+        console.warn(f"  follow it: hivemesh wait {shown(named[:12])}")
+        console.warn(f"  end it:    hivemesh job cancel {shown(named[:12])}")
+        raise
+    finally:
+        progress.line.clear()
+
+
+def report_end(job: Any, console: Console) -> int:
+    """Print how a job stands and what to do next, and return the exit code."""
+    needs_person = job["needs_person"]
+    if console.as_json:
+        console.json(job)
+    else:
+        console.warn(f"job {short(job)} {'needs you' if needs_person else 'is ' + shown(job['state'])}: {summary(job)}")
+        if job["reason"] and not job["inbox"]:
+            console.warn(f"  {shown(job['reason'])}")
+        ways = next_steps(job, console)
+        items = [] if console.quiet else waiting_lines(job, console)
+        for line in (*items, *[""] * bool(items and ways), *ways):
+            console.note(line, quotes=True)
+    return 1 if job["state"] in ("failed", "cancelled", "discarded") else EXIT_NEEDS_PERSON if needs_person else 0
+
+
+class _Progress:
+    """Prints the entries of a job's log that are new."""
+
+    def __init__(self, console: Console) -> None:
+        self.line = LiveLine(console)
+        self._console = console
+        self._seen: set[tuple[object, ...]] = set()
+
+    def take(self, event: Any) -> None:
+        if event.get("kind") != "job":
+            self.line.clear()
+            self._console.show_event(event)
+            return
+        job = event["job"]
+        entries = [(entry["at"], entry["step"], entry["text"]) for entry in job["log"]]
+        width = min(24, max((len(step["step"]) for step in job["steps"]), default=0))
+        for entry in entries:
+            if entry not in self._seen and not self._console.as_json:
+                self.say(f"{shown(entry[1]):<{width}}  {shown(entry[2])}" if entry[1] else shown(entry[2]))
+        self._seen = set(entries)
+        self.line.show(f"{shown(job['state'])}  {summary(job)}")
+
+    def say(self, text: str) -> None:
+        self.line.clear()
+        self._console.note(text, quotes=True)

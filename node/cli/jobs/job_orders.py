@@ -1,0 +1,162 @@
+"""A person's orders to a job: approve, change, retry, cancel and the like."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+from typing import Any
+
+from mesh.base.errors import MeshError, OurFault, Refused, Usage
+from node.cli.client import call
+from node.cli.console import Console, shown
+from node.cli.jobs.job_text import ENDED, read_text, short
+
+ORDER_S = 180.0
+_DONE = {
+    "approve": "approved",
+    "reject": "rejected",
+    "changes": "the planner has your note",
+    "edit": "your version is taken",
+    "back": "back at the specification",
+    "rethink": "the approach is thought through again",
+    "say": "sent",
+    "change": "the plan is changed",
+    "retry": "another attempt",
+    "override": "overridden",
+    "resume": "resumed",
+    "more": "a new round",
+}
+
+
+def at_gate(arguments: argparse.Namespace, console: Console) -> int:
+    """Run ``job approve``, ``reject``, ``changes``, ``back`` or ``rethink``."""
+    if arguments.verb == "changes" and not arguments.text:
+        raise Usage("job changes needs your note for the planner", hint=f'hivemesh job changes {arguments.id} "TEXT"')
+    digest = arguments.digest
+    if arguments.gate is not None:
+        gate = _job(console, arguments.id)["gate"]
+        if not gate or gate["kind"] != arguments.gate:
+            raise Refused(f"the job waits at {'no gate' if not gate else 'the gate ' + gate['kind']}, not at {arguments.gate}", reason="state", hint=f"hivemesh job show {arguments.id}")
+        digest = digest or gate["digest"]
+    text = read_text(arguments.text, arguments, console) if arguments.text else ""
+    return _order(console, {"job": arguments.id, "verb": arguments.verb, "step": arguments.hold, "text": text, "digest": digest})
+
+
+def with_text(arguments: argparse.Namespace, console: Console) -> int:
+    """Run ``job say`` or ``job more``."""
+    job, _, step = arguments.id.partition("/")
+    return _order(console, {"job": job, "verb": arguments.verb, "step": step, "text": read_text(arguments.text, arguments, console)})
+
+
+def on_step(arguments: argparse.Namespace, console: Console) -> int:
+    """Run ``job retry``, ``override``, ``resume`` or ``cancel``."""
+    job, slash, step = arguments.id.partition("/")
+    if slash and (arguments.step or not step):
+        raise Usage(f"job {arguments.verb} takes one step", hint=f'hivemesh job {arguments.verb} JOB/STEP --reason "TEXT"')
+    args = {"job": job, "step": step or arguments.step, "text": arguments.reason}
+    if arguments.verb != "cancel":
+        return _order(console, args | {"verb": arguments.verb})
+    return _report(console, call(console.home, "job.cancel", _stated(args), timeout_s=ORDER_S), "", args["step"])
+
+
+def discard(arguments: argparse.Namespace, console: Console) -> int:
+    """Run ``job discard``."""
+    return _report(console, call(console.home, "job.discard", _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S), "")
+
+
+def change(arguments: argparse.Namespace, console: Console) -> int:
+    """Run ``job change``."""
+    from node.cli.jobs.job_file import read_file
+
+    data = read_file(arguments.file)
+    return _send_plan(console, _job(console, arguments.id), {"verb": "change"}, data, arguments.file)
+
+
+def edit(arguments: argparse.Namespace, console: Console) -> int:
+    """Run ``job edit``. An edited file that is refused is kept."""
+    from node.cli.jobs.job_file import read_file
+
+    job = _job(console, arguments.id)
+    if not (gate := job["gate"]):
+        raise Refused("no plan of this job waits for you", reason="state", hint=f"to change a job that runs: hivemesh job change {short(job)} FILE")
+    document = "spec" if gate["kind"] == "spec" else "plan"
+    path = arguments.file or _edit_copy(console, job, document)
+    if path is None:
+        console.note("nothing was changed")
+        return 0
+    args, data = {"verb": "edit", "digest": gate["digest"]}, read_file(path)
+    try:
+        if document == "plan":
+            _send_plan(console, job, args, data, path)
+        else:
+            _order(console, {"job": job["job"], "text": data.decode(errors="replace"), **args})
+    except MeshError as error:
+        if arguments.file is None:
+            error.hint = f"your version is kept; correct it, then: hivemesh job edit {short(job)} {path}"
+        raise
+    if arguments.file is None:
+        os.unlink(path)
+    return 0
+
+
+def _edit_copy(console: Console, job: Any, document: str) -> str | None:
+    """Open a document in the user's editor; returns the file, or None if it was not changed."""
+    import subprocess
+    import tempfile
+    from pathlib import Path
+
+    editor = console.environ.get("VISUAL") or console.environ.get("EDITOR") or ("vi" if console.may_ask() else "")
+    if not editor:
+        raise Usage("there is no terminal for an editor", hint=f"hivemesh job show {short(job)} --document {document} > FILE, then hivemesh job edit {short(job)} FILE")
+    found: Any = call(console.home, "job.show", {"job": job["job"], "document": document})
+    try:
+        handle, path = tempfile.mkstemp(".toml" if document == "plan" else ".md", f"{document}-")
+        with open(handle, "wb") as file:
+            file.write(found["text"].encode())
+        code = subprocess.run(["/bin/sh", "-c", f'{editor} "$1"', "sh", path], env=console.environ, check=False).returncode
+        is_same = Path(path).read_bytes() == found["text"].encode()
+    except OSError as error:
+        raise OurFault(f"the {document} cannot be edited: {error.strerror}") from None
+    if is_same:
+        os.unlink(path)
+    if code:
+        raise OurFault(f"the editor ended with exit code {code}; nothing was changed", hint="" if is_same else f"your version is in {path}")
+    return None if is_same else path
+
+
+def _send_plan(console: Console, job: Any, args: dict[str, Any], data: bytes, path: str) -> int:
+    from msgspec import to_builtins
+
+    from node.cli.jobs.job_file import load_change
+
+    plan = load_change(data, path, [step["step"] for step in job["steps"]])
+    return _order(console, {"job": job["job"], "plan": "data", **args}, json.dumps(to_builtins(plan), ensure_ascii=False).encode())
+
+
+def _job(console: Console, named: str) -> Any:
+    return call(console.home, "job.show", {"job": named})
+
+
+def _stated(args: dict[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in args.items() if value or key == "job"}
+
+
+def _order(console: Console, args: dict[str, Any], data: bytes | None = None) -> int:
+    job = call(console.home, "job.order", _stated(args), timeout_s=ORDER_S, data=data)
+    return _report(console, job, _DONE[args["verb"]], args.get("step") or "")
+
+
+def _report(console: Console, job: Any, done: str, name: str = "") -> int:
+    if console.as_json:
+        console.json(job)
+        return 0
+    step = next((step for step in job["steps"] if step["step"] == name), None)
+    subject = f"step {shown(name)} is {shown(step['state'])}" if step else f"job {short(job)} is {shown(job['state'])}"
+    console.text(f"{done}; {subject}" if done else subject)
+    console.flush()
+    if job["gate"]:
+        console.note(f"it waits for you: hivemesh job show {short(job)}")
+    elif job["state"] not in ENDED:
+        console.note(f"follow it: hivemesh wait {short(job)}")
+    return 0

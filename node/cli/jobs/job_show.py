@@ -1,0 +1,136 @@
+"""``job list`` and ``job show``."""
+
+from __future__ import annotations
+
+import time
+from datetime import datetime
+
+from mesh.base.errors import Usage
+from node.cli.client import call
+from node.cli.console import Console, age, counted, shown
+from node.cli.jobs.job_text import money, next_steps, print_document, short, summary, waiting_lines
+from node.cli.table import Column, local_time, print_table, table_lines
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+    from typing import Any
+
+LOG_SHOWN_MAX = 8
+"""Entries of the log that are printed without ``--log``, the last."""
+REASON_LINES_MAX = 6
+"""Lines of a failed check's reasons that are printed without ``--log``, the last."""
+
+
+def list_jobs(arguments: argparse.Namespace, console: Console) -> int:
+    """Run ``job list``."""
+    found: Any = call(console.home, "job.list", {"all": arguments.all, "here": arguments.here} | ({"state": arguments.state} if arguments.state else {}))
+    if console.as_json:
+        console.json(found["jobs"])
+    else:
+        heads = (Column("JOB"), Column("STATE"), Column("STEPS", 1), Column("COST", 4), Column("AGE", 2), Column("MACHINE", 5), Column("PROJECT", 3, 10), Column("WHAT", 0, 20))
+        empty = f"no job is {arguments.state}" if arguments.state else 'no jobs; start one: hivemesh job start "TEXT", or hivemesh job run FILE'
+        print_table(console, heads, [_row(job) for job in found["jobs"]], empty=empty)
+        console.flush()
+        if waiting := [job for job in found["jobs"] if job.get("inbox")]:
+            console.note(f"{counted(len(waiting), 'job')} with a question for you: hivemesh job show {short(waiting[0])}")
+    if found["unreachable"]:
+        console.warn(f"not reached: {', '.join(map(shown, found['unreachable']))}")
+    return 0
+
+
+def _row(job: Any) -> tuple[object, ...]:
+    done = sum(step["state"] == "done" for step in job["steps"])
+    since = job["created"] and age(time.time() - datetime.fromisoformat(job["created"]).timestamp())
+    return (job["job"][:12], job["state"], f"{done}/{len(job['steps'])}", money(job["cost_usd"]), since, job["name"], job["project"], job["title"])
+
+
+def show(arguments: argparse.Namespace, console: Console) -> int:
+    """Run ``job show``."""
+    named, _, step = arguments.id.partition("/")
+    if arguments.diff and arguments.document:
+        raise Usage("--diff and --document do not go together")
+    if arguments.diff:
+        from node.cli.jobs.results import show_diff
+
+        return show_diff(console, named, step)
+    found: Any = call(console.home, "job.show", {"job": named} | ({"document": arguments.document} if arguments.document else {}))
+    if console.as_json:
+        console.json(found)
+    elif arguments.document:
+        print_document(found["text"], console)
+    else:
+        _print_head(found, console)
+        _print_steps(found, console, is_whole=arguments.log)
+        _print_log(found, console, is_whole=arguments.log)
+        for line in waiting_lines(found, console):
+            console.text(line)
+        console.flush()
+        if ways := next_steps(found, console):
+            for line in ("", *ways):
+                console.note(line, quotes=True)
+    return 0
+
+
+def _print_head(job: Any, console: Console) -> None:
+    base, untrusted = job["base"], job["untrusted"]
+    fields = {
+        "job": f"{job['job']} on {job['name']}" + (f", round {job['round']}" if job["round"] > 1 else ""),
+        "goal" if job["planned"] else "name": job["text"],
+        "state": job["state"] + (f": {job['reason']}" if job["reason"] else ""),
+        "progress": summary(job),
+        "base": f"{job['project']}, {base['branch'] or 'no branch'} at {base['commit'][:12]}" + (", which has moved since" if base.get("moved") else ""),
+        "started": local_time(job["created"]),
+        "lead": job.get("reply"),
+        "handled": job["handled"] and f"{counted(len(job['handled']), 'matter')} by the lead",
+        "untrusted": untrusted and f"text read: {untrusted['source']} at {local_time(untrusted['at'])}",
+    }
+    for name, value in fields.items():
+        for number, line in enumerate(str(value).split("\n") if value else ()):
+            console.text(f"{'' if number else name:<10}{shown(line)}", indent=10)
+    for one in job["handled"]:
+        console.text(f"{'':<10}{shown(one['what'])}: {shown(one['why'])}", indent=12)
+
+
+def _print_steps(job: Any, console: Console, *, is_whole: bool) -> None:
+    if not job["steps"]:
+        return
+    heads = (Column("STEP", 0, 16), Column("STATE"), Column("TRY", 2), Column("MACHINE", 3), Column("AGENT", 6, 8), Column("COST", 4), Column("TASK", 5), Column("WHAT", 1, 16))
+    rows = [
+        (one["step"], one["state"], one["attempt"] or None, one["name"], one["agent"], money(one["cost_usd"]), (one["task"] or "")[:8], one["title"])
+        for one in job["steps"]
+    ]
+    head, *lines = table_lines(heads, rows, columns=console.columns, colour=console.coloured)
+    console.line(f"\n{head}")
+    for step, line in zip(job["steps"], lines, strict=True):
+        console.line(line)
+        for detail in _details(step, is_whole=is_whole):
+            console.text(f"    {shown(detail)}")
+
+
+def _details(step: Any, *, is_whole: bool) -> list[str]:
+    """Return the lines below a step: why it is in its state, its checks and the findings of its review."""
+    lines = [step["reason"]] if step["reason"] else [f"after {', '.join(step['after'])}"] if step["state"] == "waiting" and step["after"] else []
+    for check in step["checks"]:
+        if not is_whole and check["attempt"] != step["attempt"]:
+            continue
+        attempt = f"try {check['attempt']}: " * is_whole
+        lines.append(f"{attempt}{'flaky' if check['flaky'] else check['verdict']}  {check['kind']}: {' '.join(check['text'].split())}".removesuffix(": "))
+        if check["verdict"] != "pass" or is_whole:
+            reasons = [line for reason in check["reasons"] for line in reason.expandtabs(4).split("\n") if line.strip()]
+            lines += [f"  | {line}" for line in (reasons if is_whole else reasons[-REASON_LINES_MAX:])]
+    for finding in step["findings"]:
+        place = ":".join(str(part) for part in (finding["file"], finding["line"]) if part)
+        lines.append(f"{finding['weight']}{', about the brief' * (finding['about'] == 'brief')}: {place}{' ' * bool(place)}{' '.join(finding['text'].split())}")
+    return lines
+
+
+def _print_log(job: Any, console: Console, *, is_whole: bool) -> None:
+    entries = job["log"] if is_whole else job["log"][-LOG_SHOWN_MAX:]
+    if entries:
+        console.line()
+    if len(entries) < len(job["log"]):
+        console.line(console.advice(f"{len(job['log']) - len(entries)} earlier: hivemesh job show {short(job)} --log"))
+    for entry in entries:
+        at = entry["at"] if isinstance(entry["at"], int | float) else datetime.fromisoformat(entry["at"]).timestamp()
+        console.text(f"{time.strftime('%H:%M:%S', time.localtime(at))}  {shown(entry['step']) + '  ' if entry['step'] else ''}{shown(entry['text'])}", indent=10)

@@ -1,0 +1,113 @@
+"""Words that several commands of jobs share: a job's summary, what to do next, and a text from the command line."""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from datetime import UTC, datetime
+
+from mesh.base.errors import MeshError, Usage
+from node.cli.client import call
+from node.cli.console import Console, age, shown
+from node.control.protocol import PROMPT_BYTES_MAX
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Sequence
+    from typing import Any
+
+ENDED = frozenset({"ready", "accepted", "discarded", "failed", "cancelled"})
+"""States of a job in which nothing runs."""
+ITEMS_MAX = 3
+"""Inbox items of a job that are printed in full."""
+_COUNTED = {"running": "running", "checking": "in checks", "needs_human": "need you", "failed": "failed", "skipped": "skipped", "cancelled": "cancelled"}
+
+
+def short(job: Any) -> str:
+    """Return the start of a job's id."""
+    return shown(job["job"][:12])
+
+
+def money(usd: float | None) -> str | None:
+    """Format a cost; None if it is unknown."""
+    return None if usd is None else f"${usd:.2f}"
+
+
+def summary(job: Any) -> str:
+    """Describe a job's progress, such as ``2 of 5 steps done, 1 running, $0.40``."""
+    counts = Counter(step["state"] for step in job["steps"])
+    total = len(job["steps"])
+    parts = [f"{counts['done']} of {total} step{'s' * (total != 1)} done" if total else "no steps"]
+    parts += [f"{counts[state]} {word.replace('need', 'needs') if counts[state] == 1 else word}" for state, word in _COUNTED.items() if counts[state]]
+    if job["cost_usd"] or job["budget_usd"]:
+        parts.append(f"{money(job['cost_usd'] or 0)}" + (f" of {money(job['budget_usd'])}" if job["budget_usd"] else ""))
+    if job["left_s"] is not None:
+        parts.append(f"about {age(job['left_s'])} left")
+    return ", ".join(parts)
+
+
+def waiting_lines(job: Any, console: Console) -> list[str]:
+    """Return the inbox items of a job as the inbox shows them, each with the command that answers it."""
+    from node.cli.tasks.inbox import item_lines
+
+    lines = []
+    for item in job["inbox"][:ITEMS_MAX]:
+        try:
+            found: Any = call(console.home, "inbox", {"id": item, "whole_bytes": 1 << 20})
+        except MeshError:
+            found = []
+        own = item_lines(console, found[0], datetime.now(UTC)) if found else [console.advice(f"it waits in the inbox: hivemesh inbox {item[:12]}")]
+        lines += ["", *map(shown, own)]
+    if len(job["inbox"]) > ITEMS_MAX:
+        lines += ["", console.advice(f"{len(job['inbox']) - ITEMS_MAX} more: hivemesh inbox")]
+    return lines
+
+
+def next_steps(job: Any, console: Console) -> list[str]:
+    """Return the commands that a person is likely to want now."""
+    named, allowed = short(job), {action["do"] for action in job["actions"] if not action["refused"]}
+    has_work = any(step.get("commit") for step in job["steps"])
+    ways = [
+        ("approve" in allowed, "go on", f"job approve {named}"),
+        ("changes" in allowed, "or have it changed", f'job changes {named} "TEXT"'),
+        ("resume" in allowed, "go on", f"job resume {named}"),
+        (job["state"] == "failed" and "retry" in allowed, "try again", f"job retry {named}"),
+        (job["state"] in ("ready", "failed") and has_work, "see the change", f"job diff {named}"),
+        (job["state"] == "ready" and not has_work, "nothing was changed; read what it found", f"job show {named} --document report"),
+        ("accept" in allowed and has_work, "commit it", f"job accept {named}"),
+        (job["state"] in ("ready", "failed") and has_work, "or drop it", f"job discard {named}"),
+        (job["state"] == "waiting" and job["planned"] and not job["gate"] and not job["steps"], "see how far that is", "profile show"),
+    ]
+    shown_ways = [(f"{label}:", command) for is_shown, label, command in ways if is_shown]
+    width = max((len(label) for label, _ in shown_ways), default=0)
+    return [console.advice(f"  {label:<{width}} hivemesh {command}") for label, command in shown_ways]
+
+
+def read_text(words: Sequence[str], arguments: argparse.Namespace, console: Console) -> str:
+    """Return a text that was given as words, or on stdin for ``-``.
+
+    Raises:
+        Usage: It is empty, too long or not UTF-8.
+    """
+    if list(words) == ["-"] and arguments.tail is None:
+        if sys.stdin.isatty():
+            console.note("type the text; Ctrl-D on an empty line ends it")
+        data = sys.stdin.buffer.read(PROMPT_BYTES_MAX + 1)
+    else:
+        data = " ".join(words).encode(errors="surrogateescape")
+    if len(data) > PROMPT_BYTES_MAX:
+        raise Usage(f"the text is longer than {PROMPT_BYTES_MAX} bytes", hint="write it to a file in this tree, and name the file in the text")
+    try:
+        text = data.decode("utf-8-sig").strip()
+    except UnicodeDecodeError as error:
+        raise Usage(f"the text is not valid UTF-8, at byte {error.start}") from None
+    if not text:
+        raise Usage("the text is empty")
+    return text
+
+
+def print_document(text: str, console: Console) -> None:
+    """Print a document that an agent may have written; only on a terminal its control characters are escaped."""
+    lines = text.rstrip("\n").split("\n")
+    console.line("\n".join(shown(line.expandtabs(4)) for line in lines) if sys.stdout.isatty() else "\n".join(lines))
