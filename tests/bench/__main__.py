@@ -17,6 +17,7 @@ from tests.bench import (
     bench_index,
     bench_line,
     bench_link,
+    bench_merge,
     bench_page,
     bench_reach,
     bench_rsync,
@@ -50,6 +51,7 @@ if __name__ == "__main__":
     bench_page.main()
     bench_web.main()
     bench_git.main()
+    bench_merge.main([])
     bench_spend.main()
     bench_budgets.main()
     bench_hold.main()

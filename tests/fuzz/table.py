@@ -22,6 +22,7 @@ from tests.fuzz.doors_hooks import HOOKS
 from tests.fuzz.doors_inbox import INBOX
 from tests.fuzz.doors_index import INDEX
 from tests.fuzz.doors_join import JOIN
+from tests.fuzz.doors_line import LINE_DOORS
 from tests.fuzz.doors_links import LINKS
 from tests.fuzz.doors_mesh import MESH_DOORS
 from tests.fuzz.doors_model import MODEL
@@ -54,6 +55,7 @@ DOORS |= {**ATTACH, **CHECKOUTS, **MOVE, **REACH, **SCREEN, **TERMINALS}
 DOORS |= {**BUDGETS, **CHECKPOINTS, **HOLD, **QUOTA, **SPEND}
 DOORS |= {**BACKUP, **PHONE, **UPDATE, **WEB}
 DOORS |= PLAN_DOORS
+DOORS |= LINE_DOORS
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])
