@@ -28,7 +28,7 @@ SHELL_CHARS_MAX = 16_384
 _DESCRIBING_KEYS = ("command", "file_path", "notebook_path", "pattern", "url", "query", "description", "skill", "prompt")
 """Arguments of a tool that describe its use best, in order of preference."""
 _SESSION = re.compile(r"[0-9a-f][0-9a-f-]{7,63}")
-_OWN_TREE = re.compile(r"\A(/.*/tasks/[a-z2-7-]+/tree|/tree/[^/]+)/")
+_OWN_TREE = re.compile(r"\A(/.*/tasks/[a-z0-9-]+/tree|/tree/[^/]+)/")
 
 
 @dataclass(frozen=True, slots=True)

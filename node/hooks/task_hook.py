@@ -49,10 +49,30 @@ class TaskHook(Hook):
         except OSError:
             return
 
+    def _step_refusal(self) -> str:
+        """Return the reason why a job's agent must not make the call: it must only read, or is told, once, that its budget is used up."""
+        if (letters := self._setting("letters", None)) is not None:
+            from node.gate.read_only import refusal
+
+            # A verdict that the gate has reached must not pass the call if this check fails.
+            decision = self._report.pop("decision")
+            if text := refusal(self._report["cwd"] or os.getcwd(), self._report["tool"], self._fields.get("tool_input"), letters):
+                return text
+            self._report["decision"] = decision
+        if finish := read_object(f"{self._home.gate_dir}/finish.json"):
+            try:
+                os.makedirs(f"{self._setting('reports', '')}/told")
+            except OSError:
+                return ""
+            return str(finish["text"])
+        return ""
+
     def _before_call(self) -> None:
         verdict, reason = self._decide()
         if not (command := self._setting("ask", None)):
             self._reply("deny", "HiveMesh denied this call: the rules of this task are missing or damaged.")
+        if verdict != "deny" and (text := self._step_refusal()):
+            self._reply("deny", text)
         if verdict != "none":
             self._tell()
         if verdict != "ask":

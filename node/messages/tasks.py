@@ -11,6 +11,7 @@ from typing import Annotated
 from mesh.base.codec import LATER, Count, Range, Registry, Size
 from node.messages.agents import AgentReport, AgentSpec
 from node.messages.inbox import ItemAdvice, SessionRequest
+from node.messages.steps import ParcelChunk, StepSpec, WantParcel
 from node.messages.terminals import Cells, TerminalSpec
 from node.messages.transfer import (
     PackChunk,
@@ -138,6 +139,7 @@ class TaskSpec:
             ``folder``.
         tty: First size of the pseudo-terminal or terminal, or None.
         terminal: The terminal to open, or None. ``argv`` then only names its program, and ``timeout_s`` applies only if an agent asks.
+        step: Terms of a task that belongs to a job, or None.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -154,6 +156,7 @@ class TaskSpec:
     setup: Annotated[bytes, Size(0, 32)] = b""
     tty: TtySpec | None = field(default=None, metadata=LATER)
     terminal: TerminalSpec | None = field(default=None, metadata=LATER)
+    step: StepSpec | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -386,6 +389,7 @@ class AskCapacity:
         project: Name of the project, because a policy may refer to it; or empty.
         agent: Name of the agent; empty for a command.
         by_agent: An agent submits the task, which may then need approval.
+        step: Terms of a task that belongs to a job, or None.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -394,6 +398,7 @@ class AskCapacity:
     project: Annotated[str, Size(0, 64)] = ""
     agent: Word = ""
     by_agent: bool = field(default=False, metadata=LATER)
+    step: StepSpec | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -416,6 +421,9 @@ class Capacity:
         quota_pct: Used percentage of the fullest quota of the agent's login; None without a reading.
         has_mirror: The machine has received the repository before.
         has_setup: It has a setup cache for the repository.
+        platform: System and processor, such as ``linux-x86_64``; told only for a step, and only by a version that takes steps.
+        has_sandbox: The step would run in a sandbox.
+        brake: Code of ``braked``, for a step.
     """
 
     verdict: Word
@@ -433,6 +441,9 @@ class Capacity:
     quota_pct: Annotated[int, Range(0, 100)] | None = field(default=None, metadata=LATER)
     has_mirror: bool = field(default=False, metadata=LATER)
     has_setup: bool = field(default=False, metadata=LATER)
+    platform: Word = field(default="", metadata=LATER)
+    has_sandbox: bool = field(default=False, metadata=LATER)
+    brake: Word = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -527,6 +538,8 @@ TASK_TAGS: dict[int, type] = {
     75: Answered,
     76: ResultChunk,
     77: ResultTaken,
+    78: WantParcel,
+    79: ParcelChunk,
     92: AskCapacity,
     93: Capacity,
     94: Lend,
@@ -547,4 +560,4 @@ SETUP_PATH = ".hivemesh/setup"
 
 def has_result(spec: TaskSpec) -> bool:
     """Return whether a task can have a result at its end; the changes of a terminal are collected on request."""
-    return spec.terminal is None and (spec.tree is not None or bool(spec.artifacts))
+    return spec.terminal is None and not (spec.step and spec.step.drops_changes) and (spec.tree is not None or bool(spec.artifacts))

@@ -53,6 +53,7 @@ from node.tasks.requester.validate import checked_digest, checked_seconds
 from node.tasks.state.brakes import Brakes
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import CancelAsked
+from node.tasks.state.loopback import Loopback
 from node.tasks.state.output_reader import READ_BYTES, LogReader, Piece, log_end
 from node.tasks.state.result import result_json
 from node.tasks.state.run_times import RunTimes
@@ -83,6 +84,7 @@ class Tasks:
         queue: Queue of the tasks that this machine runs.
         inbox: Approval requests and questions.
         input_sender: Sends the input of the commands that this machine requested.
+        capacity: Tells what this machine would run.
     """
 
     def __init__(
@@ -93,7 +95,9 @@ class Tasks:
         queue: TaskQueue,
         inbox: Inbox,
         input_sender: InputSender,
+        capacity: CapacityServer,
     ) -> None:
+        self.capacity = capacity
         self.send_input = input_sender.send
         self._context = context
         self._placement = Placement(context)
@@ -113,6 +117,11 @@ class Tasks:
     def queue(self) -> TaskQueue:
         """Queue of the tasks that this machine runs."""
         return self._queue
+
+    @property
+    def tracker(self) -> TaskTracker:
+        """Tracker of the tasks that this machine requested, for jobs, which record their tasks themselves."""
+        return self._tracker
 
     async def pick(
         self, cwd: Path | None, timeout_s: int | None, where: Sequence[str], agent: str = "", *, takes_input: bool = False, by_agent: bool = False
@@ -159,12 +168,12 @@ class Tasks:
         if len(ids) > 1:
             names = ", ".join(sorted(base32(task)[:12] for task in ids)[:5])
             raise Usage(f"{text[:40]!r} matches several tasks: {names}", hint="type more characters of the id")
-        return self._counted(max(found, key=lambda task: task.key.attempt))
+        return self._counted(max(found, key=lambda task: (task.key.attempt, not task.is_echo)))
 
     def tasks(self, *, all_: bool = False) -> list[Task]:
         """List the runs of both sides, newest first, at most 1000: unfinished ones and those of the last day, or all."""
         since_ms = self._context.now_ms() - (ALL_MS if all_ else LISTED_MS)
-        return [self._counted(task) for task in self._context.store.recent(since_ms) if task.spec.terminal is None]
+        return [self._counted(task) for task in self._context.store.recent(since_ms) if task.spec.terminal is None and not task.is_echo]
 
     def _counted(self, task: Task) -> Task:
         if task.final:
@@ -362,7 +371,7 @@ class Tasks:
 
     def item_json(self, item: InboxItem) -> dict[str, object]:
         """Convert an inbox item to the JSON object that scripts rely on."""
-        return item.json(self._name(item.node)) | {"can_answer": item.body.kind != "task" or item.body.requester != self._context.me}
+        return item.json(self._name(item.node)) | {"can_answer": item.body.kind != "task" or item.body.requester != self._context.me or item.node == self._context.me}
 
     def inbox_json(self) -> list[dict[str, object]]:
         """Convert the inbox to a JSON list."""
@@ -479,11 +488,12 @@ async def open_tasks(
     """
     times, brakes = times or RunTimes(), brakes or Brakes(ready=False)
     make_folder(folder)
+    loopback = Loopback(channels, directory.me.node)
     context = TaskContext(
         read_settings=read_settings,
         times=times,
         store=TaskStore(database, entered),
-        channels=channels,
+        channels=loopback,
         directory=directory,
         records=records,
         sealer=sealer,
@@ -509,15 +519,16 @@ async def open_tasks(
     inbox = Inbox(context, journal)
     queue = TaskQueue(context, inbox)
     tracker = TaskTracker(context, ended)
-    input_sender, server = InputSender(context, tracker), TaskServer(context, queue, inbox)
+    input_sender, server, capacity = InputSender(context, tracker), TaskServer(context, queue, inbox), CapacityServer(context)
     await end_without_variables(context, queue)
     async with trio.open_nursery() as nursery:
         await nursery.start(remove_orphans, context)
-        services = (queue, context.sleep_inhibitor, tracker, server, EnvReceiver(context), InputReceiver(context), input_sender, CapacityServer(context))
+        services = (queue, context.sleep_inhibitor, tracker, server, EnvReceiver(context), InputReceiver(context), input_sender, capacity)
         for service in services:
             nursery.start_soon(service.run)
+        nursery.start_soon(server.run_own, loopback.own)
         nursery.start_soon(run_sweeps, context)
         nursery.start_soon(end_expelled, context, queue)
         nursery.start_soon(end_unreachable, context, queue)
-        yield Tasks(context, TaskSubmitter(context, tracker), tracker, queue, inbox, input_sender)
+        yield Tasks(context, TaskSubmitter(context, tracker), tracker, queue, inbox, input_sender, capacity)
         nursery.cancel_scope.cancel()

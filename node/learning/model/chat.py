@@ -70,7 +70,21 @@ def parse_reply_untrusted(body: bytes) -> Reply:
     Raises:
         PeerFault: It holds no verdict.
     """
-    match whole := _json(body):
+    text = completion_text_untrusted(body)
+    match json_or_none(text) or json_or_none(without_thoughts(text)):
+        case {"verdict": str(verdict), **rest} if verdict.lower() in VERDICTS:
+            reason = redact(_text(rest.get("reason")))[:REASON_CHARS_MAX]
+            return Reply(verdict.lower(), reason or verdict.lower(), _text(json_or_none(body).get("model")))
+    raise PeerFault("the model's reply is not the JSON object that was asked for")
+
+
+def completion_text_untrusted(body: bytes) -> str:
+    """Return the text of a completion.
+
+    Raises:
+        PeerFault: It is none, or was cut off.
+    """
+    match json_or_none(body):
         case {"choices": [{"finish_reason": "length"}]}:
             raise PeerFault("the model reached the limit of tokens before its verdict")
         case {"choices": [{"message": dict(message)}]}:
@@ -80,13 +94,12 @@ def parse_reply_untrusted(body: bytes) -> Reply:
             raise PeerFault("the server's reply is not a chat completion")
     if isinstance(text, list):
         text = "".join(part["text"] for part in text if isinstance(part, dict) and isinstance(part.get("text"), str))
-    text = text if isinstance(text, str) else ""
-    bare = re.split(r"</think>|\[/THINK\]", text)[-1].strip().strip("`").removeprefix("json")
-    match _json(text) or _json(bare):
-        case {"verdict": str(verdict), **rest} if verdict.lower() in VERDICTS:
-            reason = redact(_text(rest.get("reason")))[:REASON_CHARS_MAX]
-            return Reply(verdict.lower(), reason or verdict.lower(), _text(whole.get("model")))
-    raise PeerFault("the model's reply is not the JSON object that was asked for")
+    return text if isinstance(text, str) else ""
+
+
+def without_thoughts(text: str) -> str:
+    """Return a model's answer without its thoughts and a code fence."""
+    return re.split(r"</think>|\[/THINK\]", text)[-1].strip().strip("`").removeprefix("json")
 
 
 def parse_models_untrusted(body: bytes) -> list[str]:
@@ -95,7 +108,7 @@ def parse_models_untrusted(body: bytes) -> list[str]:
     Raises:
         PeerFault: It is no such list.
     """
-    match _json(body):
+    match json_or_none(body):
         case {"data": list() | None as rows}:
             names = (_text(row.get("id")) for row in rows or () if isinstance(row, dict))
             return [name for name in names if name.isprintable() and 0 < len(name) <= 256]
@@ -106,7 +119,8 @@ def _text(value: object) -> str:
     return value[:1024] if isinstance(value, str) else ""
 
 
-def _json(text: str | bytes) -> Any:
+def json_or_none(text: str | bytes) -> Any:
+    """Parse JSON; None if it is invalid, and for an object that repeats a key."""
     try:
         return json.loads(text, strict=False, object_pairs_hook=lambda pairs: dict(pairs) if len(dict(pairs)) == len(pairs) else None)
     except (ValueError, RecursionError):

@@ -47,6 +47,19 @@ async def ask(endpoint: Endpoint, question: Question, forms: Iterable[int], time
     raise PeerFault(f"the model did not answer within {time_s:g} s")
 
 
+async def complete(endpoint: Endpoint, requests: Iterable[bytes]) -> bytes:
+    """Return the reply to the first of some requests for a completion that the server takes.
+
+    Raises:
+        OurFault, PeerFault: There is none.
+    """
+    for request in requests:
+        status, body = await _exchange(endpoint, "chat/completions", request)
+        if status not in _REJECTED:
+            break
+    return _accepted(status, body)
+
+
 async def list_models(endpoint: Endpoint) -> list[str]:
     """List a server's models.
 

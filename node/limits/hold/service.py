@@ -31,7 +31,7 @@ from node.limits.hold.merge import (
 )
 from node.limits.hold.records import HoldRecords, plain
 from node.messages.hold import ROUND_MAX, SCOPES, SESSION, Hold, HoldEnd, Waiting
-from node.tasks.state.brakes import Wait, is_braked, wait_for_hold
+from node.tasks.state.brakes import Wait, is_braked, passes_hold, wait_for_hold
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.task import REQUESTED, WORKED, Task
 
@@ -191,10 +191,12 @@ class Holds:
     def wait_for_unstored(self, task: Task) -> Wait | None:
         """Keep a task from starting under a hold that has arrived and is not in the store, as on a full disk."""
         holds = covering(self._unstored, task.spec.project)
-        return wait_for_hold(holds[0], mine=self.context.is_mine(task.key.requester)) if holds else None
+        return wait_for_hold(holds[0], mine=self.context.is_mine(task.key.requester)) if holds and not passes_hold(task) else None
 
     def wait_for_worker(self, task: Task) -> Wait | None:
         """Keep a held task here unless its worker has confirmed the hold, because it would start there."""
+        if passes_hold(task) or task.worker == self.context.me:
+            return None
         if not self._unstored and self.context.store.hold_on(task.spec.project) is None:
             return None
         holds = covering(shared((*self.context.store.holds().in_force, *self._unstored)), task.spec.project)

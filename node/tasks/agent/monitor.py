@@ -7,6 +7,7 @@ exit code.
 from __future__ import annotations
 
 import dataclasses
+import re
 from collections.abc import Awaitable, Callable, Iterable
 
 import trio
@@ -43,6 +44,8 @@ _REASONS = (
     ("error_max_budget_usd", *_BUDGET_USED),
     ("error_max_turns", "turns", "the agent reached its limit of turns"),
 )
+_OUTSIDE = re.compile(r"(WebFetch|WebSearch|search)\b|(Bash:|\$) .*\b(curl|wget|gh|git clone)\s")
+"""Use of a tool that reads text from outside the repository."""
 EMPTY_REPORT = AgentReport()
 
 
@@ -74,6 +77,8 @@ class AgentAccount:
         """Id that the agent gave the conversation."""
         self.steps = 0
         """Number of tools that the agent has used."""
+        self.outside = ""
+        """The first use of a tool that read text from outside the repository."""
         self.spent_micro = 0
         """Cost so far, in millionths of a dollar."""
         self.estimated = False
@@ -94,6 +99,7 @@ class AgentAccount:
                 self._count(event)
             elif isinstance(event, ToolUsed):
                 self.steps += 1
+                self.outside = self.outside or (event.text if _OUTSIDE.match(event.text) else "")
 
     def _count(self, reply: ModelReply) -> None:
         """Add the cost of a model reply. The same reply may be reported again with more tokens."""
@@ -118,13 +124,17 @@ class AgentAccount:
         return 0 < budget_cents * MICRO_A_CENT < self.spent_micro - self._replies.get(self._newest, 0)
 
     @property
+    def last_words(self) -> str:
+        """The agent's final message, uncut."""
+        return (self._finished.text if self._finished else "") or self._last_text
+
+    @property
     def report(self) -> AgentReport:
         """Report that is stored with the task."""
         finished, before = self._finished, self._before
-        words = (finished.text if finished else "") or self._last_text
         cost = None if finished is None or finished.cost_micro is None else _added(finished.cost_micro, before.cost_micro or 0, COST_MICRO_MAX)
         return AgentReport(
-            message=words.encode("utf-8", "replace")[:MESSAGE_BYTES_MAX].decode("utf-8", "ignore"),
+            message=self.last_words.encode("utf-8", "replace")[:MESSAGE_BYTES_MAX].decode("utf-8", "ignore"),
             cost_micro=cost,
             input_tokens=_added(finished.input_tokens, before.input_tokens, TOKENS_MAX) if finished else 0,
             output_tokens=_added(finished.output_tokens, before.output_tokens, TOKENS_MAX) if finished else 0,

@@ -69,6 +69,8 @@ PATIENCE_S = 60.0
 """Time that an agent waits for an answer beyond the node's own limit, so that it still receives the node's denial with the reason."""
 RENEW_S = 20.0
 """Time an agent's program has to renew its login before it is stopped."""
+STEP_RULES = ("Bash", "Edit", "Write", "Read", "WebFetch", "WebSearch")
+"""Tools that a job's agent uses without a prompt if its sandbox, or its gate for reading, limits them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -319,12 +321,19 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
     before = earlier_task(context, task)
     resume = restore_conversation(context, before, Path(env["HOME"])) if before else ""
     trees = link_earlier_trees(context, task) if context.sandbox == "none" else []
+    if (step := task.spec.step) is not None:
+        rules = STEP_RULES if context.sandbox != "none" or step.read_only else ()
+        spec, trees = dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n$HOME is {inside_home}.", rules=rules), [*trees, inside_home]
     memories = instruction_files(context.folder_of(task.key) / "tree", cwd, inside)
     # The node denies an unanswered request, with the reason, before the agent stops waiting.
     wait_s = context.times.permission_s + PATIENCE_S
     start = str(inside / cwd.relative_to(context.folder_of(task.key) / "tree"))
     files, gate = home_files(spec, memories, wait_s, trees), build_task_gate(context, task, spec.agent, inside_home, start, wait_s)
     found = build_agent_setup(spec, program, login, files, env, start, gate=gate, sandboxed=context.sandbox != "none", resume=resume)
+    if step is not None and spec.agent == CODEX and context.sandbox == "none":
+        # In its own sandbox Codex could write neither its letters nor a commit.
+        at, more = found.argv.index(b"--cd"), (inside_home, str(context.folder_of(task.key) / "repo"))
+        found = dataclasses.replace(found, argv=(*found.argv[:at], *(os.fsencode(word) for path in more for word in ("--add-dir", path)), *found.argv[at:]))
     return dataclasses.replace(found, secrets=secrets, credentials=credentials)
 
 

@@ -64,7 +64,7 @@ def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: s
         task_lines(settings.rules, trusted=context.is_mine(task.key.requester) and not task.request),
         danger=settings.danger,
         protected=[f"{home}/{name}" for home in homes for name in (GATE, QUESTIONS)],
-        hook={"ask": ["/bin/sh", "-c", HOOK, "ask", str(int(wait_s))], "reports": f"{inside_home}/{QUESTIONS}"},
+        hook={"ask": ["/bin/sh", "-c", HOOK, "ask", str(int(wait_s))], "reports": f"{inside_home}/{QUESTIONS}", **_reader_settings(task, homes)},
         tree=None if task.spec.tree is None else f"{folder}/tree",
         project=task.spec.project,
         start=start,
@@ -74,12 +74,18 @@ def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: s
     # Exit code 2 blocks the call in both agents; with any other failure they would run it.
     command = f"{shlex.join([PYTHON, '-I', '-S', f'{inside_home}/{GATE}/start.py', agent])} || {{ echo '{_CANNOT_START}' >&2; exit 2; }}"
     own = f"{folder}/home/{GATE}"
-    python = python_binds(settings.sandbox_read, f"{own}/empty") if context.sandbox != "none" else []
+    python = python_binds(() if task.spec.step and task.spec.step.read_only else settings.sandbox_read, f"{own}/empty") if context.sandbox != "none" else []
     return TaskGate(
         {"type": "command", "command": command, "timeout": int(2 * wait_s)},
         {f"{GATE}/{name}": data for name, data in files.items()},
         (*(Bind(own, f"{home}/{GATE}") for home in homes), *python),
     )
+
+
+def _reader_settings(task: Task, homes: Iterable[str]) -> dict[str, list[str]]:
+    """Return the hook's setting with the only files that an agent may write if it must only read."""
+    step = task.spec.step
+    return {"letters": [f"{os.path.realpath(home)}/{name}" for home in homes for name in step.letters]} if step and step.read_only else {}
 
 
 def hook_start(hook: str, arguments: str) -> str:

@@ -105,6 +105,12 @@ def waiting_body(task: Task, digest_shown: bytes, *, requester: Member | None, w
         work = "a terminal"
     who = f"an agent on {_who(requester)}" if task.agent_depth else _who(requester)
     what = escaped_exactly(f"{who} wants {work} on {worker} {_where(task)}{_env_names(task)}{_limits(task, sandbox)}")
+    if (step := task.spec.step) is not None:
+        # The answer covers the whole job, so its first task is only an example, and may be cut.
+        work = "planners and reviewers" if step.read_only and sandbox == "none" else "agents and commands"
+        work = f"wants to run all {work} of job {step.job[:12]} in {task.spec.project or 'a repository'} on {worker}"
+        what = escaped_exactly(f"{who} {work}, {'WITHOUT A SANDBOX' if sandbox == 'none' else f'in a sandbox ({sandbox})'}; this is the first")
+        command = truncate(command, SHOWN_BYTES_MAX // 4)
     clipped = (what, command) if full else (truncate(what, WHAT_BYTES_MAX), truncate(command, SHOWN_BYTES_MAX))
     return WaitingBody(
         kind="task",
@@ -169,7 +175,7 @@ def may_answer(worker: Member, answerer: Member | None, requester: NodeId, named
         return AnswerRejected("other_person", "only machines of the worker's owner may answer")
     if "member" not in answerer.roles:
         return AnswerRejected("role", "the role of the machine that answered does not allow it to answer")
-    if answerer.node == requester:
+    if answerer.node == requester != worker.node:
         return AnswerRejected("requester", f"the machine that requested the task cannot approve it; answer on {worker.name} or on another machine")
     return None
 

@@ -32,6 +32,11 @@ def continue_stopped(task: str) -> None:
         send_signal(pid, signal.SIGCONT)
 
 
+def task_processes(task: str) -> set[int]:
+    """List the processes with a task's mark, and their descendants; blocks."""
+    return _found(task, 0)
+
+
 def lacks_modules(folder: Path, task: str, inode: int = 0) -> bool:
     """Check whether a task's command cannot start after its setup script, because an update removed modules that its executor still has to load.
 

@@ -68,7 +68,7 @@ def decide(settings: RunSettings, me: Member, requester: Member | None, spec: Ta
         spec: The task that it offers.
         sandbox: True if this machine can run the task in a sandbox.
         by_agent: An agent submitted the task. Without a sandbox it needs approval, except by a policy line that names
-            its repository, project or agent.
+            its repository, project or agent. So does a job's agent that must only read.
 
     Returns:
         The verdict.
@@ -79,7 +79,18 @@ def decide(settings: RunSettings, me: Member, requester: Member | None, spec: Ta
     assert requester is not None, "a machine that is not a member is denied"
     if spec.terminal is not None:
         return _decide_terminal(settings, me, requester, spec.terminal, sandbox=sandbox, by_agent=by_agent)
-    return _decide_run(settings, me, requester, spec, sandbox=sandbox, by_agent=by_agent)
+    if spec.step is None:
+        return _decide_run(settings, me, requester, spec, sandbox=sandbox, by_agent=by_agent)
+    if not requester.mine:
+        return Deny("other_person", f"{me.name} runs the steps of jobs only for the machines of its owner")
+    if spec.step.is_unproved and not sandbox:
+        return Deny("sandbox", f"{me.name} has no sandbox, which a command or setup script needs that nobody has agreed to")
+    if requester.node == me.node and settings.runs == "ask":
+        settings = dataclasses.replace(settings, runs="mine")  # The person started the job here.
+    verdict = _decide_run(settings, me, requester, spec, sandbox=sandbox, by_agent=by_agent or spec.step.read_only)
+    if isinstance(verdict, Deny) or not (sandbox and (spec.step.read_only or spec.step.is_unproved)):
+        return verdict
+    return dataclasses.replace(verdict, caps=dataclasses.replace(verdict.caps, sandbox=True))
 
 
 def _decide_terminal(settings: RunSettings, me: Member, requester: Member, spec: TerminalSpec, *, sandbox: bool, by_agent: bool) -> Verdict:

@@ -112,7 +112,7 @@ def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement])
     Raises:
         Refused: No machine fits; the message gives the reason for each (reason ``no_machine``).
     """
-    unfit = {candidate.node: _why_unfit(candidate, requirements) for candidate in candidates}
+    unfit = {candidate.node: why_unfit(candidate, requirements) for candidate in candidates}
     fitting = [candidate for candidate in candidates if not unfit[candidate.node]]
     if not fitting:
         reasons = _listed([f"{candidate.name} ({unfit[candidate.node]})" for candidate in candidates])
@@ -149,7 +149,7 @@ def _usual(candidates: Sequence[Candidate]) -> tuple[float, float]:
     return sum(idle) / max(1, len(idle)), sum(free) / max(1, len(free))
 
 
-def _why_unfit(candidate: Candidate, requirements: Sequence[Requirement]) -> str:
+def why_unfit(candidate: Candidate, requirements: Sequence[Requirement]) -> str:
     """Return why a machine does not fit; empty if it does."""
     capacity = candidate.capacity
     if capacity is None:
@@ -241,7 +241,7 @@ class Placement:
             why_not = "did not answer in time"
             with trio.move_on_after(ANSWER_S):
                 try:
-                    capacity = await self._request_capacity(member, request)
+                    capacity = await request_capacity(self._context, member.node, request)
                 except (Unreachable, PeerFault) as fault:
                     why_not = fault.message
         if capacity is not None and not capacity.braked:
@@ -265,10 +265,12 @@ class Placement:
             return "unreachable" if minutes is None else f"unreachable, last seen {minutes} min ago"
         return ""
 
-    async def _request_capacity(self, member: Member, request: AskCapacity) -> Capacity:
-        channel: Channel = await self._context.channels.open_channel(member.node, PURPOSE_CAPACITY, TASK_MESSAGES.encode(request))
-        async with closing(channel):
-            capacity = await receive_message(channel)
-        if not isinstance(capacity, Capacity):
-            raise PeerFault("does not report its capacity; update hivemesh there")
-        return capacity
+
+async def request_capacity(context: TaskContext, node: NodeId, request: AskCapacity) -> Capacity:
+    """Ask another machine for its capacity; raises Unreachable or PeerFault."""
+    channel: Channel = await context.channels.open_channel(node, PURPOSE_CAPACITY, TASK_MESSAGES.encode(request))
+    async with closing(channel):
+        capacity = await receive_message(channel)
+    if not isinstance(capacity, Capacity):
+        raise PeerFault("does not report its capacity; update hivemesh there")
+    return capacity

@@ -87,6 +87,8 @@ async def continue_conversation(context: TaskContext, submitter: TaskSubmitter, 
     """
     if task.key.side != REQUESTED or task.spec.agent is None:
         raise Usage("only an agent task that this machine requested can be continued", hint="see hivemesh tasks")
+    if (step := task.spec.step) is not None:
+        raise Refused("this task is a step of a job", reason="job", hint=f'hivemesh job say {step.job[:12]}/{step.step} "TEXT"')
     check_prompt(follow_up.prompt)
     before = newest_task(context, task)
     async with context.locks.hold(before.key):

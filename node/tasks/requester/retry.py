@@ -96,6 +96,8 @@ def _check(context: TaskContext, tracker: TaskTracker, task: Task, env: Mapping[
         Refused: The message gives the reason.
     """
     attempt = task.key.attempt
+    if (step := task.spec.step) is not None:
+        raise Refused("this task is a step of a job", reason="job", hint=f"hivemesh job retry {step.job[:12]}/{step.step}")
     if task.spec.terminal is not None:
         raise Refused("that is a terminal, not a run", reason="terminal", hint=f"hivemesh restart {task.text_id}")
     if context.store.get(dataclasses.replace(task.key, attempt=attempt + 1)) is not None:

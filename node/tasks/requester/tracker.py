@@ -22,6 +22,7 @@ from mesh.base.crypto import Context
 from mesh.base.errors import PeerFault, Refused, Unreachable
 from mesh.base.names import base32
 from mesh.base.ports import Channel
+from node.messages.steps import ParcelChunk, WantParcel
 from node.messages.tasks import (
     OFFER_LIFE_MS_MAX,
     PURPOSE_CANCEL,
@@ -63,6 +64,7 @@ from node.tasks.state.lease import LastSeen, is_given_up, lease_is_over
 from node.tasks.state.result import ImportedResult
 from node.tasks.state.state_machine import Transition
 from node.tasks.state.task import FINAL, REQUESTED, Key, Task
+from node.tasks.step import parcel
 
 OFFER_BYTES_MAX = 58 * 1024
 """Upper bound for a stored offer; the stored bytes of a longer one are not decoded."""
@@ -83,7 +85,7 @@ class TaskTracker:
 
     Args:
         context: Shared dependencies of the task code.
-        ended: Called once for each task that has ended.
+        ended: Called once for each task that has ended, except terminals and the steps of jobs.
     """
 
     def __init__(self, context: TaskContext, ended: Callable[[Task], None]) -> None:
@@ -168,7 +170,7 @@ class TaskTracker:
         if Action.SEND_CANCEL in step.actions:
             with trio.move_on_after(CANCEL_WAIT_S):
                 try:
-                    await self._send_cancel(step.task)
+                    await self.send_cancel(step.task)
                 except (Unreachable, PeerFault) as fault:
                     _log.info("the cancellation of task %s could not be sent yet: %s", step.task.text_id, fault)
 
@@ -232,7 +234,7 @@ class TaskTracker:
                         await self._wake_events[key].wait()
                     pause_s = min(2 * pause_s, context.times.retry_s)
         if task is not None:
-            if task.spec.terminal is None:
+            if task.spec.terminal is None and task.spec.step is None:
                 self._ended(task)
             await self._pack_sender.reattach_tree(task)
 
@@ -306,7 +308,7 @@ class TaskTracker:
 
     async def _advance(self, task: Task) -> None:
         if task.cancel_asked:
-            await self._send_cancel(task)
+            await self.send_cancel(task)
             task = self._context.store.get(task.key) or task
         if task.final:
             return
@@ -338,10 +340,11 @@ class TaskTracker:
     def _check_link(self, task: Task) -> None:
         """Fail early if there is no link, which saves two writes to the database."""
         worker = self._context.directory.member(task.worker)
-        if task.state == "queued" and (worker is None or not worker.linked):
+        if task.state == "queued" and task.worker != self._context.me and (worker is None or not worker.linked):
             raise Unreachable("there is no connection to that machine")
 
-    async def _send_cancel(self, task: Task) -> None:
+    async def send_cancel(self, task: Task) -> None:
+        """Ask a worker once to end a task; raises Unreachable or PeerFault."""
         channel = await self._context.channels.open_channel(
             task.worker, PURPOSE_CANCEL, TASK_MESSAGES.encode(Cancel(task.key.task, task.key.attempt))
         )
@@ -364,6 +367,12 @@ class TaskTracker:
         self._unsent.discard(task.key)
         async with closing(channel):
             reply = await receive_message(channel)
+            if isinstance(reply, WantParcel):
+                await parcel.send(channel, parcel.load(self._context, task, parcel.PARCEL))
+                reply = await receive_message(channel)
+            elif isinstance(reply, WantPack) and task.spec.step is not None:
+                await self._context.advance_requested(task.key, OfferRefused("kind", "that machine is too old for jobs; update hivemesh there"))
+                return
             for _ in range(TREE_SENDS_MAX):
                 if isinstance(reply, WantPack):
                     # If the worker refuses the tree before its end, it reports that and closes the channel, so only sending fails.
@@ -435,6 +444,8 @@ class TaskTracker:
                     self._context.signals.wake_output(task.key)
                 elif isinstance(message, ResultChunk):
                     await download.take_untrusted(message)
+                elif isinstance(message, ParcelChunk) and task.spec.step is not None:
+                    await parcel.store(self._context, task, parcel.REPORT, await parcel.receive(channel, parcel.REPORT, message))
                 else:
                     imported = None
                     if isinstance(message, TaskReport) and STATES[message.state] in FINAL:

@@ -89,6 +89,11 @@ def is_braked(task: Task) -> bool:
     return task.spec.terminal is None or task.agent_depth > 0
 
 
+def passes_hold(task: Task) -> bool:
+    """Return whether a task starts under a hold, because it continues a job's begun work."""
+    return task.spec.step is not None and task.spec.step.is_begun
+
+
 def unreadable(fault: MeshError | OSError) -> Wait:
     """Log the failure of a brake and return the reason for it, which names no path of this machine."""
     _log.warning("a task waits because a brake failed: %s", fault)

@@ -26,7 +26,7 @@ from node.tasks.launcher.bwrap import sandbox_label
 from node.tasks.launcher.probe import SandboxProbe
 from node.tasks.policy.rules import NO_CAPS, TaskCaps
 from node.tasks.policy.settings import RunSettings
-from node.tasks.state.brakes import Brakes, Wait, wait_for_hold
+from node.tasks.state.brakes import Brakes, Wait, passes_hold, wait_for_hold
 from node.tasks.state.env_values import EnvValues
 from node.tasks.state.events import RequesterEvent, WorkerEvent
 from node.tasks.state.run_times import RunTimes
@@ -208,7 +208,7 @@ class TaskContext:
 
     def _held(self, task: Task) -> Wait | None:
         hold = self.store.hold_on(task.spec.project)
-        return None if hold is None else wait_for_hold(hold, mine=self.is_mine(task.key.requester))
+        return None if hold is None or passes_hold(task) else wait_for_hold(hold, mine=self.is_mine(task.key.requester))
 
     async def put_starting(self, task: Task) -> Wait | None:
         """Record a task as ``starting``, unless a brake has a reason, which is returned. Every start but a person's restart of a terminal passes here.

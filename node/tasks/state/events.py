@@ -170,7 +170,9 @@ class RequesterUnreachable:
 
 @dataclass(frozen=True, slots=True)
 class Overspent:
-    """Worker: an agent continued although its budget was used up."""
+    """Worker: an agent continued although its budget was used up: that of money, or a step's ``effort``; or it has ``stalled``."""
+
+    reason: str = "budget"
 
 
 class Action(Enum):

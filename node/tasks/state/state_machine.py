@@ -251,7 +251,7 @@ def _start(task: Task, now_ms: int) -> Transition:
 def _end_early(task: Task, event: RequesterUnreachable | Overspent, now_ms: int) -> Transition:
     """End a task that nobody cancelled; only a running one can exceed its budget."""
     if isinstance(event, Overspent):
-        return _cancel_work(task, now_ms, "budget", "its budget was used up")
+        return _cancel_work(task, now_ms, event.reason, "its budget was used up")
     return _cancel_work(task, now_ms, "partition", f"the requester was unreachable for {event.wait_s} s; the task was not started")
 
 
@@ -285,6 +285,8 @@ def _finish(task: Task, event: Exited | ExecutorLost, now_ms: int) -> Transition
 _ENDED_BY_WORKER = {
     "partition": ("cancelled", "partition", "the requester was unreachable for too long; the processes were ended. "),
     "budget": ("failed", "budget", "the agent continued although its budget was used up; its processes were ended. `hivemesh say` lets it continue. "),
+    "effort": ("failed", "effort", "the agent used one and a half times the step's budget of tool calls or time; its processes were ended. "),
+    "stalled": ("failed", "stalled", "the agent had no output, no child process and no processor time for too long; its processes were ended. "),
 }
 """Final state, reason and detail of a task that this worker ended itself, by the reason stored with it."""
 _LIMITS_EXCEEDED = {

@@ -20,7 +20,7 @@ from node.messages.agents import AgentReport
 from node.messages.hold import Hold, HoldEnd
 from node.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskSpec
 from node.tasks.policy.rules import NO_CAPS, TaskCaps
-from node.tasks.state.brakes import is_braked
+from node.tasks.state.brakes import is_braked, passes_hold
 from node.tasks.state.history_schema import SCHEMA as HISTORY_SCHEMA
 from node.tasks.state.holds import SCHEMA as HOLD_SCHEMA
 from node.tasks.state.holds import StoredHolds, hold_on, put_holds, read_holds
@@ -178,7 +178,7 @@ def put_tasks(connection: Connection, tasks: Iterable[Task]) -> list[tuple[Task,
 def put_starting(connection: Connection, task: Task) -> Hold | list[tuple[Task, str]]:
     """Write a task that moves to ``starting``, as :func:`put_tasks` does; under a hold, write nothing and return that."""
     connection.release_memory()  # Cached pages would hide a file that was damaged since.
-    hold = hold_on(connection, task.spec.project) if is_braked(task) else None
+    hold = hold_on(connection, task.spec.project) if is_braked(task) and not passes_hold(task) else None
     return hold or put_tasks(connection, [task])
 
 
@@ -238,6 +238,12 @@ def task_by_request(connection: Connection, request: bytes) -> Task | None:
     """Read the task with an approval request."""
     rows = connection.execute(f"SELECT {_COLUMNS} FROM task WHERE request = ? AND request <> x''", (request,))
     return next((_task(connection, row) for row in rows), None)
+
+
+def asked_tasks(connection: Connection, job: str) -> list[Task]:
+    """Read the tasks that had to be approved here and whose specification contains a job's id."""
+    rows = connection.execute(f"SELECT {_COLUMNS} FROM task INDEXED BY task_request WHERE request <> x'' AND instr(spec, ?) LIMIT 100", (job.encode(),))
+    return [_task(connection, row) for row in rows]
 
 
 def live_tasks(connection: Connection, side: str) -> list[Task]:
@@ -537,6 +543,10 @@ class TaskStore:
     def by_request(self, request: bytes) -> Task | None:
         """Read the task with an approval request."""
         return self._database.read(lambda connection: task_by_request(connection, request))
+
+    def asked(self, job: str) -> list[Task]:
+        """Read the tasks that may be those of a job that had to be approved here."""
+        return self._database.read(lambda connection: asked_tasks(connection, job))
 
     def live(self, side: str) -> list[Task]:
         """Read the unfinished tasks of one side, oldest first, without open terminals."""

@@ -33,6 +33,8 @@ FOLDER_CHARS = 16
 """Number of characters of a task's id in the name of its directory."""
 FOLDER_PATTERN = rf"[a-z2-7]{{{FOLDER_CHARS}}}(-\d+)?"
 """Names of the tasks' directories; others beside them are the user's, since ``--home`` can name any folder."""
+STEP_MARK = b"step"
+"""End of the id of a job's task. One machine may be both its sides, so the worker's directory has another name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +138,11 @@ class Task:
         return self.state in FINAL
 
     @property
+    def is_echo(self) -> bool:
+        """True for the worker's record of a step that this machine requested itself; users see the requester's."""
+        return self.spec.step is not None and self.key.side == WORKED and self.key.requester == self.worker
+
+    @property
     def text_id(self) -> str:
         """Id as users see it: 26 characters."""
         return base32(self.key.task)
@@ -189,7 +196,9 @@ def folder_name(key: Key) -> str:
     It is short because programs create sockets below it, and a socket's path is limited to about 100 bytes.
     """
     name = base32(key.task)[:FOLDER_CHARS]
-    return name if key.attempt == 1 else f"{name}-{key.attempt}"
+    if key.attempt > 1:
+        return f"{name}-{key.attempt}"
+    return f"{name}-0" if key.side == WORKED and key.task.endswith(STEP_MARK) else name
 
 
 def report_of(task: Task, ahead: int = 0) -> TaskReport:
@@ -266,6 +275,8 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         "side": task.key.side,
         "requester": base32(task.key.requester),
         "requester_name": name_of(task.key.requester),
+        "job": task.spec.step.job if task.spec.step else None,
+        "step": task.spec.step.step or None if task.spec.step else None,
     }
     if (terminal := task.spec.terminal) is not None:
         state = task.terminal or TerminalState(terminal.name)

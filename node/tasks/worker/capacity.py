@@ -19,6 +19,7 @@ from node.tasks.policy.decide import Allow, Deny, decide
 from node.tasks.state.channels import closing, serve_channels
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, truncate
+from node.tasks.step.approval import with_approval
 from node.tasks.worker.queue import busy_slots
 
 CHANNELS_MAX = 16
@@ -68,11 +69,12 @@ class CapacityServer:
         """
         context = self._context
         agent = AgentSpec(asked.agent, "-") if asked.agent else None
-        spec = TaskSpec(asked.kind, (), asked.project, asked.repository, None, asked.timeout_s, agent=agent)
+        spec = TaskSpec(asked.kind, (), asked.project, asked.repository, None, asked.timeout_s, agent=agent, step=asked.step)
         verdict = decide(context.settings, context.directory.me, requester, spec, sandbox=context.sandbox != "none", by_agent=asked.by_agent)
         if isinstance(verdict, Deny):
             return Capacity("deny", truncate(verdict.detail, 400))
         assert requester is not None, "only members are allowed"
+        verdict = with_approval(context, requester.node, spec, verdict)
         live, wait, free_bytes = context.store.live(WORKED), context.wait_of_planned(spec, requester.node), available_bytes()
         has_mirror, has_setup = _caches(context.mirrors.named(requester.owner, asked.repository)) if asked.repository else (False, False)
         capacity = Capacity(
@@ -88,6 +90,9 @@ class CapacityServer:
         )
         if not requester.mine:
             return capacity
+        if asked.step is not None:
+            platform = f"{capacity.system}-{os.uname().machine}"[:32]
+            capacity = replace(capacity, platform=platform, has_sandbox=context.sandbox != "none", brake=wait.reason if wait else "")
         return replace(
             capacity,
             processors=processors(),

@@ -14,6 +14,7 @@ from node.agents.catalog import GATE, KNOWN, QUESTIONS
 from node.messages.tasks import KIND_INPUT, KIND_TTY, has_result
 from node.system.files import inner_place, opened_folder
 from node.tasks.agent.setup import AgentSetup, prepare_agent
+from node.tasks.agent.task_gate import PYTHON
 from node.tasks.executor.job import EgressRoute, JobSpec, JobStep, SandboxLaunch
 from node.tasks.executor.limits import count_threads
 from node.tasks.launcher.bwrap import (
@@ -35,6 +36,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
 from node.tasks.state.task import Task
 from node.tasks.state.terminal_spec import agent_of
+from node.tasks.step.read_only import restrict
 from node.tasks.worker.collect_script import AUTHOR, COLLECT_S_MAX, SETTINGS, collect_command
 from node.tasks.worker.setup_cache import SetupState, project_folder
 from node.tasks.worker.setup_script import INSIDE_HOME, INSIDE_TREE, setup_command
@@ -79,7 +81,10 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
         message = "another user's agent can use this machine's login only through the sandbox's proxy; set network=on in the policy line that allows the task"
         raise Refused(message, reason="network")
     sandbox_spec = SandboxSpec(binds, own, str(cwd), network, dataclasses.replace(egress, credentials=agent_setup.credentials))
-    sandbox = build_sandbox_launch(context, task, _with_stable_paths(task, folder, sandbox_spec))
+    sandbox_spec = _with_stable_paths(task, folder, sandbox_spec)
+    if _only_reads(task) and context.sandbox != "none":
+        sandbox_spec = restrict(sandbox_spec, folder, (PYTHON, *map(os.fsdecode, agent_setup.argv[:2])))
+    sandbox = build_sandbox_launch(context, task, sandbox_spec)
     return JobSpec(
         argv=agent_setup.argv,
         env=own if sandbox is None else dict(sandbox.env),
@@ -101,6 +106,10 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
         after=after,
         after_s=COLLECT_S_MAX,
     )
+
+
+def _only_reads(task: Task) -> bool:
+    return task.spec.step is not None and task.spec.step.read_only
 
 
 def known_term(term: str) -> str:
@@ -242,6 +251,8 @@ def build_sandbox_launch(context: TaskContext, task: Task, sandbox_spec: Sandbox
     kept = (*settings.kept, os.path.realpath(context.folder.parent))
     shown = [path for path in settings.sandbox_read if not refused_path(os.path.realpath(path), kept)]
     mirror = context.mirror_of(task)
+    if _only_reads(task):
+        return build_launch(found, dataclasses.replace(sandbox_spec, binds=(*read_binds([str(mirror.objects)] if mirror else []), *sandbox_spec.binds)))
     # A task's repository reads earlier objects from the mirror.
     binds = (*read_binds([*shown, *([str(mirror.objects)] if mirror else [])]), *sandbox_spec.binds)
     path = inside_path(sandbox_spec.env["PATH"], roots_of(binds), os.path.isdir) or PATH_FALLBACK

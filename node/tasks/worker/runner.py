@@ -45,6 +45,9 @@ from node.tasks.state.events import CannotStart, ExecutorLost, Exited, Overspent
 from node.tasks.state.output_reader import log_end
 from node.tasks.state.state_machine import CANCELLED_CODE, TIMED_OUT_CODE
 from node.tasks.state.task import Key, Task
+from node.tasks.step.parcel import unpack
+from node.tasks.step.report import save_report
+from node.tasks.step.watch import watch_step
 from node.tasks.worker.collect_script import COLLECT_S_MAX
 from node.tasks.worker.job import build_job_spec, hidden_note
 from node.tasks.worker.send_result import result_bytes
@@ -148,7 +151,9 @@ class TaskRunner:
                 await self._settle(key, Exited("cancelled", 130, now_ms, now_ms, 0, ""))
                 return
             await renew_login(context, task)
-            lessons = await self.lessons(task, folder / "tree") if self.lessons else ""
+            if task.spec.step is not None:
+                unpack(context, task)
+            lessons = await self.lessons(task, folder / "tree") if self.lessons and task.spec.step is None else ""
             executor = await launch(folder, build_job_spec(context, task, setup, lessons), task.inode, self.fork_server)
         except (Refused, OurFault) as fault:
             reason = fault.reason if isinstance(fault, Refused) else fault.kind
@@ -177,6 +182,7 @@ class TaskRunner:
                 nursery.start_soon(self._listen, key, executor, nursery)
                 nursery.start_soon(self._inbox.listen, task)
                 nursery.start_soon(enforce_budget, self._context, task, partial(self._advance, key, Overspent()))
+                nursery.start_soon(watch_step, self._context, task, partial(self._inbox.prompts.is_waiting, key), lambda why: self._advance(key, Overspent(why)))
                 if self.meter is not None:
                     nursery.start_soon(self.meter.follow, task)
                 overdue = await self._wait_until_overdue(key, executor)
@@ -280,6 +286,7 @@ class TaskRunner:
             self._asking.discard(task.key)
             exited = dataclasses.replace(exited_event(exit_, note), result_bytes=collected_bytes)
             exited = await with_agent_report(self._context, task, exited)
+            await save_report(self._context, task)
             await self._settle(task.key, await self.meter.finish(task, exited) if self.meter else exited)
             return
         killed = await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode, pid)

@@ -7,6 +7,7 @@ checked out. The policy in this machine's own settings decides which tasks may r
 from __future__ import annotations
 
 import logging
+from collections.abc import AsyncIterable
 from contextlib import nullcontext
 from functools import partial
 
@@ -18,6 +19,7 @@ from mesh.base.db import StorageFull
 from mesh.base.errors import Damaged, MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
+from node.messages.steps import WantParcel
 from node.messages.tasks import (
     ARGV_BYTES_MAX,
     OFFER_LIFE_MS_MAX,
@@ -55,6 +57,8 @@ from node.tasks.state.state_machine import apply_worker_event
 from node.tasks.state.store import EARLY_CANCEL_SPEC
 from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of, spec_digest, truncate, with_end
 from node.tasks.state.terminal_spec import is_valid_terminal
+from node.tasks.step import parcel
+from node.tasks.step.approval import with_approval
 from node.tasks.worker.carry_out_answer import carry_out
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.receive_pack import receive_tree
@@ -115,6 +119,10 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
         raise Malformed("the offer contains an artifact pattern with a NUL byte")
     if body.spec.tree is not None and not is_commit_id(body.spec.tree):
         raise Malformed("the offer's tree is not a commit id")
+    if (step := body.spec.step) is not None:
+        may_write = step.read_only and (body.spec.agent is None or body.spec.setup or not step.drops_changes)
+        if body.spec.terminal or body.spec.tree is None or may_write or not all(map(parcel.is_file_name, step.letters)):
+            raise Malformed("the offer's step is not valid")
     folder = body.spec.folder
     if folder and (not (body.spec.tree or body.spec.terminal) or b"\0" in folder or not {b"", b".", b".."}.isdisjoint(folder.split(b"/"))):
         raise Malformed("the offer's folder is not a path within its tree")
@@ -145,6 +153,10 @@ class TaskServer:
         If cancelled: open channels are closed; tasks keep running.
         """
         await serve_channels(self._incoming, self._context.directory, self._serve, CHANNELS_MAX)
+
+    async def run_own(self, channels: AsyncIterable[Incoming]) -> None:
+        """Serve the channels that this machine opens to itself, until cancelled."""
+        await serve_channels(channels, self._context.directory, self._serve, CHANNELS_MAX)
 
     async def _serve(self, incoming: Incoming) -> None:
         """Serve one channel; an error of the peer ends only that channel."""
@@ -231,6 +243,7 @@ class TaskServer:
         context = self._context
         requester, sandboxed = context.directory.member(fresh.key.requester), context.sandbox != "none"
         verdict = decide(context.settings, context.directory.me, requester, fresh.spec, sandbox=sandboxed, by_agent=fresh.agent_depth > 0)
+        verdict = with_approval(context, fresh.key.requester, fresh.spec, verdict)
         return verdict, (verdict.reason, verdict.detail) if isinstance(verdict, Deny) else self._reached_limit(fresh.key, verdict)
 
     async def _record(self, fresh: Task) -> TaskReport:
@@ -283,6 +296,11 @@ class TaskServer:
         await self._queue.discard(task.key)
         async with nullcontext() if task.spec.tree is None or self._context.is_mine(task.key.requester) else self._trees_of_others:
             prepare_folder(folder)
+            if task.spec.step is not None:
+                await channel.send(TASK_MESSAGES.encode(WantParcel()))
+                data = await parcel.receive(channel, parcel.PARCEL)
+                parcel.read_parcel_untrusted(data)
+                await parcel.store(self._context, task, parcel.PARCEL, data)
             if task.spec.tree is not None:
                 await receive_tree(self._context, channel, task)
 
@@ -348,6 +366,8 @@ class TaskServer:
                     await self._pause_after_gap(key)
                 report = self._queue.report(task)
                 if task.final and not pieces:
+                    if task.spec.step is not None:
+                        await parcel.send(channel, parcel.load(context, task, parcel.REPORT))
                     await send_result(context, channel, at, follow.result_offset, report)
                     return
                 if report != last_report and not task.final:

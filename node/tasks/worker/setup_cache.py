@@ -159,7 +159,8 @@ def _copy_carried_files(context: TaskContext, task: Task, tree: int) -> None:
     """Copy this machine's ``tasks.carry`` files into the tree of its owner's task, except those that the tree already has, and have git ignore them."""
     settings, requester = context.settings, context.directory.member(task.key.requester)
     ignored = [f"/{name}" if "/" in name else name for name in settings.keep if task.spec.setup and not name.startswith("~/")]
-    if settings.carry and requester is not None and requester.mine:
+    step = task.spec.step
+    if settings.carry and requester is not None and requester.mine and not (step and (step.is_unproved or step.read_only)):
         ignored += [f"/{name}" for name in carry_files(settings, project_folder(task), tree)]
     if ignored:
         info = context.folder_of(task.key) / "repo" / "info"

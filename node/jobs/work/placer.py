@@ -1,0 +1,247 @@
+"""Placement of a job's actions: keeps what the machines told, counts the slots, and gives each free one to the action that has waited longest.
+
+An action waits here and not in a worker's queue, so that it gets whichever slot becomes free first.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+import trio
+
+from mesh.base.errors import MeshError
+from mesh.base.names import NodeId, base32
+from mesh.base.ports import Member
+from node.jobs.state.actions import Placement
+from node.jobs.work.options import Option
+from node.jobs.work.seats import NoSeat, Offer, Seat, find_seat
+from node.messages.tasks import AskCapacity, Capacity
+from node.tasks.api import Tasks
+from node.tasks.requester.placement import ANSWER_S, ASKED_MAX, Requirement, request_capacity
+
+FRESH_S = 2.0
+"""Age from which a machine is asked again."""
+PATIENCE_S = 0.1
+"""Time for which an action waits for fresh answers before the known ones count."""
+FIRST_S = 1.0
+"""Time for which it waits for a machine that has not answered before."""
+FORGOTTEN_S = 60.0
+"""Age at which an answer is dropped."""
+AWAY_S = 600.0
+"""Time for which an action that fits no machine waits for one that is away; for a machine that it names, it waits without end."""
+ASK_AGAIN_S = 3600.0
+"""Time after an unanswered request for a job's approval before that machine is asked again, unless no other fits."""
+
+
+@dataclass(slots=True, eq=False)
+class Demand:
+    """An action that needs a slot.
+
+    Attributes:
+        question: What the machines are asked, without the agent.
+        only: The machine with its conversation, or None.
+        excluded: Reasons by the machines that have refused it.
+        is_spare: It has a task that waits for approval, and takes only a slot that nothing else wants.
+    """
+
+    question: AskCapacity
+    options: tuple[Option, ...]
+    placement: Placement
+    requirements: tuple[Requirement, ...] = ()
+    only: NodeId | None = None
+    excluded: dict[NodeId, str] = field(default_factory=dict)
+    is_spare: bool = False
+    tell: Callable[[str], None] = lambda why: None
+
+    @property
+    def job(self) -> str:
+        """Id of its job."""
+        return self.question.step.job if self.question.step else ""
+
+    @property
+    def is_begun(self) -> bool:
+        """True if it continues begun work."""
+        return self.question.step is not None and self.question.step.is_begun
+
+
+@dataclass(slots=True, eq=False)
+class _Waiter:
+    demand: Demand
+    since_s: float
+    found: Seat | NoSeat | None = None
+    done: trio.Event = field(default_factory=trio.Event)
+
+
+@dataclass(slots=True)
+class _Answer:
+    capacity: Capacity | None = None
+    why_not: str = "has not answered yet"
+    at_s: float = -math.inf
+    is_asked: bool = False
+
+
+class Placer:
+    """The slots of the owner's machines, as this machine's jobs use them.
+
+    Args:
+        tasks: The tasks of this machine.
+        nursery: Runs the questions to the machines.
+        alone: Returns the reason why no new work may start, or an empty text.
+    """
+
+    def __init__(self, tasks: Tasks, nursery: trio.Nursery, alone: Callable[[], str]) -> None:
+        self._tasks, self._context, self._nursery, self._alone = tasks, tasks.context, nursery, alone
+        self._answers: dict[tuple[NodeId, AskCapacity], _Answer] = {}
+        self._taken = Counter[NodeId]()
+        self._foreign: dict[NodeId, int] = {}
+        self._waiters: list[_Waiter] = []
+        self._asking = Counter[tuple[str, NodeId]]()
+        self._unanswered_s: dict[tuple[str, NodeId], float] = {}
+
+    async def take(self, demand: Demand) -> Seat | NoSeat:
+        """Wait for a slot, which is the caller's until :meth:`release`; or return why there will be none."""
+        waiter = _Waiter(demand, trio.current_time())
+        self._waiters.append(waiter)
+        try:
+            while waiter.found is None:
+                self._refresh(demand)
+                self._dispatch()
+                with trio.move_on_after(PATIENCE_S if trio.current_time() - waiter.since_s <= FIRST_S else FRESH_S / 2):
+                    await waiter.done.wait()
+        except BaseException:
+            self._waiters.remove(waiter)
+            if isinstance(waiter.found, Seat):
+                self.release(demand, waiter.found)
+            raise
+        self._waiters.remove(waiter)
+        return waiter.found
+
+    def release(self, demand: Demand, seat: Seat) -> None:
+        """Give a slot back."""
+        self._count(demand, seat.node, -1, asks=seat.capacity.verdict == "ask")
+
+    @contextmanager
+    def occupy(self, demand: Demand, node: NodeId, *, asks: bool) -> Iterator[None]:
+        """Count the slot of a task from before the node's start during a block."""
+        self._count(demand, node, 1, asks=asks)
+        try:
+            yield
+        finally:
+            self._count(demand, node, -1, asks=asks)
+
+    def _count(self, demand: Demand, node: NodeId, change: int, *, asks: bool) -> None:
+        self._taken[node] += change
+        if asks:
+            self._asking[demand.job, node] += change
+            self._asking += Counter()
+        if change < 0:
+            self._dispatch()
+
+    def forget(self, node: NodeId) -> None:
+        """Drop the answers of a machine that has changed its mind."""
+        self._answers = {key: answer for key, answer in self._answers.items() if key[0] != node}
+
+    def note_unanswered(self, demand: Demand, node: NodeId) -> None:
+        """Remember that a request for a job's approval was withdrawn."""
+        self._unanswered_s[demand.job, node] = trio.current_time()
+
+    def note_denied(self, demand: Demand, node: NodeId, why: str) -> None:
+        """Keep a job from a machine on which a person has denied it: the actions that wait now are refused there, and later ones ask only if no other fits."""
+        self._unanswered_s[demand.job, node] = math.inf
+        for waiter in self._waiters:
+            if waiter.demand.job == demand.job:
+                waiter.demand.excluded[node] = why
+
+    async def survey(self, question: AskCapacity) -> list[tuple[Member, Capacity]]:
+        """Return the present answers of all machines that can be reached."""
+        members = [member for member in self._members() if self._is_linked(member)]
+        answers = {member.node: _Answer() for member in members}
+        async with trio.open_nursery() as nursery:
+            for node, answer in answers.items():
+                nursery.start_soon(self._ask, node, question, answer)
+        return [(member, capacity) for member in members if (capacity := answers[member.node].capacity) is not None]
+
+    def _members(self) -> list[Member]:
+        directory = self._context.directory
+        others = sorted((member for member in directory.members() if member.mine and member.is_in), key=lambda member: not member.linked)
+        return [directory.me, *others[:ASKED_MAX]]
+
+    def _is_linked(self, member: Member) -> bool:
+        return member.linked or member.node == self._context.me
+
+    def _named(self, demand: Demand, members: list[Member]) -> list[Member]:
+        on = demand.placement.on
+        if demand.only is not None:
+            return [member for member in members if member.node == demand.only]
+        if on == "any":
+            return members
+        name = on.lower().partition("~")[0]
+        return [member for member in members if member.name.lower() == name] or [one for one in members if len(on) >= 4 and base32(one.node).startswith(name)]
+
+    def _refresh(self, demand: Demand) -> None:
+        now_s = trio.current_time()
+        self._answers = {key: answer for key, answer in self._answers.items() if answer.is_asked or now_s - answer.at_s < FORGOTTEN_S}
+        self._unanswered_s = {key: at_s for key, at_s in self._unanswered_s.items() if now_s - at_s < ASK_AGAIN_S}
+        for member in filter(self._is_linked, self._named(demand, self._members())):
+            for agent in {option.choice.agent for option in demand.options}:
+                question = replace(demand.question, agent=agent)
+                answer = self._answers.setdefault((member.node, question), _Answer())
+                if not answer.is_asked and now_s - answer.at_s >= FRESH_S:
+                    answer.is_asked = True
+                    self._nursery.start_soon(self._ask, member.node, question, answer)
+
+    async def _ask(self, node: NodeId, question: AskCapacity, answer: _Answer) -> None:
+        context, taken = self._context, self._taken[node]
+        capacity, why_not = None, "did not answer in time"
+        with trio.move_on_after(ANSWER_S), suppress(OSError):
+            try:
+                capacity = self._tasks.capacity.own(context.directory.me, question) if node == context.me else await request_capacity(context, node, question)
+            except MeshError as fault:
+                why_not = fault.message
+        answer.capacity, answer.why_not, answer.at_s, answer.is_asked = capacity, "" if capacity else why_not, trio.current_time(), False
+        if capacity is not None and capacity.slots:
+            self._foreign[node] = max(0, capacity.busy + capacity.waiting - max(taken, self._taken[node]))
+        self._dispatch()
+
+    def _dispatch(self) -> None:
+        """Judge the waiting actions: begun work first, then the oldest."""
+        waiters = [waiter for waiter in self._waiters if waiter.found is None]
+        if not waiters:
+            return
+        members, alone, now_s = self._members(), self._alone(), trio.current_time()
+        for waiter in sorted(waiters, key=lambda one: (one.demand.is_spare, not one.demand.is_begun)):
+            demand, waited_s = waiter.demand, now_s - waiter.since_s
+            named = self._named(demand, members)
+            answers = [self._answer(demand, member, option) for member in filter(self._is_linked, named) for option in demand.options]
+            if any(waited_s < (FIRST_S if one.at_s == -math.inf else PATIENCE_S) for one in answers if one.is_asked or one.at_s == -math.inf):
+                continue
+            found = NoSeat("wait", alone) if alone and not demand.is_begun else find_seat(demand.options, partial(self._offers, demand, named), demand.placement, demand.requirements)
+            is_given_up = isinstance(found, NoSeat) and found.kind == "away" and waited_s >= AWAY_S and (demand.placement.on == "any" or demand.only is not None)
+            if isinstance(found, Seat):
+                self._count(demand, found.node, 1, asks=found.capacity.verdict == "ask")
+            elif demand.is_spare or not (found.kind == "never" or is_given_up):
+                demand.tell(found.why)
+                continue
+            waiter.found = found
+            waiter.done.set()
+
+    def _answer(self, demand: Demand, member: Member, option: Option) -> _Answer:
+        return self._answers.get((member.node, replace(demand.question, agent=option.choice.agent))) or _Answer()
+
+    def _offers(self, demand: Demand, members: list[Member], option: Option) -> list[Offer]:
+        offers = []
+        for member in members:
+            node, answer, of_job = member.node, self._answer(demand, member, option), (demand.job, member.node)
+            if why := demand.excluded.get(node) or ("" if "worker" in member.roles else "not a worker"):
+                offers.append(Offer(node, member.name, None, why))
+            elif not self._is_linked(member):
+                offers.append(Offer(node, member.name, None, "unreachable", is_away=member.state != "gone" or len(members) == 1))
+            else:
+                load, may_ask = self._taken[node] + self._foreign.get(node, 0), of_job not in self._unanswered_s
+                offers.append(Offer(node, member.name, answer.capacity, answer.why_not, answer.capacity is None, load, may_ask, demand.is_spare or of_job in self._asking))
+        return offers

@@ -1,0 +1,246 @@
+"""One action as a task: from the wait for a slot to its end, on another machine if the first does not start it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
+
+import trio
+
+from mesh.base.errors import Usage
+from mesh.base.names import NodeId
+from node.agents.catalog import AGENTS
+from node.jobs.plan.profile import Choice
+from node.jobs.state.actions import RunAgent, RunCommand
+from node.jobs.state.events import Ended, Started
+from node.jobs.work.content import content_of
+from node.jobs.work.ended import ended_of, started_of
+from node.jobs.work.options import COMMAND, Option, options_of
+from node.jobs.work.placer import Demand, Placer
+from node.jobs.work.ports import JobSite
+from node.jobs.work.seats import NoSeat, Seat
+from node.jobs.work.submit import StepSubmitter, key_of, put_mark, seated
+from node.messages.steps import StepSpec
+from node.messages.tasks import AskCapacity, TaskSpec
+from node.tasks.api import Tasks
+from node.tasks.requester.placement import read_requirements
+from node.tasks.state.events import TaskLost
+from node.tasks.state.lease import LEASE_SLACK_S
+from node.tasks.state.task import REQUESTED, Key, Task, state_rank
+from node.tasks.step import parcel
+
+PLACINGS_MAX = 12
+"""Tasks of one action that never started; after so many it is refused."""
+LOOK_S = 1.0
+"""Interval at which the lease of an unreachable worker is looked at."""
+CANCELLED = "cancelled"
+"""Name of the mark of an action that was cancelled."""
+_PASSING = ("unreachable", "queue_full", "asks_full", "restarted", "cancelled", "unanswered")
+"""Reasons for which a task did not start that do not speak against its machine."""
+
+
+@dataclass(slots=True)
+class Shared:
+    """The parts that all actions use.
+
+    Attributes:
+        end_later: Has a task that was given up ended when its worker is back.
+        defaults: The model that each agent was last seen to use when none was named.
+    """
+
+    tasks: Tasks
+    placer: Placer
+    submitter: StepSubmitter
+    stall_s: Callable[[], int]
+    end_later: Callable[[Task], None]
+    defaults: dict[str, str] = field(default_factory=dict)
+
+
+class ActionRun:
+    """An action that is being carried out.
+
+    Attributes:
+        why: Reason why its task does not run yet, or empty.
+    """
+
+    def __init__(self, shared: Shared, site: JobSite, action: RunAgent | RunCommand, changed: Callable[[], None]) -> None:
+        self._shared, self._context, self._site, self._action, self._changed = shared, shared.tasks.context, site, action, changed
+        self._cancelled = trio.Event()
+        self._excluded: dict[NodeId, str] = {}
+        self.why = ""
+
+    def cancel(self) -> None:
+        """Tell it that its cancellation was recorded."""
+        self._cancelled.set()
+
+    def _tell(self, why: str) -> None:
+        if why != self.why:
+            self.why = why
+            self._changed()
+
+    def _key(self, part: object) -> Key:
+        return key_of(self._context, self._action.id, str(part))
+
+    async def run(self, started: Callable[[Started], Awaitable[None]] | None) -> Ended:
+        """Find or submit its task and wait for the end.
+
+        Raises:
+            MeshError, OSError: It is invalid, or this machine cannot submit it.
+        """
+        context = self._context
+        if context.store.get(self._key(CANCELLED)) is not None:
+            self.cancel()
+        why = ""
+        for number in range(PLACINGS_MAX):
+            task = context.store.get(self._key(number))
+            found = await self._submit(number, started) if task is None else await self._resume(task, number, started)
+            if isinstance(found, Ended):
+                return found
+            if not self._is_replaced(found, number):
+                return await self._ended(found)
+            why = found.detail
+        return self._without_task(f"no machine started its task in {PLACINGS_MAX} tries: {why}")
+
+    def _without_task(self, why: str) -> Ended:
+        """Return the end of an action that no machine takes; a conversation that cannot go on is lost, so that a fresh one is tried."""
+        action = self._action
+        if self._cancelled.is_set():
+            return Ended(id=action.id, outcome="cancelled", reason="cancelled", commit=action.commit)
+        return Ended(id=action.id, outcome="lost" if isinstance(action, RunAgent) and action.continues else "refused", reason=why, commit=action.commit)
+
+    def _is_replaced(self, task: Task, number: int) -> bool:
+        """Return whether a task certainly ran nothing, so that another one may take its place."""
+        is_withdrawn = task.state == "cancelled" and self._context.store.get(self._key(f"withdrawn {number}")) is not None
+        is_unknown_here = task.reason == "restarted" and task.worker == self._context.me
+        is_unstarted = task.state == "refused" or (task.state == "failed" and task.exit_code is None)
+        if task.started_ms is not None or not (is_withdrawn or is_unknown_here or is_unstarted):
+            return False
+        if task.reason not in _PASSING:
+            self._excluded[task.worker] = task.detail or task.reason
+        self._shared.placer.forget(task.worker)
+        return True
+
+    def _conversation(self) -> Task | None:
+        text = self._action.continues if isinstance(self._action, RunAgent) else ""
+        return next((one for one in self._context.store.find(text) if one.key.side == REQUESTED and one.agent and one.agent.session), None)
+
+    def _demand(self, spec: TaskSpec) -> Demand:
+        action, before, step = self._action, self._conversation(), spec.step
+        assert step is not None, "only the tasks of jobs are placed"
+        options = options_of(action, self._shared.defaults) if isinstance(action, RunAgent) else COMMAND
+        if before is not None and isinstance(action, RunAgent) and (agent := before.spec.agent) is not None:
+            options = (Option(Choice(agent.agent, agent.model, action.choice.effort or agent.effort)),)
+        if unknown := next((one.choice.agent for one in options if one.choice.agent not in ("", *AGENTS)), ""):
+            raise Usage(f"there is no agent {unknown[:40]!r}; write {' or '.join(AGENTS)}")
+        terms = StepSpec(step.job, read_only=step.read_only, is_unproved=step.is_unproved, is_begun=step.is_begun)
+        question = AskCapacity(spec.kind, spec.repository, spec.timeout_s, spec.project, "", self._site.by_agent, terms)
+        return Demand(question, options, action.placement, read_requirements(action.placement.where), before.worker if before else None, self._excluded, tell=self._tell)
+
+    async def _submit(self, number: int, started: Callable[[Started], Awaitable[None]] | None) -> Task | Ended:
+        shared, action, before = self._shared, self._action, self._conversation()
+        if self._cancelled.is_set() or (isinstance(action, RunAgent) and action.continues and before is None):
+            return self._without_task("the conversation that it continues was not kept")
+        spec = await shared.submitter.draft(self._site, action, shared.stall_s())
+        demand = self._demand(spec)
+        seat = await self._take_seat(demand)
+        if isinstance(seat, NoSeat):
+            return self._without_task("; ".join(filter(None, (seat.why, spec.step and spec.step.note))))
+        try:
+            content = await content_of(self._context, self._site.top, action)
+            task = await shared.submitter.record(self._site, self._key(number), seated(spec, action, content, seat, before), seat, content)
+            await shared.tasks.tracker.track(task.key)
+            return await self._follow(task, number, demand, started)
+        finally:
+            shared.placer.release(demand, seat)
+
+    async def _take_seat(self, demand: Demand) -> Seat | NoSeat:
+        found: Seat | NoSeat = NoSeat("never", "")
+
+        async def stop_when_cancelled() -> None:
+            await self._cancelled.wait()
+            nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(stop_when_cancelled)
+            found = await self._shared.placer.take(demand)
+            nursery.cancel_scope.cancel()
+        return found
+
+    async def _resume(self, task: Task, number: int, started: Callable[[Started], Awaitable[None]] | None) -> Task:
+        demand = self._demand(task.spec)
+        with self._shared.placer.occupy(demand, task.worker, asks=task.state == "asking"):
+            return await self._follow(task, number, demand, started)
+
+    async def _follow(self, task: Task, number: int, demand: Demand, started: Callable[[Started], Awaitable[None]] | None) -> Task:
+        """Wait for the end of a task; meanwhile pass on a cancellation, keep its lease, and move it if it waits for a person in vain."""
+        context, key, was_asking, is_told = self._context, task.key, False, False
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._pass_cancel, key)
+            while True:
+                news = context.signals.next(key)
+                task = self._shared.tasks.with_wait(context.store.get(key) or task)
+                if task.state == "asking" and not was_asking:
+                    was_asking = True
+                    nursery.start_soon(self._withdraw_for_other, key, number, demand)
+                self._tell(self._why_waiting(task))
+                if not is_told and (task.started_ms is not None or task.state in ("accepted", "starting")):
+                    is_told = True
+                    if was_asking:
+                        self._shared.placer.forget(task.worker)
+                    if started is not None:
+                        await started(started_of(context, self._action.id, task))
+                if task.final:
+                    break
+                with trio.move_on_after(LOOK_S):
+                    await news.wait()
+                await self._keep_lease(task)
+            nursery.cancel_scope.cancel()
+        if task.reason == "denied":
+            self._shared.placer.note_denied(demand, task.worker, task.detail)
+        return task
+
+    def _why_waiting(self, task: Task) -> str:
+        name = started_of(self._context, "", task).name
+        if task.final:
+            return ""
+        if task.state != "queued" and self._shared.tasks.tracker.unreachable_s(task.key) > 5 * LOOK_S:
+            return f"{name} is unreachable; after its lease of {self._lease_s(task)} s the step runs elsewhere"
+        if task.state == "asking":
+            return f"waits for approval on {name}: hivemesh inbox"
+        return f"{name}: {task.detail}" if state_rank(task.state) <= state_rank("accepted") and task.detail else ""
+
+    def _lease_s(self, task: Task) -> int:
+        return (task.spec.partition_s or self._context.settings.partition_wait_s) + LEASE_SLACK_S
+
+    async def _keep_lease(self, task: Task) -> None:
+        tracker = self._shared.tasks.tracker
+        if task.state != "queued" and task.worker != self._context.me and tracker.unreachable_s(task.key) >= self._lease_s(task):
+            detail = f"the machine was unreachable for {self._lease_s(task)} s; a result that it still makes is not used"
+            await self._context.advance_requested(task.key, TaskLost("lease", detail))
+            tracker.wake(task.key)
+            self._shared.end_later(task)
+
+    async def _pass_cancel(self, key: Key) -> None:
+        await self._cancelled.wait()
+        await self._shared.tasks.tracker.cancel(key)
+
+    async def _withdraw_for_other(self, key: Key, number: int, demand: Demand) -> None:
+        """Cancel a task that still waits for approval when a machine that needs none has a slot to spare."""
+        placer, spare = self._shared.placer, replace(demand, is_spare=True, tell=lambda why: None)
+        seat = await placer.take(spare)
+        if isinstance(seat, Seat):
+            placer.release(spare, seat)
+            if (task := self._context.store.get(key)) is not None and task.state == "asking" and seat.node != task.worker:
+                placer.note_unanswered(demand, task.worker)
+                await put_mark(self._context, self._key(f"withdrawn {number}"))
+                await self._shared.tasks.tracker.cancel(key)
+
+    async def _ended(self, task: Task) -> Ended:
+        context, agent = self._context, task.spec.agent
+        report = parcel.read_report_untrusted(b"" if task.state == "lost" else parcel.load(context, task, parcel.REPORT))
+        if agent is not None and not agent.model and report.model:
+            self._shared.defaults[agent.agent] = report.model
+        if task.reason == "quota":
+            self._shared.placer.forget(task.worker)
+        parcel.remove(context, task)
+        return await ended_of(context, self._action.id, task, report, self._action.commit)

@@ -1,0 +1,192 @@
+"""Records the task of an action. Its id follows from the action's, so an action that is carried out again finds its task."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import trio
+
+from mesh.base.codec import encode
+from mesh.base.crypto import digest
+from mesh.base.errors import Refused, Usage
+from mesh.base.names import TaskId
+from node.agents.catalog import KEEPS_BUDGET
+from node.jobs.plan.patterns import is_in_tree
+from node.jobs.state.actions import RunAgent, RunCommand
+from node.jobs.work.content import Content
+from node.jobs.work.ports import JobSite
+from node.jobs.work.seats import Seat
+from node.messages.agents import BUDGET_CENTS_MAX, AgentSpec
+from node.messages.steps import StepSpec
+from node.messages.tasks import FOLDER_BYTES_MAX, KIND_AGENT, KIND_RUN, STATES, Hop, TaskSpec
+from node.system.free_space import DISK_FREE_BYTES_MIN
+from node.system.open_at import inode_of
+from node.system.remove import remove_folder
+from node.tasks.git.bare import make_bare
+from node.tasks.git.repository import Repository, find_repository
+from node.tasks.requester.snapshot import setup_in, take_snapshot
+from node.tasks.requester.submit import make_folder
+from node.tasks.requester.tree_refs import STORED, stored_tree_refs, storing_tree_refs
+from node.tasks.requester.validate import checked_seconds
+from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
+from node.tasks.state.context import TaskContext
+from node.tasks.state.store import EARLY_CANCEL_SPEC
+from node.tasks.state.task import REQUESTED, STEP_MARK, Key, Task, truncate, with_end
+from node.tasks.step import parcel
+
+KEPT_MAX = 64
+"""Jobs whose repository is remembered, and commits whose setup script is."""
+UNPROVED_NOTE = "nobody has agreed to .hivemesh/setup as it is, so it runs only in a sandbox and without carried files"
+
+
+def key_of(context: TaskContext, action: str, part: str) -> Key:
+    """Return the key of an action's task by its number, or of a mark by its name."""
+    hashed = digest(context.me, action.encode(), b"\0" + part.encode(), person=b"hivemesh-action")
+    return Key(REQUESTED, context.me, TaskId(hashed[: 16 - len(STEP_MARK)] + STEP_MARK), 1)
+
+
+async def put_mark(context: TaskContext, key: Key) -> None:
+    """Record a cancellation, as a worker records one that comes before its offer: no list shows it, and it expires with the tasks."""
+    now_ms = context.now_ms()
+    await context.store.put(with_end(Task(key, context.me, EARLY_CANCEL_SPEC, "queued", now_ms), "cancelled", now_ms))
+
+
+@dataclass(slots=True)
+class _Known:
+    repository: Repository
+    refs: bytes = b""
+
+
+class StepSubmitter:
+    """Builds and records the tasks of actions, without a new snapshot."""
+
+    def __init__(self, context: TaskContext) -> None:
+        self._context = context
+        self._known: dict[tuple[str, Path], _Known] = {}
+        self._setups: dict[str, bytes] = {}
+        self._finding = trio.Lock()
+
+    async def repository(self, site: JobSite) -> Repository:
+        """Find the repository of a job.
+
+        Raises:
+            Refused: It is gone.
+        """
+        return (await self._find(site)).repository
+
+    async def _find(self, site: JobSite) -> _Known:
+        async with self._finding:
+            known = self._known.pop((site.job, site.top), None)
+            if known is None or not known.repository.objects.is_dir():
+                repository = await find_repository(self._context.own_git, site.top) if site.top.is_dir() else None
+                if repository is None:
+                    raise Refused(f"the repository of this job is no longer at {site.top}", reason="no_repository")
+                known = _Known(repository)
+            self._known = dict([*self._known.items(), ((site.job, site.top), known)][-KEPT_MAX:])
+            return known
+
+    async def setup_of(self, repository: Repository, commit: str) -> bytes:
+        """Return git's id of a commit's setup script; empty if it has none.
+
+        Raises:
+            Refused: The commit is missing.
+        """
+        if (setup := self._setups.get(commit)) is None:
+            setup = await setup_in(self._context.own_git, repository.git_dir, commit)
+            self._setups = dict([*self._setups.items(), (commit, setup)][-KEPT_MAX:])
+        return setup
+
+    async def draft(self, site: JobSite, action: RunAgent | RunCommand, stall_s: int) -> TaskSpec:
+        """Build the specification of an action's task, without its content and what depends on its machine.
+
+        Raises:
+            Usage, Refused: The action is invalid, or its commit is missing.
+        """
+        context, repository = self._context, await self.repository(site)
+        folder = "" if os.path.normpath(action.cwd or ".") == "." else os.path.normpath(action.cwd)
+        if folder and (not is_in_tree(folder) or len(os.fsencode(folder)) > FOLDER_BYTES_MAX):
+            raise Usage(f"{folder[:80]!r} is not a folder of the repository")
+        step = StepSpec(site.job, truncate(action.step, 100), truncate(action.id, 300), is_begun=action.is_begun)
+        if isinstance(action, RunAgent):
+            step = replace(step, letters=action.letters, read_only=action.read_only, drops_changes=action.read_only)
+            step = replace(step, tool_calls=min(action.tool_calls or 0, 1 << 20), polite_s=min(action.polite_s or 0, 1 << 22), stall_s=stall_s)
+        else:
+            step = replace(step, is_unproved=action.is_unproved, drops_changes=action.is_check)
+        setup = b"" if step.read_only else await self.setup_of(repository, action.commit)
+        if setup and not step.is_unproved and not context.store.has_agreed_setup(setup):
+            step = replace(step, is_unproved=True, note=UNPROVED_NOTE)
+        settings, kind = context.settings, KIND_AGENT if isinstance(action, RunAgent) else KIND_RUN
+        return TaskSpec(
+            kind, (), repository.project, repository.repository_id, action.commit, checked_seconds(action.timeout_s, settings.timeout_s),
+            folder=os.fsencode(folder), partition_s=settings.partition_wait_s if settings.partition == "kill" else 0, setup=setup, step=step,
+        )  # fmt: skip
+
+    async def record(self, site: JobSite, key: Key, spec: TaskSpec, seat: Seat, content: Content) -> Task:
+        """Record a task with its tree and parcel.
+
+        Raises:
+            Refused, OurFault, OSError: Nothing was recorded.
+        """
+        context, known = self._context, await self._find(site)
+        if context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN:
+            raise Refused(f"less than {DISK_FREE_BYTES_MIN // 1_000_000} MB of disk space are free on this machine", reason="disk_full")
+        async with _new_folder(context, key) as folder:
+            spec, now_ms = replace(spec, tree=await self._prepare_tree(known, site, str(spec.tree), folder / "sent")), context.now_ms()
+            task = Task(
+                key, seat.node, spec, "queued", now_ms, until_ms=now_ms + int(context.times.reach_s * 1000), inode=inode_of(folder),
+                hops=(Hop(STATES.index("queued"), now_ms),), origin=os.fsencode(known.repository.top), agent_depth=int(site.by_agent),
+            )  # fmt: skip
+            await parcel.store(context, task, parcel.PARCEL, content.parcel)
+            await context.store.put(task)
+        return task
+
+    async def _prepare_tree(self, known: _Known, site: JobSite, commit: str, sent: Path) -> str:
+        git, repository = self._context.own_git, known.repository
+        if not site.is_snapshot:
+            return (await take_snapshot(git, repository, sent, yes=True, ref=commit)).commit
+        make_bare(sent, sha256=repository.sha256, alternates=[repository.objects])
+        if known.refs:
+            (sent / STORED).write_bytes(known.refs)
+        else:
+            async with storing_tree_refs(git, repository, commit, sent):
+                await trio.lowlevel.checkpoint()
+            known.refs = encode(stored_tree_refs(sent))
+        return commit
+
+
+def seated(spec: TaskSpec, action: RunAgent | RunCommand, content: Content, seat: Seat, continues: Task | None) -> TaskSpec:
+    """Complete a specification with the content, the machine's platform and the agent.
+
+    Raises:
+        Usage: The agent, its model or its effort is invalid.
+    """
+    assert spec.step is not None, "a draft has its step"
+    notes, agent, choice = [spec.step.note, seat.note], None, seat.option.choice
+    if isinstance(action, RunAgent):
+        agent = checked_agent_request(AgentRequest(content.prompt, choice.agent, choice.model, choice.effort))
+        cents = 0 if action.budget_usd is None else max(1, min(BUDGET_CENTS_MAX, round(action.budget_usd * 100)))
+        if cents and choice.agent not in KEEPS_BUDGET:
+            notes.append(f"{choice.agent} reports its cost only at the end, so its budget is not enforced while it works")
+        agent = AgentSpec(agent.agent, agent.prompt, agent.model, agent.effort, cents * (choice.agent in KEEPS_BUDGET), (), continues.key.task if continues else None)
+    return replace(spec, argv=content.argv, agent=agent, step=replace(spec.step, platform=seat.capacity.platform, note=truncate("; ".join(filter(None, notes)), 400)))
+
+
+@asynccontextmanager
+async def _new_folder(context: TaskContext, key: Key) -> AsyncIterator[Path]:
+    """Make a task's directory, in place of one that a crash left without a record, and remove it if the block does not record the task."""
+    folder = context.folder_of(key)
+    context.orphans.discard(folder.name)
+    shutil.rmtree(folder, ignore_errors=True)
+    make_folder(folder)
+    try:
+        yield folder
+    except BaseException:
+        if context.store.get(key) is None:
+            with trio.CancelScope(shield=True):
+                await remove_folder(folder)
+        raise

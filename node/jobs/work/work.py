@@ -1,0 +1,153 @@
+"""Carries out the actions of jobs that need an agent, a command or the model."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import MeshError
+from mesh.base.names import base32
+from node.jobs.state.actions import AskModel, Cancel, RunAgent, RunCommand
+from node.jobs.state.events import Done, Ended, Failed, Judged, Started
+from node.jobs.work.content import diff_text
+from node.jobs.work.placer import Placer
+from node.jobs.work.ports import JobSite, Machine, WorkSettings
+from node.jobs.work.run import CANCELLED, ActionRun, Shared
+from node.jobs.work.submit import StepSubmitter, key_of, put_mark
+from node.learning.model.endpoint import Endpoint
+from node.messages.steps import StepSpec
+from node.messages.tasks import KIND_RUN, AskCapacity
+from node.tasks.api import Tasks
+from node.tasks.policy.rules import duration_text
+from node.tasks.state.task import Task
+
+RETURN_S = 10.0
+"""Interval at which the worker of a task that was given up is tried, so that it stops working for nothing."""
+
+_log = logging.getLogger(__name__)
+
+
+class Work:
+    """The work of all jobs of this machine.
+
+    Args:
+        tasks: The tasks of this machine.
+        nursery: Runs what outlives an action.
+        settings: Returns the present settings.
+        endpoint: Returns the gate's model, or raises a MeshError that says why none can be asked.
+
+    Attributes:
+        on_change: Called when a result of :meth:`waiting` has changed.
+    """
+
+    def __init__(self, tasks: Tasks, nursery: trio.Nursery, settings: Callable[[], WorkSettings], endpoint: Callable[[], Endpoint]) -> None:
+        self._context, self._settings, self._endpoint = tasks.context, settings, endpoint
+        placer = Placer(tasks, nursery, self.alone)
+        self._shared = Shared(tasks, placer, StepSubmitter(tasks.context), lambda: settings().stall_s, lambda task: nursery.start_soon(self._end_later, task))
+        self._runs: dict[str, ActionRun] = {}
+        self._judging = trio.CapacityLimiter(2)
+        self.on_change: Callable[[], None] = lambda: None
+
+    async def perform(
+        self, action: RunAgent | RunCommand | AskModel | Cancel, site: JobSite, started: Callable[[Started], Awaitable[None]] | None = None
+    ) -> Ended | Judged | Done | Failed:
+        """Carry out an action, or go on with it if it was begun before.
+
+        Args:
+            action: The action.
+            site: Its job.
+            started: Called when a machine has accepted its task.
+
+        If cancelled: its task goes on.
+        """
+        found: Ended | Judged | Done | Failed
+        try:
+            if isinstance(action, Cancel):
+                found = await self._cancel(action)
+            elif isinstance(action, AskModel):
+                found = await self._ask_model(action, site)
+            else:
+                found = await self._run(action, site, started)
+        except* (MeshError, OSError) as group:
+            reason = _sentence(group)
+            _log.warning("action %s failed: %s", action.id, reason)
+            found = Judged(id=action.id, passed=False, reasons=(reason,)) if isinstance(action, AskModel) else Failed(id=action.id, reason=reason)
+        return found
+
+    async def _run(self, action: RunAgent | RunCommand, site: JobSite, started: Callable[[Started], Awaitable[None]] | None) -> Ended:
+        run = self._runs[action.id] = ActionRun(self._shared, site, action, lambda: self.on_change())  # noqa: PLW0108 - it is replaced
+        try:
+            return await run.run(started)
+        finally:
+            self._runs.pop(action.id, None)
+
+    async def _cancel(self, cancel: Cancel) -> Done:
+        await put_mark(self._context, key_of(self._context, cancel.action, CANCELLED))
+        if (run := self._runs.get(cancel.action)) is not None:
+            run.cancel()
+        return Done(id=cancel.id)
+
+    async def _ask_model(self, action: AskModel, site: JobSite) -> Judged:
+        from node.jobs.work.model import judge
+
+        async with self._judging:
+            began_s = trio.current_time()
+            passed, reasons = await judge(self._endpoint(), action.question, await diff_text(self._context, site.top, action.old, action.new))
+        return Judged(id=action.id, passed=passed, reasons=reasons, took_ms=int(1000 * (trio.current_time() - began_s)))
+
+    async def _end_later(self, task: Task) -> None:
+        with trio.move_on_after(task.spec.timeout_s):
+            while True:
+                with suppress(MeshError):
+                    await self._shared.tasks.tracker.send_cancel(task)
+                    return
+                await trio.sleep(RETURN_S)
+
+    def waiting(self, action: str) -> str:
+        """Say why the task of an action does not run; empty if it does."""
+        run = self._runs.get(action)
+        return run.why if run else ""
+
+    def alone(self) -> str:
+        """Say why no new work starts if this machine has heard of none of the owner's others for ``jobs.alone_s``; else empty."""
+        alone_s = self._settings().alone_s
+        others = [member for member in self._context.directory.members() if member.mine and member.is_in] if alone_s else []
+        if not others or any(member.linked or self._context.now_ms() - (member.last_seen_ms or 0) < alone_s * 1000 for member in others):
+            return ""
+        return f"this machine has heard of none of your others for {duration_text(alone_s)}, and could miss a hold (jobs.alone_s)"
+
+    async def machines(self, top: Path, job: str = "any") -> list[Machine]:
+        """List the machines that take the tasks of a job in a repository now, this one first.
+
+        Raises:
+            Refused: There is no repository.
+        """
+        repository = await self._shared.submitter.repository(JobSite(job, top))
+        question = AskCapacity(KIND_RUN, repository.repository_id, self._context.settings.timeout_s, repository.project, step=StepSpec(job))
+        return [
+            Machine(base32(member.node), member.name, told.platform, told.slots, told.agents, told.has_sandbox, told.verdict == "ask")
+            for member, told in await self._shared.placer.survey(question)
+            if told.platform
+        ]
+
+    async def agree_setup(self, top: Path, commit: str) -> None:
+        """Record a person's yes to the setup script of a commit.
+
+        Raises:
+            Refused: The commit is missing.
+        """
+        submitter = self._shared.submitter
+        if setup := await submitter.setup_of(await submitter.repository(JobSite("any", top)), commit):
+            await self._context.store.agree_setup(setup)
+
+
+def _sentence(fault: BaseException) -> str:
+    while isinstance(fault, BaseExceptionGroup):
+        fault = fault.exceptions[0]
+    if isinstance(fault, MeshError):
+        return f"{fault.message}; {fault.hint}" if fault.hint else fault.message
+    return f"a file of the task cannot be used: {getattr(fault, 'strerror', None) or fault}"

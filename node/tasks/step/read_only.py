@@ -1,0 +1,49 @@
+"""Sandbox of a planner or reviewer: the tree cannot be written, and of the system's programs only those that read exist.
+
+So nothing in the tree can be built or run, and write the agent's letter. The agent itself and the Python of its gate have to be
+there; they are not on PATH, and the gate denies them, as it denies a shell script of the tree (``node.gate.read_only``).
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterable
+from dataclasses import replace
+from pathlib import Path
+
+from node.gate.read_only import PROGRAMS
+from node.tasks.launcher.bwrap import Bind, SandboxSpec
+
+PATH = "/reading"
+_FOLDERS = ("/usr/bin", "/bin", "/usr/local/bin", "/usr/sbin", "/sbin", "/usr/local/sbin", "/usr/games")
+_HELPERS = ("sh", "bash", "env", "mkdir", "mv", "rm", "sleep", "date", "uname", "xargs", "timeout")
+"""Programs that the agents' shells and the hook for questions need."""
+
+
+def restrict(spec: SandboxSpec, folder: Path, needed: Iterable[str]) -> SandboxSpec:
+    """Restrict a sandbox to reading.
+
+    Args:
+        spec: Sandbox of an ordinary agent.
+        folder: The task's folder; the replacements of the system's folders are made in its ``kept``.
+        needed: Paths without links of further programs that must stay.
+
+    Raises:
+        OSError: The replacements cannot be written.
+    """
+    hidden = {path: folder / "kept" / str(number) for number, path in enumerate(_FOLDERS) if os.path.isdir(path) and not os.path.islink(path)}
+    links = folder / "kept" / "path"
+    for empty in (*hidden.values(), links):
+        empty.mkdir()
+    shown = {path: path for path in needed if os.path.dirname(path) in hidden}
+    for name in dict.fromkeys((*PROGRAMS, *_HELPERS)):
+        found = [path for place in hidden if (path := shutil.which(name, path=place))]
+        shown |= {path: os.path.realpath(path) for path in found}
+        if found:
+            (links / name).symlink_to(found[0])
+    for path in shown:
+        (hidden[os.path.dirname(path)] / os.path.basename(path)).touch()
+    own = (replace(bind, writable=False) if bind.source == str(folder / "tree") else bind for bind in spec.binds)
+    programs = (*(Bind(str(empty), path) for path, empty in hidden.items()), *(Bind(real, path) for path, real in shown.items()))
+    return replace(spec, binds=(*own, *programs, Bind(str(links), PATH)), env={**spec.env, "PATH": PATH})
