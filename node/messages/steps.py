@@ -31,6 +31,7 @@ class StepSpec:
 
     Attributes:
         action: Id of the engine's action.
+        title: Start of the job's goal or name.
         platform: Platform of the worker, as it told it.
         note: Sentence for the user about the choice of the agent.
         letters: Names of the files in its home that come back.
@@ -45,6 +46,7 @@ class StepSpec:
     job: Annotated[str, Size(1, 64)]
     step: Annotated[str, Size(0, 100)] = ""
     action: Annotated[str, Size(0, 300)] = ""
+    title: Annotated[str, Size(0, 80)] = ""
     platform: Annotated[str, Size(0, 32)] = ""
     note: Annotated[str, Size(0, 400)] = ""
     letters: Annotated[tuple[FileName, ...], Count(LETTERS_MAX)] = ()

@@ -13,12 +13,14 @@ class JobSite:
     Attributes:
         job: Its id; a worker's approval holds for all tasks with this one.
         top: A folder of the work tree.
+        title: Its first line, for a request for approval.
         by_agent: An agent started it, so a worker without a sandbox asks first.
         is_snapshot: Its commits can be sent as they are; else submodules and a shallow history are resolved first.
     """
 
     job: str
     top: Path
+    title: str = ""
     by_agent: bool = False
     is_snapshot: bool = True
 

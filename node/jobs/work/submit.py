@@ -108,10 +108,10 @@ class StepSubmitter:
             Usage, Refused: The action is invalid, or its commit is missing.
         """
         context, repository = self._context, await self.repository(site)
-        folder = "" if os.path.normpath(action.cwd or ".") == "." else os.path.normpath(action.cwd)
-        if folder and (not is_in_tree(folder) or len(os.fsencode(folder)) > FOLDER_BYTES_MAX):
+        folder = "/".join(part for part in action.cwd.split("/") if part not in ("", "."))
+        if folder and (not is_in_tree(action.cwd) or len(os.fsencode(folder)) > FOLDER_BYTES_MAX):
             raise Usage(f"{folder[:80]!r} is not a folder of the repository")
-        step = StepSpec(site.job, truncate(action.step, 100), truncate(action.id, 300), is_begun=action.is_begun)
+        step = StepSpec(site.job, truncate(action.step, 100), truncate(action.id, 300), truncate(site.title, 80), is_begun=action.is_begun)
         if isinstance(action, RunAgent):
             step = replace(step, letters=action.letters, read_only=action.read_only, drops_changes=action.read_only)
             step = replace(step, tool_calls=min(action.tool_calls or 0, 1 << 20), polite_s=min(action.polite_s or 0, 1 << 22), stall_s=stall_s)

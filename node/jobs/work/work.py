@@ -79,7 +79,7 @@ class Work:
         return found
 
     async def _run(self, action: RunAgent | RunCommand, site: JobSite, started: Callable[[Started], Awaitable[None]] | None) -> Ended:
-        run = self._runs[action.id] = ActionRun(self._shared, site, action, lambda: self.on_change())  # noqa: PLW0108 - it is replaced
+        run = self._runs[action.id] = ActionRun(self._shared, site, action, lambda: self.on_change())
         try:
             return await run.run(started)
         finally:

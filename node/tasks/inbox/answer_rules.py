@@ -109,7 +109,7 @@ def waiting_body(task: Task, digest_shown: bytes, *, requester: Member | None, w
         # The answer covers the whole job, so its first task is only an example, and may be cut.
         work = "planners and reviewers" if step.read_only and sandbox == "none" else "agents and commands"
         work = f"wants to run all {work} of job {step.job[:12]} in {task.spec.project or 'a repository'} on {worker}"
-        what = escaped_exactly(f"{who} {work}, {'WITHOUT A SANDBOX' if sandbox == 'none' else f'in a sandbox ({sandbox})'}; this is the first")
+        what = escaped_exactly(f"{who} {work}, {'WITHOUT A SANDBOX' if sandbox == 'none' else f'in a sandbox ({sandbox})'}{step.title and f': {step.title}'}")
         command = truncate(command, SHOWN_BYTES_MAX // 4)
     clipped = (what, command) if full else (truncate(what, WHAT_BYTES_MAX), truncate(command, SHOWN_BYTES_MAX))
     return WaitingBody(

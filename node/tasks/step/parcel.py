@@ -15,8 +15,15 @@ from mesh.base.codec import Malformed, decode_untrusted
 from mesh.base.errors import OurFault, PeerFault, Unreachable
 from mesh.base.ports import Channel
 from node.agents.catalog import QUESTIONS
-from node.messages.steps import CHUNK_BYTES_MAX, PARCEL_BYTES_MAX, REPORT_BYTES_MAX, Parcel, ParcelChunk, StepReport
-from node.messages.tasks import TASK_MESSAGES
+from node.messages.steps import (
+    CHUNK_BYTES_MAX,
+    PARCEL_BYTES_MAX,
+    REPORT_BYTES_MAX,
+    Parcel,
+    ParcelChunk,
+    StepReport,
+)
+from node.messages.tasks import TASK_MESSAGES, TaskSpec
 from node.system.files import inner_place
 from node.system.open_at import open_file, read_file
 from node.tasks.state.channels import receive_message
@@ -34,6 +41,14 @@ _NAME = re.compile(r"[^./\0][^/\0]*(/[^./\0][^/\0]*)?")
 def is_file_name(name: str) -> bool:
     """Return whether a step may use a path in its home; the hidden ones and the questions belong to the agent and its gate."""
     return _NAME.fullmatch(name) is not None and name.partition("/")[0] != QUESTIONS
+
+
+def is_valid_step(spec: TaskSpec) -> bool:
+    """Return whether the terms of a received task, if it has any, fit the rest of it."""
+    if (step := spec.step) is None:
+        return True
+    only_reads = spec.agent is not None and not spec.setup and step.drops_changes
+    return spec.terminal is None and spec.tree is not None and (only_reads or not step.read_only) and all(map(is_file_name, step.letters))
 
 
 def read_parcel_untrusted(data: bytes) -> Parcel:

@@ -111,7 +111,7 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
         raise PeerFault("the offer names a requester other than its sender")
     if body.worker != me:
         raise PeerFault("the offer is for another machine")
-    if not is_valid_spec(body.spec) or not is_valid_terminal(body.spec) or (body.spec.terminal and body.attempt > 1):
+    if not is_valid_spec(body.spec) or not is_valid_terminal(body.spec) or not parcel.is_valid_step(body.spec) or (body.spec.terminal and body.attempt > 1):
         raise Malformed("the offer contains no valid command")
     if sum(map(len, body.spec.argv)) > ARGV_BYTES_MAX:
         raise Malformed("the offer's command is too long")
@@ -119,10 +119,6 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
         raise Malformed("the offer contains an artifact pattern with a NUL byte")
     if body.spec.tree is not None and not is_commit_id(body.spec.tree):
         raise Malformed("the offer's tree is not a commit id")
-    if (step := body.spec.step) is not None:
-        may_write = step.read_only and (body.spec.agent is None or body.spec.setup or not step.drops_changes)
-        if body.spec.terminal or body.spec.tree is None or may_write or not all(map(parcel.is_file_name, step.letters)):
-            raise Malformed("the offer's step is not valid")
     folder = body.spec.folder
     if folder and (not (body.spec.tree or body.spec.terminal) or b"\0" in folder or not {b"", b".", b".."}.isdisjoint(folder.split(b"/"))):
         raise Malformed("the offer's folder is not a path within its tree")
