@@ -24,7 +24,7 @@ def option(name, default=""):
 def post(body):
     host, _, base = os.environ["ANTHROPIC_BASE_URL" if IS_CLAUDE else "OPENAI_BASE_URL"].removeprefix("http://").partition("/")
     path = "/v1/messages" if IS_CLAUDE else f"/{base}/responses"
-    proxy = os.environ.get("http_proxy", "").removeprefix("http://")  # noqa: SIM112
+    proxy = os.environ.get("http_proxy", "").removeprefix("http://")
     name, _, port = (proxy or host).partition(":")
     data = json.dumps(body).encode()
     key = os.environ.get("ANTHROPIC_API_KEY" if IS_CLAUDE else "CODEX_API_KEY")

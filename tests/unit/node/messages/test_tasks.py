@@ -53,7 +53,7 @@ def test_numbers_are_fixed():
     assert {tag: cls.__name__ for tag, cls in TASK_TAGS.items()} == {
         64: "Offer", 65: "Follow", 66: "Cancel", 67: "Answer", 68: "TaskReport", 69: "TaskUnknown", 70: "WantPack",
         71: "PackChunk", 72: "PackEnd", 73: "Output", 74: "OutputGap", 75: "Answered",
-        76: "ResultChunk", 77: "ResultTaken",
+        76: "ResultChunk", 77: "ResultTaken", 78: "WantParcel", 79: "ParcelChunk",
         92: "AskCapacity", 93: "Capacity", 94: "Lend", 95: "Lent", 96: "Values", 97: "Input", 98: "InputChunk", 99: "InputTaken",
         198: "TtyState",
     }  # fmt: skip
