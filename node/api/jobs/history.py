@@ -21,6 +21,7 @@ from node.jobs.history.lessons import JobLessons
 from node.jobs.history.origin import Origin
 from node.jobs.history.passes import Passes
 from node.jobs.history.quarantine import Quarantine
+from node.jobs.line.line import Line
 from node.jobs.service.performer import site_of
 from node.jobs.service.store import UnreadableJob, decode_job
 from node.jobs.state.actions import RunAgent
@@ -76,8 +77,8 @@ async def _run_helper(parts: JobParts, origin: Origin, action: RunAgent) -> dict
     row, site = row_of(job, action.role), site_of(job, stored.origin)
     budget_usd = min(HELPER_USD_MAX, left_usd or HELPER_USD_MAX)
     ended = await parts.work.perform(msgspec.structs.replace(action, choice=row.choice, fallback=row.fallback, placement=placement(job), budget_usd=budget_usd), site, None)
-    if store.summary(origin.job).get("state") in ("accepted", "discarded"):
-        await parts.work.release(site)
+    if store.summary(origin.job).get("state") == "discarded":
+        await Line(parts.node.runs.context, job.id, stored.origin.base).remove()
     return ended.letters if isinstance(ended, Ended) else {}
 
 

@@ -84,13 +84,14 @@ class History:
             await self._lessons.count_failure(origin, action.step, found)
         return msgspec.structs.replace(ended, tests=found.tests, signature=found.signature, output="", is_quarantined=is_quarantined)
 
-    async def record(self, origin: Origin, record: Record, *, brief: str = "", line: str = "") -> None:
+    async def record(self, origin: Origin, record: Record, *, brief: str = "", line: str = "", output: str = "") -> None:
         """Store a finished or flaky step, credit its lessons, and have it distilled if it met trouble.
 
         Args:
             origin: Its job.
             record: The step.
             brief: Its prompt.
+            output: The output of its last failure.
             line: The commit that the distiller reads if the step has none.
         """
         await self._database.write(partial(store.add_row, origin=origin, record=record, now_ms=self._now_ms()))
@@ -101,7 +102,7 @@ class History:
         had_trouble = record.outcome == "blocked" or (record.outcome == "merged" and (record.attempts > 1 or record.notes))
         if had_trouble and record.step and record.choice.agent:
             end = f"{record.step}: {record.outcome} in attempt {record.attempts}"
-            sections = [("Step", end), ("Its brief", brief), ("Files that it changed", "\n".join(record.changed))]
+            sections = [("Step", end), ("Its brief", brief), ("Files that it changed", "\n".join(record.changed)), ("Its last failure", output)]
             await self._distiller.add(origin, record.step, record.commit or line, [*sections, *(("Trouble", note) for note in record.notes)])
             self.distillation.ask()
 
