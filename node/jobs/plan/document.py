@@ -51,8 +51,8 @@ class Document:
         return [f"{self.source}:{line(one.place)}: {one.text}" for one in sorted(found, key=lambda one: line(one.place))]
 
 
-def read_document_untrusted(data: bytes, source: str, *, only_json: bool = False) -> Document:
-    """Read a file as JSON if it begins like JSON, else as TOML.
+def read_document_untrusted(data: bytes, source: str) -> Document:
+    """Read a file as JSON if its name or its beginning says so, else as TOML.
 
     Raises:
         PlanError: It is too large, is no text, or breaks the syntax.
@@ -65,8 +65,8 @@ def read_document_untrusted(data: bytes, source: str, *, only_json: bool = False
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
         raise PlanError([f"{source}:{line}: this is not UTF-8 text; save the file as UTF-8"]) from None
-    text = text.replace("\r\n", "\n")
-    is_json = only_json or _JSON_START.match(text) is not None
+    text = text.replace("\r\n", "\n").replace("\r", "\n")
+    is_json = source.lower().endswith(".json") or _JSON_START.match(text) is not None
     _refuse_depth(text, source)
     try:
         value = json.loads(text, object_pairs_hook=_without_repeats) if is_json else tomllib.loads(text)

@@ -70,6 +70,9 @@ def parse_plan_untrusted(
         for key, about in (("decided", "the open questions that the plan answers"), ("out_of_scope", "what it leaves out")):
             if key not in top.places:
                 top.report("goal", f"{quoted(key)} is missing: a list of {about}; it may be []")
+    if not (plan.goal or by_agent or is_change):
+        for key in sorted({"goal", "decided", "out_of_scope", "requirement", "part"} & top.places.keys())[:1]:
+            top.report(key, f"{quoted(key)} belongs to a plan, which needs a 'goal' that is not empty; without one nothing is reviewed")
     # A key that could not be read would be reported again as missing.
     broken = {problem.place[:2] for problem in reader.problems}
     for problem in find_problems(plan, profile, known, by_agent=by_agent):

@@ -127,7 +127,7 @@ def _finding(fields: Fields) -> Finding:
 
 
 def _open(data: bytes, source: str) -> tuple[Document, Fields, list[Problem]]:
-    document = read_document_untrusted(data, source, only_json=True)
+    document = read_document_untrusted(data, source)
     if not isinstance(document.value, dict):
         raise PlanError([f"{source}:1: the file must be one JSON object"])
     problems: list[Problem] = []

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from typing import Literal, NamedTuple, cast
+from unicodedata import normalize
 
 Kind = Literal["message", "stdout", "diff"]
 KINDS = ("message", "stdout", "diff")
@@ -23,7 +24,7 @@ class Placeholder(NamedTuple):
 
 def step_name(written: str) -> str:
     """Return a step's name as it is used in ids and commands, with a dash for each run of spaces."""
-    return "-".join(written.split())
+    return "-".join(normalize("NFC", written).split())
 
 
 def split_prompt(text: str) -> tuple[str | Placeholder, ...]:

@@ -137,6 +137,7 @@ def test_braces_of_other_languages_stay_text():
         (f"{STEP}[[task.verify]]", "f:4: a verifier needs a command to 'run', or a question for the 'model' or an 'agent'"),
         (f'{STEP}"\\u001b[2J" = 1', "f:4: unknown key"),
         (f'[profile]\ncheck = "x"\nhubs = []\n{STEP}', "f:3: 'hubs' is not a key of a profile; did you mean hub?"),
+        (GOAL.partition("\n")[2], "f:1: 'decided' belongs to a plan, which needs a 'goal'"),
         ("", "f:1: there is no task; add a [[task]] with a name and a prompt"),
         (STEP.replace("task", "tsak"), "f:1: unknown key 'tsak'; did you mean 'task'?"),
         ("[[task]]\nname = auth", "f:2: not valid TOML: Invalid value, near 'name = auth'"),
