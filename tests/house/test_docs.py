@@ -102,7 +102,7 @@ def parsers(parser: argparse.ArgumentParser, words: tuple[str, ...]) -> Iterator
     """A command's parser and those below it, each once, under its first name."""
     yield words, parser
     for action in parser._actions:
-        if isinstance(action, argparse._SubParsersAction):
+        if isinstance(action, argparse._SubParsersAction) and words != ("goal",):  # Another name of `job`.
             seen: set[int] = set()
             for name, inner in action.choices.items():
                 if id(inner) not in seen:
