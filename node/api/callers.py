@@ -39,11 +39,13 @@ class Callers:
 
     Attributes:
         find_task: Returns the task with an id; raises Usage.
+        on_person: Called with the name of each operation that a person calls.
     """
 
     watcher: Watcher
     directory: Directory
     find_task: Callable[[str], Task]
+    on_person: Callable[[str], None] = lambda verb: None
     _first_projects: dict[Key, str] = field(default_factory=dict)
 
     def admit(self, guard: CallerGuard, call: Call) -> CallingAgent | None:
@@ -53,6 +55,8 @@ class Callers:
             Refused: The operation is not for agents.
         """
         agent = guard.admit(call.verb, call.args, call.caller.pid, self._processes)
+        if agent is None:
+            self.on_person(call.verb)
         return agent and replace(agent, project=self._project(agent))
 
     async def run(self) -> None:

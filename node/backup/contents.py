@@ -43,7 +43,7 @@ CARRY = "carry/"
 # In the order of copying. What records progress comes before what it refers to (read positions before lessons and spending, the head of
 # the audit log before the log), so that work which goes on during the backup is repeated after a restore, and not skipped.
 PARTS = (
-    Part(Fate.SAVED, "settings and rules", ("config.toml", "prices.txt", "gate/learned.json")),
+    Part(Fate.SAVED, "settings and rules", ("config.toml", "prices.txt", "profiles.json", "gate/learned.json")),
     Part(Fate.SAVED, "private files for tasks", (CARRY,)),
     Part(Fate.SAVED, "this machine's key", (NODE_KEY, NEXT_KEY)),
     Part(Fate.ASKED, "the owner's key", (OWNER_KEY,)),
@@ -62,7 +62,7 @@ PARTS = (
     Part(Fate.LEFT, "hooks (`init` installs them)", ("plugins.json", "gate/")),
     Part(Fate.LEFT, "logs", ("log/",)),
     # Of use only on this disk and for a while; the commands do not list them.
-    Part(Fate.LEFT, "", ("run/", "restore/", "update/", "identity/", "serve/", "moving/", "moved/", "notices.json", "quota.json", "attendance.json")),
+    Part(Fate.LEFT, "", ("run/", "restore/", "update/", "identity/", "serve/", "moving/", "moved/", "notices.json", "quota.json", "attendance.json", "idle.json")),
 )
 
 SAVED_NAMES = tuple(name for part in PARTS if part.fate in (Fate.SAVED, Fate.ASKED) for name in part.names)

@@ -78,6 +78,9 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "drain": ("limits.hold", "the same as hold on"),
     "undrain": ("limits.hold", "the same as hold off"),
     "report": ("limits.report", "show what happened while you were away"),
+    "profile": ("jobs.profile", "show, detect and change the commands by which jobs check a repository"),
+    "models": ("jobs.models", "show and change the model of each role in a job"),
+    "idle": ("jobs.idle", "run a task file as a job while you are away"),
     "dashboard": ("operate.dashboard", "open the fleet's page in a browser"),
     "phone": ("operate.phone", "see and answer the fleet on a phone"),
     "update": ("operate.update", "bring your other machines to this version"),
@@ -106,14 +109,14 @@ SHOWN = ("up", "join", "invite", "fleet", "run", "delegate", "inbox", "doctor")
 """Commands that ``hivemesh --help`` describes, in this order; it only names the others."""
 TRANSLATED = ("claudectl", "anthrex", "relay", "coord", "supervisor", "access", "ls", "tree")
 """First words of command lines that may be those of another program."""
-DEFAULT_SUBCOMMANDS = {"gate": "status", "stats": "impact", "lessons": "list", "job": "list", "goal": "list"}
+DEFAULT_SUBCOMMANDS = {"gate": "status", "stats": "impact", "profile": "status", "lessons": "list", "job": "list", "goal": "list"}
 """Subcommands that run when none is named, also with options."""
 SHORT = frozenset("vqdfh")
 """Letters of all short options, which can be combined, as in ``-vq``."""
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
 PAGES = (
     "two-machines", "team", "outsider",
-    "cli", "jobs", "sessions", "terminals", "tui", "dashboard", "move", "spend", "hold", "health", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "http", "phone", "sharing",
+    "cli", "jobs", "sessions", "terminals", "tui", "dashboard", "move", "profile", "spend", "hold", "health", "hooks", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "http", "phone", "sharing",
     "index", "search", "server", "access", "migrating", "operating", "metrics", "limits", "threats", "glossary",
 )  # fmt: skip
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""

@@ -22,7 +22,7 @@ _ANY = r"(?s).*"
 _DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.suspect|\.version-\d+)?"
 _OF_INIT = rf"plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
 _OF_NODE = (
-    r"moving|moved|\.?grants\.pepper(\.\d+\.new)?|grants\.head|notices\.json(\.\d+)?|(quota|attendance)\.json(\.\w+\.tmp)?"
+    r"moving|moved|\.?grants\.pepper(\.\d+\.new)?|grants\.head|notices\.json(\.\d+)?|(quota|attendance|idle)\.json(\.\w+\.tmp)?"
     rf"|\.?(mesh|hive|tasks|sessions|grants|say|spend){_DATABASE}"
 )
 _FOLDERS_OF_INIT = {
@@ -54,7 +54,7 @@ def own_paths(home: Home) -> list[Path]:
     of_node = not home.one_folder or os.path.exists(home.mesh_db) or os.path.exists(home.identity_dir / "node.key")
     if not of_node and not os.path.exists(f"{home.gate_dir}/rules.json"):
         return []
-    paths = _matching(home.config_dir, r"config\.toml(\.\d+\.part)?|prices\.txt") + _matching(home.mark_file.parent, r"hivemesh\.(mark(\.\d+)?|revoked(\.part)?)")
+    paths = _matching(home.config_dir, r"config\.toml(\.\d+\.part)?|prices\.txt|profiles\.json(\.\w+\.tmp)?") + _matching(home.mark_file.parent, r"hivemesh\.(mark(\.\d+)?|revoked(\.part)?)")
     paths += _matching(home.log_dir, r"node\.log(\.\d+)?|stderr\.log|stacks\.log")
     paths += _matching(home.data_dir, f"{_OF_INIT}|{_OF_NODE}" if of_node else _OF_INIT)
     for name, pattern in (_FOLDERS_OF_INIT | _FOLDERS_OF_NODE if of_node else _FOLDERS_OF_INIT).items():

@@ -54,6 +54,7 @@ PURPOSES = {
     245: Purpose("clock"),
     250: Purpose("update", role="member"),
     252: Purpose("jobs"),
+    253: Purpose("profile", role="member"),
 }
 
 

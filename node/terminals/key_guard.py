@@ -39,6 +39,7 @@ QUIET_LOOKS = 10
 class _Input:
     """State of one terminal's input; ``device`` identifies the terminal that keys were last admitted to, since names are reused."""
 
+    on_key: Callable[[], None] = lambda: None
     keyboards: list[Keyboard] = field(default_factory=list)
     prompt_ms: int | None = None
     hold_ms: int = 0
@@ -104,6 +105,8 @@ class Keyboard:
             await trio.sleep(LOOK_S)
         state.device = os.fstat(self._fd).st_ctime_ns
         self._has_typed = self._has_typed or typed
+        if typed and self.viewer:
+            state.on_key()
         return ""
 
     async def flush(self) -> None:
@@ -133,10 +136,12 @@ class KeyGuard:
 
     Attributes:
         on_change: Called when a viewer has come or gone.
+        on_key: Called when a viewer types.
     """
 
     def __init__(self) -> None:
         self.on_change: Callable[[], None] = lambda: None
+        self.on_key: Callable[[], None] = lambda: None
         self._inputs: dict[str, _Input] = {}
         self._post, self._flushes = trio.open_memory_channel[tuple[_Input, int]](TERMINALS_MAX)
 
@@ -157,7 +162,7 @@ class KeyGuard:
         if fd is None:
             raise Refused("the program in this terminal has ended", reason="ended")
         state = self._input(tty)
-        keyboard = Keyboard(state, fd, viewer=viewer)
+        state.on_key, keyboard = self.on_key, Keyboard(state, fd, viewer=viewer)
         state.keyboards.append(keyboard)
         try:
             self.on_change()

@@ -13,6 +13,7 @@ from mesh.base.errors import Usage
 from node.api.jobs.fleet_jobs import FleetJobs
 from node.api.jobs.handlers import JobHandlers
 from node.api.jobs.history import start_history
+from node.api.jobs.idle import start_idle
 from node.api.jobs.parts import JobParts
 from node.api.jobs.profile import open_profiles
 from node.api.jobs.results import start_results
@@ -54,6 +55,7 @@ async def assemble(operate: OperateParts, database: Database, anchor: Path, nurs
     start_results(parts, nursery)
     fleet.local_verbs = handlers.local_verbs() | {verb: parts.verbs[verb] for verb in ("job.diff", "job.accept", "job.apply")}
     parts.verbs |= {**profiles.verbs, **dict.fromkeys(fleet.local_verbs, route), "job.start": handlers.start, "job.list": handlers.list_jobs}
+    start_idle(parts, nursery)
     await nursery.start(jobs.run)
     nursery.start_soon(jobs.run_anchor)
     nursery.start_soon(jobs.run_sweeps, fleet.handover.sweep)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -15,7 +16,9 @@ from mesh.base.ports import Incoming
 from node.api.operate.parts import OperateParts
 from node.control.call import AfterReply, Call
 from node.control.server import VerbHandler
+from node.gate.storage import read_object
 from node.messages.jobs import GIVE, JOB_MESSAGES, PURPOSE_JOBS, JobCall, JobEnd
+from node.messages.profile import PURPOSE_PROFILE
 from node.tasks.state.channels import closing, serve_channels
 
 if TYPE_CHECKING:
@@ -25,6 +28,7 @@ OPERATIONS = (
     *("job.start", "job.list", "job.show", "job.follow", "job.order", "job.cancel", "job.discard"),
     *("job.diff", "job.accept", "job.apply", "job.stats"),
     *("profile.show", "profile.detect", "profile.use", "profile.reject", "profile.edit", "models.show", "models.set"),
+    *("idle.show", "idle.set", "idle.run"),
 )
 """Operations whose first call loads the code."""
 CHANNELS_MAX = 32
@@ -88,6 +92,15 @@ class LazyJobs:
         except MeshError as error:
             _log.info("a request about jobs failed: %s", error.message)
 
+    async def serve_profile(self, incoming: Incoming) -> None:
+        """Send another machine a profile, without loading the jobs."""
+        if os.access(path := self._parts.node.home.profiles_file, os.F_OK):
+            from node.jobs.profile.exchange import answer_request
+
+            await answer_request(incoming, str(path))
+        else:
+            incoming.channel.close_nowait("no profile")
+
     async def run(self) -> None:
         """Load the jobs once there is something to do."""
         while self._loaded is None:
@@ -106,7 +119,7 @@ class LazyJobs:
 
     def _is_needed(self) -> bool:
         node = self._parts.node
-        return bool(self._count_jobs(node.replica.now_ms() - node.live.current.jobs_keep_d * 86_400_000))
+        return bool((read_object(node.home.idle_file) or {}).get("is_on") or self._count_jobs(node.replica.now_ms() - node.live.current.jobs_keep_d * 86_400_000))
 
 
 async def start_jobs(parts: OperateParts, nursery: trio.Nursery) -> None:
@@ -118,3 +131,4 @@ async def start_jobs(parts: OperateParts, nursery: trio.Nursery) -> None:
     parts.verbs.update(dict.fromkeys(OPERATIONS, jobs.call), down=partial(jobs.down, parts.verbs["down"]))
     nursery.start_soon(jobs.run)
     nursery.start_soon(serve_channels, parts.node.channels.incoming(range(PURPOSE_JOBS, PURPOSE_JOBS + 1)), parts.node.replica, jobs.serve, CHANNELS_MAX)
+    nursery.start_soon(serve_channels, parts.node.channels.incoming(range(PURPOSE_PROFILE, PURPOSE_PROFILE + 1)), parts.node.replica, jobs.serve_profile, CHANNELS_MAX)

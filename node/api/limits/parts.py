@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from node.api.fleet import FleetHandlers
 from node.api.learning import NodeParts
 from node.api.terminals.parts import TerminalParts
+from node.checkpoints.report.attendance_file import AttendanceFile
 from node.checkpoints.seam import SessionLife
 from node.control.server import VerbHandler
 from node.limits.budgets.pauses import Pauses
@@ -28,6 +29,7 @@ class LimitParts:
         ledger: Set by ``start_spend``.
         quota: Set by ``start_quota``.
         left_usd: Returns the money that the limits leave to the tasks of a project, or None; set by ``start_budgets``.
+        attendance: Set by ``start_report``.
         pauses: The sessions that are paused at the gate.
     """
 
@@ -42,6 +44,7 @@ class LimitParts:
     ledger: Ledger | None = None
     quota: QuotaTracker | None = None
     left_usd: Callable[[str], float | None] = field(init=False)
+    attendance: AttendanceFile | None = None
     pauses: Pauses = field(init=False)
 
     def __post_init__(self) -> None:

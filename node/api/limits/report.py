@@ -43,6 +43,11 @@ ON_RETURN_S = 1.5
 """The same for the report that nobody asked for, which delays another command."""
 ROWS_MAX = 2_000
 """Rows of one event that are read for a report, the newest."""
+_AT_WORK = frozenset({
+    "run", "run_with_input", "run_with_tty", "delegate", "say", "retry", "cancel", "apply", "answer", "session.say", "terminal.new", "terminal.type", "open", "move",
+    "job.start", "job.order", "job.accept", "job.discard", "job.cancel", "profile.use", "profile.edit",
+})  # fmt: skip
+"""Operations that show that a person is present; those that only read may come from a status bar."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,10 +143,12 @@ class ReportHandler:
 def start_report(parts: LimitParts, nursery: trio.Nursery) -> None:
     """Start to note the user's presence and to answer other machines, and add the handler."""
     node = parts.node
-    attendance = AttendanceFile(os.path.join(node.home.data_dir, "attendance.json"), node.replica.now_ms)
+    attendance = parts.attendance = AttendanceFile(os.path.join(node.home.data_dir, "attendance.json"), node.replica.now_ms)
     handler = ReportHandler(parts, attendance)
     node.hooks.observe(handler.observe)
     node.inbox.sessions.on_answer(lambda *_: attendance.note_sign())
+    node.callers.on_person = lambda verb: attendance.note_sign() if verb in _AT_WORK else None
+    parts.terminals.guard.on_key = attendance.note_key
     nursery.start_soon(attendance.run)
     nursery.start_soon(handler.run_looks)
     nursery.start_soon(run_answers, node.channels.incoming(range(PURPOSE_REPORT, PURPOSE_REPORT + 1)), handler.answer)

@@ -39,6 +39,11 @@ class AttendanceFile:
         self.known = with_sign(self.known, at_ms or now_ms, now_ms)
         self._changed.set()
 
+    def note_key(self) -> None:
+        """Note a typed key; of many only one a second costs time."""
+        if not (self.known.spans and 0 <= self._now_ms() - self.known.spans[-1].last_ms < 1_000):
+            self.note_sign()
+
     async def flush(self) -> None:
         """Write what has changed; after an error an absence may be reported twice."""
         async with self._writing:

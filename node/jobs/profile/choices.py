@@ -84,7 +84,7 @@ async def _ask_claude(program: str, environ: Mapping[str, str]) -> bytes:
 async def _ask_codex(program: str, environ: Mapping[str, str], folder: Path) -> bytes:
     with tempfile.TemporaryDirectory() as empty:
         on_path = {**environ, "PATH": f"{os.path.dirname(program)}:{environ.get('PATH', '')}"}
-        return json.dumps(await ask_new_server(folder if os.path.isdir(folder) else Path(empty), on_path, "model/list", {})).encode()
+        return json.dumps(await ask_new_server(folder if await trio.Path(folder).is_dir() else Path(empty), on_path, "model/list", {})).encode()
 
 
 async def ask_agents(environ: Mapping[str, str], codex_folder: Path) -> Choices:

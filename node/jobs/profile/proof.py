@@ -7,7 +7,6 @@ import secrets
 import shlex
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Protocol
 
 import trio
 
@@ -15,6 +14,7 @@ from node.jobs.plan.profile import Profile
 from node.jobs.profile.record import Checked
 from node.jobs.state.actions import Cancel, Placement, RunAgent, RunCommand
 from node.jobs.state.events import Ended, Event, Failed
+from node.jobs.work.ports import Machine
 
 PROOF_S = 1_800
 """Running time of a command that is proved; a slower one has failed."""
@@ -27,19 +27,6 @@ CANCEL_S = 3.0
 _NO_TESTS = re.compile(r"(?m)^Ran 0 tests in ")
 
 Perform = Callable[[RunAgent | RunCommand | Cancel], Awaitable[Event]]
-
-
-class Machine(Protocol):
-    """A machine that takes tasks."""
-
-    @property
-    def node(self) -> str: ...
-    @property
-    def name(self) -> str: ...
-    @property
-    def platform(self) -> str: ...
-    @property
-    def has_sandbox(self) -> bool: ...
 
 
 def checked_of(results: Sequence[tuple[Machine, Ended]], expected: str = "") -> Checked:

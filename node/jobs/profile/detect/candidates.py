@@ -74,7 +74,8 @@ def _text(files: Files, *paths: str) -> str:
 def _from_ci(files: Files) -> list[tuple[int, Check]]:
     paths = [path for path in files.contents if path.startswith(WORKFLOWS) or path == ".gitlab-ci.yml"]
     ranks: dict[str, tuple[int, Check]] = {}
-    for rank, command, path in sorted(((*one, path) for path in paths for one in parse_ci_untrusted(path, files.contents[path])), key=lambda one: one[0]):
+    found = [(*one, path) for path in paths for one in parse_ci_untrusted(path, files.contents[path])]
+    for rank, command, path in sorted(found, key=lambda one: one[0]):
         ranks.setdefault(command, (rank, Check(command, path)))
     return list(ranks.values())[:FROM_CI_MAX]
 

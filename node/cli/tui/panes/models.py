@@ -1,0 +1,145 @@
+"""Main pane with the table of models, for all repositories or for that of the current folder."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, ClassVar
+
+from textual import events
+
+from mesh.base.errors import Usage
+from node.cli.console import counted
+from node.cli.jobs.profile import current_folder
+from node.cli.table import Column, table_lines
+from node.cli.tui.client import NodeClient
+from node.cli.tui.messages import ClosePane
+from node.cli.tui.panes.line_view import DIM, YELLOW, Line
+from node.cli.tui.panes.pane import CLOSE_KEYS, ListPane, explained
+from node.config.models import check_field
+
+SCOPES = ("everywhere", "this repository")
+_FIELDS = ("model", "effort", "fallback")
+_HEADS = ("ROLE", Column("MODEL", least=12), "EFFORT", Column("FALLBACK", least=12), Column("FROM", 1))
+_NONE, _CUSTOM = "(none)", "custom…"
+_ABOUT = {
+    "lead": "Plans a goal, and helps steps that are stuck.", "writer.small": "Writes steps of one file.", "writer.medium": "Writes steps of up to three files.",
+    "writer.hard": "Writes steps on central files.", "reviewer": "Reviews each step.", "helper": "Looks for a repository's profile.",
+    "brainstorm": "Drafts a design.",
+}  # fmt: skip
+
+Row = dict[str, Any]
+
+
+class ModelsPane(ListPane):
+    """The rows by role; changes are collected, and ``w`` saves them."""
+
+    HELP: ClassVar[Any] = (
+        ("j k g G", "choose a role, or a model"), ("Enter", "pick its model"), ("e", "take the next effort"), ("f", "pick its fallback"), ("x", "reset the row"),
+        ("r", "ask the agents for their models again"), ("← →", "everywhere, this repository"), ("w", "save"), *CLOSE_KEYS,
+    )  # fmt: skip
+    DEFAULT_CSS = "ModelsPane > .list { height: 1fr; max-height: 100%; } ModelsPane > .detail { height: 4; }"
+
+    def __init__(self, client: NodeClient) -> None:
+        super().__init__(client)
+        self._scope = 0
+        self._rows: list[Row] = []
+        self._changes: dict[tuple[int, str], Row | None] = {}
+        """New rows by scope and role; None resets one."""
+        self._picking: tuple[Row, str] | None = None
+
+    async def follow(self) -> None:
+        """Read the rows of the scope."""
+        await self._read(refresh=False)
+        self.set_trouble("")
+
+    async def _read(self, *, refresh: bool) -> None:
+        scope = self._scope
+        rows = await self.client.call("models.show", {"cwd": current_folder() if scope else None, "refresh": refresh})
+        if scope == self._scope:
+            self._rows = rows
+        self.draw()
+
+    def _shown(self, row: Row) -> Row:
+        if (self._scope, row["role"]) not in self._changes:
+            return row
+        change = self._changes[self._scope, row["role"]]
+        return row | (change or dict.fromkeys(_FIELDS)) | {"from": "not saved" if change else "reset"}
+
+    def draw(self) -> None:
+        """Show the table, or the choices for one field."""
+        unsaved = f", {counted(len(self._changes), 'change')} not saved" if self._changes else ""
+        self.set_tabs((*SCOPES, f" models{unsaved}"), SCOPES[self._scope])
+        rows = [self._shown(row) for row in self._rows]
+        if self._picking:
+            self.entries.show([Line(name, item=name, one_row=True) for name in (_NONE, *rows[0]["choices"], _CUSTOM)] if rows else [])
+            self.show_detail(None, [Line(f"the {self._picking[1]} of {self._picking[0]['role']}")])
+            self.set_keys("Enter take it  r ask the agents  Esc back")
+            return
+        head, *lines = table_lines(_HEADS, [[row[name] for name in ("role", *_FIELDS, "from")] for row in rows], columns=self.entries.columns)
+        styles = [YELLOW if (self._scope, row["role"]) in self._changes else "" for row in rows]
+        self.entries.show([Line(head, DIM, one_row=True), *(Line(line, style, item=row["role"], one_row=True) for row, line, style in zip(rows, lines, styles, strict=True))])
+        self.show_detail(None, [Line(_ABOUT.get(str(self.entries.item), "reading…")), Line("A dash leaves it to the agent. Running jobs keep their models.", DIM)])
+        self.set_keys("Enter model  e effort  f fallback  x reset  w save  ← → scope")
+
+    def press(self, key: str, event: events.Key) -> bool:
+        """Change the chosen row, the scope, or save."""
+        row = next((self._shown(row) for row in self._rows if row["role"] == self.entries.item), None)
+        if key == "r":
+            self.tell("asking the agents")
+            self.start(partial(self._read, refresh=True))
+        elif self._picking:
+            return key in ("enter", "q", "escape") and self._picked(*self._picking, str(self.entries.item) if key == "enter" else None)
+        elif key in ("left", "right", "h", "l"):
+            self._scope, self._rows = 1 - self._scope, []
+            self.reload()
+        elif key == "w":
+            self.start(self._save)
+        elif key in ("q", "escape") and self._changes:
+            self.ask_key(f"{counted(len(self._changes), 'change')} not saved:  w save  d discard", {"w": partial(self.start, self._save), "d": partial(self.post_message, ClosePane())})
+        elif row and key in ("enter", "f"):
+            self._picking = row, (field := "model" if key == "enter" else "fallback")
+            self.draw()
+            self.entries.go_to(row[field] if row[field] in row["choices"] else _NONE)
+        elif row and key == "e":
+            efforts = [None, *row["efforts"]]
+            self._change(row, "effort", efforts[(efforts.index(row["effort"]) + 1) % len(efforts)] if row["effort"] in efforts else None)
+        elif row and key == "x":
+            self._changes[self._scope, row["role"]] = None
+        else:
+            return False
+        self.draw()
+        return True
+
+    def _picked(self, row: Row, field: str, name: str | None) -> bool:
+        self._picking = None
+        if name == _CUSTOM:
+            self._ask(row, field, row[field] or "")
+        elif name is not None:
+            self._change(row, field, None if name == _NONE else name)
+        self.draw()
+        self.entries.go_to(row["role"])
+        self.draw()
+        return True
+
+    def _ask(self, row: Row, field: str, text: str, problem: str = "") -> None:
+        def typed(text: str) -> None:
+            try:
+                self._change(row, field, check_field(field, text.strip()) or None)
+            except Usage as error:
+                self._ask(row, field, text, explained(error))
+            self.draw()
+
+        self.ask_text(problem or "AGENT:MODEL", typed, text)
+
+    def _change(self, row: Row, field: str, value: str | None) -> None:
+        self._changes[self._scope, row["role"]] = {name: row[name] for name in _FIELDS} | {field: value}
+
+    async def _save(self) -> None:
+        self.tell("saving" if self._changes else "nothing to save")
+        for (scope, role), change in list(self._changes.items()):
+            fields = {"reset": True} if change is None else {name: value or "" for name, value in change.items()}
+            await self.client.call("models.set", {"cwd": current_folder(), "role": role, "repo": bool(scope), **fields})
+            if self._changes.get((scope, role), change) == change:
+                self._changes.pop((scope, role), None)
+            self.tell("saved")
+        await self._read(refresh=False)

@@ -1,0 +1,125 @@
+"""Main pane with the profile of the current folder's repository, as a form."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from functools import partial
+from typing import Any, ClassVar
+
+from textual import events
+
+from node.cli.jobs.profile import current_folder, proof_text, status_text, value_text
+from node.cli.tui.client import NodeClient
+from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line
+from node.cli.tui.panes.pane import CLOSE_KEYS, ListPane, field_lines
+
+READ_S = 2.0
+"""Time between two readings of the profile."""
+_ADVANCED = "Advanced"
+_GROUPS = {
+    "How work is checked": {"check": "Full check", "test_one": "One test"},
+    "Your repository": {"source": "Source code", "protected": "Protected"},
+    "Delivery": {"deliver": "Accepted work"},
+    _ADVANCED: {"test_passed": "Sign of a pass", "affected": "Affected tests", "hub": "Central files", "generated": "Generated", "env": "Variables"},
+}
+
+Row = dict[str, Any]
+
+
+class ProfilePane(ListPane):
+    """The keys of a profile. An edit is run once and stored if it passes; while there is a proposal it changes only that."""
+
+    HELP: ClassVar[Any] = (
+        *ListPane.DETAIL_KEYS, ("e Enter", "edit"), ("u", "use the proposal"), ("x", "reject it"), ("d", "detect"), ("a", "fold or unfold Advanced"),
+        ("o", "show or hide the output"), ("s r", "after a failed edit: save it anyway, revert"), *CLOSE_KEYS,
+    )  # fmt: skip
+    DEFAULT_CSS = "ProfilePane > .list { max-height: 65%; }"
+
+    def __init__(self, client: NodeClient) -> None:
+        super().__init__(client)
+        self._found: Row | None = None
+        self._edits: dict[str, tuple[str, Row | None]] = {}
+        """Values that are not stored, by key, each with the result of its run; None while it runs."""
+        self._is_unfolded = self._shows_output = False
+
+    async def follow(self) -> None:
+        """Keep the profile current."""
+        while True:
+            await self._call("show")
+            self.set_trouble("")
+            await asyncio.sleep(READ_S)
+
+    async def _call(self, word: str, **args: object) -> None:
+        self._found = await self.client.call(f"profile.{word}", {"cwd": current_folder(), **args})
+        self.draw()
+
+    def _row(self, key: object) -> Row | None:
+        return next((row for row in (self._found or {}).get("keys", ()) if row["key"] == key), None)
+
+    def _lines(self, found: Row) -> Iterator[Line]:
+        yield Line(status_text(found), YELLOW if found["state"] != "ready" else "")
+        yield from (Line(command, head="would run  ") for command in found["unproved"])
+        for group, labels in _GROUPS.items():
+            rows = [row for key in labels if (row := self._row(key)) and (group != _ADVANCED or self._is_unfolded or row["changed"] or key in self._edits)]
+            yield Line(group + " ▸" * (len(rows) < len(labels)), BOLD)
+            for row in rows:
+                key, checked = row["key"], row["checked"]
+                text, mark, style = value_text(row["value"]) or "-", "✓" if checked and checked["ok"] else " ", YELLOW if row["changed"] else ""
+                if key in self._edits:
+                    text, mark, style = (self._edits[key][0], "✗", RED) if self._edits[key][1] else (self._edits[key][0], "…", DIM)
+                yield Line(text, style, f"{mark} {labels[key]:<15}", head_style="", item=key, one_row=True)
+
+    def draw(self) -> None:
+        """Show the form, and the chosen row in full."""
+        found = self._found
+        self.set_title("Profile", found["repository"] if found else "")
+        self.entries.show(list(self._lines(found)) if found else [])
+        if found and (row := self._row(self.entries.item)):
+            typed, failed = self._edits.get(row["key"], (None, None))
+            checked = failed or (None if typed is not None else row["checked"])
+            fields = [("value", value_text(row["value"]) if typed is None else typed), ("in use", value_text(row["used"]) if row["changed"] or typed is not None else "")]
+            lines = [Line(row["about"], head=f"{row['key']}  "), *field_lines([*fields, ("result", checked and proof_text(checked))])]
+            tried = [(f"$ {one['command']}", one["checked"]) for one in found["tried"]] if row["key"] == "check" else []
+            for head, one in [("output", checked), *tried] if self._shows_output else ():
+                lines += [Line(head, BOLD), *map(Line, one["tail"].splitlines())] if one else []
+            self.show_detail(row["key"], lines)
+            self.set_keys("s save anyway  r revert  o output  e edit" if failed else "u use this  x reject  " * (found["state"] == "proposed") + "e edit  d detect  a advanced  o output")
+
+    def press(self, key: str, event: events.Key) -> bool:
+        """Edit the chosen row, or act on the whole profile."""
+        found, row = self._found, self._row(self.entries.item)
+        if found is None or row is None:
+            return False
+        typed, failed = self._edits.get(row["key"], (value_text(row["value"]), None))
+        if key in ("e", "enter"):
+            self.ask_text(f"{row['key']}:", lambda text: self.start(partial(self._edit, row["key"], text)), typed)
+        elif key == "s" and failed:
+            self.start(partial(self._edit, row["key"], typed, anyway=True))
+        elif key == "r" and failed:
+            del self._edits[row["key"]]
+        elif key in ("u", "d"):
+            self.start(partial(self._call, "use" if key == "u" else "detect", detach=True, digest=found["digest"]))
+        elif key == "x":
+            self.ask_key("reject it, and end the jobs that wait for it?  y yes", {"y": partial(self.start, partial(self._call, "reject"))})
+        elif key in ("a", "o"):
+            self._is_unfolded, self._shows_output = self._is_unfolded != (key == "a"), self._shows_output != (key == "o")
+        else:
+            return super().press(key, event)
+        self.draw()
+        return True
+
+    async def _edit(self, key: str, text: str, *, anyway: bool = False) -> None:
+        of_proposal = any(row["changed"] for row in (self._found or {}).get("keys", ()))
+        self._edits[key] = text, None
+        self.draw()
+        try:
+            args = {"cwd": current_folder(), "key": key, "value": text, "anyway": anyway, "proposal": of_proposal}
+            found = self._found = await self.client.call("profile.edit", args, timeout_s=None)
+        finally:
+            self._edits.pop(key, None)
+        if found["stored"]:
+            self.tell("changed in the proposal; u uses it" if of_proposal else "saved")
+        else:
+            self._edits[key] = text, found["checked"]
+        self.draw()
