@@ -23,6 +23,7 @@ EXPLAINED = {
     r"terminal\.type refused \(late\).*": "keys met a cut link or a busy machine, and are never typed late",
     r"a request for a report failed: .*": "a report waits only 5 s for a machine behind a cut link, or a busy one",
     r"a question of another machine about holds failed: the channel ended: the other side closed it": "its page was closed, or its wait ended",
+    r"the cancellation of task \w+ could not be sent yet: .*": "a task is cancelled during a cut; it is sent again afterwards",
     r"circuit .* is closed: .*": "a relayed link ends when a direct one is back",
 }
 """Messages of the level ``info`` that the soak's own acts cause, with the reason."""
