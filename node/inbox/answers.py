@@ -68,7 +68,7 @@ def decision_refusal(me: Member, sender: Member | None, named: Sequence[NodeId])
     if sender is not None and not sender.mine:
         return Refused("only machines of the same owner may answer this", reason="other_person")
     rejected = may_answer(me, sender, me.node, named)
-    return rejected and Refused(rejected.detail, reason=rejected.reason)
+    return None if rejected is None else Refused(rejected.detail, reason=rejected.reason)
 
 
 def check_decision(item: Item, answer: AnswerBody, me: Member, answerer: Member, named: Sequence[NodeId], now_ms: int) -> None:

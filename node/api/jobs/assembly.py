@@ -29,9 +29,9 @@ async def assemble(operate: OperateParts, database: Database, anchor: Path, nurs
     """Start all services, and go on with the unfinished jobs."""
     node = operate.node
     parts = JobParts(node, operate, database)
-    parts.work = open_work(node, nursery, None, lambda: node.live.current.jobs_alone_s)
+    parts.work = open_work(node, nursery)
     profiles = open_profiles(operate, nursery, parts.work)
-    parts.history = start_history(parts, nursery, parts.work, profiles.profiles)
+    parts.history = start_history(parts, nursery)
 
     def announce(event: str, text: str) -> None:
         nursery.start_soon(partial(node.notices.announce, event, text, desktop=node.live.notify()))

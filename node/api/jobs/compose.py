@@ -64,6 +64,7 @@ class LazyJobs:
                     from node.api.jobs.assembly import assemble
 
                     self._loaded = await assemble(self._parts, self._database, anchor_file(self._parts), self._nursery)
+        assert self._loaded is not None
         return self._loaded
 
     async def call(self, call: Call) -> object:
@@ -115,7 +116,7 @@ class LazyJobs:
     def _count_jobs(self, before_ms: int) -> int:
         """Count the unfinished jobs, and those that finished before a time."""
         query = "SELECT count(*) FROM job WHERE ended_ms IS NULL OR ended_ms < ?"
-        return int(self._database.read(lambda connection: connection.execute(query, (before_ms,)).fetchall())[0][0])
+        return int(self._database.read(lambda connection: connection.execute(query, (before_ms,)).get))
 
     def _is_needed(self) -> bool:
         node = self._parts.node

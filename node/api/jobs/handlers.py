@@ -20,7 +20,6 @@ from node.control.caller import RUN_IT_YOURSELF
 from node.control.protocol import PROMPT_BYTES_MAX
 from node.control.server import VerbHandler
 from node.daemon.machine_names import find_machine
-from node.jobs.lead.documents import document_of
 from node.jobs.line.line import Line
 from node.jobs.plan.checks import check_graph
 from node.jobs.plan.errors import PlanError
@@ -132,6 +131,8 @@ class JobHandlers:
         id_, name = self.fleet.id_here(call), call.optional_text("document", bytes_max=16)
         if name is None:
             return await self._whole(id_)
+        from node.jobs.lead.documents import document_of
+
         with self.fleet.here.using(id_) as run:
             return {"job": id_, "document": name, "text": document_of(run.job, name)}
 

@@ -163,6 +163,8 @@ class Handover:
             await self._take_pack(receive_parts(channel), base, base.commit)
             try:
                 await refs.change([*(f"update {refs.prefix}{name} {base.commit}" for name in ("base", "line")), f"update HEAD {base.commit}"])
+                if not is_asked:  # The sender's user has agreed, as for a task.
+                    await jobs.ports.work.agree_setup(Path(base.top), base.commit)
                 text = to_toml(gift.brief.plan) if gift.brief.plan else gift.brief.text
                 return await jobs.create(gift.job, gift.brief, Origin(base, given_by=base32(sender.node), approval=text if is_asked else ""))
             except BaseException:

@@ -30,8 +30,8 @@ from node.jobs.service.runner import FAULTS, JobRun
 from node.jobs.service.start import UNFINISHED_MAX, Brief, StartRequest, check_agent
 from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Json, Origin, Stored, UnreadableJob
 from node.jobs.state.actions import Action, Ask, Record
-from node.jobs.state.events import Conditions, Event, Order
-from node.jobs.state.job import ENDED, Job
+from node.jobs.state.events import Conditions, Ended, Event, Order
+from node.jobs.state.job import ENDED, Job, Settings
 from node.jobs.work.work import Work
 from node.journal.journal import Journal
 from node.tasks.requester.agent_limits import caller_id
@@ -44,6 +44,8 @@ SWEEP_S = 3_600.0
 """Interval at which old jobs are deleted."""
 CLOSE_S = 5.0
 """Time for which an order that ends a job waits until its tasks and refs are gone."""
+UNCOUNTED_S = 5.0
+"""Time after the end of a task for which its cost is taken off the limits, since its machine may not have reported it yet."""
 GIVEN_D_MIN = 90
 """Days for which the base of a job that runs elsewhere is kept at least."""
 DAY_MS = 86_400_000
@@ -97,6 +99,7 @@ class Jobs:
         self._anchor = read_anchor(ports.anchor)
         self._runs: dict[str, JobRun] = {}
         self._held: dict[str, str] = {}
+        self._uncounted: list[tuple[float, float]] = []
         self._changed = trio.Event()
         self._starting = trio.Lock()
         ports.work.on_change = self._notify
@@ -287,6 +290,7 @@ class Jobs:
         )
         if left_usd is not None:
             others_usd = sum(other.reserved_usd for other in self._runs.values() if other is not run)
+            others_usd += sum(cost_usd for until_s, cost_usd in self._uncounted if trio.current_time() < until_s)
             left_usd = max(0, math.floor(round(100 * (left_usd - others_usd), 4))) / 100
         return Conditions(held=next(filter(None, reasons), ""), left_usd=left_usd, machines=run.machines)
 
@@ -302,6 +306,9 @@ class Jobs:
             if not self.followers[run.id] and (text := notice_of(name, run.job)):
                 self.ports.announce(name, text)
         if before is not None and run.job.left_usd is not None:
+            if isinstance(event, Ended) and event.cost_usd:
+                now_s = trio.current_time()
+                self._uncounted = [*(one for one in self._uncounted if now_s < one[0]), (now_s + UNCOUNTED_S, event.cost_usd)]
             self.wake()
         self._notify()
 
@@ -344,6 +351,7 @@ class Jobs:
 
         async def settle(option: str, _: str) -> str:
             if option == "run":
+                await self.ports.work.agree_setup(Path(run.origin.base.top), run.job.base)
                 await run.set_origin(msgspec.structs.replace(run.origin, approval=""))
                 done.set()
             elif option == "refuse":
@@ -354,7 +362,7 @@ class Jobs:
 
         what = f"job {run.id[:12]}: {giver.name if giver else 'another machine'} wants to run a job here"
         try:
-            decision = Decision(key, "gate", what, run.origin.approval, settle, ("run", "refuse"), run.job.project, barred=giver and giver.node)
+            decision = Decision(key, "gate", what, run.origin.approval, settle, ("run", "refuse"), run.job.project, barred=giver.node if giver else None)
             run.items[key] = await self.ports.decisions.open(decision)
             self._notify()
             await done.wait()
@@ -399,7 +407,7 @@ class Jobs:
 
     def _completed(self, summary: Json) -> Json:
         me = self.ports.context.directory.me
-        empty = Job(summary["job"], "", "", "", "", 0, engine.Settings(), state="cancelled")
+        empty = Job(summary["job"], "", "", "", "", 0, Settings(), state="cancelled")
         here = {} if summary.get("given_to") else {"node": base32(me.node), "name": me.name}
         return self.summary(empty, Origin(Base("", "", ""))) | summary | here
 
@@ -471,7 +479,7 @@ class Jobs:
         if id_ in store.unfinished():
             for task in store.tasks(id_) if with_tasks else ():
                 await self.ports.cancel_task(task)
-            ended = {"state": "cancelled", "reason": order.text or "it was given up", "ended": rfc3339(self.ports.context.now_ms()), "needs_person": False, "actions": []}
+            ended: Json = {"state": "cancelled", "reason": order.text or "it was given up", "ended": rfc3339(self.ports.context.now_ms()), "needs_person": False, "actions": []}
             await store.abandon(id_, store.summary(id_) | ended | {"steps": [], "inbox": []}, self.ports.context.now_ms())
             self.ports.journal.record("job.cancelled", job=id_, reason=ended["reason"])
         if run := self._runs.get(id_):

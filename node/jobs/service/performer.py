@@ -33,7 +33,7 @@ def history_origin(job: Job, origin: Origin) -> HistoryOrigin:
 
 def site_of(job: Job, origin: Origin) -> JobSite:
     """Return a job as its tasks know it."""
-    return JobSite(job=job.id, top=Path(origin.base.top), title=job.text.partition("\n")[0], by_agent=bool(origin.caller))
+    return JobSite(job=job.id, top=Path(origin.base.top), by_agent=bool(origin.caller))
 
 
 def remaining(job: Job, now: float) -> tuple[list[Remaining], int]:
@@ -127,10 +127,8 @@ class Performer:
             self.decisions.withdraw(action.id)
 
     async def finish(self, run: JobRun) -> None:
-        """Tell the history of a job's end, and drop the refs that it no longer needs."""
+        """Tell the history of a job's end, and drop the refs of a discarded one."""
         job = run.job
         await self.history.end(history_origin(job, run.origin), job.state, job.reason, job.line)
-        if job.state in ("accepted", "discarded"):
-            await self.work.release(site_of(job, run.origin))
         if job.state == "discarded":
             await Line(self.context, job.id, run.origin.base).remove()

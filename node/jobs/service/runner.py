@@ -18,6 +18,7 @@ from node.jobs.service.store import Change, JobStore, Json, Origin, Stored, deco
 from node.jobs.state.actions import Action, Ask, Cancel
 from node.jobs.state.events import Conditions, Event, Failed, Order, Started, Tick
 from node.jobs.state.job import ENDED, Job
+from node.jobs.steps.budget import reserved_usd
 
 LOOK_S = 5.0
 """Longest time between two looks at a job's conditions and its clock."""
@@ -87,7 +88,7 @@ class JobRun:
         self.origin = stored.origin
         self.outbox = {action.id: action for action in stored.outbox}
         self.is_closed = stored.is_closed
-        self.reserved_usd = _reserved_usd(self.job)
+        self.reserved_usd = reserved_usd(self.job)
         self.machines = self.job.machines
         self.stop = self.trouble = ""
         self.items: dict[str, str] = {}
@@ -142,12 +143,12 @@ class JobRun:
             if body == self._body and not (added or removed or self._is_new):
                 return
             # Before the write, during which another job may ask for the same money.
-            self.reserved_usd = max(self.reserved_usd, _reserved_usd(draft))
+            self.reserved_usd = max(self.reserved_usd, reserved_usd(draft))
             try:
                 await self._write(draft, self.origin, body, added=added, removed=removed, task=event.task if isinstance(event, Started) else "")
                 before, self.job, self._body = None if self._is_new else self.job, draft, body
             finally:
-                self.reserved_usd = _reserved_usd(self.job)
+                self.reserved_usd = reserved_usd(self.job)
             self.outbox = {id_: action for id_, action in outbox.items() if id_ not in removed}
             self.is_closed, self._is_new, self.trouble = False, False, ""
             self.wake()
@@ -245,10 +246,6 @@ class JobRun:
                 event = Failed(id=action.id, reason=error.message)
             if event is not None:
                 await self.insist(partial(self.apply, event))
-
-
-def _reserved_usd(job: Job) -> float:
-    return sum(step.reserved_usd for step in job.steps.values()) + sum(pending.reserved_usd for pending in job.pending.values())
 
 
 def _named(fault: BaseException) -> str:

@@ -147,6 +147,8 @@ class JobStore:
         for format_, origin, body, ended_ms in self._rows("SELECT format, origin, body, ended_ms FROM job WHERE id = ?", id_):
             if format_ > FORMAT:
                 raise UnreadableJob("a newer version of HiveMesh has stored it")
+            if not body:
+                raise UnreadableJob("it was given up")
             outbox = tuple(_decoded(_ACTIONS, data) for (data,) in self._rows("SELECT body FROM job_action WHERE job = ? ORDER BY rowid", id_))
             return Stored(_decoded(msgspec.json.Decoder(Origin), origin), body, outbox, ended_ms is not None)
         raise UnreadableJob("it has been deleted")

@@ -1,0 +1,30 @@
+"""The doors of jobs between machines: their messages, documents, and a job that is given away."""
+
+from __future__ import annotations
+
+import msgspec
+
+from node.jobs.line.base import Base
+from node.jobs.plan.plan import Plan, StepPlan
+from node.jobs.service.exchange import parse_document_untrusted
+from node.jobs.service.handover import Gift, parse_gift_untrusted
+from node.jobs.service.start import Brief
+from node.messages.jobs import JOB_MESSAGES, JobCall, JobEnd, JobPart
+from tests.fuzz.doors import Door
+
+_GIFT = Gift("a" * 26, Brief("tasks", Plan((StepPlan("one", run="true"),))), Base("", "", "0" * 40, project="shop"))
+
+
+def _gift(data: bytes) -> None:
+    gift = parse_gift_untrusted(parse_document_untrusted(data).args or {})
+    assert gift.job.isalnum()
+    assert gift.base.commit.isalnum()
+
+
+JOB_DOORS: dict[str, Door] = {
+    "node.jobs.service.exchange.parse_document_untrusted": Door(parse_document_untrusted, (b'{"result":{"jobs":[]}}', b'{"error":{"message":"no","exit":5}}')),
+    "node.jobs.service.handover.parse_gift_untrusted": Door(_gift, (msgspec.json.encode({"args": _GIFT}),)),
+    "mesh.base.codec.Registry.decode_untrusted jobs": Door(
+        lambda data: JOB_MESSAGES.decode_untrusted(data, bytes_max=1 << 16), tuple(map(JOB_MESSAGES.encode, (JobCall("job.show"), JobPart(b"{}"), JobEnd())))
+    ),
+}

@@ -1,0 +1,220 @@
+"""Real nodes: jobs in their store, in the inbox, and seen and steered from other machines. The steps are commands."""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from mesh.base.errors import MeshError
+from tests.process.nodes import Node, git, open_network, repository, until
+from tests.process.terminals import ask
+
+AGENT = {"CLAUDECODE": "1"}
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
+    with open_network(tmp_path_factory.mktemp("jobs")) as network:
+        yield network.mesh("laptop", "mini")
+
+
+def step(name: str, run: str, **more: object) -> dict[str, object]:
+    return {"name": name, "run": run, **more}
+
+
+def start(node: Node, folder: Path, *steps: dict[str, object], **options: object) -> str:
+    return str(ask(node, "job.start", cwd=str(folder), plan={"steps": list(steps)}, **options)["job"])
+
+
+def reaches(node: Node, job: str, state: str) -> dict[str, Any]:
+    return dict(until(f"the job is {state}", lambda: (row := ask(node, "job.show", job=job))["state"] == state and row))
+
+
+def item_of(node: Node, job: str) -> dict[str, Any]:
+    return dict(until("its item is listed", lambda: [one for one in ask(node, "inbox", whole_bytes=1 << 20) if job[:12] in one["what"]])[0])
+
+
+def waits_for(file: Path) -> str:
+    """A command that notes each of its starts beside a file, and ends when that exists."""
+    return f"echo x >> {file}.starts; while [ ! -e {file} ]; do sleep 0.1; done; echo done > out.txt"
+
+
+def starts(file: Path) -> int:
+    return len(noted.read_text().split()) if (noted := file.with_suffix(".starts")).exists() else 0
+
+
+def events(node: Node, job: str) -> list[str]:
+    return [row["event"] for row in node.lines("events") if row.get("job") == job]
+
+
+def test_a_job_is_seen_and_answered_from_another_machine_but_by_no_agent(fleet: list[Node], tmp_path: Path) -> None:
+    laptop, mini = fleet
+    folder, mended = repository(laptop, "seen"), tmp_path / "mended"
+    job = start(laptop, folder, step("one", f"echo 1 > one.txt; test -e {mended}", max_retries=0))
+    blocked = ask(mini, "job.follow", job=job[:8])
+    assert (blocked["name"], blocked["needs_person"], blocked["steps"][0]["state"]) == ("laptop", True, "needs_human")
+    item = item_of(mini, job)
+    assert ([item["id"]], item["kind"], item["mode"], item["can_answer"], item["complete"]) == (blocked["inbox"], "problem", "decision", True, True)
+    assert [row["name"] for row in ask(mini, "job.list")["jobs"] if row["job"] == job] == ["laptop"]
+    assert ["one" in row["why"] for row in ask(mini, "report", since_ms=0)["stopped"] if row["job"] == job] == [True]
+    assert mini.fault("answer", item["id"], "retry", code=5, **AGENT)["reason"] == "agent_caller"
+    mended.touch()
+    ask(mini, "answer", id=item["id"], answer="retry", digest=item["digest"])
+    with pytest.raises(MeshError, match="already answered on mini"):
+        ask(laptop, "answer", id=item["id"], answer="cancel")
+    assert ask(mini, "job.follow", job=job)["state"] == "ready"
+    with pytest.raises(MeshError, match="changes files on laptop"):
+        ask(mini, "job.accept", job=job)
+    assert ask(mini, "job.discard", job=job)["state"] == "discarded"
+    until("its refs are gone", lambda: job not in git(laptop, folder, "for-each-ref"))
+
+
+def test_a_job_given_to_another_machine_is_accepted_at_the_first(fleet: list[Node]) -> None:
+    laptop, mini = fleet
+    folder = repository(laptop, "given")
+    (folder / "a.txt").write_text("dirty\n")
+    job = start(laptop, folder, step("copy", "cp a.txt b.txt"), on="mini")
+    assert ask(laptop, "job.follow", job=job)["name"] == "mini"
+    assert [(row["name"], row["state"]) for row in ask(laptop, "job.list")["jobs"] if row["job"] == job] == [("mini", "ready")]
+    assert "+dirty" in ask(laptop, "job.diff", job=job)["diff"]
+    with pytest.raises(MeshError, match="is on laptop"):
+        ask(mini, "job.accept", job=job)
+    ask(laptop, "job.accept", job=job)
+    assert ((folder / "b.txt").read_text(), ask(mini, "job.show", job=job)["state"]) == ("dirty\n", "accepted")
+
+
+@pytest.mark.soak
+def test_a_given_job_goes_on_while_the_first_machine_sleeps_and_obeys_the_policy(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop, mini = network.mesh("laptop", "mini", options=())
+        folder, gate = repository(laptop), tmp_path / "gate"
+        steps = step("one", waits_for(gate), on="mini"), step("two", "cp out.txt two.txt", after=["one"], on="mini")
+        mini.ask("config", "set", "runs", "off")
+        with pytest.raises(MeshError, match="runs no tasks"):
+            start(laptop, folder, *steps, on="mini")
+        assert (ask(laptop, "job.list")["jobs"], "hivemesh" in git(laptop, folder, "for-each-ref")) == ([], False)
+        mini.ask("config", "set", "runs", "ask")
+        refused, job = (start(laptop, folder, *steps, on="mini") for _ in range(2))
+        assert ask(laptop, "job.follow", job=job)["needs_person"]
+        assert laptop.fault("allow", item_of(laptop, job)["id"], code=5)["reason"] == "requester"
+        mini.ask("deny", item_of(mini, refused)["id"])
+        assert (reaches(laptop, refused, "failed")["name"], starts(gate)) == ("mini", 0)
+        laptop.end()
+        mini.ask("allow", item_of(mini, job)["id"])
+        gate.touch()
+        reaches(mini, job, "ready")
+        mini.end()
+        laptop.up()
+        assert ask(laptop, "job.list")["unreachable"] == ["mini"]
+        assert "mini" in laptop.fault("job", "show", job, code=4)["message"]
+        mini.up()
+        until("they are linked", lambda: laptop.sees(mini))
+        laptop.ask("job", "accept", job, cwd=folder)
+        assert ((folder / "two.txt").read_text(), starts(gate)) == ("done\n", 1)
+
+
+@pytest.mark.soak
+def test_agents_c_check_8_a_hold_lets_running_steps_end_and_starts_none(fleet: list[Node], tmp_path: Path) -> None:
+    laptop, mini = fleet
+    folder, first, second = repository(laptop, "held"), tmp_path / "first", tmp_path / "second"
+    job = start(laptop, folder, step("one", waits_for(first)), step("two", waits_for(second), after=["one"]))
+    until("the first step runs", lambda: starts(first))
+    mini.ask("hold", "on")
+    try:
+        first.touch(), second.touch()
+        until("it is merged", lambda: ask(laptop, "job.show", job=job)["steps"][0]["state"] == "done")
+        assert ("on hold" in reaches(laptop, job, "held")["reason"], starts(second)) == (True, 0)
+        later = start(laptop, folder, step("one", "true"))
+        assert ask(laptop, "job.show", job=later)["state"] == "held"
+        assert laptop.fault("job", "start", "a goal", code=5, cwd=folder)["reason"] == "hold"
+    finally:
+        mini.ask("hold", "off")
+    assert [reaches(laptop, one, "ready")["job"] for one in (job, later)] == [job, later]
+
+
+@pytest.mark.soak
+def test_an_agent_starts_one_limited_job_in_its_own_project_and_steers_none(fleet: list[Node], tmp_path: Path) -> None:
+    laptop, _ = fleet
+    own, other, gate = repository(laptop, "own"), repository(laptop, "other"), tmp_path / "gate"
+    persons = start(laptop, other, step("one", waits_for(gate)))
+    (tmp_path / "tasks.toml").write_text('[[task]]\nname = "one"\nrun = "true"\n')
+    script = tmp_path / "claude"
+    shutil.copy(shutil.which("sh") or "", script)
+    run = " ".join(laptop.words("--json", "job"))
+    lines = [
+        f"(cd {other}; {run} run {tmp_path}/tasks.toml --detach)", f"{run} run {tmp_path}/tasks.toml --detach --yes", f"{run} run {tmp_path}/tasks.toml --detach --budget-usd 99",
+        f"{run} run {tmp_path}/tasks.toml --detach", *(f"{run} {verb} {persons}" for verb in ("show", "cancel", "approve", "accept", "discard", "retry")),
+    ]  # fmt: skip
+    laptop.prefix, laptop.program, program = [], (str(script), "-c", "; ".join(f"{line} >/dev/null 2>&1; echo $?" for line in lines)), laptop.program
+    try:
+        codes = laptop.run(cwd=own).out.split()
+    finally:
+        laptop.program = program
+        gate.touch()
+    assert codes == ["5", "5", "0", *["5"] * 7]
+    (row,) = (row for row in ask(laptop, "job.list")["jobs"] if row["project"] == "own")
+    assert row["budget_usd"] == 8
+    ask(laptop, "job.cancel", job=row["job"])
+
+
+@pytest.mark.soak
+def test_agents_c14_a_restart_keeps_the_item_and_a_copy_of_the_home_runs_nothing(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop = network.node("laptop").up()
+        folder, first, second = repository(laptop), tmp_path / "first", tmp_path / "second"
+        asking = start(laptop, folder, step("red", "false", max_retries=0))
+        job = start(laptop, folder, step("one", waits_for(first)), step("two", waits_for(second), after=["one"]))
+        before = item_of(laptop, asking)
+        until("the first step runs", lambda: starts(first))
+        assert "jobs" in laptop.fault("mesh", "rotate-key", "--yes", code=5)["message"]
+        assert "unfinished jobs: 2" in laptop.run("down").err
+        laptop.end(None)
+        shutil.copytree(laptop.home, tmp_path / "copy", symlinks=True, ignore=shutil.ignore_patterns("*.sock", "*.fifo", "tasks"))
+        laptop.up()
+        assert [item_of(laptop, asking)[name] for name in ("id", "digest")] == [before["id"], before["digest"]]
+        first.touch(), second.touch()
+        reaches(laptop, job, "ready")
+        copy = network.node("copy").up()
+        row = ask(copy, "job.follow", job=job)
+        assert (row["state"], "copy" in row["reason"], ask(copy, "inbox")) == ("held", True, [])
+        assert "cannot" not in copy.fault("job", "retry", job, code=5)["message"]
+        assert ask(copy, "job.discard", job=job)["state"] == "cancelled"
+        copy.ask("job", "resume", asking)
+        item_of(copy, asking)
+        laptop.ask("job", "accept", job, cwd=folder)
+        assert (starts(first), starts(second)) == (1, 1)
+        assert {"job.started", "job.running", "job.step", "job.ready", "job.ordered", "job.accepted"} <= set(events(laptop, job))
+
+
+@pytest.mark.soak
+def test_a_damaged_or_newer_row_stops_only_its_job_and_old_jobs_go_with_their_refs(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop = network.node("laptop").up()
+        folder, gate = repository(laptop), tmp_path / "gate"
+        old = start(laptop, folder, step("one", "echo 1 > one.txt"))
+        ask(laptop, "job.follow", job=old)
+        damaged, newer, sound = (start(laptop, folder, step("red", f"test -e {gate}", max_retries=0)) for _ in range(3))
+        assert all(item_of(laptop, job) for job in (damaged, newer, sound))
+        laptop.end()
+        with closing(sqlite3.connect(laptop.home / "tasks.db")) as database, database:
+            database.execute("UPDATE job SET body = x'7b00', summary = x'ff' WHERE id = ?", (damaged,))
+            database.execute("UPDATE job SET format = 99 WHERE id = ?", (newer,))
+            database.execute("UPDATE job SET ended_ms = ended_ms - 91 * 86400000 WHERE id = ?", (old,))
+            database.execute("UPDATE task SET ended_ms = ended_ms - 91 * 86400000, fetched_ms = 1")
+        laptop.up()
+        until("the old job is gone", lambda: old not in str(ask(laptop, "job.list", all=True)))
+        assert old not in git(laptop, folder, "for-each-ref")
+        rows = {row["job"]: row for row in ask(laptop, "job.list")["jobs"]}
+        assert ("damaged" in rows[damaged]["reason"], "newer" in rows[newer]["reason"]) == (True, True)
+        laptop.run("job", "list"), laptop.run("job", "show", damaged)
+        assert laptop.ask("task", ask(laptop, "job.show", job=sound)["steps"][0]["task"])["state"] == "failed"
+        gate.touch()
+        laptop.ask("job", "retry", sound)
+        reaches(laptop, sound, "ready")
+        assert ask(laptop, "job.cancel", job=damaged)["state"] == "cancelled"
