@@ -417,5 +417,5 @@ def _refuse_strangers_tree(member: Member, cwd: Path) -> None:
 
 
 def busy(runs: Tasks) -> Callable[[], int]:
-    """Return a function that counts the unfinished tasks that this machine requested or runs."""
-    return lambda: sum(not task.final for task in runs.tasks())
+    """Return a function that counts the unfinished tasks that this machine requested or runs, and its unfinished jobs."""
+    return lambda: sum(not task.final for task in runs.tasks()) + runs.context.store.count_jobs()

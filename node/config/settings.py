@@ -158,7 +158,7 @@ SETTINGS: tuple[Setting, ...] = (
         "limits.resume", "choice", "ask", "A session that stopped at its quota, at the reset: ask (the inbox offers to go on), auto (it goes on) or off.",
         choices=("ask", "auto", "off"),
     ),
-    Setting("jobs.parallel", "number", 4, "Steps of one job that run at the same time, unless its plan or --parallel says otherwise.", 1, 32),
+    Setting("jobs.parallel", "number", 4, "Steps of a planned job that are written at the same time, unless its plan or --parallel says otherwise.", 1, 32),
     Setting("jobs.alone_s", "number", 0, "Seconds without any other own machine after which jobs start nothing, as a hold could go unheard; 0 never.", 0, 604_800),
     Setting("jobs.stall_s", "number", 600, "Seconds without output, child process and processor time after which the agent of a step is ended; 0 never.", 0, 86_400),
     Setting("jobs.handoff_pct", "number", 80, "Used percentage of its context from which a job's lead is replaced by a fresh one.", 10, 100),

@@ -21,6 +21,7 @@ from tests.fuzz.doors_hold import HOLD
 from tests.fuzz.doors_hooks import HOOKS
 from tests.fuzz.doors_inbox import INBOX
 from tests.fuzz.doors_index import INDEX
+from tests.fuzz.doors_jobs import JOB_DOORS
 from tests.fuzz.doors_join import JOIN
 from tests.fuzz.doors_line import LINE_DOORS
 from tests.fuzz.doors_links import LINKS
@@ -56,6 +57,7 @@ DOORS |= {**BUDGETS, **CHECKPOINTS, **HOLD, **QUOTA, **SPEND}
 DOORS |= {**BACKUP, **PHONE, **UPDATE, **WEB}
 DOORS |= PLAN_DOORS
 DOORS |= LINE_DOORS
+DOORS |= JOB_DOORS
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])

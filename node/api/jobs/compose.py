@@ -52,6 +52,7 @@ class LazyJobs:
     def __init__(self, parts: OperateParts, nursery: trio.Nursery) -> None:
         self._parts, self._nursery = parts, nursery
         self._database = next(one for one in parts.databases if one.path == parts.node.home.tasks_db)
+        self._count_jobs = parts.node.runs.context.store.count_jobs
         self._loaded: JobParts | None = None
         self._loading = trio.Lock()
 
@@ -112,11 +113,6 @@ class LazyJobs:
             except MeshError as error:
                 _log.error("the jobs cannot be loaded: %s", error.message)
             await trio.sleep(LOOK_S)
-
-    def _count_jobs(self, before_ms: int) -> int:
-        """Count the unfinished jobs, and those that finished before a time."""
-        query = "SELECT count(*) FROM job WHERE ended_ms IS NULL OR ended_ms < ?"
-        return int(self._database.read(lambda connection: connection.execute(query, (before_ms,)).get))
 
     def _is_needed(self) -> bool:
         node = self._parts.node

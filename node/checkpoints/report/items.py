@@ -82,7 +82,7 @@ def _of_jobs(rows: Sequence[Entry]) -> Iterator[ReportItem]:
 def _of_tasks(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportItem]:
     for id_, row in {_text(row.fields, "task"): row for row in rows if row.event.startswith("task.")}.items():
         task = sources.task(id_)
-        if task is None or not task.final or (task.spec.terminal and task.state in ("done", "cancelled")):
+        if task is None or not task.final or task.spec.step is not None or (task.spec.terminal and task.state in ("done", "cancelled")):
             continue
         spec, result = task.spec, task.result
         what = spec.agent.prompt if spec.agent else " ".join(word.decode(errors="replace") for word in spec.argv)

@@ -39,7 +39,7 @@ def site_of(job: Job, origin: Origin) -> JobSite:
 def remaining(job: Job, now: float) -> tuple[list[Remaining], int]:
     """Return the unfinished steps of a job for an estimate, and the number that may run at one time."""
     steps = [
-        Remaining(name, step.plan.size if job.is_planned else "file", step.plan.after, now - step.began if step.state in STEP_ACTIVE and step.began else 0)
+        Remaining(name, (step.plan.size or "M") if job.is_planned else "file", step.plan.after, now - step.began if step.state in STEP_ACTIVE and step.began else 0)
         for name, step in job.steps.items()
         if step.state not in STEP_ENDED
     ]
@@ -70,7 +70,8 @@ class Performer:
             return await Line(self.context, run.id, run.origin.base).perform(action)
         if isinstance(action, Record):
             step = run.job.steps.get(action.step)
-            await self.history.record(history_origin(run.job, run.origin), action, brief=step.plan.prompt if step else "", line=run.job.line)
+            brief, output = step.plan.prompt if step else "", step.failure.output if step and step.failure else ""
+            await self.history.record(history_origin(run.job, run.origin), action, brief=brief, line=run.job.line, output=output)
             return Done(id=action.id)
         if isinstance(action, Ask):
             await self._ask(run, action)
@@ -116,7 +117,8 @@ class Performer:
             return f"to follow the job: hivemesh job show {run.id[:12]}"
 
         job, text = run.job, action.text
-        if action.kind == "gate" and (estimate := self.history.estimate(history_origin(job, run.origin), *remaining(job, 0))):
+        if action.kind == "gate" and job.steps:
+            estimate = self.history.estimate(history_origin(job, run.origin), *remaining(job, self.context.now_ms() / 1000))
             text = f"{text.rstrip()}\n\n{estimate_text(estimate)}"
         try:
             run.items[action.id] = await self.decisions.open(Decision(action.id, action.kind, f"job {run.id[:12]}: {action.title}", text, settle, action.options, job.project))

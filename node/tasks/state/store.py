@@ -584,6 +584,10 @@ class TaskStore:
         """Count every recorded task of one side and one requester."""
         return self._database.read(lambda connection: count_tasks(connection, side, requester))
 
+    def count_jobs(self, before_ms: int = -1) -> int:
+        """Count the unfinished jobs, and those that finished before a time."""
+        return int(self._database.read(lambda connection: connection.execute("SELECT count(*) FROM job WHERE ended_ms IS NULL OR ended_ms < ?", (before_ms,)).get))
+
     def count_by_state(self) -> Counter[tuple[str, str]]:
         """Count the stored attempts at tasks by side and state, without terminals."""
         return self._database.read(count_by_state)
