@@ -10,6 +10,7 @@ from tests.bench import (
     bench_gate,
     bench_git,
     bench_health,
+    bench_history,
     bench_hive,
     bench_hold,
     bench_hook,
@@ -44,6 +45,7 @@ if __name__ == "__main__":
     bench_gate.main()
     bench_hook.main()
     bench_hive.main()
+    bench_history.main()
     bench_terminals.main()
     bench_screen.main()
     bench_reach.main()

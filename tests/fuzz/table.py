@@ -16,6 +16,7 @@ from tests.fuzz.doors_checkpoints import CHECKPOINTS
 from tests.fuzz.doors_code import CODE
 from tests.fuzz.doors_documents import DOCUMENT_DOORS
 from tests.fuzz.doors_gate import GATE
+from tests.fuzz.doors_history import HISTORY_DOORS
 from tests.fuzz.doors_hive import HIVE
 from tests.fuzz.doors_hold import HOLD
 from tests.fuzz.doors_hooks import HOOKS
@@ -56,6 +57,7 @@ DOORS |= {**ATTACH, **CHECKOUTS, **MOVE, **REACH, **SCREEN, **TERMINALS}
 DOORS |= {**BUDGETS, **CHECKPOINTS, **HOLD, **QUOTA, **SPEND}
 DOORS |= {**BACKUP, **PHONE, **UPDATE, **WEB}
 DOORS |= PLAN_DOORS
+DOORS |= HISTORY_DOORS
 DOORS |= LINE_DOORS
 DOORS |= JOB_DOORS
 

@@ -2,6 +2,7 @@
 
 A command counts like a session with one call. A delegated agent counts for that agent's accuracy in the project, and the
 reason why it failed as a failure. Tasks that were cancelled, refused or lost say nothing about the work.
+The commands of jobs are left to their history, which counts a failure once for each job.
 """
 
 from __future__ import annotations
@@ -90,6 +91,8 @@ class TaskEnds:
         if agent := task.spec.agent:
             head = (source, ACCURACY, origin.project, task.ended_ms or task.created_ms, TASK_TOOL, agent.agent)
             await self._curator.count([Finding(*head, positive=task.state == "done", agent=agent.agent, session=task.text_id)])
+        elif task.spec.step is not None:
+            return
         output = "" if agent else await self._last_output(task)
         await self._observer.add(await trio.to_thread.run_sync(lambda: origin.stored(sightings_of(task, output))))
 

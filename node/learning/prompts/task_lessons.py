@@ -50,10 +50,10 @@ class TaskLessons:
     async def text_for(self, task: Task, tree: Path) -> str:
         """Return the lessons for a task that starts now.
 
-        A continued conversation has its own already, and a slash command would take them for its arguments.
+        A continued conversation and a job's step have their own already, and a slash command would take them for its arguments.
         """
         agent = task.spec.agent
-        if agent is None or agent.continues or _SLASH_COMMAND.match(agent.prompt):
+        if agent is None or agent.continues or task.spec.step is not None or _SLASH_COMMAND.match(agent.prompt):
             return ""
         find_work = partial(task_work, task.spec.project, str(tree), os.fsdecode(task.spec.folder), agent.prompt)
         curriculum = await self._teacher.curriculum(find_work, task.key.requester)
