@@ -18,7 +18,7 @@ from node.jobs.work.ended import ended_of, started_of
 from node.jobs.work.options import COMMAND, Option, options_of
 from node.jobs.work.placer import Demand, Placer
 from node.jobs.work.ports import JobSite
-from node.jobs.work.seats import NoSeat, Seat
+from node.jobs.work.seats import SANDBOX, NoSeat, Seat
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark, seated
 from node.messages.steps import StepSpec
 from node.messages.tasks import AskCapacity, TaskSpec
@@ -134,7 +134,7 @@ class ActionRun:
             raise Usage(f"there is no agent {unknown[:40]!r}; write {' or '.join(AGENTS)}")
         terms = StepSpec(step.job, read_only=step.read_only, is_unproved=step.is_unproved, is_begun=step.is_begun)
         question = AskCapacity(spec.kind, spec.repository, spec.timeout_s, spec.project, "", self._site.by_agent, terms)
-        return Demand(question, options, action.placement, read_requirements(action.placement.where), before.worker if before else None, self._excluded, tell=self._tell)
+        return Demand(question, options, action.placement, read_requirements([one for one in action.placement.where if one != SANDBOX]), before.worker if before else None, self._excluded, tell=self._tell)
 
     async def _submit(self, number: int, started: Callable[[Started], Awaitable[None]] | None) -> Task | Ended:
         shared, action, before = self._shared, self._action, self._conversation()

@@ -11,6 +11,8 @@ from node.jobs.work.options import Option
 from node.messages.tasks import Capacity
 from node.tasks.requester.placement import Candidate, Requirement, why_unfit
 
+SANDBOX = "sandbox"
+"""Condition of a placement that only machines with a sandbox meet."""
 LISTED_MAX = 6
 """Machines whose reasons a sentence gives; further ones are left out."""
 
@@ -107,6 +109,8 @@ def _why_not(offer: Offer, placement: Placement, requirements: Sequence[Requirem
         return "too old for jobs; update hivemesh there"
     if why := why_unfit(Candidate(offer.node, offer.name, capacity), requirements):
         return why
+    if SANDBOX in placement.where and not capacity.has_sandbox:
+        return "no sandbox"
     if placement.platforms and {capacity.platform, capacity.system, base32(offer.node)}.isdisjoint(placement.platforms):
         return "the repository's check was not proved there"
     return ""
