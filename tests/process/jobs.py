@@ -36,12 +36,19 @@ import sys
 import threading
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from io import BytesIO
 from pathlib import Path
 from typing import Any
 
+from mesh.base.db import Database
+from node.cli.client import call
+from node.home.paths import find_home
+from node.tasks.launcher.executor_handle import has_executor
+from node.tasks.launcher.kill import kill_processes
+from node.tasks.state.store import SCHEMA, TaskStore
+from node.tasks.state.task import WORKED, folder_name
 from tests.fakes import scripted_agent
 from tests.fakes.agents import PLACES
 from tests.fakes.models import Models, _Talk, _text
@@ -272,27 +279,38 @@ class Fleet:
 
     def call(self, operation: str, node: Node | None = None, **arguments: object) -> Any:
         """Ask a node over its socket, without a process."""
-        from node.cli.client import call
-        from node.home.paths import find_home
-
         return call(find_home(str((node or self.home).home), {}), operation, arguments, timeout_s=60)
 
 
-def install_agents(node: Node, models: Models, agents: Sequence[str], *, real: bool) -> None:
-    """Give a machine some agents, and keys for the stand-in; the others have no login there."""
-    folder = node.user / "bin"
-    folder.mkdir(exist_ok=True)
+def with_agents(environ: dict[str, str], folder: Path, models: Models, agents: Sequence[str], *, real: bool) -> dict[str, str]:
+    """Return a machine's environment with some agents and keys for the stand-in; light ones are installed in a folder."""
+    folder.mkdir(parents=True)
     if not real:
         (folder / "python3").symlink_to(os.path.realpath(sys.executable))
         for agent in agents:
             shutil.copy(scripted_agent.__file__, folder / agent)
             (folder / agent).chmod(0o755)
-    node.environ = {key: value for key, value in node.environ.items() if not key.startswith(("ANTHROPIC_", "OPENAI_", "CLAUDE", "CODEX_"))}
-    node.environ["PATH"] = PLACES if real else f"{folder}:{os.environ['PATH']}"
+    environ = {key: value for key, value in environ.items() if not key.startswith(("ANTHROPIC_", "OPENAI_", "CLAUDE", "CODEX_"))}
+    environ["PATH"] = PLACES if real else f"{folder}:{os.environ['PATH']}"
     if "claude" in agents:
-        node.environ |= {"ANTHROPIC_BASE_URL": f"http://{models.address}", "ANTHROPIC_API_KEY": "key-of-the-fleet-1"}
+        environ |= {"ANTHROPIC_BASE_URL": f"http://{models.address}", "ANTHROPIC_API_KEY": "key-of-the-fleet-1"}
     if "codex" in agents:
-        node.environ |= {"OPENAI_BASE_URL": f"http://{models.address}/v1", "OPENAI_API_KEY": "key-of-the-fleet-2"}
+        environ |= {"OPENAI_BASE_URL": f"http://{models.address}/v1", "OPENAI_API_KEY": "key-of-the-fleet-2"}
+    return environ
+
+
+@contextmanager
+def job_models() -> Iterator[JobModels]:
+    """Serve the stand-in during a block."""
+    models = JobModels()
+    thread = threading.Thread(target=models.serve_forever, args=(0.02,))
+    thread.start()
+    try:
+        yield models
+    finally:
+        models.shutdown()
+        thread.join()
+        models.server_close()
 
 
 @contextmanager
@@ -301,48 +319,30 @@ def open_fleet(
     runs: str = "mine", settings: str = "",
 ) -> Iterator[Fleet]:  # fmt: skip
     """Start a fleet; ``settings`` are further lines of each ``config.toml``, with dotted keys."""
-    models = JobModels()
-    thread = threading.Thread(target=models.serve_forever, args=(0.05,))
-    thread.start()
-    try:
-        with open_network(folder) as network:
-            machines = [network.node(name) for name in NAMES[:nodes]]
+    with job_models() as models, open_network(folder) as network:
+        machines = [network.node(name) for name in NAMES[:nodes]]
+        try:
             for node in machines:
                 tasks = f'tasks.slots = {slots}\ntasks.network_allow = ["{models.address}"]\n' + 'tasks.sandbox = "off"\n' * (not sandbox)
                 node.settings = f'runs = "{runs}"\n{tasks}{settings}\n'
-                install_agents(node, models, agents, real=real)
+                node.environ = with_agents(node.environ, node.user / "bin", models, agents, real=real)
                 node.up(wait=False)
             for node in machines:
                 node.facts = node.first_line()
             for node in machines[1:]:
                 network.pair(machines[0], node)
-            fleet = Fleet(network, machines, models, repository(machines[0]))
-            try:
-                yield fleet
-            finally:
-                _end_tasks(fleet)
-    finally:
-        models.shutdown()
-        thread.join()
-        models.server_close()
+            yield Fleet(network, machines, models, repository(machines[0]))
+        finally:
+            network.close()
+            for node in machines:
+                kill_tasks(node.home)
 
 
-def _end_tasks(fleet: Fleet) -> None:
-    """Stop the nodes, and kill what their tasks still run, since executors outlive a node."""
-    from node.tasks.launcher.executor_handle import has_executor
-    from node.tasks.launcher.kill import kill_processes
-
-    fleet.network.close()
-    for node in fleet.nodes:
-        live = [folder for folder in (node.home / "tasks").glob("*-0") if has_executor(folder)]
-        for text_id in _task_ids(node) if live else ():
-            if (folder := node.home / "tasks" / f"{text_id[:16]}-0") in live:
-                kill_processes(folder, text_id)
-
-
-def _task_ids(node: Node) -> list[str]:
-    import sqlite3
-    from contextlib import closing
-
-    with closing(sqlite3.connect(node.home / "tasks.db")) as database:
-        return [text_id for (text_id,) in database.execute("SELECT text_id FROM task WHERE side = 'worked' AND final = 0")]
+def kill_tasks(home: Path) -> None:
+    """Kill what the tasks of a stopped machine still run, since executors outlive a node."""
+    live = [folder for folder in (home / "tasks").glob("*-0") if has_executor(folder)]
+    if live:
+        with closing(Database(home / "tasks.db", SCHEMA)) as database:
+            for task in TaskStore(database).live(WORKED):
+                if (folder := home / "tasks" / folder_name(task.key)) in live:
+                    kill_processes(folder, task.text_id)
