@@ -110,6 +110,44 @@ WITH_TERMINALS = {
     "claudectl": "tui",
 }
 """Lines that ``tests/process/test_old_terminal_lines.py`` runs in a repository, with their counterparts."""
+WITH_JOBS = {
+    'claudectl supervisor submit --name "auth-middleware" --cwd ~/work/services --prompt "Add JWT" --role backend --budget-usd 3.00': (
+        "job add --detach --name auth-middleware --cwd '~/work/services' --prompt 'Add JWT' --role backend --budget-usd 3.00"
+    ),
+    "claudectl supervisor run tasks.toml --dry-run": "job run --detach tasks.toml --dry-run",
+    "claudectl supervisor status --state RUNNING": "job list --state running",
+    "claudectl supervisor status --state DONE": "job list --state ready",
+    "claudectl supervisor logs ID": "job show --log ID",
+    "claudectl supervisor cancel ID": "job cancel ID",
+    "claudectl supervisor init --force": "job init --force",
+    "claudectl supervisor validate tasks.toml": "job check tasks.toml",
+    "claudectl --run tasks.json": "job run tasks.json --parallel 1",
+    "claudectl --run tasks.json --parallel": "job run tasks.json",
+    "claudectl --parallel --run tasks.json": "job run tasks.json",
+    'claudectl --decompose "Add auth, write tests"': "job start --plan-only 'Add auth, write tests'",
+    'anthrex run start --goal "add a limit" --design full --delivery local --orchestrator codex:x --continue ID --trust-project': (
+        "job start --detach --design full --deliver local --lead codex:x --after ID 'add a limit'"
+    ),
+    "anthrex run start --plan plan.toml": "job start --detach --plan plan.toml",
+    "anthrex run status": "job list",
+    "anthrex run status ID": "job show ID",
+    "anthrex run show ID --doc spec": "job show ID --document spec",
+    "anthrex run edit-doc ID --file spec.md": "job edit ID spec.md",
+    "anthrex run edit ID --file plan.toml": "job change ID plan.toml",
+    "anthrex run message ID t1 use the cache": "job say ID/t1 'use the cache'",
+    "anthrex run iterate ID more": "job more ID more",
+    "anthrex run reject ID --confirm ID": "job reject ID",
+    **{
+        f"anthrex run {words}": f"job {words}"
+        for words in (
+            *("approve ID --gate plan --hold H", "changes ID less", "rethink ID", "back ID", "retry ID t1", "override ID t1 --reason fine"),
+            *("cancel ID", "resume ID", "accept ID", "discard ID --reason wrong", "stats"),
+        )
+    },
+    **{f"anthrex profile {words}": f"profile {words}" for words in ("status", "detect", "show", "use", "confirm", "reject", "edit check make --anyway")},
+    **{f"anthrex hold {word}": f"hold {word}" for word in ("on", "off", "status")},
+}
+"""Lines of jobs with their counterparts; ``tests/process/test_job_commands.py`` runs the main ones."""
 WITH_THE_DEMO = ("claudectl demo", "claudectl --demo")
 README_RULES = """\
 [[rules]]

@@ -301,7 +301,7 @@ def _find(program: str, old: list[str]) -> tuple[Row, list[str]]:
 def _own_options(parser: argparse.ArgumentParser, words: list[str]) -> set[str]:
     """List the options of a command, or of its subcommand."""
     for action in parser._actions:
-        if words and isinstance(action.choices, dict) and words[0] in action.choices:
+        if words and isinstance(action, argparse._SubParsersAction) and words[0] in action.choices:
             return _own_options(action.choices[words[0]], words[1:])
     return {option for action in parser._actions for option in action.option_strings}
 

@@ -4,12 +4,14 @@ import shlex
 
 import pytest
 
-from node.cli.agents.old_commands import TABLE, _find
+from node.cli.agents.old_commands import TABLE, _find, translate
+from node.cli.console import Console
+from node.cli.entry import command_parser
 from node.home.paths import find_home
 from tests.fakes.answers import MANY
 from tests.fakes.commands import call_here
 from tests.fakes.daemon import FakeDaemon
-from tests.fakes.old_lines import ASKING, WITH_DECISIONS, WITH_NODES, WITH_TERMINALS, WITH_THE_DEMO
+from tests.fakes.old_lines import ASKING, WITH_DECISIONS, WITH_JOBS, WITH_NODES, WITH_TERMINALS, WITH_THE_DEMO
 
 
 @pytest.fixture(scope="module")
@@ -20,9 +22,17 @@ def served(tmp_path_factory):
 
 
 def test_every_row_has_a_line_that_is_run():
-    lines = map(shlex.split, [*ASKING, *WITH_DECISIONS, *WITH_NODES, *WITH_TERMINALS, *WITH_THE_DEMO])
+    lines = map(shlex.split, [*ASKING, *WITH_DECISIONS, *WITH_JOBS, *WITH_NODES, *WITH_TERMINALS, *WITH_THE_DEMO])
     found = {id(_find(program, old)[0]) for program, *old in lines if program in TABLE}
-    assert not [key for rows in TABLE.values() for key, row in rows.items() if id(row) not in found]
+    assert not [key for rows in TABLE.values() for key, row in rows.items() if id(row) not in found and not row.instead]
+
+
+@pytest.mark.parametrize(("old", "new"), WITH_JOBS.items())
+def test_terminals_b3_b24_a_line_of_jobs_becomes_one_that_parses(tmp_path, old, new, monkeypatch):
+    monkeypatch.setattr("node.cli.node.service.start_in_background", lambda *_: None)
+    words = translate(shlex.split(old), Console(str(tmp_path), {}, quiet=True), command_parser)
+    assert words == shlex.split(new)
+    command_parser(words[0]).parse_args(words[1:])
 
 
 @pytest.mark.parametrize(("old", "new"), ASKING.items())
