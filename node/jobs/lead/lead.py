@@ -1,40 +1,200 @@
-"""The lead of a planned job, as the engine sees it."""
+"""The engine's door to planner, lead and gates.
+
+An *errand* is a turn of an agent that is due or running, and a *gate* is something that waits for a person. A round is a chain
+of both: ``plan`` and its gate, and under ``--design full`` before them two drafts, their comparison and a specification.
+"""
 
 from __future__ import annotations
 
-from typing import Any, Literal
+from typing import Final, Literal
 
-from node.jobs.state.events import Event, Order
-from node.jobs.state.job import Job, Pending
-from node.jobs.steps import graph
-from node.jobs.steps.turn import Turn
+from msgspec import to_builtins
+from msgspec.structs import replace
 
-_ABSENT = "this version runs only task files without a goal"
+from node.jobs.lead import change, decisions, documents, errands, gates, results
+from node.jobs.lead.orders import on_answer, on_order, refusal
+from node.jobs.lead.status import DETAILED_MAX
+from node.jobs.plan.checks import check_plan
+from node.jobs.plan.plan import Part, Plan, StepPlan
+from node.jobs.plan.profile import Choice
+from node.jobs.state.events import Answered, Ended, Failed
+from node.jobs.state.job import Job, Pending, Step
+from node.jobs.state.lead import Errand, Gate
+from node.jobs.steps import budget, graph
+from node.jobs.steps.turn import Turn, brief
+
+__all__ = ["advance", "on_order", "on_result", "refusal", "state_of", "take_over", "view"]
+
+TURNS_MAX: Final = 20
+"""Turns of the lead in one round that no person asked for; after them, stopped steps go to the inbox."""
+PLANNERS_MAX: Final = 3
+_DOING: Final = {
+    "draft": "an agent explores the goal",
+    "brainstorm": "the planner compares the drafts",
+    "spec": "the planner writes the specification",
+    "read_spec": "another agent reads the specification",
+    "plan": "the planner writes the plan",
+    "read_plan": "another agent reads the plan",
+    "part": "a part is being planned",
+}
+
+
+def take_over(job: Job, earlier: Job) -> None:
+    """Give a new job the lead of an earlier one, with its conversation and what it has read."""
+    if job.settings.lead.agent in ("", earlier.lead.conversation.choice.agent):
+        job.lead.conversation = earlier.lead.conversation
+    job.lead.outside = earlier.lead.outside
+    tainted = next((one.outside for one in earlier.steps.values() if one.outside), "")
+    report = documents.document_of(earlier, "report")
+    job.lead.before = (report.partition("\nStep ")[0] if tainted else report).encode()[:4000].decode(errors="ignore")
 
 
 def advance(turn: Turn) -> None:
-    """Start what the lead has to do."""
-    graph.end_job(turn, "failed", _ABSENT)
+    """Start the errands and open the gates that the job's state calls for; again changes nothing."""
+    job, lead = turn.job, turn.job.lead
+    if job.profile is None and not job.settings.plan_only:
+        return
+    if not lead.is_begun:
+        _begin(turn)
+    if job.ended:
+        return
+    for gate in list(lead.gates):
+        _review_gate(turn, gate)
+    _plan_parts(turn)
+    _call_lead(turn)
+    for errand in [one for one in lead.errands if not one.action]:
+        _start(turn, errand)
+    for gate in lead.gates:
+        if gate.kind != "plan" or all(one.kind != "read_plan" for one in lead.errands):
+            gates.show(turn, gate)
+    job.is_planning = any(one.kind != "lead" for one in lead.errands) or any(one.kind not in ("proposal", "question") for one in lead.gates)
 
 
-def on_result(turn: Turn, pending: Pending, event: Event) -> None:
-    """Take the result of one of the lead's actions."""
+def on_result(turn: Turn, pending: Pending, event: object) -> None:
+    """Act on the end of an errand's task, or on the answer to a gate's item."""
+    assert isinstance(event, Ended | Answered | Failed)
+    lead = turn.job.lead
+    errand = next((one for one in lead.errands if one.action == event.id), None)
+    gate = next((one for one in lead.gates if one.action == event.id), None)
+    if errand is not None and not isinstance(event, Answered):
+        results.on_ended(turn, errand, pending, event)
+    elif gate is not None and isinstance(event, Answered):
+        on_answer(turn, gate, event)
+    elif gate is not None:
+        graph.end_job(turn, "failed", f"nobody could be asked: {event.reason if isinstance(event, Failed) else ''}")
 
 
-def refusal(job: Job, verb: str, step: str = "") -> str | None:
-    """Return why an order for the lead cannot be carried out, or None."""
-    return _ABSENT
-
-
-def on_order(turn: Turn, order: Order) -> None:
-    """Carry out an order for the lead."""
-
-
-def state_of(job: Job) -> tuple[Literal["planning", "waiting"], str] | None:
-    """Return the job's state while it is being planned."""
+def state_of(job: Job) -> tuple[Literal["planning", "waiting", "held"], str] | None:
+    """Return the state of a job in which no step runs, if planning decides it."""
+    lead = job.lead
+    if not lead.is_begun:
+        return "waiting", "the repository has no profile yet"
+    running = next((one for one in lead.errands if one.action), None)
+    if running is not None:
+        return None if running.kind == "lead" else ("planning", _DOING[running.kind])
+    if lead.errands and not lead.gates and not job.pending:
+        return "held", job.held or "a limit leaves too little money for the planner"
     return None
 
 
-def view(job: Job) -> dict[str, Any]:
-    """Return the lead's fields of the job's JSON."""
-    return {}
+def view(job: Job) -> dict[str, object]:
+    """Return the lead's fields of a job's JSON; ``gate`` is the first of ``gates``."""
+    lead = job.lead
+    shown = [] if job.ended else sorted((one for one in lead.gates if one.action), key=lambda one: bool(one.name))
+    rows = [{"kind": one.kind, "name": one.name or None, "version": one.version, "digest": one.digest, "since": one.since} for one in shown]
+    last = lead.conversation
+    return {
+        "gate": rows[0] if rows else None,
+        "gates": rows,
+        "handled": to_builtins(lead.handled),
+        "untrusted": to_builtins(lead.outside),
+        "lead": {"task": last.task or None, "agent": last.choice.agent or None, "context_pct": last.context_pct} if lead.is_led else None,
+        "reply": lead.reply or None,
+    }
+
+
+def _begin(turn: Turn) -> None:
+    job, lead, plan = turn.job, turn.job.lead, turn.job.plan
+    lead.is_begun = True
+    lead.is_led = job.settings.lead != Choice() or bool(lead.conversation.task)
+    job.plan = Plan(goal=plan.goal)
+    if plan.steps or plan.parts:
+        if problems := check_plan(plan, change.profile_of(job)) or change.problems_of(job, plan):
+            graph.end_job(turn, "failed", "; ".join(problems))
+        else:
+            gates.pass_if_agreed(turn, gates.put_plan(turn, plan), is_persons=True)
+    elif job.settings.design == "off":
+        step = StepPlan("work", job.text.replace("{{", "{ {"), title=brief(job.text, 72), size="M", test="check")
+        graph.set_plan(turn, replace(job.plan, steps=(step,)))
+    else:
+        lead.errands.append(Errand("draft" if job.settings.design == "full" else "plan"))
+
+
+def _review_gate(turn: Turn, gate: Gate) -> None:
+    """Close a gate whose subject is gone, and turn words that came during planning into changes."""
+    job, lead = turn.job, turn.job.lead
+    if gate.kind in ("proposal", "question"):
+        if any(name not in job.steps or job.steps[name].stage != "lead" for name in gate.steps):
+            gates.close(turn, gate)
+    elif gate.name and errands.part_of(job, gate.name) is None:
+        gates.close(turn, gate)
+        gates.withdraw_steps(turn, gate)
+    elif not gate.name and lead.said and not lead.errands:
+        words, lead.said = "\n\n".join(lead.said), []
+        gates.send_back(turn, gate, words)
+    elif gate.steps and not gate.plan.parts and not change.plan_at(job, gate).steps:
+        is_taken = any(job.steps[name].is_approved for name in gate.steps if name in job.steps)
+        gates.approve(turn, gate) if is_taken else gates.reject(turn, gate, "all its steps were cancelled")
+
+
+def _plan_parts(turn: Turn) -> None:
+    job, lead = turn.job, turn.job.lead
+    for errand in [one for one in lead.errands if one.part and errands.part_of(job, one.part) is None]:
+        turn.cancel(errand.action)
+        lead.errands.remove(errand)
+    busy = {one.part for one in lead.errands} | {one.name for one in lead.gates}
+    for part in () if job.ended else job.plan.parts:
+        if part.name not in busy and _is_due(job, part) and sum(one.kind == "part" for one in lead.errands) < PLANNERS_MAX:
+            lead.errands.append(Errand("part", part.name))
+
+
+def _is_due(job: Job, part: Part) -> bool:
+    before = graph.predecessors(job, Step(StepPlan(part.name, after=part.after)))
+    return all(name in job.steps and job.steps[name].state == "done" for name in before)
+
+
+def _call_lead(turn: Turn) -> None:
+    """Give the lead a turn for stopped steps, findings about briefs and a person's words; without a lead they go to the person."""
+    job, lead = turn.job, turn.job.lead
+    held = {name for gate in lead.gates for name in gate.steps}
+    stopped = [name for name, one in job.steps.items() if one.stage == "lead" and name not in held]
+    if any(one.kind in errands.OF_LEAD for one in lead.errands):
+        return
+    is_asked = bool(lead.said) and all(gate.name for gate in lead.gates) and all(one.part for one in lead.errands)
+    faulted = [name for name, one in job.steps.items() if one.state == "done" and name not in lead.noted and any(found.about == "brief" for found in one.findings)]
+    for name in faulted[:DETAILED_MAX]:
+        lead.noted.append(name)
+        turn.log(name, f"the reviewer on its brief: {next(one.text for one in job.steps[name].findings if one.about == 'brief')}")
+    if not is_asked and (not lead.is_led or lead.turns >= TURNS_MAX):
+        decisions.hand_over(turn, stopped, f"The lead has had its {TURNS_MAX} turns." if lead.is_led else "")
+    elif is_asked or stopped or faulted:
+        errand = Errand("lead", steps=tuple(stopped[:DETAILED_MAX]), noted=tuple(faulted[:DETAILED_MAX]))
+        lead.turns += not is_asked
+        lead.errands.append(errand)
+        for name in (*errand.steps, *errand.noted):
+            errands.taint(turn, job.steps[name].outside)
+
+
+def _start(turn: Turn, errand: Errand) -> None:
+    """Start an errand unless the job is held or has no money; money that others hold may come back."""
+    job, free = turn.job, budget.free_usd(turn.job)
+    left = budget.own_left_usd(job)
+    if job.held and not errand.task:
+        return
+    if free is None or free >= budget.CENT:
+        errands.start(turn, errand)
+    elif left is not None and left < budget.CENT:
+        results.give_up(turn, errand, f"the job's budget of ${job.budget_usd:.2f} is used up; an amount as the answer sets a new one")
+        turn.changes += 1
+    elif errand.kind == "lead" and not errand.words and not budget.reserved_usd(job):
+        results.give_up(turn, errand, "a limit leaves it no money")

@@ -60,6 +60,7 @@ class Ended(_Result, frozen=True, kw_only=True):
     cost_usd: float | None = None
     tokens: int = 0
     context_pct: int | None = None
+    context_tokens: int | None = None
     took_ms: int = 0
     outside: str = ""
     is_cached: bool = False

@@ -33,7 +33,7 @@ class Settings(Struct, frozen=True):
         parallel: Steps of a task file that run at one time, unless its plan says otherwise.
         writers: The same for a planned job.
         rest_s: Time without a merge after which the full check runs.
-        handoff_pct: Use of its context at which a lead is replaced.
+        handoff_pct: With ``handoff_tokens``, the use of its context at which a lead is replaced; 0 for never.
         where: Conditions for the machines of all steps.
         lead: The agent that plans, if the person named one.
         yes: The person has agreed in advance to what ``--yes`` covers.
@@ -44,6 +44,7 @@ class Settings(Struct, frozen=True):
     writers: int = 4
     rest_s: int = 120
     handoff_pct: int = 80
+    handoff_tokens: int = 300_000
     where: tuple[str, ...] = ()
     design: Literal["auto", "full", "off"] = "auto"
     lead: Choice = Choice()

@@ -6,10 +6,11 @@ from typing import Literal
 
 from msgspec import Struct, field
 
-from node.jobs.plan.plan import Part, Plan
+from node.jobs.plan.plan import Plan
 from node.jobs.plan.profile import Choice
 
 ErrandKind = Literal["draft", "brainstorm", "spec", "read_spec", "plan", "read_plan", "part", "lead"]
+Verb = Literal["retry", "cancel", "override", "ask", "person", "plan"]
 GateKind = Literal["brainstorm", "spec", "plan", "part", "proposal", "question", "problem"]
 
 
@@ -29,6 +30,8 @@ class Errand(Struct, omit_defaults=True):
         part: The part to plan.
         words: Words of the person for it.
         steps: The steps on which the lead decides.
+        noted: The merged steps whose briefs a reviewer found fault with.
+        previous: The plan that was sent back, as a file.
         action: The id of its running action.
         task: The conversation in which a refused letter is asked for again.
         problems: The objections to its last letter.
@@ -40,6 +43,8 @@ class Errand(Struct, omit_defaults=True):
     part: str = ""
     words: str = ""
     steps: tuple[str, ...] = ()
+    noted: tuple[str, ...] = ()
+    previous: str = ""
     action: str = ""
     task: str = ""
     problems: tuple[str, ...] = ()
@@ -50,7 +55,7 @@ class Errand(Struct, omit_defaults=True):
 class Decision(Struct, frozen=True, omit_defaults=True):
     """One decision of the lead; ``plan`` stands for the change of the plan that came with them."""
 
-    do: Literal["retry", "cancel", "override", "ask", "person", "plan"]
+    do: Verb
     step: str = ""
     text: str = ""
     why: str = ""
@@ -60,7 +65,7 @@ class Gate(Struct, omit_defaults=True):
     """Something that waits for a person.
 
     Attributes:
-        part: The part whose plan it is.
+        name: The name of its part, or another that tells it from the job's other gates; empty for the main one.
         plan: The steps, requirements and statements that a yes adds or changes.
         decisions: The decisions that a yes carries out.
         steps: The steps that wait for it.
@@ -71,7 +76,7 @@ class Gate(Struct, omit_defaults=True):
     """
 
     kind: GateKind
-    part: str = ""
+    name: str = ""
     plan: Plan = field(default_factory=Plan)
     decisions: tuple[Decision, ...] = ()
     steps: tuple[str, ...] = ()
@@ -109,9 +114,8 @@ class Lead(Struct, omit_defaults=True):
         drafts: With ``brainstorm`` and ``spec``, the documents of ``--design full``.
         author: The agent that wrote the first draft.
         remarks: The findings of an independent reader, by document.
-        previous: The last plan that was sent back, as a file.
-        parts: Approved parts without a plan.
-        owned: The patterns of all approved steps and parts; ``**`` for a step without ``owns``.
+        spec_before: The specification to which a rejected round returns.
+        owned: The patterns of approved steps that the lead has since rewritten.
         said: Words of the person that the lead has not had yet.
         reply: The lead's last words.
         noted: Steps whose findings about their brief the lead has had.
@@ -132,8 +136,7 @@ class Lead(Struct, omit_defaults=True):
     brainstorm: str = ""
     spec: str = ""
     remarks: dict[str, tuple[str, ...]] = {}
-    previous: str = ""
-    parts: list[Part] = []
+    spec_before: str = ""
     owned: list[str] = []
     said: list[str] = []
     reply: str = ""

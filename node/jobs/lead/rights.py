@@ -1,0 +1,85 @@
+"""The things that only a person may grant, and the limits of the lead."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from node.jobs.lead.change import is_within, members, profile_of
+from node.jobs.plan.patterns import is_exact, names
+from node.jobs.plan.plan import Plan
+from node.jobs.plan.protected import is_protected
+from node.jobs.state.job import Job
+from node.jobs.state.lead import Decision
+from node.jobs.steps.turn import listed
+from node.tasks.apply.plan import runs_later
+
+_TOOL_FILES: Final = re.compile(r"(gnu)?makefile|\.?justfile|tox\.(ini|toml)|noxfile\.py|rakefile(\.rb)?|taskfile\.ya?ml", re.I)
+_SCRIPT: Final = re.compile(r"[^.]*|.*\.(ba|z)?sh|(run[-_]?)?(checks?|tests?|verify|lint|ci)\.\w+", re.I)
+_STRICTNESS: Final = {"none": 0, "": 1, "check": 1, "tdd": 2}
+
+
+class Grant(NamedTuple):
+    """A path that a step may change only because its ``owns`` names it.
+
+    Attributes:
+        is_grave: It steers agents, a check or a program outside the sandbox, so no answer in advance covers it.
+    """
+
+    step: str
+    path: str
+    about: str
+    is_grave: bool
+
+
+def grants_of(job: Job, plan: Plan) -> list[Grant]:
+    """List the protected paths and the files of the checks that an addition opens, the grave ones first."""
+    profile = profile_of(job, plan)
+    commands = f"{profile.check} {profile.test_one} {profile.affected}"
+    named = {names(word) for word in re.split(r"[\s;&|()<>='\"`:]+", commands)}
+    found = []
+    for one in members(plan):
+        for path in filter(is_exact, one.owns or ()):
+            last = names(path)[-1]
+            if is_protected(path, profile.protected) or runs_later(path.encode()):
+                found.append(Grant(one.name, path, "protected", True))
+            elif names(path) in named or _TOOL_FILES.fullmatch(last):
+                is_script = bool(_TOOL_FILES.fullmatch(last) or _SCRIPT.fullmatch(last))
+                found.append(Grant(one.name, path, "runs the checks" if is_script else "named by a check", is_script))
+    return sorted(found, key=lambda grant: not grant.is_grave)
+
+
+def approved_patterns(job: Job) -> list[str]:
+    """List the patterns that a person has approved; the engine's own fix steps add none."""
+    steps = (one.plan for one in job.steps.values() if one.is_approved and not one.is_fix)
+    return list(dict.fromkeys([*job.lead.owned, *(entry for one in steps for entry in (("**",) if one.owns is None else one.owns))]))
+
+
+def why_only_proposes(job: Job, decision: Decision, plan: Plan) -> str:
+    """Return why a decision of the lead needs a person's yes; empty if it does not."""
+    if decision.do == "override":
+        return "only a person overrides a review or a check"
+    if decision.do in ("ask", "person") or (decision.do == "retry" and not decision.text):
+        return ""
+    if job.lead.outside is not None:
+        return f"it has read text from outside the repository ({job.lead.outside.source})"
+    return _why_change_needs_person(job, plan) if decision.do == "plan" else ""
+
+
+def _why_change_needs_person(job: Job, plan: Plan) -> str:
+    if grants := grants_of(job, plan):
+        return f"only a person grants {listed([grant.path for grant in grants])}"
+    approved = approved_patterns(job)
+    if outside := [entry for one in plan.steps for entry in one.owns or () if not is_within(entry, approved)]:
+        return f"no approved step owns {listed(outside)}"
+    if plan.decided or plan.out_of_scope or any(one not in job.plan.requirements for one in plan.requirements):
+        return "it changes what the job is to do"
+    for name, old in job.steps.items():
+        heirs = [one for one in plan.steps if name in (one.name, one.replaces)]
+        if not heirs or old.state == "done":
+            continue
+        if max(_STRICTNESS[one.test] for one in heirs) < _STRICTNESS[old.plan.test]:
+            return f"{name} would be tested less strictly"
+        if lost := [one for one in old.plan.covers if all(one not in step.covers for step in plan.steps)]:
+            return f"{listed(lost)} of {name} would not be covered"
+    return ""
