@@ -161,7 +161,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("jobs.parallel", "number", 4, "Steps of a planned job that are written at the same time, unless its plan or --parallel says otherwise.", 1, 32),
     Setting("jobs.alone_s", "number", 0, "Seconds without any other own machine after which jobs start nothing, as a hold could go unheard; 0 never.", 0, 604_800),
     Setting("jobs.stall_s", "number", 600, "Seconds without output, child process and processor time after which the agent of a step is ended; 0 never.", 0, 86_400),
-    Setting("jobs.handoff_pct", "number", 80, "Used percentage of its context from which a job's lead is replaced by a fresh one.", 10, 100),
+    Setting("jobs.handoff_pct", "number", 80, "Used percentage of its context from which a job's lead is replaced by a fresh one; 0 never.", 0, 100),
+    Setting("jobs.handoff_tokens", "number", 300_000, "Tokens in its context from which a job's lead is replaced by a fresh one; 0 never.", 0, 100_000_000),
     Setting("jobs.keep_d", "number", 90, "Days that a finished job and its line are kept.", 1, 3_650),
     Setting("phone.interface", "line", "", "Network interface on which phones and links to sessions are served; the first use fills in a VPN's."),
     Setting("phone.port", "number", API_PORT + 1, "Port for phones and links to sessions.", 1, 65_535),
@@ -256,6 +257,7 @@ class Settings:
     jobs_alone_s: int
     jobs_stall_s: int
     jobs_handoff_pct: int
+    jobs_handoff_tokens: int
     jobs_keep_d: int
     phone_interface: str
     phone_port: int

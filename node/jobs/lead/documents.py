@@ -11,7 +11,14 @@ from typing import Final, NamedTuple
 
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped
-from node.jobs.lead.change import DOCUMENT_BYTES_MAX, plan_at, profile_of, with_statements, with_steps
+from node.jobs.lead.change import (
+    DOCUMENT_BYTES_MAX,
+    members,
+    plan_at,
+    profile_of,
+    with_statements,
+    with_steps,
+)
 from node.jobs.lead.rights import grants_of
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.render import to_toml
@@ -32,7 +39,7 @@ class Facts(NamedTuple):
     estimate: str = ""
 
 
-def document_of(job: Job, name: str, facts: Facts = Facts()) -> str:  # noqa: B008 - immutable
+def document_of(job: Job, name: str) -> str:
     """Write a job's ``plan`` (a file that ``job edit``, ``job change`` and ``job run`` take), ``spec``, ``brainstorm`` or ``report``.
 
     Raises:
@@ -51,7 +58,7 @@ def document_of(job: Job, name: str, facts: Facts = Facts()) -> str:  # noqa: B0
     for gate in job.lead.gates:
         if gate.kind in ("plan", "part"):
             plan = with_statements(plan, gate.plan)
-            head += [*_first(job, plan_at(job, gate), facts), *_remarks(job, "plan")]
+            head += [*_first(job, plan_at(job, gate), Facts()), *_remarks(job, "plan")]
     if not plan.steps and not plan.parts:
         raise Usage("the job has no plan yet", hint=f"hivemesh job show {job.id[:8]}")
     return "".join(f"# {line}".rstrip() + "\n" for line in head) + to_toml(plan)
@@ -93,6 +100,12 @@ def text_of(job: Job, gate: Gate, facts: Facts = Facts()) -> str:  # noqa: B008 
     for part in plan.parts:
         lines += [f"Part {part.name}, planned later", *_fields(owns=part.owns, after=part.after, covers=part.covers), *_quote(part.brief, room), ""]
     return _cut(lines, f"{show} plan")
+
+
+def item_text(job: Job, action: str, facts: Facts) -> str | None:
+    """Write the item of a gate that shows steps, with the node's facts; None for any other item."""
+    gate = next((one for one in job.lead.gates if one.action == action), None)
+    return None if gate is None or not members(plan_at(job, gate)) else text_of(job, gate, facts)
 
 
 def _first(job: Job, plan: Plan, facts: Facts) -> list[str]:

@@ -19,11 +19,11 @@ from node.jobs.plan.plan import Part, Plan, StepPlan
 from node.jobs.plan.profile import Choice
 from node.jobs.state.events import Answered, Ended, Failed
 from node.jobs.state.job import Job, Pending, Step
-from node.jobs.state.lead import Errand, Gate
+from node.jobs.state.lead import Errand, Gate, Predecessor
 from node.jobs.steps import budget, graph
 from node.jobs.steps.turn import Turn, brief
 
-__all__ = ["advance", "on_order", "on_result", "refusal", "state_of", "take_over", "view"]
+__all__ = ["advance", "on_order", "on_result", "predecessor_of", "refusal", "state_of", "view"]
 
 TURNS_MAX: Final = 20
 """Turns of the lead in one round that no person asked for; after them, stopped steps go to the inbox."""
@@ -39,14 +39,12 @@ _DOING: Final = {
 }
 
 
-def take_over(job: Job, earlier: Job) -> None:
-    """Give a new job the lead of an earlier one, with its conversation and what it has read."""
-    if job.settings.lead.agent in ("", earlier.lead.conversation.choice.agent):
-        job.lead.conversation = earlier.lead.conversation
-    job.lead.outside = earlier.lead.outside
-    tainted = next((one.outside for one in earlier.steps.values() if one.outside), "")
+def predecessor_of(earlier: Job) -> Predecessor:
+    """Return what a job with ``--after`` takes over; the words of steps are left out if one has read outside text."""
     report = documents.document_of(earlier, "report")
-    job.lead.before = (report.partition("\nStep ")[0] if tainted else report).encode()[:4000].decode(errors="ignore")
+    if any(one.outside for one in earlier.steps.values()):
+        report = report.partition("\nStep ")[0]
+    return Predecessor(earlier.lead.conversation, earlier.lead.outside, report.encode()[:4000].decode(errors="ignore"))
 
 
 def advance(turn: Turn) -> None:
@@ -115,7 +113,9 @@ def view(job: Job) -> dict[str, object]:
 
 def _begin(turn: Turn) -> None:
     job, lead, plan = turn.job, turn.job.lead, turn.job.plan
-    lead.is_begun = True
+    lead.is_begun, lead.outside = True, job.settings.after.outside
+    if job.settings.lead.agent in ("", job.settings.after.conversation.choice.agent):
+        lead.conversation = job.settings.after.conversation
     lead.is_led = job.settings.lead != Choice() or bool(lead.conversation.task)
     job.plan = Plan(goal=plan.goal)
     if plan.steps or plan.parts:

@@ -183,7 +183,8 @@ def _goal(job: Job) -> str:
 
 def _asked(job: Job) -> str:
     if not job.lead.request:
-        return section("The job before this one", job.lead.before and quoted("its report", job.lead.before)) + section("The goal", job.text)
+        before = job.settings.after.report
+        return section("The job before this one", before and quoted("its report", before)) + section("The goal", job.text)
     done = f"The checkout has the work of the earlier rounds, and $HOME/{STATUS} lists their tasks and requirements. Plan only what is new, with new ids."
     return section("The first goal", quoted("the user", job.text)) + section(f"The goal of round {job.round}", done, job.lead.request)
 

@@ -11,7 +11,7 @@ from msgspec import Struct, field
 
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Choice, Profile
-from node.jobs.state.lead import Lead
+from node.jobs.state.lead import Lead, Predecessor
 
 JobState = Literal["planning", "waiting", "running", "held", "ready", "accepted", "discarded", "failed", "cancelled"]
 StepState = Literal["waiting", "ready", "running", "checking", "needs_human", "done", "failed", "skipped", "cancelled"]
@@ -48,6 +48,7 @@ class Settings(Struct, frozen=True):
     where: tuple[str, ...] = ()
     design: Literal["auto", "full", "off"] = "auto"
     lead: Choice = Choice()
+    after: Predecessor = Predecessor()
     yes: bool = False
     plan_only: bool = False
 

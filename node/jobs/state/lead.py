@@ -103,6 +103,14 @@ class Outside(Struct, frozen=True):
     at: float
 
 
+class Predecessor(Struct, frozen=True, omit_defaults=True):
+    """The lead of the job that ``--after`` names, with the start of that job's report."""
+
+    conversation: Conversation = Conversation()
+    outside: Outside | None = None
+    report: str = ""
+
+
 class Lead(Struct, omit_defaults=True):
     """The state of a job's planner and lead.
 
@@ -110,7 +118,6 @@ class Lead(Struct, omit_defaults=True):
         is_begun: The first round has been set going.
         is_led: Failed steps go to the lead before they go to a person.
         request: The text of this round, after the first.
-        before: A summary of the job whose lead this one took over.
         drafts: With ``brainstorm`` and ``spec``, the documents of ``--design full``.
         author: The agent that wrote the first draft.
         remarks: The findings of an independent reader, by document.
@@ -126,7 +133,6 @@ class Lead(Struct, omit_defaults=True):
     is_begun: bool = False
     is_led: bool = False
     request: str = ""
-    before: str = ""
     conversation: Conversation = Conversation()
     outside: Outside | None = None
     errands: list[Errand] = []
