@@ -27,7 +27,7 @@ from node.jobs.state.events import (
     Started,
     Tick,
 )
-from node.jobs.state.job import ENDED, STEP_ACTIVE, STEP_ENDED, Job, JobState, Pending, Settings
+from node.jobs.state.job import ENDED, STEP_ACTIVE, STEP_ENDED, Job, JobState, Pending, Settings, Step
 from node.jobs.steps import budget, full_check, graph, ladder, orders, review, schedule, train, verify, write
 from node.jobs.steps.turn import Turn, is_working, listed
 
@@ -169,27 +169,33 @@ def _on_started(turn: Turn, event: Started) -> None:
 
 def _on_result(turn: Turn, pending: Pending, event: _Outcome) -> None:
     """Hand a result to the part that awaits it."""
-    step = turn.job.steps.get(pending.step)
+    if pending.step:
+        _on_step_result(turn, turn.job.steps[pending.step], pending, event)
+    elif pending.kind == "Ask":
+        assert isinstance(event, Answered | Failed)
+        full_check.on_answer(turn, event)
+    else:
+        assert isinstance(event, Ended | Failed)
+        full_check.on_checked(turn, pending, event)
+
+
+def _on_step_result(turn: Turn, step: Step, pending: Pending, event: _Outcome) -> None:
     match pending.stage, event:
-        case "full" | "bisect", Ended() | Failed():
-            full_check.on_checked(turn, pending, event)
-        case "red", Answered() | Failed() if step is None:
-            full_check.on_answer(turn, event)
-        case "write" | "test", Ended() | Failed() if step:
+        case "write" | "test", Ended() | Failed():
             write.on_ended(turn, step, pending, event)
-        case "inspect" | "inspect-red" | "inspect-pair", Inspected() | Failed() if step:
+        case "inspect" | "inspect-red" | "inspect-pair", Inspected() | Failed():
             verify.on_inspected(turn, step, pending, event)
-        case "red" | "prove" | "red_before" | "run" | "check", Ended() | Failed() if step:
+        case "red" | "prove" | "red_before" | "run" | "check", Ended() | Failed():
             verify.on_command(turn, step, pending, event)
-        case "model" | "agent" | "review", Ended() | Judged() | Failed() if step:
+        case "model" | "agent" | "review", Ended() | Judged() | Failed():
             review.on_result(turn, step, pending, event)
-        case "merge", Merged() | Failed() if step:
+        case "merge", Merged() | Failed():
             train.on_merged(turn, step, event)
-        case "train", Ended() | Failed() if step:
+        case "train", Ended() | Failed():
             train.on_checked(turn, step, pending, event)
-        case "move", Done() | Failed() if step:
+        case "move", Done() | Failed():
             train.on_moved(turn, step, event)
-        case "ask", Answered() | Failed() if step:
+        case "ask", Answered() | Failed():
             ladder.on_answer(turn, step, event)
         case _:
             raise AssertionError(f"{type(event).__name__} is no result of {event.id}")
@@ -209,7 +215,7 @@ def _advance(turn: Turn) -> None:
     else:
         raise AssertionError("the engine does not come to rest")
     state, reason = _state_of(job)
-    if state == "ready" or state == "failed":  # noqa: PLR1714 - narrows the type
+    if state == "ready" or state == "failed":
         graph.end_job(turn, state, reason)
         return
     if state != job.state:

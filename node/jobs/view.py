@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
+from mesh.base.clock import rfc3339
 from node.jobs import engine
 from node.jobs.lead import lead
 from node.jobs.state.job import STEP_ENDED, Job, Result, Step
@@ -79,7 +80,7 @@ def job_json(
         "reserved_usd": round(budget.reserved_usd(job), 4),
         "cost_usd": job.cost_usd,
         "tokens": job.tokens,
-        "log": [{"at": one.at, "step": one.step or None, "text": one.text} for one in job.log] if details else [],
+        "log": [{"at": rfc3339(one.at), "step": one.step or None, "text": one.text} for one in job.log] if details else [],
         "actions": _actions(job, "", actions),
         **(lead.view(job) if job.is_planned else {}),
     }
@@ -92,6 +93,9 @@ def _step_json(job: Job, step: Step, lessons: Sequence[str], details: bool) -> _
         "title": plan.title or brief(plan.prompt or plan.run, 80),
         "state": step.state,
         "stage": (step.todo[0].kind if step.todo else step.stage) or None,
+        "plan_stage": plan.stage,
+        "brief": plan.prompt or plan.run if details else None,
+        "done_when": list(plan.done_when) if details else [],
         "after": list(plan.after),
         "owns": None if plan.owns is None else list(plan.owns),
         "covers": list(plan.covers),

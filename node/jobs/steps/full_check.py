@@ -55,7 +55,8 @@ def on_checked(turn: Turn, pending: Pending, event: Ended | Failed) -> None:
         job.bisect = None
         _ask(turn, result.reason, "")
         return
-    assert isinstance(event, Ended) and pending.check is not None
+    assert isinstance(event, Ended)
+    assert pending.check is not None
     position = _commits(job).index(pending.check.commit)
     turn.log("", f"{checks.describe(result)} after {position} of {len(job.landings)} merges")
     if (bisect := job.bisect) is not None:

@@ -148,6 +148,7 @@ def end_job(turn: Turn, state: Literal["ready", "accepted", "discarded", "failed
 def record(turn: Turn, step: Step, outcome: Outcome) -> None:
     """Add a step's row to the history."""
     serious = [one.text for one in step.findings if one.weight != "minor"]
+    recovered = [step.failure.output] if outcome == "merged" and step.failure and step.failure.output else []
     turn.emit(
         Record(
             id=turn.new_id(step.plan.name, "record"),
@@ -164,7 +165,7 @@ def record(turn: Turn, step: Step, outcome: Outcome) -> None:
             commit=step.merged,
             changed=step.changed,
             tasks=tuple(step.tasks),
-            notes=(*(one.reason for one in step.earlier), *serious),
+            notes=(*(one.reason for one in step.earlier), *serious, *recovered),
         )
     )
 

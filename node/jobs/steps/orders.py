@@ -68,12 +68,8 @@ def check(job: Job, order: Order) -> None:
 def carry_out(turn: Turn, order: Order) -> None:
     """Carry out an order that is not refused."""
     job, step = turn.job, turn.job.steps.get(order.step)
-    if order.verb == "cancel" and step is not None:
-        if step.state not in STEP_ENDED:
-            graph.cancel_step(turn, step, order.text or "cancelled by a person")
-    elif order.verb == "cancel":
-        if job.state not in ENDED:
-            graph.end_job(turn, "cancelled", order.text)
+    if order.verb == "cancel":
+        _cancel(turn, step, order.text)
     elif order.verb in ("accept", "discard"):
         if job.state not in _CLOSED:
             graph.end_job(turn, "accepted" if order.verb == "accept" else "discarded", order.text)
@@ -94,6 +90,13 @@ def carry_out(turn: Turn, order: Order) -> None:
         graph.reopen(turn)
         for one in [step] if step and order.verb == "retry" else _targets(job, order.verb):
             ladder.retry(turn, one, order.text)
+
+
+def _cancel(turn: Turn, step: Step | None, reason: str) -> None:
+    if step is not None and step.state not in STEP_ENDED:
+        graph.cancel_step(turn, step, reason or "cancelled by a person")
+    elif step is None and turn.job.state not in ENDED:
+        graph.end_job(turn, "cancelled", reason)
 
 
 def _say(turn: Turn, step: Step, words: str) -> None:
