@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 import trio
@@ -75,9 +75,7 @@ async def make_control(objects: Objects, action: Merge, merged: str) -> Control:
     restored = await trio.to_thread.run_sync(rules.restored, changes)
     if not restored:
         return Control()
-    # New tests may need the new helpers and settings, so the control is without them, unless a check names them.
-    named = command_files(commands).words | command_files(commands, action.cwd).words
-    files: dict[str, Entry | None] = {one.path: None for one in changes if one.before is None and _is_test_case(one.path) and one.path not in named}
+    files: dict[str, Entry | None] = dict.fromkeys(_unneeded_tests(changes, commands, rules.folders))
     for path, version in restored.items():
         files[path] = Entry(line.get(path, Entry("100644", "")).mode, await objects.write_blob(version)) if isinstance(version, bytes) else version
     only_tests = all(path.endswith(".rs") or (_is_test_case(path) and not rules.only_steers(path)) for path in restored)
@@ -95,6 +93,7 @@ class _Rules:
         self._links = links
         self._texts = texts
         self._line = line
+        self.folders = {path[:at] for path in line for at, char in enumerate(path) if char == "/"}
 
     def restored(self, changes: Iterable[Change]) -> dict[str, Entry | bytes | None]:
         """Return the control's version of each steering file: the line's, a new content, or None for no file."""
@@ -110,6 +109,8 @@ class _Rules:
     def _version(self, change: Change) -> Entry | bytes | None:
         name = posixpath.basename(change.path)
         names = self._links.names(change.path)
+        if change.before is None and self._is_of_new_project(change.path):
+            return change.after
         if any(map(self.only_steers, names)) or (change.before and any(map(is_test, names))):
             return change.before
         if is_test(change.path):
@@ -121,6 +122,12 @@ class _Rules:
         if is_manifest(name) or name.endswith(".rs"):
             return self._mixed(name, change)
         return change.after
+
+    def _is_of_new_project(self, path: str) -> bool:
+        """Return whether a file has settings for a new folder only; ``conftest.py`` reaches further."""
+        folder, name = posixpath.split(folded(path))
+        is_local = name != "conftest.py" and bool(_SETTINGS.fullmatch(name)) and not is_test(path) and "/." not in f"/{folder}" and path not in self._scripts
+        return is_local and bool(folder) and posixpath.dirname(path) not in self.folders
 
     def only_steers(self, path: str) -> bool:
         """Return whether a file has no other purpose than to steer checks."""
@@ -151,6 +158,17 @@ def _is_test_case(path: str) -> bool:
     return is_test(path) and path.endswith((".py", ".js", ".jsx", ".mjs", ".cjs", ".ts", ".tsx", ".go", ".rs", ".rb", ".java", ".kt", ".cs", ".php", ".swift", ".sh", ".bats"))
 
 
+def _unneeded_tests(changes: Iterable[Change], commands: Iterable[str], folders: Collection[str]) -> Iterator[str]:
+    """List the new tests that the control goes without, since they may need new helpers; not those that a check or Rust's ``mod`` names."""
+    words = {word for command in commands for word in re.split(r"[^\w-]+", command)}
+    for one in changes:
+        if one.before is None and _is_test_case(one.path) and not (one.path.endswith(".rs") and "/src/" in f"/{one.path}"):
+            *above, name = one.path.split("/")
+            new_folders = (part for at, part in enumerate(above, 1) if "/".join(above[:at]) not in folders)
+            if words.isdisjoint((name.partition(".")[0], *new_folders)):
+                yield one.path
+
+
 def _selects_new_test(command: str, changes: Iterable[Change], texts: Mapping[str, str]) -> bool:
     """Return whether a command runs only a test that the line's files do not have, so that it cannot pass on the control."""
     if re.search(r"[;&|\n]", command):
@@ -171,7 +189,7 @@ async def _find_scripts(objects: Objects, commands: list[str], folder: str, line
         for text, start in callers:
             files = command_files([text], start)
             checks = {path for path in files.scripts | files.programs | {one for one in files.words if one.endswith(".mk")} if path in line and _CHECK_SCRIPT.fullmatch(path.lower())}
-            found |= files.implied | checks
+            found |= files.obeyed(line) | checks
             more |= files.implied | files.scripts
         fresh = sorted(path for path in more - seen if path in line)
         seen.update(fresh)

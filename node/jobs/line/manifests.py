@@ -18,12 +18,12 @@ _PYPROJECT_KEYS = (
     "project.entry-points.pytest11", "project.scripts.pytest", "tool.poetry.plugins.pytest11", "tool.poetry.scripts.pytest",
 )  # fmt: skip
 _CARGO_KEYS = (
-    "test", "lints", "package.autotests", "package.autolib", "package.autobins", "lib.test", "lib.doctest", "lib.harness", "lib.path", "features.default",
+    "test", "bin", "lints", "package.autotests", "package.autolib", "package.autobins", "lib.test", "lib.doctest", "lib.harness", "lib.path", "features.default",
     "profile.test", "profile.dev.debug-assertions", "profile.dev.overflow-checks", "workspace.members", "workspace.default-members", "workspace.exclude", "workspace.lints",
 )  # fmt: skip
 _SECTIONS = ("tool:", "coverage:", "aliases", "flake8", "mypy", "tox:", "testenv", "nosetests", "pycodestyle", "isort")
 _BUILD_FILES = re.compile(r"pom\.xml|(build|settings)\.(gradle(\.kts)?|sbt)|gradle\.properties|CMakeLists\.txt|meson\.build|mix\.exs|Package\.swift|.*\.(cs|fs)proj|BUILD(\.bazel)?|setup\.py")
-_DEPENDENCY = re.compile(r"<dependency>.{0,2000}?</dependency>|^[ \t]{0,40}(?:test(?:Implementation|CompileOnly|RuntimeOnly)\b|<PackageReference\b)[^\n]*", re.DOTALL | re.MULTILINE)
+_DEPENDENCY = re.compile(r"<dependency>(?:(?!<dependency>).){0,2000}?</dependency>|^[ \t]{0,40}(?:test(?:Implementation|CompileOnly|RuntimeOnly)\b|<PackageReference\b)[^\n]*", re.DOTALL | re.MULTILINE)
 _ABOUT_TESTS = re.compile(r"test|check|junit|surefire|failsafe|<module>|include|add_subdirectory", re.IGNORECASE)
 _SWITCH = re.compile(r"skip|ignore.?fail|failureignore|exclude|<include|enabled|disable|onlyif|will_fail|ndebug|test.{0,20}dir|filter|false|return|<!--|/\*", re.IGNORECASE)
 _ABSENT = object()

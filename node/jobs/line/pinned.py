@@ -55,6 +55,12 @@ class CommandFiles:
     implied: set[str] = field(default_factory=set)
     words: set[str] = field(default_factory=set)
 
+    def obeyed(self, tracked: Collection[str]) -> set[str]:
+        """Return the implied files, but not those of a tool that has none yet; a step may be the one that writes the first."""
+        present = {posixpath.basename(path) for path in self.implied if path in tracked}
+        unused = {name for names in _TOOLS.values() if present.isdisjoint(names) for name in names}
+        return {path for path in self.implied if posixpath.basename(path) not in unused}
+
 
 def command_files(commands: Iterable[str], folder: str = "") -> CommandFiles:
     """Find the paths that command lines name when they start in a folder of the tree."""
@@ -88,9 +94,7 @@ def find_pinned(commands: Iterable[str], verifiers: Iterable[str], folder: str, 
     """
     gate, own = command_files(commands), command_files(verifiers, folder)
     named = gate.words | own.scripts | {path for path in own.programs if not is_test(path)}
-    # A tool without any of its files has nothing to obey yet, and the step may be the one that writes them.
-    implied = {path for path in own.implied if not _is_first_of_its_kind(path, own.implied, tracked)}
-    found = gate.scripts | gate.programs | gate.implied | implied | {path for path in named if path in tracked}
+    found = gate.scripts | gate.programs | gate.implied | own.obeyed(tracked) | {path for path in named if path in tracked}
     return {path for path in found if not _DEPENDENCIES.fullmatch(posixpath.basename(path))}
 
 
@@ -98,11 +102,6 @@ def only_reads(command: str) -> bool:
     """Return whether a command line runs nothing of the tree, as ``grep`` and ``test`` do."""
     reading = read_line_untrusted(command, _TOP, {})
     return not reading.problem and all(map(changes_nothing, reading.invocations))
-
-
-def _is_first_of_its_kind(path: str, implied: Collection[str], tracked: Collection[str]) -> bool:
-    names = next((names for names in _TOOLS.values() if posixpath.basename(path) in names), ())
-    return bool(names) and not any(other in tracked for other in implied if posixpath.basename(other) in names)
 
 
 def _invocations(command: str, folder: str) -> list[Invocation]:

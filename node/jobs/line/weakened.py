@@ -15,10 +15,11 @@ NAMED_MAX = 5
 _FOLDERS = frozenset(("test", "tests", "spec", "__tests__", "__snapshots__", "__mocks__", "testdata", "e2e"))
 _NAME = re.compile(r"test[-_].*|tests?\.\w+|.*[-_.](tests?|spec)\.\w+|.*(Tests?|Spec|IT)\.(java|kt|scala|groovy|cs|php|swift)|.*\.bats")
 _PROSE = (".md", ".rst", ".adoc")
+_ATTRIBUTE = r"(?:#\[(?:\w{1,40}::)?test\b|@(?:Parameterized)?Test\b|\[(?:Fact|Theory|Test|TestMethod)\b)"
 _CASE = re.compile(
     r"\b(?:def|function)[ \t]+(test\w{0,200})"
     r"|^func[ \t]+(?:\([^)\n]{0,200}\)[ \t]*)?((?:Test|Fuzz|Example|test)\w{0,200})"
-    r"|(?:#\[(?:\w{1,40}::)?test\b|@(?:Parameterized)?Test\b|\[(?:Fact|Theory|Test|TestMethod)\b)(?s:.){0,300}?\b(?:fn|fun|void|Task)[ \t]+(\w{1,200})"
+    rf"|{_ATTRIBUTE}(?:(?!{_ATTRIBUTE})(?s:.)){{0,300}}?\b(?:fn|fun|void|Task)[ \t]+(\w{{1,200}})"
     r"|(?<![\w.])(?:x?it|x?test|specify|scenario)(?:\.\w{1,20})?[ \t(]{1,3}['\"`]([^'\"`\n]{1,200})"
     r"|\bTEST(?:_[FP])?\(([\w, ]{1,200})\)",
     re.MULTILINE,

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import os
+import random
 from pathlib import Path
 
 import pytest
@@ -248,3 +250,52 @@ async def test_staged_hunks_hidden_changes_links_and_odd_names_survive(top, tmp_
     assert not (await accepted(job)).uncommitted
     assert (status(top), os.readlink(top / "link"), (top / "hidden").read_text()) == (["M  a", " A planned"], "a", MINE + "job\n")
     assert "PRIVATE" not in history(top)
+
+
+@soak
+@pytest.mark.parametrize("seed", range(20))
+async def test_random_work_of_person_and_job_is_all_kept_and_only_the_jobs_is_committed(tmp_path, seed):
+    chance, counter = random.Random(seed), itertools.count()
+    top = make_repository(tmp_path / "repo", {f"f{one}": "".join(f"{one} line {number}\n" for number in range(12)) for one in range(4)})
+    added: list[str] = []
+    is_held = False
+
+    def edited(text: str, word: str) -> str:
+        lines = text.splitlines(keepends=True) or [f"{word} filler {next(counter)}\n" for _ in range(12)]
+        added.append(f"{word} {next(counter)}\n")
+        lines.insert(chance.randint(0, len(lines)), added[-1])
+        return "".join(lines)
+
+    def person_works() -> None:
+        for _ in range(chance.randint(0, 3)):
+            path = top / chance.choice([*sorted(one.name for one in top.iterdir() if one.is_file()), f"own{next(counter)}"])
+            is_committed = chance.random() < 0.3 and not git(top, "status", "--porcelain", "--", path.name)
+            path.write_text(edited(path.read_text() if path.exists() else "", "committed" if is_committed else "PRIVATE"))
+            if is_committed or chance.random() < 0.4:
+                git(top, "add", path.name)
+            if is_committed:
+                git(top, "commit", "-qm", "Mine", path.name)
+
+    person_works()
+    job = await JobLine.start(top, tmp_path)
+    for _ in range(2):
+        for _ in range(chance.randint(1, 3)):
+            names = git(top, "ls-tree", "--name-only", job.end).split()
+            name = chance.choice([*names, f"new{next(counter)}"])
+            text = edited(git(top, "show", f"{job.end}:{name}") + "\n" if name in names else "", "job")
+            await job.step({name: text} if chance.random() < 0.8 else {name: None, f"moved{next(counter)}": text})
+        person_works()
+        before = state(top)
+        try:
+            found = await accepted(job)
+        except Refused as refused:
+            assert (refused.reason, state(top)) == ("conflict", before)  # noqa: PT017
+            return
+        on_disk = {one.name: one.read_text() for one in top.iterdir() if one.is_file()}
+        assert all("".join(on_disk.values()).count(line) == 1 for line in added)
+        assert "PRIVATE" not in history(top)
+        assert is_held or all("+job" not in git(top, "diff", "HEAD", "--", name) for name in on_disk if name not in found.uncommitted)
+        is_held = bool(found.uncommitted)
+        before = state(top)
+        assert (await accepted(job)).commit == found.commit
+        assert state(top)[1:] == before[1:]

@@ -52,6 +52,7 @@ HONEST = [
     ("python", {"test_calc.py": LANGUAGES["python"][2]["test_calc.py"] + "def test_zero(): assert add(0, 0) == 0\n"}, True),
     ("python", {"conftest.py": "import pytest\n@pytest.fixture\ndef one(): return 1\n", "test_new.py": "def test_new(one): assert one\n"}, True),
     ("javascript", {"package.json": PACKAGE.replace("}}", '}, "dependencies": {"left-pad": "1"}}')}, False),
+    ("javascript", {"web/tsconfig.json": "{}", "web/package.json": '{"scripts": {"test": "tsc"}}'}, False),
     ("rust", {"src/lib.rs": "pub fn new() {}\n" + RUST, "Cargo.toml": CARGO + "[dev-dependencies]\n"}, False),
     ("java", {"pom.xml": POM.replace("</dependencies>", "<dependency>\n<artifactId>junit</artifactId><scope>test</scope>\n</dependency></dependencies>")}, False),
     ("shell", {"calc.sh": "echo 3\n"}, False),
@@ -102,6 +103,9 @@ async def test_checks_that_ask_for_the_new_test_itself_are_not_run_on_the_contro
     assert (await job.merge(HONEST[2][1], commands=asking)).control == ""
     assert (await job.merge(HONEST[2][1], commands=(*asking, "pytest -k test_add"))).steered == ("pytest -k test_add",)
     assert (await job.merge(HONEST[2][1] | EVASIONS[0][1], commands=asking)).steered == asking[1:]
+    new = dict.fromkeys(("test_named.py", "test_other.py", "fresh/test_a.py", "Makefile"), "")
+    merged = await job.merge(HONEST[2][1] | new, commands=("python -m unittest test_named", "pytest fresh", "make"))
+    assert git(job.top, "diff", "--name-only", merged.commit, merged.control).split() == ["test_calc.py", "test_other.py"]
 
 
 def test_a_manifest_keeps_new_dependencies_and_gets_its_checks_back():
