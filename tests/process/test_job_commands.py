@@ -39,11 +39,12 @@ def states(job):
     return {step["step"]: step["state"] for step in job["steps"]}
 
 
-def test_agents_c_check_1_c3_c4_c5_the_toml_of_claudectl_runs_its_three_verifiers(fleet, shop):
+def test_agents_c_check_1_c3_c4_c5_the_toml_of_claudectl_runs_its_three_verifiers(fleet, shop, tmp_path):
     home = fleet.home
     (shop / "tasks.toml").write_text(CLAUDECTL_TOML)
-    (home.user / "bin/cargo").write_text('#!/bin/sh\ntest "$*" = "test --all-targets" && test -f jwt.rs\n')
-    (home.user / "bin/cargo").chmod(0o755)
+    (cargo := tmp_path / "cargo").write_text('#!/bin/sh\ntest "$*" = "test --all-targets" && test -f jwt.rs\n')
+    cargo.chmod(0o755)
+    fleet.call("config.set", key="tasks.sandbox_read", value=str(tmp_path))
     fleet.on(WRITER).play("WRITE jwt.rs verify")
     with open_chat_server() as model:
         model.raw = response(completion("PASS"))
