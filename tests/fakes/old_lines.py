@@ -129,6 +129,7 @@ WITH_JOBS = {
         "job start --detach --design full --deliver local --lead codex:x --after ID 'add a limit'"
     ),
     "anthrex run start --plan plan.toml": "job start --detach --plan plan.toml",
+    "anthrex run start --goal G --design off": "job start --detach --design auto G",
     "anthrex run status": "job list",
     "anthrex run status ID": "job show ID",
     "anthrex run show ID --doc spec": "job show ID --document spec",

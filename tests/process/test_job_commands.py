@@ -141,7 +141,7 @@ def test_terminals_b24_a_stopped_job_exits_with_5_and_takes_every_order(fleet, s
     plan.write_text(home.run("job", "show", job, "--document", "plan").out.replace("c.txt no", "c.txt yes"))
     home.run("anthrex", "run", "edit", job, "--file", str(plan))
     assert home.ask("wait", job)["state"] == "ready"
-    assert "git push" in home.run("job", "accept", job, "--into", "orders", cwd=shop).out or not git(home, shop, "remote")
+    assert "git push -u origin orders\ngh pr create" in home.run("job", "accept", job, "--into", "orders", cwd=shop).out
     assert git(home, shop, "show", "orders:c.txt").strip() == "yes"
 
 
@@ -179,12 +179,14 @@ def test_terminals_b2_b3_a_plan_file_needs_no_planner_and_a_missing_profile_is_e
     assert not fleet.prompts(PLANNER)
     assert home.ask("anthrex", "run", "discard", job, "--reason", "a test")["state"] == "discarded"
 
-    assert home.run("anthrex", "run", "start", "--goal", "WRITE b.txt b", "--design", "off", cwd=shop, code=3).out == ""
+    fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("one")))
+    assert home.run("anthrex", "run", "start", "--goal", "greet", "--design", "off", cwd=shop, code=3).out == ""
     job = home.ask("goals")[0]["job"]
-    assert home.ask("wait", job)["state"] == "waiting"
+    assert fleet.show(job)["state"] == "waiting"
+    command = home.begin("wait", job)
     home.run("profile", "edit", "check", "true", "--anyway", cwd=shop)
-    fleet.wait(job, "ready")
-    assert not fleet.prompts(PLANNER)
+    assert "is ready" in home.finish(command, timeout_s=120).err
+    assert len(fleet.prompts(PLANNER)) == 1
 
 
 @pytest.mark.soak

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from mesh.base.errors import Usage
-from node.cli.agents.old_row import Row, with_node
+from node.cli.agents.old_row import Option, Row, with_node
 from node.cli.console import Console
 
 _STATES = {
@@ -15,6 +15,15 @@ _STATES = {
 }
 """States of claudectl's tasks, with that of a job whose one step is in it."""
 _POLICY = {"--trust-project": "--trust-project", "--unconfined-checks": "--unconfined-checks"}
+_START: Mapping[str, Option] = {
+    "--goal": None,
+    # There `off` still has a planner and a gate.
+    "--design": lambda value: ["--design", "auto" if value == "off" else value],
+    "--delivery": "--deliver {}",
+    "--orchestrator": "--lead {}",
+    "--continue": "--after {}",
+    **_POLICY,
+}
 _PULL_REQUESTS = Row("", instead=("a job opens no pull requests", "hivemesh job accept JOB --into BRANCH prints the commands for one"))
 
 
@@ -77,7 +86,7 @@ CLAUDECTL_JOBS: Mapping[str, Row] = {
     "--decompose": Row("job start --plan-only", finish=with_node),
 }
 ANTHREX_JOBS: Mapping[str, Row] = {
-    "run start": Row("job start --detach", {"--goal": None, "--delivery": "--deliver {}", "--orchestrator": "--lead {}", "--continue": "--after {}", **_POLICY}, _start),
+    "run start": Row("job start --detach", _START, _start),
     "run status": Row("job", finish=_status),
     **{f"run {word}": Row(f"job {word}") for word in ("approve", "changes", "rethink", "back", "retry", "override", "cancel", "resume", "accept", "stats")},
     **{f"run {word}": Row(f"job {word}", {"--confirm": None}, _confirmed) for word in ("reject", "discard")},

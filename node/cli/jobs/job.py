@@ -44,7 +44,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     show = _command(commands, "show", "show a job: its steps, their checks, and what it needs", "job_show.show")
     _add_id(show)
     show.add_argument("--log", action="store_true", help="print every transition and verdict")
-    show.add_argument("--document", metavar="plan|spec|report", choices=("plan", "spec", "report"), help="print this document instead")
+    show.add_argument("--document", metavar="plan|spec|brainstorm|report", choices=("plan", "spec", "brainstorm", "report"), help="print this document instead")
     show.add_argument("--diff", action="store_true", help="print the change instead")
     _add_orders(commands)
     results.register_diff(commands.add_parser("diff", help="show what a job or one step changed"))
@@ -92,7 +92,8 @@ def _print_problems(error: PlanError, console: Console) -> None:
 
 
 def _add_id(parser: argparse.ArgumentParser, metavar: str = "JOB") -> None:
-    parser.add_argument("id", metavar=metavar, help="id of the job, or the start of the id" + ", and the name of a step" * ("/" in metavar))
+    more = {"JOB": "", "JOB[/STEP]": ", and the name of a step", "JOB[/GATE]": "; with several gates open, also the name of one"}
+    parser.add_argument("id", metavar=metavar, help=f"id of the job, or the start of the id{more[metavar]}")
 
 
 def _add_list(parser: argparse.ArgumentParser) -> None:
@@ -144,7 +145,7 @@ def _add_starts(commands: Any) -> None:
 def _add_orders(commands: Any) -> None:
     for verb, (about, text) in _AT_GATE.items():
         parser = _command(commands, verb, about, "job_orders.at_gate")
-        _add_id(parser)
+        _add_id(parser, "JOB[/GATE]")
         parser.set_defaults(text=[], hold=None, gate=None)
         if text:
             parser.add_argument("text", metavar="TEXT", nargs="*", help=text)
@@ -153,7 +154,7 @@ def _add_orders(commands: Any) -> None:
             parser.add_argument("--hold", metavar="NAME", help="the steps that were added later under this name")
             parser.add_argument("--gate", metavar="KIND", help="only if a gate of this kind is open, such as spec or plan")
     edit = _command(commands, "edit", "edit the plan or the specification that waits for you", "job_orders.edit")
-    _add_id(edit)
+    _add_id(edit, "JOB[/GATE]")
     edit.add_argument("file", metavar="FILE", nargs="?", help="take this file instead of opening $EDITOR")
     change = _command(commands, "change", "replace the plan of a job; finished steps stay", "job_orders.change")
     _add_id(change)

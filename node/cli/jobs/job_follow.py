@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from typing import Any
 
 from mesh.base.errors import NotRunning
 from node.cli.client import NodeGone, stream
 from node.cli.console import Console, shown
-from node.cli.jobs.job_text import next_steps, short, summary, waiting_lines
+from node.cli.jobs.job_text import ENDED, fold, lacks_profile, next_steps, notable, short, summary, waiting_lines
 from node.cli.tasks.status_line import LiveLine
 
 RESTART_S = 60.0
 """Longest wait for this machine's node to restart; then the command ends, and the job continues at the next start."""
 RESTART_LOOK_S = 0.2
+PROFILE_LOOK_S = 0.5
 EXIT_NEEDS_PERSON = 5
+REPEATED_MAX = 5
+"""Entries of the log from before the command that are printed, the last."""
 
 
 def wait_job(console: Console, named: str) -> int:
@@ -22,8 +26,13 @@ def wait_job(console: Console, named: str) -> int:
     return report_end(follow(console, named), console)
 
 
-def follow(console: Console, named: str) -> Any:
+def follow(console: Console, named: str, *, past_profile: bool = True) -> Any:
     """Print the progress of a job, also across a restart of the node, and return it when it ends or needs a person.
+
+    Args:
+        console: The console.
+        named: The job's id, or its start.
+        past_profile: Also wait while the job's repository has no profile.
 
     Raises:
         KeyboardInterrupt: After a note on how to go on; the job continues.
@@ -39,7 +48,10 @@ def follow(console: Console, named: str) -> Any:
                         give_up_s = None
                         progress.take(event)
                     progress.take({"kind": "job", "job": conversation.result})
-                    return conversation.result
+                job: Any = conversation.result
+                if job["state"] in ENDED or job["needs_person"] or (not past_profile and lacks_profile(job)):
+                    return job
+                time.sleep(PROFILE_LOOK_S)
             except (NodeGone, NotRunning):
                 if give_up_s is None:
                     give_up_s = time.monotonic() + RESTART_S
@@ -64,12 +76,12 @@ def report_end(job: Any, console: Console) -> int:
         console.json(job)
     else:
         console.warn(f"job {short(job)} {'needs you' if needs_person else 'is ' + shown(job['state'])}: {summary(job)}")
-        if job["reason"] and not job["inbox"]:
+        if job["reason"] and not job["inbox"] and (needs_person or job["state"] in ENDED):
             console.warn(f"  {shown(job['reason'])}")
         ways = next_steps(job, console)
         items = [] if console.quiet else waiting_lines(job, console)
         for line in (*items, *[""] * bool(items and ways), *ways):
-            console.note(line, quotes=True)
+            console.note(fold(line, sys.stderr), quotes=True)
     return 1 if job["state"] in ("failed", "cancelled", "discarded") else EXIT_NEEDS_PERSON if needs_person else 0
 
 
@@ -79,7 +91,8 @@ class _Progress:
     def __init__(self, console: Console) -> None:
         self.line = LiveLine(console)
         self._console = console
-        self._seen: set[tuple[object, ...]] = set()
+        self._seen: set[tuple[object, ...]] | None = None
+        self._told: set[str] = set()
 
     def take(self, event: Any) -> None:
         if event.get("kind") != "job":
@@ -87,14 +100,22 @@ class _Progress:
             self._console.show_event(event)
             return
         job = event["job"]
-        entries = [(entry["at"], entry["step"], entry["text"]) for entry in job["log"]]
+        entries = [(entry["at"], entry["step"], entry["text"]) for entry in notable(job)]
+        if self._seen is None:
+            self._seen = set(entries[:-REPEATED_MAX])
         width = min(24, max((len(step["step"]) for step in job["steps"]), default=0))
         for entry in entries:
             if entry not in self._seen and not self._console.as_json:
-                self.say(f"{shown(entry[1]):<{width}}  {shown(entry[2])}" if entry[1] else shown(entry[2]))
+                self.say(f"{shown(entry[1]):<{width}}  {shown(entry[2])}" if entry[1] else shown(entry[2]), width + 4 if entry[1] else 2)
         self._seen = set(entries)
+        # Reasons for which a task does not start, such as an approval on its machine, are not in the log.
+        waits = [step["reason"] for step in job["steps"] if step["state"] in ("running", "checking")] + [job["reason"]] * (job["state"] not in ENDED)
+        for reason in dict.fromkeys(waits):
+            if reason and reason not in self._told and not job["needs_person"] and not self._console.as_json and not any(reason in entry[2] for entry in entries):
+                self._told.add(reason)
+                self.say(self._console.advice(shown(reason)))
         self.line.show(f"{shown(job['state'])}  {summary(job)}")
 
-    def say(self, text: str) -> None:
+    def say(self, text: str, indent: int = 2) -> None:
         self.line.clear()
-        self._console.note(text, quotes=True)
+        self._console.note(fold(text, sys.stderr, indent), quotes=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+from shlex import quote
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
@@ -33,14 +34,15 @@ def at_gate(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job approve``, ``reject``, ``changes``, ``back`` or ``rethink``."""
     if arguments.verb == "changes" and not arguments.text:
         raise Usage("job changes needs your note for the planner", hint=f'hivemesh job changes {arguments.id} "TEXT"')
-    digest = arguments.digest
+    job, _, name = arguments.id.partition("/")
+    name, digest = arguments.hold or name, arguments.digest
     if arguments.gate is not None:
-        gate = _job(console, arguments.id)["gate"]
+        gate = _gate(_job(console, job), name)
         if not gate or gate["kind"] != arguments.gate:
-            raise Refused(f"the job waits at {'no gate' if not gate else 'the gate ' + gate['kind']}, not at {arguments.gate}", reason="state", hint=f"hivemesh job show {arguments.id}")
+            raise Refused(f"the job waits at {'no gate' if not gate else 'the gate ' + gate['kind']}, not at {arguments.gate}", reason="state", hint=f"hivemesh job show {job}")
         digest = digest or gate["digest"]
     text = read_text(arguments.text, arguments, console) if arguments.text else ""
-    return _order(console, {"job": arguments.id, "verb": arguments.verb, "step": arguments.hold, "text": text, "digest": digest})
+    return _order(console, {"job": job, "verb": arguments.verb, "step": name, "text": text, "digest": digest})
 
 
 def with_text(arguments: argparse.Namespace, console: Console) -> int:
@@ -77,15 +79,16 @@ def edit(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job edit``. An edited file that is refused is kept."""
     from node.cli.jobs.job_file import read_file
 
-    job = _job(console, arguments.id)
-    if not (gate := job["gate"]):
+    named, _, name = arguments.id.partition("/")
+    job = _job(console, named)
+    if not (gate := _gate(job, name)):
         raise Refused("no plan of this job waits for you", reason="state", hint=f"to change a job that runs: hivemesh job change {short(job)} FILE")
-    document = "spec" if gate["kind"] == "spec" else "plan"
+    document = gate["kind"] if gate["kind"] in ("brainstorm", "spec") else "plan"
     path = arguments.file or _edit_copy(console, job, document)
     if path is None:
         console.note("nothing was changed")
         return 0
-    args, data = {"verb": "edit", "digest": gate["digest"]}, read_file(path)
+    args, data = {"verb": "edit", "step": name, "digest": gate["digest"]}, read_file(path)
     try:
         if document == "plan":
             _send_plan(console, job, args, data, path)
@@ -93,7 +96,7 @@ def edit(arguments: argparse.Namespace, console: Console) -> int:
             _order(console, {"job": job["job"], "text": data.decode(errors="replace"), **args})
     except MeshError as error:
         if arguments.file is None:
-            error.hint = f"your version is kept; correct it, then: hivemesh job edit {short(job)} {path}"
+            error.hint = f"your version is kept; correct it, then: hivemesh job edit {arguments.id} {quote(path)}"
         raise
     if arguments.file is None:
         os.unlink(path)
@@ -136,6 +139,11 @@ def _send_plan(console: Console, job: Any, args: dict[str, Any], data: bytes, pa
 
 def _job(console: Console, named: str) -> Any:
     return call(console.home, "job.show", {"job": named})
+
+
+def _gate(job: Any, name: str) -> Any:
+    """Return the open gate of this name, or the first; None if there is none."""
+    return next((gate for gate in job.get("gates", ()) if name in ("", gate["name"])), None)
 
 
 def _stated(args: dict[str, Any]) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from datetime import datetime
 from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
-from node.cli.jobs.job_text import money, next_steps, print_document, short, summary, waiting_lines
+from node.cli.jobs.job_text import money, next_steps, notable, print_document, short, summary, waiting_lines
 from node.cli.table import Column, local_time, print_table, table_lines
 
 TYPE_CHECKING = False
@@ -83,7 +83,7 @@ def _print_head(job: Any, console: Console) -> None:
         "started": local_time(job["created"]),
         "lead": job.get("reply"),
         "handled": job["handled"] and f"{counted(len(job['handled']), 'matter')} by the lead",
-        "untrusted": untrusted and f"text read: {untrusted['source']} at {local_time(untrusted['at'])}",
+        "untrusted": untrusted and f"text read: {untrusted['source']} at {_clock(untrusted['at'])}",
     }
     for name, value in fields.items():
         for number, line in enumerate(str(value).split("\n") if value else ()):
@@ -117,8 +117,10 @@ def _details(step: Any, *, is_whole: bool) -> list[str]:
         attempt = f"try {check['attempt']}: " * is_whole
         lines.append(f"{attempt}{'flaky' if check['flaky'] else check['verdict']}  {check['kind']}: {' '.join(check['text'].split())}".removesuffix(": "))
         if check["verdict"] != "pass" or is_whole:
-            reasons = [line for reason in check["reasons"] for line in reason.expandtabs(4).split("\n") if line.strip()]
+            reasons = [line for reason in check["reasons"] for line in reason.expandtabs(4).split("\n") if line.strip() and line != step["reason"]]
             lines += [f"  | {line}" for line in (reasons if is_whole else reasons[-REASON_LINES_MAX:])]
+    if step["message"] and (is_whole or step["owns"] == []):
+        lines += [f"> {line}" for line in step["message"].expandtabs(4).split("\n")]
     for finding in step["findings"]:
         place = ":".join(str(part) for part in (finding["file"], finding["line"]) if part)
         lines.append(f"{finding['weight']}{', about the brief' * (finding['about'] == 'brief')}: {place}{' ' * bool(place)}{' '.join(finding['text'].split())}")
@@ -126,11 +128,14 @@ def _details(step: Any, *, is_whole: bool) -> list[str]:
 
 
 def _print_log(job: Any, console: Console, *, is_whole: bool) -> None:
-    entries = job["log"] if is_whole else job["log"][-LOG_SHOWN_MAX:]
+    entries = job["log"] if is_whole else notable(job)[-LOG_SHOWN_MAX:]
     if entries:
         console.line()
-    if len(entries) < len(job["log"]):
-        console.line(console.advice(f"{len(job['log']) - len(entries)} earlier: hivemesh job show {short(job)} --log"))
+    if len(entries) < len(notable(job)):
+        console.line(console.advice(f"the whole log: hivemesh job show {short(job)} --log"))
     for entry in entries:
-        at = entry["at"] if isinstance(entry["at"], int | float) else datetime.fromisoformat(entry["at"]).timestamp()
-        console.text(f"{time.strftime('%H:%M:%S', time.localtime(at))}  {shown(entry['step']) + '  ' if entry['step'] else ''}{shown(entry['text'])}", indent=10)
+        console.text(f"{_clock(entry['at'])}  {shown(entry['step']) + '  ' if entry['step'] else ''}{shown(entry['text'])}", indent=10)
+
+
+def _clock(at: str | float) -> str:
+    return time.strftime("%H:%M:%S", time.localtime(datetime.fromisoformat(at).timestamp() if isinstance(at, str) else at))

@@ -17,8 +17,8 @@ from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
 from node.cli.entry import GlobalOptions
 from node.cli.jobs.job_file import PlanFile, load_plan, read_file, show_dry_run, working_folder
-from node.cli.jobs.job_follow import follow, report_end, wait_job
-from node.cli.jobs.job_text import print_document, read_text, short
+from node.cli.jobs.job_follow import follow, report_end
+from node.cli.jobs.job_text import lacks_profile, print_document, read_text, short
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.grammar import PARALLEL_MAX
 
@@ -84,7 +84,7 @@ def _start(args: dict[str, object], data: bytes | None, arguments: argparse.Name
     job = _call_with_questions(args, data, console)
     for note in job.pop("notes", ()):
         console.note(shown(note))
-    if job["state"] == "waiting" and not job["gate"] and _is_anthrex(arguments.command_line):
+    if lacks_profile(job) and _is_anthrex(arguments.command_line):
         console.warn(f"job {short(job)} waits until this repository has a profile: hivemesh profile show")
         return EXIT_OF_ANTHREX_WITHOUT_PROFILE
     if args.get("plan_only") and not arguments.detach:
@@ -93,7 +93,7 @@ def _start(args: dict[str, object], data: bytes | None, arguments: argparse.Name
         console.line(shown(job["job"]))
         console.flush()
     if not arguments.detach:
-        return wait_job(console, job["job"])
+        return report_end(follow(console, job["job"], past_profile=False), console)
     if console.as_json:
         console.json(job)
     elif sys.stderr.isatty():

@@ -8,25 +8,32 @@ from datetime import UTC, datetime
 
 from mesh.base.errors import MeshError, Usage
 from node.cli.client import call
-from node.cli.console import Console, age, shown
+from node.cli.console import Console, age, columns_of, shown
+from node.cli.text_width import width_of, wrapped
 from node.control.protocol import PROMPT_BYTES_MAX
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Sequence
-    from typing import Any
+    from typing import IO, Any
 
 ENDED = frozenset({"ready", "accepted", "discarded", "failed", "cancelled"})
 """States of a job in which nothing runs."""
 ITEMS_MAX = 3
 """Inbox items of a job that are printed in full."""
+_PASSING = frozenset({"waiting", "ready", "running", "checking"})
 _COUNTED = {"running": "running", "checking": "in checks", "needs_human": "need you", "failed": "failed", "skipped": "skipped", "cancelled": "cancelled"}
 
 
 def short(job: Any) -> str:
     """Return the start of a job's id."""
     return shown(job["job"][:12])
+
+
+def lacks_profile(job: Any) -> bool:
+    """Return whether a job waits only for the profile of its repository."""
+    return bool(job["state"] == "waiting" and job["planned"] and not job["inbox"] and not job["gate"] and not job["steps"])
 
 
 def money(usd: float | None) -> str | None:
@@ -45,6 +52,18 @@ def summary(job: Any) -> str:
     if job["left_s"] is not None:
         parts.append(f"about {age(job['left_s'])} left")
     return ", ".join(parts)
+
+
+def fold(text: str, stream: IO[str], indent: int | None = None) -> str:
+    """Break a line between words, if it goes to a terminal that is too narrow for it."""
+    columns = columns_of(stream)
+    return "\n".join(wrapped(text, columns, indent)) if columns and width_of(text) > columns else text
+
+
+def notable(job: Any) -> list[Any]:
+    """Return the entries of a job's log without those that only name a passing state, or repeat the job's own."""
+    now = f"{job['state']}: {job['reason']}" if job["reason"] else job["state"]
+    return [entry for entry in job["log"] if entry["text"] not in _PASSING and (entry["step"] or entry["text"] != now)]
 
 
 def waiting_lines(job: Any, console: Console) -> list[str]:
@@ -77,7 +96,9 @@ def next_steps(job: Any, console: Console) -> list[str]:
         (job["state"] == "ready" and not has_work, "nothing was changed; read what it found", f"job show {named} --document report"),
         ("accept" in allowed and has_work, "commit it", f"job accept {named}"),
         (job["state"] in ("ready", "failed") and has_work, "or drop it", f"job discard {named}"),
-        (job["state"] == "waiting" and job["planned"] and not job["gate"] and not job["steps"], "see how far that is", "profile show"),
+        (lacks_profile(job), "see the proposal", "profile show"),
+        (lacks_profile(job), "use it, and so start the job", "profile use"),
+        (lacks_profile(job), "follow the job", f"wait {named}"),
     ]
     shown_ways = [(f"{label}:", command) for is_shown, label, command in ways if is_shown]
     width = max((len(label) for label, _ in shown_ways), default=0)
