@@ -80,7 +80,7 @@ def job_json(
         "reserved_usd": round(budget.reserved_usd(job), 4),
         "cost_usd": job.cost_usd,
         "tokens": job.tokens,
-        "log": [{"at": rfc3339(one.at), "step": one.step or None, "text": one.text} for one in job.log] if details else [],
+        "log": [{"at": rfc3339(int(one.at * 1000)), "step": one.step or None, "text": one.text} for one in job.log] if details else [],
         "actions": _actions(job, "", actions),
         **(lead.view(job) if job.is_planned else {}),
     }
