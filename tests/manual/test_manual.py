@@ -16,7 +16,7 @@ from node.cli.agents.old_commands import translate
 from node.cli.console import Console
 from tests.fakes.agents import PLACES
 from tests.lan.lab import missing
-from tests.manual import cli_scenes, operating_scenes, page_scenes, tutorial_scenes  # noqa: F401 - they register their scenes
+from tests.manual import cli_scenes, job_scenes, operating_scenes, page_scenes, tutorial_scenes  # noqa: F401 - they register their scenes
 from tests.manual.blocks import PAGES, calls, commands, compare, parse
 from tests.manual.machines import open_machines
 from tests.manual.reader import Reader

@@ -9,7 +9,16 @@ from typing import Any
 from mesh.base.errors import NotRunning
 from node.cli.client import NodeGone, stream
 from node.cli.console import Console, shown
-from node.cli.jobs.job_text import ENDED, fold, lacks_profile, next_steps, notable, short, summary, waiting_lines
+from node.cli.jobs.job_text import (
+    ENDED,
+    fold,
+    lacks_profile,
+    next_steps,
+    notable,
+    short,
+    summary,
+    waiting_lines,
+)
 from node.cli.tasks.status_line import LiveLine
 
 RESTART_S = 60.0

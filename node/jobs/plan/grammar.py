@@ -156,7 +156,7 @@ class _Reader:
             covers=fields.texts("covers") or (),
             done_when=(*done_when, f"the test {test_name} passes") if test_name else done_when,
             size="" if size == "L" else size,
-            test=fields.word(("tdd", "check", "none"), "test", "test_mode") or "",  # type: ignore[arg-type]
+            test=fields.word(("tdd", "check", "none"), "test", "test_mode") or "",
             stage=fields.whole("stage", low=1, high=200) or 1,
             replaces=step_name(fields.text("replaces", chars_max=200)),
             cwd=self._folder(fields, cwd),

@@ -64,7 +64,7 @@ def parse_done_untrusted(data: bytes) -> DoneLetter:
         summary=fields.text("summary")[:REASONS_CHARS_MAX],
         test=fields.text("test", chars_max=512).strip(),
         red=fields.text("red", chars_max=128).strip(),
-        blocked=fields.word(("question", "size", "environment"), "blocked") or "",  # type: ignore[arg-type]
+        blocked=fields.word(("question", "size", "environment"), "blocked") or "",
         text=fields.text("text")[:REASONS_CHARS_MAX],
     )
     if letter.red and (not _REVISION.fullmatch(letter.red) or ".." in letter.red):
@@ -116,8 +116,8 @@ def _finding(fields: Fields) -> Finding:
     if not fields.has("text"):
         fields.report("text", "a finding needs a 'text'")
     finding = Finding(
-        weight=fields.word(("critical", "important", "minor"), "weight", "severity") or "important",  # type: ignore[arg-type]
-        about=fields.word(("code", "brief"), "about") or "code",  # type: ignore[arg-type]
+        weight=fields.word(("critical", "important", "minor"), "weight", "severity") or "important",
+        about=fields.word(("code", "brief"), "about") or "code",
         file=fields.text("file", chars_max=1024).removeprefix("./"),
         line=fields.whole("line", low=0, high=10**8) or None,
         text=fields.text("text")[:REASONS_CHARS_MAX],
