@@ -12,6 +12,8 @@ FILES_MAX = 256
 """Files that are put into the home of one task."""
 PARCEL_BYTES_MAX = 32 << 20
 """Bytes of these files together; a task with more is not submitted."""
+CONTEXT_TOKENS_MAX = 1 << 32
+"""Highest number of tokens in a context that a report can contain."""
 LETTERS_MAX = 8
 """Files that come back from the home of one task."""
 LETTER_BYTES_MAX = 256 * 1024
@@ -90,6 +92,7 @@ class StepReport:
     context_pct: Annotated[int, Range(0, 100)] | None = None
     outside: Annotated[str, Size(0, 300)] = ""
     cost_micro: Annotated[int, Range(0, COST_MICRO_MAX)] | None = None
+    context_tokens: Annotated[int, Range(0, CONTEXT_TOKENS_MAX)] | None = None
 
 
 @dataclass(frozen=True, slots=True)

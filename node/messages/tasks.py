@@ -423,6 +423,7 @@ class Capacity:
         has_setup: It has a setup cache for the repository.
         platform: System and processor, such as ``linux-x86_64``; told only for a step, and only by a version that takes steps.
         has_sandbox: The step would run in a sandbox.
+        network: The setting ``tasks.network``, for a step.
         brake: Code of ``braked``, for a step.
     """
 
@@ -444,6 +445,7 @@ class Capacity:
     platform: Word = field(default="", metadata=LATER)
     has_sandbox: bool = field(default=False, metadata=LATER)
     brake: Word = field(default="", metadata=LATER)
+    network: Word = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

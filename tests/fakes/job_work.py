@@ -73,7 +73,7 @@ class Site:
             await trio.lowlevel.checkpoint()
             self.started[event.id] = event
 
-        with trio.fail_after(240):
+        with trio.fail_after(120):
             found = await self.work.perform(action, self.job, started)
         assert isinstance(found, Ended), found
         return found

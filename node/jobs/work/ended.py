@@ -67,6 +67,7 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
         cost_usd=None if cost_micro is None else cost_micro / 1_000_000,
         tokens=agent.input_tokens + agent.output_tokens if agent else 0,
         context_pct=report.context_pct,
+        context_tokens=report.context_tokens,
         took_ms=max(0, (task.ended_ms or 0) - task.started_ms) if task.started_ms else 0,
         outside=redact(report.outside),
     )

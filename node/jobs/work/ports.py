@@ -41,6 +41,7 @@ class Machine:
     agents: tuple[str, ...]
     has_sandbox: bool
     asks: bool = False
+    network: str = ""
 
 
 @dataclass(frozen=True, slots=True)

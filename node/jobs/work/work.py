@@ -129,7 +129,7 @@ class Work:
         repository = await self._shared.submitter.repository(JobSite(job, top))
         question = AskCapacity(KIND_RUN, repository.repository_id, self._context.settings.timeout_s, repository.project, step=StepSpec(job))
         return [
-            Machine(base32(member.node), member.name, told.platform, told.slots, told.agents, told.has_sandbox, told.verdict == "ask")
+            Machine(base32(member.node), member.name, told.platform, told.slots, told.agents, told.has_sandbox, told.verdict == "ask", told.network)
             for member, told in await self._shared.placer.survey(question)
             if told.platform
         ]

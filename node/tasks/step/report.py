@@ -11,7 +11,7 @@ import trio
 from mesh.base.codec import encode
 from node.agents.pricing import PRICES, ModelTotal, estimate_micro
 from node.messages.agents import COST_MICRO_MAX
-from node.messages.steps import LETTER_BYTES_MAX, HomeFile, StepReport
+from node.messages.steps import CONTEXT_TOKENS_MAX, LETTER_BYTES_MAX, HomeFile, StepReport
 from node.sessions.transcripts.reader import CONTENT_FAULTS, TranscriptFile, read_new
 from node.sessions.transcripts.workspace import Workspace
 from node.system.files import inner_place
@@ -65,5 +65,6 @@ def _facts(context: TaskContext, task: Task, agent: str) -> StepReport:
             cost = min(COST_MICRO_MAX, sum(estimate_micro(one, PRICES, high=True) for one in totals)) if is_priced else None
             window = seen.window_tokens or PRICES.window(seen.model) or WINDOW_TOKENS
             used_pct = None if seen.context_tokens is None else min(100, round(100 * seen.context_tokens / window))
-            return StepReport(model=truncate(seen.model or "", 100), context_pct=used_pct, cost_micro=cost)
+            tokens = seen.context_tokens and min(seen.context_tokens, CONTEXT_TOKENS_MAX)
+            return StepReport(model=truncate(seen.model or "", 100), context_pct=used_pct, cost_micro=cost, context_tokens=tokens)
     return StepReport()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -60,8 +61,14 @@ class Activity:
         self.ticks, self.looked_s = sum(ticks.values()), now_s
 
 
-def _ticks(task: str) -> dict[int, int]:
-    return {pid: sum(map(int, stat_fields(pid)[11:15])) for pid in task_processes(task)}
+def _ticks(task: str, agent: str) -> dict[int, int]:
+    """Return the processor time of a task's processes; those of the agent's own programs, which Codex starts on demand and keeps, count as process 0."""
+    found = {0: 0}
+    for pid in task_processes(task):
+        with suppress(OSError):
+            own = 0 if os.path.basename(os.readlink(f"/proc/{pid}/exe")).startswith(agent) else pid
+            found[own] = found.get(own, 0) + sum(map(int, stat_fields(pid)[11:15]))
+    return found
 
 
 async def watch_step(context: TaskContext, task: Task, is_asking: Callable[[], bool], end: Callable[[str], Awaitable[object]]) -> None:
@@ -86,9 +93,9 @@ async def watch_step(context: TaskContext, task: Task, is_asking: Callable[[], b
             if has_output or waits:
                 activity.last_s = now_s
             if step.stall_s and (now_s - activity.looked_s >= LOOK_S or (has_output and not calls)):
-                ticks = await trio.to_thread.run_sync(_ticks, task.text_id)
+                ticks = await trio.to_thread.run_sync(_ticks, task.text_id, agent.agent)
                 activity.look(now_s, ticks, has_called=bool(calls))
-                if ticks and now_s - activity.last_s >= step.stall_s:  # Without /proc nothing is known of the processes.
+                if any(ticks.values()) and now_s - activity.last_s >= step.stall_s:  # Without /proc nothing is known of the processes.
                     await end("stalled")
                     return
             if budget_used(step, monitor.account.steps, elapsed_s, HARD_FACTOR):

@@ -92,7 +92,7 @@ class CapacityServer:
             return capacity
         if asked.step is not None:
             platform = f"{capacity.system}-{os.uname().machine}"[:32]
-            capacity = replace(capacity, platform=platform, has_sandbox=context.sandbox != "none", brake=wait.reason if wait else "")
+            capacity = replace(capacity, platform=platform, has_sandbox=context.sandbox != "none", brake=wait.reason if wait else "", network=context.settings.network)
         return replace(
             capacity,
             processors=processors(),
