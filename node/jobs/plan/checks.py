@@ -21,6 +21,7 @@ STEPS_MAX = 200
 PARTS_MAX = 20
 PATTERNS_MAX = 64
 VERIFIERS_MAX = 10
+PLACEHOLDERS_MAX = 32
 _NAME = re.compile(r"\w[\w.-]{0,63}")
 _CHOICE = re.compile(r"(?:\w[\w.:/@\[\]-]{0,127})?", re.ASCII)
 _SEVERAL = re.compile(r"^!|\{[^{},]*+,")
@@ -94,7 +95,10 @@ def _references(step: StepPlan, place: Place, every: set[str], known: Collection
     if step.replaces and step.replaces not in known:
         yield Problem((*place, "replaces"), f"{quoted(step.name)} replaces {quoted(step.replaces)}, but the job has no such task{suggestion(step.replaces, known)}")
     key = "run" if step.run else "prompt"
-    for name, kind in dict.fromkeys(dotted_words(step.run or step.prompt)):
+    words = dotted_words(step.run or step.prompt)
+    if sum(kind in KINDS for _, kind in words) > PLACEHOLDERS_MAX:
+        yield Problem((*place, key), f"{quoted(step.name)} has more than {PLACEHOLDERS_MAX} placeholders")
+    for name, kind in dict.fromkeys(words):
         word = quoted(f"{{{{{name}.{kind}}}}}")
         if name in every and kind not in KINDS:
             yield Problem((*place, key), f"{word}: a task gives its message, stdout or diff, not {quoted(kind)}")

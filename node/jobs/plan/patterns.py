@@ -9,8 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache
+from itertools import takewhile
 
 PATTERN_CHARS_MAX = 256
+PAIRS_MAX = 128
+"""Pairs of patterns in the same folders that are compared for two steps."""
 
 
 def is_exact(pattern: str) -> bool:
@@ -56,10 +59,26 @@ def overlap(one: str, other: str) -> bool:
 
 
 def owns_overlap(one: Sequence[str] | None, other: Sequence[str] | None) -> bool:
-    """Return whether two steps may change the same path; None owns everything."""
+    """Return whether two steps may change the same path; None owns everything. Lists that are too costly to compare do."""
     if one is None or other is None:
         return (one is None or bool(one)) and (other is None or bool(other))
-    return any(overlap(mine, theirs) for mine in one for theirs in other)
+    return _lists_overlap(tuple(one), tuple(other))
+
+
+@lru_cache(maxsize=4096)
+def _lists_overlap(one: tuple[str, ...], other: tuple[str, ...]) -> bool:
+    # Two patterns can overlap only if the plain folder of one lies in that of the other.
+    folders = [(_plain_start(theirs), theirs) for theirs in other]
+    pairs = []
+    for mine in one:
+        start = _plain_start(mine)
+        pairs += [(mine, theirs) for folder, theirs in folders if folder.startswith(start) or start.startswith(folder)]
+    return len(pairs) > PAIRS_MAX or any(overlap(*pair) for pair in pairs)
+
+
+@lru_cache(maxsize=4096)
+def _plain_start(pattern: str) -> str:
+    return "".join(f"{name}/" for name in takewhile(is_exact, names(pattern)))
 
 
 def _with_contents(pattern: tuple[str, ...], other: tuple[str, ...]) -> tuple[str, ...]:

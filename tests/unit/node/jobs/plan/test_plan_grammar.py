@@ -124,6 +124,7 @@ def test_braces_of_other_languages_stay_text():
         (TASK_FILE.replace(".message", ".output"), "f:8: '{{auth.output}}': a task gives its message, stdout or diff, not 'output'"),
         (TASK_FILE.replace("{{auth", "{{autth"), "f:8: '{{autth.message}}': no task is named 'autth'; did you mean 'auth'?"),
         (STEP.replace('"x"', '"""\n[[task]]\nname = "\n"""') + "# [[task]]\nsize = 3", "f:8: 'size' takes text in quotes, not 3"),
+        (TASK_FILE.replace("{{auth.message}}", "{{auth.diff}}" * 33), "f:8: 'tests' has more than 32 placeholders"),
         (STEP + STEP.replace('"a"', '"A"'), "f:5: two tasks are named 'A'"),
         ('\n[[task]]\nprompt = "x"', "f:2: a task has no 'name'"),
         (STEP.replace('"a"', '"a/b"'), "f:2: 'a/b' cannot be a name; use up to 64 letters, digits, - and _"),

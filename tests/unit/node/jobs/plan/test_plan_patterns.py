@@ -29,7 +29,7 @@ def test_two_patterns_overlap_if_and_only_if_a_path_matches_both():
     patterns = ["/".join(parts) for count in (1, 2) for parts in product(("a", "ab", "*", "a*", "*b", "?", "**"), repeat=count)]
     paths = ["/".join(parts) for count in (1, 2, 3) for parts in product(("a", "b", "ab"), repeat=count)]
     matched = {pattern: {path for path in paths if matches(pattern, path)} for pattern in patterns}
-    assert [(one, other) for one, other in product(patterns, repeat=2) if overlap(one, other) != bool(matched[one] & matched[other])] == []
+    assert [(one, other) for one, other in product(patterns, repeat=2) if owns_overlap([one], [other]) != bool(matched[one] & matched[other])] == []
 
 
 def test_files_of_different_kinds_do_not_overlap_and_a_report_overlaps_nothing():
