@@ -35,6 +35,7 @@ from tests.fuzz.doors_pair import PAIR
 from tests.fuzz.doors_phone import PHONE
 from tests.fuzz.doors_plans import PLAN_DOORS
 from tests.fuzz.doors_plugins import PLUGINS
+from tests.fuzz.doors_profile import PROFILE_DOORS
 from tests.fuzz.doors_query import QUERY
 from tests.fuzz.doors_quota import QUOTA
 from tests.fuzz.doors_reach import REACH
@@ -57,6 +58,7 @@ DOORS |= {**ATTACH, **CHECKOUTS, **MOVE, **REACH, **SCREEN, **TERMINALS}
 DOORS |= {**BUDGETS, **CHECKPOINTS, **HOLD, **QUOTA, **SPEND}
 DOORS |= {**BACKUP, **PHONE, **UPDATE, **WEB}
 DOORS |= PLAN_DOORS
+DOORS |= PROFILE_DOORS
 DOORS |= HISTORY_DOORS
 DOORS |= LINE_DOORS
 DOORS |= JOB_DOORS

@@ -30,7 +30,7 @@ class Profile(Struct, frozen=True, omit_defaults=True):
         affected: Reads changed paths, and prints the command that tests them.
         hub: Patterns of files on which much depends.
         env: Variables of all commands.
-        ok_on: Platforms on which the check was proved; empty for all.
+        ok_on: Platforms on which the check was proved, or ids of machines where those of a platform differ; empty for all.
         models: Rows by role: ``lead``, ``writer.small``, ``writer.medium``, ``writer.hard``, ``reviewer``, ``helper``, ``brainstorm``.
     """
 

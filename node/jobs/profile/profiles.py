@@ -242,7 +242,7 @@ class Profiles:
         profile = with_value(((of_proposal and record.proposal) or record.used).profile, key, value)
         command = "test_one" if key == "test_passed" else key
         sample = sample_for(profile.test_one, files) if command == "test_one" else next((name for name in files.names if not name.endswith("/")), "")
-        if KEYS[command].kind != "command" or not value or not getattr(profile, command) or (command == "test_one" and not sample):
+        if KEYS[command].kind != "command" or not value or not getattr(profile, command) or (command == "test_one" and (not sample or "{test}" in profile.test_passed)):
             return None
         async with self._of(key_of(repository)).editing, self._around.open_prover("profile-edit", repository) as prover:
             return await prover.prove(command, profile, is_agreed=key == command or not of_proposal, sample=sample)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import secrets
-import shlex
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -14,6 +13,7 @@ from node.jobs.plan.profile import Profile
 from node.jobs.profile.record import Checked
 from node.jobs.state.actions import Cancel, Placement, RunAgent, RunCommand
 from node.jobs.state.events import Ended, Event, Failed
+from node.jobs.steps.commands import one_test
 from node.jobs.work.ports import Machine
 
 PROOF_S = 1_800
@@ -29,14 +29,14 @@ _NO_TESTS = re.compile(r"(?m)^Ran 0 tests in ")
 Perform = Callable[[RunAgent | RunCommand | Cancel], Awaitable[Event]]
 
 
-def checked_of(results: Sequence[tuple[Machine, Ended]], expected: str = "") -> Checked:
-    """Sum up the results of one command; a pass must have printed a text, if one is expected."""
+def checked_of(results: Sequence[tuple[Machine, Ended]]) -> Checked:
+    """Sum up the results of one command."""
     ran = [(machine, one) for machine, one in results if one.outcome in ("ok", "failed", "timed_out", "stalled")]
-    green = [(machine, one) for machine, one in ran if one.outcome == "ok" and expected in one.tail and not _NO_TESTS.search(one.tail)]
+    green = [(machine, one) for machine, one in ran if one.outcome == "ok" and not _NO_TESTS.search(one.tail)]
     red = [pair for pair in ran if pair not in green]
     split = {machine.platform for machine, _ in red}
     telling = next((one for _, one in (*red, *green, *results)), Ended(id="", outcome="refused"))
-    reason = f"the output lacks {expected!r}" if red and telling.outcome == "ok" and expected not in telling.tail else telling.reason * (telling.outcome != "ok")
+    reason = "" if telling.outcome == "ok" or (telling.outcome == "failed" and telling.tail.strip()) else telling.reason
     return Checked(
         on=tuple(machine.name for machine, _ in green),
         failed_on=tuple(machine.name for machine, _ in red),
@@ -89,7 +89,7 @@ class Prover:
             is_agreed: A person has said yes to its text; else it runs only in a sandbox, without private files.
             sample: The name of a test, or a changed path.
         """
-        command, expected = getattr(profile, key).replace("{test}", shlex.quote(sample)), profile.test_passed * (key == "test_one")
+        command = one_test(profile, sample) if key == "test_one" else getattr(profile, key)
         first_of = {machine.platform: machine for machine in reversed(self.machines)}
         machines = sorted(self.machines, key=lambda machine: first_of[machine.platform] is not machine)[:MACHINES_MAX]
         results = {machine.node: Ended(id="", outcome="refused", reason=f"{machine.name} has no sandbox") for machine in machines}
@@ -104,7 +104,7 @@ class Prover:
             async with trio.open_nursery() as nursery:
                 for machine in chosen:
                     nursery.start_soon(run_on, machine)
-            return checked_of([(machine, results[machine.node]) for machine in machines], expected)
+            return checked_of([(machine, results[machine.node]) for machine in machines])
 
         checked = await run_all([machine for machine in machines if is_agreed or machine.has_sandbox])
         return await run_all([machine for machine in machines if machine.name in checked.failed_on]) if checked.on and checked.failed_on else checked

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from node.jobs.plan.profile import Profile
-from node.jobs.profile.detect.ci import parse_ci_untrusted
+from node.jobs.profile.detect.ci import parse_ci_untrusted, text_of
 from node.jobs.profile.detect.files import JUSTFILES, MAKEFILES, WORKFLOWS, Files
 
 FROM_CI_MAX = 3
@@ -68,7 +68,7 @@ class Candidates(NamedTuple):
 
 
 def _text(files: Files, *paths: str) -> str:
-    return "\n".join(files.contents.get(path, b"").decode("utf-8-sig", "replace") for path in paths).replace("\r", "\n")
+    return "\n".join(text_of(files.contents.get(path, b"")) for path in paths).replace("\r", "\n")
 
 
 def _from_ci(files: Files) -> list[tuple[int, Check]]:
@@ -125,7 +125,7 @@ def _from_python(files: Files) -> tuple[list[Check], list[OneTest]]:
 
 def _package(files: Files) -> dict[str, Any]:
     try:
-        found = json.loads(files.contents.get("package.json", b"{}"))
+        found = json.loads(_text(files, "package.json"))
     except (ValueError, RecursionError):
         return {}
     return found if isinstance(found, dict) else {}

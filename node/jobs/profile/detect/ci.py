@@ -6,6 +6,7 @@ misreads costs little: each one is proved by running it.
 
 from __future__ import annotations
 
+import codecs
 import re
 import shlex
 from collections.abc import Iterator
@@ -51,6 +52,11 @@ class CiCommand(NamedTuple):
 
     rank: int
     command: str
+
+
+def text_of(data: bytes) -> str:
+    """Decode a file as editors save it."""
+    return data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig", "replace")
 
 
 def _unquoted(text: str) -> str:
@@ -112,7 +118,7 @@ def _commands(script: str, folder: str, about: str) -> Iterator[CiCommand]:
 
 def parse_ci_untrusted(path: str, data: bytes) -> list[CiCommand]:
     """List the commands of a CI file that may be its tests, in their order."""
-    found = list(scalars(data.decode("utf-8-sig", "replace")))
+    found = list(scalars(text_of(data)))
     values, scripts = dict(found), dict[tuple[tuple[str | int, ...], str, str], list[str]]()
     for keys, text in found:
         if keys[0] == "jobs" and len(keys) == 5 and keys[2] == "steps" and keys[4] == "run":
