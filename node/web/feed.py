@@ -17,7 +17,7 @@ from node.web.route import Send, sse
 from node.web.server import Changes
 from node.web.tokens import RIGHTS
 
-TOPICS = ("status", "sessions", "inbox", "tasks", "peers", "workers", "topology", "hold", "lessons")
+TOPICS = ("status", "sessions", "inbox", "tasks", "peers", "workers", "topology", "hold", "lessons", "jobs")
 BACKLOG_MAX = 256
 """Events that wait for one listener; with more it is dropped, and gets all rows anew when it connects again."""
 REFRESH_S = 10.0
@@ -27,7 +27,7 @@ TASKS_MAX = 50
 """Finished tasks in the topic ``tasks``, the newest."""
 WHOLE_BYTES = 1 << 20
 """Longest text of an inbox item that is fetched in full; a longer one stays cut, and cannot be allowed."""
-_GAPS_S = {"tasks": 0.1, "status": 2.0, "workers": 3.0, "lessons": 2.0}
+_GAPS_S = {"tasks": 0.1, "status": 2.0, "workers": 3.0, "lessons": 2.0, "jobs": 0.5}
 _CLOCKS = frozenset({"age_s", "last_seen_s", "rtt_ms", "uptime_s", "unheard_s"})
 _KEYS = {"sessions": ("node", "agent", "session", "terminal"), "inbox": ("node", "id"), "tasks": ("task", "attempt"), "peers": ("node",), "workers": ("node",)}
 
@@ -157,7 +157,7 @@ class Feed:
             await run("fleet", {"watch": True, "table": True}, on_event=of_watch)
         elif name == "inbox":
             await run("inbox", {"watch": True, "whole_bytes": WHOLE_BYTES, "unseen": True}, on_event=of_watch)
-        elif name == "lessons":
+        elif name in ("lessons", "jobs"):
             with self._changes[name]() as changes:
                 for number in range(1 << 62):
                     publish({"change": number})

@@ -35,6 +35,12 @@ _SHAPES = {
     "Diff": "diff:string cut:boolean notes:string[]",
     "InboxItem": "id:string node:string name:string kind:string session:string? task:string? what:string command:string digest:string since:string "
     "complete:boolean can_answer:boolean actions:Action[]",
+    "Job": "job:string node:string name:string project:string text:string state:string round:integer steps:Step[] inbox:string[] left_s:integer? "
+    "budget_usd:number? cost_usd:number? tokens:integer actions:Action[]",
+    "Step": "step:string title:string state:string after:string[] task:string? attempt:integer name:string? agent:string? model:string? "
+    "checks:Object[] findings:Object[] cost_usd:number? reason:string? actions:Action[]",
+    "Document": "job:string document:string text:string",
+    "JobDiff": "job:string diff:string cut:boolean files:Object[]",
     "Lesson": "lesson:string scope:string category:string state:string score:number actions:Action[]",
 }
 """The fields that a reply always has, as ``name:type``; ``?`` allows null and ``[]`` makes a list. docs/CLI.md has the others."""

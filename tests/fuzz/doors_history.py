@@ -10,7 +10,8 @@ from tests.fuzz.doors import Door
 def _output(data: bytes) -> None:
     command, _, output = data.decode(errors="surrogateescape").partition("\n")
     found = diagnose_untrusted(command, output)
-    assert len(found.signature) == 12 and all(test.isascii() and test.isprintable() for test in found.tests)
+    assert len(found.signature) == 12
+    assert all(test.isascii() and test.isprintable() for test in found.tests)
 
 
 def _letter(data: bytes) -> None:

@@ -82,7 +82,7 @@ def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(wor
     wait_task(world.laptop, task)
     ids = {"session": world.here.id, "task": task, "lesson": verb(world.laptop, "hive.lessons")[0]["lesson"]}
     for path, methods in document["paths"].items():
-        if "get" in methods and path not in ("/api/events", "/metrics", "/api/watch", "/api/tasks/{task}/diff"):
+        if "get" in methods and "{job}" not in path and path not in ("/api/events", "/metrics", "/api/watch", "/api/tasks/{task}/diff"):
             schema = methods["get"]["responses"]["200"]["content"]["application/json"]["schema"]
             validate_reply(world.script.get(path.format(**ids)), schema | {"components": document["components"]})
     for path, name in {"sessions": "fleet", "peers": "peers", "tasks": "tasks", "inbox": "inbox", "hive/lessons": "hive.lessons"}.items():

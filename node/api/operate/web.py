@@ -7,7 +7,8 @@ import json
 import logging
 import os
 import socket
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -24,6 +25,8 @@ from node.config.addresses import Endpoint, parse_endpoint
 from node.control.call import Call
 from node.home.lock import write_note
 from node.home.paths import Home, read_note
+from node.journal.journal import Journal
+from node.journal.store import Entry
 from node.system.port_owner import port_taken
 from node.web.entrance import Entrance
 from node.web.operations import Operations
@@ -105,9 +108,26 @@ def _entrance(wanted: Endpoint, bound: list[Endpoint]) -> Entrance:
     return Entrance(frozenset(names), frozenset(kinds), any_address=any(address.is_unspecified for address in addresses))
 
 
+@contextmanager
+def _job_changes(journal: Journal) -> Iterator[trio.MemoryReceiveChannel[None]]:
+    """Notify of this machine's jobs by their events, so that a listener does not load their code."""
+    send, receive = trio.open_memory_channel[None](1)
+
+    def observe(entry: Entry) -> None:
+        if entry.event.startswith("job."):
+            with suppress(trio.WouldBlock):
+                send.send_nowait(None)
+
+    journal.observers.append(observe)
+    try:
+        yield receive
+    finally:
+        journal.observers.remove(observe)
+
+
 def _changes(parts: OperateParts) -> dict[str, Changes]:
     kinds = dict.fromkeys(("status", "peers", "topology"), (PRESENCE,)) | {"workers": (PRESENCE, SESSION), "hold": (HOLD,), "lessons": (LESSON, ACCEPTANCE, FORGOTTEN)}
-    return {"tasks": parts.task_changes, **{topic: partial(parts.node.replica.changes, wanted) for topic, wanted in kinds.items()}}
+    return {"tasks": parts.task_changes, "jobs": partial(_job_changes, parts.node.journal), **{topic: partial(parts.node.replica.changes, wanted) for topic, wanted in kinds.items()}}
 
 
 def remove_api_files(home: Home) -> None:

@@ -23,7 +23,7 @@ from node.cli.tui.bar import bar_line
 from node.cli.tui.client import NodeClient
 from node.cli.tui.inspector import fits, inspector_lines, overview_lines
 from node.cli.tui.lines import Line, LinesView, clipped, folded
-from node.cli.tui.messages import ClosePane, Notice
+from node.cli.tui.messages import ClosePane, Notice, ShowPane
 from node.cli.tui.navigation import Navigation
 from node.cli.tui.options import Options
 from node.cli.tui.sidebar import WIDTH_MAX, WIDTH_MIN, Sidebar
@@ -259,13 +259,20 @@ class FleetApp(App[None], inherit_bindings=False):
 
     async def open_pane(self, kind: str, entry: Entry | None = None) -> None:
         """Fill the main pane with the widget of a module of ``panes``, and give it the keys."""
-        create = getattr(importlib.import_module(f"node.cli.tui.panes.{kind}"), f"{kind.capitalize()}Pane")
         subject: Mapping[str, Any] | None = {**entry.row, **({"subagent": entry.subagent["id"]} if entry.subagent else {})} if entry else None
         if entry and kind == "inbox":
             subject = next(iter(self.state.items_of(entry.row)), None)
+        await self._fill(kind, subject, (kind, entry))
+
+    async def on_show_pane(self, wish: ShowPane) -> None:
+        """Go from one pane of jobs to the next."""
+        await self._fill(wish.kind, wish.subject, ("inbox" if wish.kind == "inbox" else "jobs", None))
+
+    async def _fill(self, kind: str, subject: Mapping[str, Any] | None, opened: tuple[str, Entry | None]) -> None:
+        create, entry = getattr(importlib.import_module(f"node.cli.tui.panes.{kind}"), f"{kind.capitalize()}Pane"), opened[1]
         await self._remove_pane()
         pane = self.pane = create(self.client, *([subject] if subject else []))
-        self._opened, self.inspector.display = (kind, entry), False
+        self._opened, self.inspector.display = opened, False
         self.sidebar.cursor = entry.key if entry else self.sidebar.cursor
         self.draw()
         await self._main.mount(pane)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Any
 
 from textual.message import Message
 
@@ -13,6 +14,14 @@ class Notice(Message):
 
     text: str
     error: bool = False
+
+
+@dataclass
+class ShowPane(Message):
+    """Request of a job's pane to fill the main pane with the widget of another module of ``panes``."""
+
+    kind: str
+    subject: dict[str, Any]
 
 
 class ClosePane(Message):

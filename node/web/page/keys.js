@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { button } from "./widgets.js";
 
 const HELP = [
-  ["1 … 6", "sessions, inbox, tasks, machines, spend, hive"],
+  ["1 … 7", "sessions, inbox, tasks, machines, spend, hive, jobs"],
   ["j k", "next and previous row, request or line"],
   ["Enter", "open the row; on a line of a diff, write a note"],
   ["Esc", "leave the field, or close the detail"],
@@ -12,7 +12,7 @@ const HELP = [
   ["N", "deny it"],
   ["i", "write to the agent"],
   ["Ctrl Enter", "send what you wrote"],
-  ["d", "diff of the open session or task"],
+  ["d", "diff of the open session, task or job"],
   ["n", "new task"],
   ["/", "search"],
   ["t", "dark or light"],

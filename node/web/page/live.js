@@ -5,7 +5,7 @@ import { now, redraw, state } from "./state.js";
 
 const LISTS = ["sessions", "inbox", "tasks", "peers"];
 const OBJECTS = ["status", "topology", "hold"];
-const TOPICS = [...LISTS, ...OBJECTS, "lessons"];
+const TOPICS = [...LISTS, ...OBJECTS, "lessons", "jobs"];
 const SILENCE_MS = 25_000;
 const RETRY_MS_MAX = 5000;
 const HIDDEN_MS = 5000;
@@ -24,6 +24,7 @@ function take(event, data) {
   if (LISTS.includes(event)) state[event] = merged(state[event], data);
   else if (OBJECTS.includes(event)) state[event] = data;
   else if (event === "lessons") state.lessonChanges += 1;
+  else if (event === "jobs") state.jobChanges += 1;
   else if (event === "ready") state.connection = "live";
   else if (event === "end") forget();
 }

@@ -19,6 +19,7 @@ const VIEWS = {
   machines: ["Machines", lazy("machines", "machinesView")],
   spend: ["Spend", lazy("spend", "spendView")],
   hive: ["Hive", lazy("hive", "hiveView")],
+  jobs: ["Jobs", lazy("jobs", "jobsView")],
 };
 const logo = h("img", { src: "/page/icon.svg", alt: "" });
 

@@ -19,8 +19,9 @@ export const state = {
   peers: null,
   topology: null,
   hold: null,
-  /** Counts the node's notices that lessons have changed. */
+  /** Counts the node's notices that lessons or jobs have changed. */
   lessonChanges: 0,
+  jobChanges: 0,
   /** Milliseconds that the node's clock is ahead of the browser's. */
   skewMs: 0,
 };

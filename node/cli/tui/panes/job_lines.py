@@ -1,0 +1,135 @@
+"""Lines of the panes of jobs: the list of a job's steps, and all that is known of the job or of one step."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+from mesh.base.errors import OurFault
+from node.cli.console import age, counted
+from node.cli.limits.spend import dollars
+from node.cli.table import cut
+from node.cli.text_width import width_of
+from node.cli.tui.panes.line_view import BOLD, DIM, GREEN, RED, YELLOW, Line
+from node.cli.tui.panes.pane import field_lines
+
+Row = Mapping[str, Any]
+WHOLE = ""
+"""Item of the list that stands for the job itself; that of a step is its name."""
+APPROVED_KINDS = ("gate", "proposal")
+LOG_SHOWN = 8
+NAME_COLUMNS = 16
+ACTION_KEYS = {
+    "approve": "a", "changes": "c", "reject": "x", "back": "B", "rethink": "R", "say": "s", "more": "m", "accept": "A",
+    "retry": "r", "override": "o", "resume": "u", "cancel": "X", "discard": "D",
+}  # fmt: skip
+_GLYPHS = {
+    "waiting": ("○", DIM), "ready": ("○", DIM), "running": ("●", GREEN), "checking": ("◐", GREEN), "needs_human": ("◆", RED),
+    "done": ("✓", GREEN), "failed": ("✗", RED),
+}  # fmt: skip
+
+
+@contextmanager
+def known_shape() -> Iterator[None]:
+    """Turn the failure to format another machine's job into an error that the pane shows."""
+    try:
+        yield
+    except (LookupError, TypeError, AttributeError):
+        raise OurFault("a job has a form that this version cannot show", hint="update both machines: hivemesh update") from None
+
+
+def progress(job: Row) -> str:
+    """Format how many steps are done."""
+    return f"{sum(step['state'] == 'done' for step in job['steps'])}/{len(job['steps'])}"
+
+
+def state_word(job: Row) -> str:
+    """Return a job's state, or that it waits for a person."""
+    return "needs you" if job.get("inbox") else str(job["state"])
+
+
+def step_lines(job: Row, columns: int) -> Iterator[Line]:
+    """Format the list: the job, then its steps by stage."""
+    yield Line("the whole job", BOLD, "◆ " if job["inbox"] else "  ", head_style=RED, item=WHOLE, one_row=True)
+    stages = sorted({step["plan_stage"] for step in job["steps"]})
+    width = min(NAME_COLUMNS, max((width_of(step["step"]) for step in job["steps"]), default=0))
+    for stage in stages:
+        yield from [Line(f"stage {stage}", DIM)] * (len(stages) > 1)
+        for step in (step for step in job["steps"] if step["plan_stage"] == stage):
+            glyph, style = _GLYPHS.get(step["state"], ("·", DIM))
+            name, word = cut(step["step"], width), step["stage"] if step["state"] == "checking" and step["stage"] else step["state"]
+            notes = [f"try {step['attempt']}" * (step["attempt"] > 1), "flaky" * step["flaky"], step["name"], step["title"] if columns > 60 else ""]
+            text = f"{name}{' ' * (width - width_of(name))}  {word.replace('_human', ' you'):<9}  {'  '.join(filter(None, notes))}"
+            yield Line(text, head=f"{glyph} ", head_style=style, item=step["step"], one_row=True)
+
+
+def quoted(text: str) -> list[Line]:
+    """Format a person's or an agent's text, each row behind a mark."""
+    return [Line(line, head="| ", hang="| ", head_style=YELLOW) for line in text.split("\n")]
+
+
+def _section(title: str, lines: Sequence[Line]) -> list[Line]:
+    return [Line(), Line(title, BOLD), *lines] if lines else []
+
+
+def job_lines(job: Row, items: Sequence[Row]) -> list[Line]:
+    """Format a job, below the inbox items that it waits for; at a gate, only these."""
+    asked = [line for item in items for line in (Line(item["what"], f"{BOLD} {YELLOW}"), *quoted(item["command"]), Line())]
+    if any(item["kind"] in APPROVED_KINDS for item in items):
+        return asked[:-1]
+    base, untrusted = job["base"], job["untrusted"]
+    cost = " of ".join(dollars(usd) for usd in (job["cost_usd"] or 0, job["budget_usd"])) if job["budget_usd"] else job["cost_usd"] and dollars(job["cost_usd"])
+    fields = (
+        ("why", job["reason"]), ("left", None if job["left_s"] is None else f"about {age(job['left_s'])}"), ("cost", cost or None),
+        ("home", job["name"]), ("project", job["project"]), ("base", f"{base['branch'] or base['commit'][:12]}{', which has moved' * bool(base.get('moved'))}"),
+        ("round", job["round"] if job["round"] > 1 else None), ("untrusted", untrusted and f"text was read: {untrusted['source']}"),
+    )  # fmt: skip
+    handled = [Line(f"{one['what']}: {one['why']}", head="- ") for one in job["handled"]]
+    log = [Line(": ".join(filter(None, (one["step"], one["text"]))), head="- ") for one in job["log"][-LOG_SHOWN:]]
+    return [*asked, *field_lines(fields), *_section("goal", quoted(job["text"])), *_section(f"the lead handled {len(handled)}", handled), *_section("latest", log)]
+
+
+def inspector_lines(step: Row) -> list[Line]:
+    """Format a step."""
+    agent = " ".join(filter(None, (step["agent"], step["model"], step["effort"])))
+    fields = (
+        ("why", step["reason"]), ("agent", agent), ("machine", step["name"]), ("attempt", step["attempt"] or None),
+        ("size", ", ".join(filter(None, (step["size"], step["test"] and f"test: {step['test']}")))), ("after", step["after"]), ("owns", step["owns"]),
+        ("covers", step["covers"]), ("lessons", step["lessons"]), ("cost", dollars(step["cost_usd"]) if step["cost_usd"] else None),
+    )  # fmt: skip
+    checks: list[Line] = []
+    for check in step["checks"]:
+        head, style = ("✓ ", GREEN) if check["verdict"] == "pass" else ("✗ ", RED)
+        named = f"try {check['attempt']}, {check['kind']}{', flaky' * check['flaky']}"
+        checks.append(Line(": ".join(filter(None, (named, check["text"]))), head=head, head_style=style))
+        checks += [line for reason in check["reasons"] for line in quoted(reason)]
+    findings = [line for one in step["findings"] for line in (Line(_place(one)), *quoted(one["text"]))]
+    return [
+        Line(step["title"], BOLD), *field_lines(fields), *_section("checks", checks), *_section(counted(len(step["findings"]), "finding"), findings),
+        *_section("its last words", quoted(step["message"]) if step["message"] else []),
+    ]  # fmt: skip
+
+
+def _place(finding: Row) -> str:
+    return f"{finding['weight']}, {':'.join(str(part) for part in (finding['file'] or finding['about'], finding['line']) if part)}"
+
+
+def brief_lines(step: Row) -> list[Line]:
+    """Format what a step was told."""
+    return [*quoted(step["brief"] or ""), *_section("done when", [Line(text, head="- ") for text in step["done_when"]])]
+
+
+def action_lines(actions: Sequence[Row]) -> Iterator[Line]:
+    """Format actions with their keys; those that are refused come last, with the reason."""
+    for one in sorted((one for one in actions if one["do"] in ACTION_KEYS), key=lambda one: bool(one["refused"])):
+        yield Line(": ".join(filter(None, (one["label"], one["refused"]))), DIM if one["refused"] else "", f"{ACTION_KEYS[one['do']]}  ", head_style=BOLD)
+
+
+def check_job(job: Row) -> None:
+    """Format all of a job once, so that no later key meets a missing field."""
+    lines = [Line(job["title"]), *step_lines(job, 0), *job_lines(job, ()), *action_lines(job["actions"])]
+    for step in job["steps"]:
+        lines += [*inspector_lines(step), *brief_lines(step), *action_lines(step["actions"])]
+    if not all(isinstance(line.text, str) for line in lines):
+        raise TypeError

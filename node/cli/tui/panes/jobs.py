@@ -1,0 +1,62 @@
+"""Main pane with the jobs of all own machines."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, ClassVar
+
+from textual import events
+
+from node.cli.console import counted
+from node.cli.table import Column, table_lines
+from node.cli.tui.client import NodeClient
+from node.cli.tui.messages import ShowPane
+from node.cli.tui.panes.job_lines import known_shape, progress, state_word
+from node.cli.tui.panes.line_view import DIM, Line, LineView
+from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, Pane
+
+READ_S = 3.0
+"""Time between two readings of the list."""
+_HEADS = (Column("STATE"), Column("DONE", 1), Column("PROJECT", 3, 8), Column("HOME", 2, 8), Column("JOB", 0, 16))
+_EMPTY = ("No jobs yet. Start one in a repository:", "", 'hivemesh job start "TEXT"', "hivemesh job run FILE")
+
+
+class JobsPane(Pane):
+    """The unfinished jobs and the newest finished ones. The subject names the one to choose."""
+
+    HELP: ClassVar[Any] = (*MOVE_KEYS, ("Enter", "open the job"), *CLOSE_KEYS)
+
+    def __init__(self, client: NodeClient, subject: dict[str, Any] | None = None) -> None:
+        self.view = LineView(cursor=True, blanks=False)
+        super().__init__(client, self.view)
+        self._wanted = subject and subject["job"]
+        self._jobs: dict[str, tuple[object, ...]] | None = None
+
+    async def follow(self) -> None:
+        """Read the list again and again."""
+        while True:
+            found = await self.client.call("job.list")
+            with known_shape():
+                self._jobs = {job["job"]: (state_word(job), progress(job), job["project"], job["name"], job["title"]) for job in found["jobs"]}
+            self.set_trouble(f"not heard, so their jobs are missing: {', '.join(found['unreachable'])}" if found["unreachable"] else "")
+            self.draw()
+            if self._wanted:
+                self.view.go_to(self._wanted)
+                self._wanted = None
+            await asyncio.sleep(READ_S)
+
+    def draw(self) -> None:
+        """Show the list."""
+        self.set_title("Jobs", counted(len(self._jobs), "job") if self._jobs else "")
+        self.set_keys("Enter open  q close")
+        if not self._jobs:
+            self.view.show([Line("reading…", DIM)] if self._jobs is None else list(map(Line, _EMPTY)))
+            return
+        head, *rows = table_lines(_HEADS, list(self._jobs.values()), columns=self.view.columns)
+        self.view.show([Line(head, DIM, one_row=True), *(Line(row, item=job, one_row=True) for job, row in zip(self._jobs, rows, strict=True))])
+
+    def press(self, key: str, event: events.Key) -> bool:
+        """Open the chosen job."""
+        if key == "enter" and self.view.item:
+            self.post_message(ShowPane("job", {"job": self.view.item}))
+        return key == "enter"

@@ -1,0 +1,49 @@
+"""Routes of jobs. Steering one speaks for the user, so all but ``cancel`` need a page's rights."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from node.web.route import Request, Route
+
+_ORDERS = {
+    "approve": ("Approve the plan that has this digest.", ("digest",)),
+    "reject": ("Reject the plan at its gate.", ()),
+    "changes": ("Send the plan back to the planner with a note.", ("text",)),
+    "back": ("Go back to the gate before.", ()),
+    "rethink": ("Have the approach thought through again.", ()),
+    "say": ("Send words to the lead, or to a step.", ("text",)),
+    "more": ("Begin another round.", ("text",)),
+    "retry": ("Give stopped steps another attempt.", ()),
+    "override": ("Take a step's result as it is.", ("step",)),
+    "resume": ("Let a halted job go on.", ()),
+}
+"""Summary and required fields of each order."""
+
+
+async def _passed(operation: str, request: Request) -> object:
+    return await request.call(operation, request.args)
+
+
+async def _order(verb: str, request: Request) -> object:
+    return await request.call("job.order", {**request.args, "verb": verb})
+
+
+async def _listed(request: Request) -> object:
+    return (await request.call("job.list", request.args))["jobs"]
+
+
+def job_routes() -> list[Route]:
+    """Return their part of the table."""
+    get, post, one = partial(Route, "GET"), partial(Route, "POST"), "/api/jobs/{job}"
+    fields = {"step": str, "text": str}
+    return [
+        get("/api/jobs", "read", _listed, "The jobs of all own machines that answer, newest first.", {"all": bool, "state": str}, reply="Job[]"),
+        get(one, "read", partial(_passed, "job.show"), "One job, with the checks and findings of its steps.", reply="Job"),
+        get(f"{one}/documents/{{document}}", "read", partial(_passed, "job.show"), "A job's plan, spec or report.", reply="Document"),
+        get(f"{one}/diff", "read", partial(_passed, "job.diff"), "The changes of a job or a step.", {"step": str}, reply="JobDiff"),
+        post(f"{one}/cancel", "work", partial(_passed, "job.cancel"), "Cancel a job or a step.", fields, reply="Job"),
+        *(post(f"{one}/{verb}", "always", partial(_order, verb), summary, fields | {"digest": str}, needed, "Job") for verb, (summary, needed) in _ORDERS.items()),
+        post(f"{one}/accept", "always", partial(_passed, "job.accept"), "Merge a ready job into its branch.", {"into": str, "yes_executes": bool}),
+        post(f"{one}/discard", "always", partial(_passed, "job.discard"), "End a job and drop its work.", {"text": str}, reply="Job"),
+    ]

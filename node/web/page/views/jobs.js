@@ -1,0 +1,141 @@
+// Jobs: the list, and one job with its steps, its plan or its diff. The buttons are the actions that the node lists.
+
+import { get, path, post } from "../api.js";
+import { h } from "../dom.js";
+import { age, counted, cut, dollars, duration, link, words } from "../format.js";
+import { resource } from "../resource.js";
+import { drafts, may, state } from "../state.js";
+import { action, badge, button, detail, dot, draft, empty, facts, field, heading, lazy, loading, matching, meta, paged, problem, search, tabs, tone } from "../widgets.js";
+import { listed, request } from "./inbox.js";
+
+/** Events come only for this machine's jobs, so those of others are asked for again. */
+const AGAIN_MS = 3000;
+/** These are answered in the gate's own request, below all of its text. */
+const OF_GATE = ["approve", "reject", "changes"];
+const WITH_REASON = ["retry", "override", "discard"];
+const diffView = lazy("diff", "diffView", (text) => text);
+let ordered = 0;
+
+const current = (name, url) => resource(name, () => get(url), { version: `${state.jobChanges} ${ordered}`, maxAgeMs: document.hidden ? Infinity : AGAIN_MS });
+const stateOf = (job) => (job.inbox.length ? "needs_you" : job.state);
+const colour = (job) => ({ ready: "blue" })[stateOf(job)] ?? tone(stateOf(job));
+const progress = (job) => job.steps.length > 0 && `${job.steps.filter((step) => step.state === "done").length} of ${counted(job.steps.length, "step")}`;
+
+function jobRow(job, chosen) {
+  return h("li", { key: job.job },
+    h("a.row.task", { href: link("jobs", job.job), "data-row": true, "aria-current": chosen && "true" },
+      h("span.dot", { class: colour(job), "aria-hidden": true }),
+      h("span.what", h("span.line.title", job.title), meta(job.name, job.project, progress(job), dollars(job.cost_usd))),
+      h("span.toned.number", { class: colour(job) }, words(stateOf(job))),
+      h("span.dim.number", age(job.created))));
+}
+
+function controls(job, step) {
+  const name = `job ${job.job} ${step?.step ?? ""}`;
+  const acting = action(name);
+  const offered = (step ?? job).actions.filter((one) => !one.refused && !OF_GATE.includes(one.do) && may(one.do === "cancel" ? "work" : "always"));
+  const text = draft(name).trim();
+  const send = (verb, body) => acting.run(() => post(path("jobs", job.job, verb), body).then((found) => ((ordered += 1), drafts.delete(name), found)), verb);
+  const press = (one) => {
+    const target = one.do === "accept" ? `this job into ${job.base.branch ?? "HEAD"}` : step ? `step ${step.step}` : "this job";
+    if (one.needs !== "text" && !confirm(`${one.label}: ${target}?`)) return;
+    send(one.do, one.do === "accept" ? {} : { step: step?.step, text: text || undefined, ...(["back", "rethink"].includes(one.do) && { digest: job.gate?.digest }) });
+  };
+  const kinds = { accept: "primary", cancel: "danger", discard: "danger" };
+  return [
+    offered.some((one) => one.needs === "text" || WITH_REASON.includes(one.do)) &&
+      field("textarea", name, { rows: 1, placeholder: "Your words or reason", "aria-label": `Your words or reason for ${step ? `step ${step.step}` : "the job"}` }),
+    offered.length > 0 && h("div.tools",
+      offered.map((one) => button(one.label, () => press(one), { key: one.do, class: kinds[one.do], disabled: acting.blocked || (one.needs === "text" && !text) }))),
+    problem(acting.error),
+    acting.sent === "accept" && acting.result?.next?.length > 0 && h("pre.command", acting.result.next.join("\n")),
+  ];
+}
+
+function stepDetail(job, step) {
+  const check = (one) => h("li",
+    h("span.toned", { class: one.verdict === "pass" ? "green" : "red" }, one.flaky ? "flaky" : one.verdict), ` try ${one.attempt}, ${one.kind} `, h("code", cut(one.text, 200)),
+    one.reasons.map((reason) => h("pre.command", reason)));
+  const finding = (one) => h("li", h("b", one.weight), " ", h("code", [one.file || one.about, one.line].filter(Boolean).join(":")), h("p.words", one.text));
+  return h("div.inside",
+    step.reason && h("p.banner", { class: tone(step.state) }, step.reason),
+    facts({
+      Agent: [step.agent, step.model, step.effort].filter(Boolean).join(" "),
+      Size: step.size,
+      After: step.after.join(", "),
+      Owns: step.owns?.join(", "),
+      Covers: step.covers.join(", "),
+      Cost: dollars(step.cost_usd),
+      Lessons: step.lessons.join(", "),
+      Task: step.task && (job.node === state.status.node.id ? h("a", { href: link("tasks", step.task) }, "Watch it") : step.task.slice(0, 12)),
+    }),
+    h("pre.command.prose", step.brief),
+    step.checks.length + step.findings.length > 0 && h("ul.verdicts", step.checks.map(check), step.findings.map(finding)),
+    step.message && h("details", h("summary", "Its last words"), h("pre.command.prose", step.message)),
+    controls(job, step));
+}
+
+function steps(job, chosen) {
+  const stages = [...new Set(job.steps.map((step) => step.plan_stage))].sort((a, b) => a - b);
+  const row = (step) => h("li", { key: step.step },
+    h("a.row.step", { href: step.step === chosen ? link("jobs", job.job) : link("jobs", job.job, "step", step.step), "data-row": true, "aria-current": step.step === chosen && "true" },
+      dot(step.state),
+      h("span.what", h("span.line.title", step.title), meta(step.step, step.name, step.attempt > 1 && `try ${step.attempt}`, step.flaky && "flaky")),
+      h("span.toned.number", { class: tone(step.state) }, words((step.state === "checking" && step.stage) || step.state))),
+    step.step === chosen && stepDetail(job, step));
+  const group = (stage) => h("section", { key: stage },
+    stages.length > 1 && h("h3.group", `Stage ${stage}`),
+    h("ul.steps", job.steps.filter((step) => step.plan_stage === stage).map(row)));
+  const lines = (title, texts) => texts.length > 0 && h("details", h("summary", title), h("pre.command", texts.join("\n")));
+  return [
+    stages.length > 0 && h("div.panel.list", stages.map(group)),
+    lines(`The lead handled ${job.handled.length}`, job.handled.map((one) => `${one.what}: ${one.why}`)),
+    lines("Log", job.log.map((one) => [one.step, one.text].filter(Boolean).join(": "))),
+  ];
+}
+
+function plan(job) {
+  const url = path("jobs", job.job, "documents", job.gate?.kind === "spec" ? "spec" : "plan");
+  const { value, error } = resource(url, () => get(url), { version: `${job.gate?.digest} ${job.steps.length} ${job.round}`, maxAgeMs: 30_000 });
+  return problem(error) ?? (value ? h("pre.command", value.text) : loading());
+}
+
+function jobDetail(id, part, chosen) {
+  const { value: job, error } = current(`job ${id}`, path("jobs", id));
+  if (!job) return detail({ key: id, title: "Job", close: "#/jobs" }, problem(error) ?? loading());
+  const requests = listed().filter(({ item }) => job.inbox.includes(item.id));
+  const top = h("div.tools", badge(stateOf(job), colour(job)), meta(job.name, job.project, job.job.slice(0, 12)));
+  const shown = ["plan", "diff"].includes(part) ? part : "steps";
+  const tab = (label, name, key) => [label, name === "steps" ? link("jobs", id) : link("jobs", id, name), shown === name, key];
+  return detail({ key: id, title: job.title, close: "#/jobs", top },
+    problem(error),
+    job.text !== job.title && job.planned && h("details", h("summary", "The goal"), h("pre.command.prose", job.text)),
+    job.reason && !requests.length && h("p.banner", { class: colour(job) }, job.reason),
+    job.untrusted && h("p.banner.amber", `Untrusted text was read: ${job.untrusted.source}`),
+    facts({
+      Done: progress(job),
+      Left: job.left_s != null && `about ${duration(job.left_s)}`,
+      Cost: [dollars(job.cost_usd ?? (job.budget_usd && 0)), dollars(job.budget_usd)].filter(Boolean).join(" of "),
+      Base: `${job.base.branch ?? job.base.commit.slice(0, 12)}${job.base.moved ? ", which has moved" : ""}`,
+      Round: job.round > 1 && String(job.round),
+    }),
+    requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
+    controls(job),
+    h("div.tools", tabs(tab("Steps", "steps", "c"), tab("Plan", "plan", "p"), tab("Diff", "diff", "d"))),
+    shown === "diff" ? diffView({ name: `jobs ${id}`, refused: null }, path("jobs", id, "diff")) : h("div.parts", shown === "plan" ? plan(job) : steps(job, chosen)));
+}
+
+export function jobsView(id, part, step) {
+  const { value, error } = current("jobs", path("jobs"));
+  const rows = matching("jobs", value ?? [], (job) => [job.text, job.title, job.name, job.project, job.state, job.job]);
+  const away = state.peers.filter((peer) => peer.mine && ["stale", "gone"].includes(peer.state)).map((peer) => peer.name);
+  const none = draft("jobs") ? empty("No job matches", "Try fewer words.") : empty("No jobs yet", "Start one in a repository with ", h("code", 'hivemesh job start "TEXT"'), ".");
+  return [
+    h("div.pane.master",
+      heading("Jobs", search("jobs", "Search jobs")),
+      problem(error),
+      away.length > 0 && h("p.hint", `Jobs of machines that are away are missing: ${away.join(", ")}.`),
+      rows.length ? paged("jobs", rows, (shown) => h("ul.panel.list", shown.map((job) => jobRow(job, job.job === id)))) : value ? none : !error && loading()),
+    id && jobDetail(id, part, step),
+  ];
+}

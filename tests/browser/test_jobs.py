@@ -1,0 +1,60 @@
+"""Jobs on the page: the gate, the steps and the actions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.browser.page import AXE, Page
+from tests.fakes.browser import Browser, needs_browser
+from tests.process.job_scenes import STUCK, job_at_gate, open_served_fleet
+from tests.process.jobs import Fleet
+
+pytestmark = [needs_browser, pytest.mark.soak]
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    with open_served_fleet(tmp_path_factory.mktemp("jobs")) as opened:
+        yield opened
+
+
+def test_a_job_is_approved_steered_and_accepted_on_the_page(browser: Browser, fleet: Fleet):
+    page = Page(browser)
+    browser.emulate(1440, 900)
+    url = page.log_in(fleet.home)
+    browser.keys("7")
+    page.find(".empty", "No jobs yet")
+    fleet.run(STUCK)
+    job = job_at_gate(fleet, "login")["job"]
+    page.click("a.row", "Rate limit the login")
+    page.find(".detail .request", "per account, not per address")
+    page.click(".detail .request .options button", "approve")
+    page.click(".detail .request button", "Answer")
+    page.find(".detail .facts", "1 of 2 steps")
+    page.click("a.step", "Count the tries")
+    page.find(".inside", "sliding minute")
+    page.find(".verdicts", "It refuses the 5th.")
+    assert not AXE.exists() or page.violations() == []
+    browser.emulate(390, 844, "light")
+    assert browser.evaluate("document.documentElement.scrollWidth") <= 390
+    browser.emulate(1440, 900)
+    page.click(".detail a", "Plan")
+    page.find(".parts", "captcha")
+    fleet.release("login")
+    page.click(".detail button.primary", "Accept")
+    page.confirm()
+    page.find(".detail .badge", "accepted")
+    page.click(".detail a", "Diff")
+    page.find(".code.added", "six")
+    assert fleet.show(job)["state"] == "accepted"
+
+    page.click("a.row", "needs you")
+    page.click("a.step", "needs human")
+    page.find(".verdicts pre", "<b>no luck</b>")
+    page.click(".inside button", "Accept as it is")
+    page.confirm()
+    page.find(".detail .badge", "ready")
+    page.leave(url)
+    assert [line for line in browser.console() if "Failed to load resource" not in line] == []

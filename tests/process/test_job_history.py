@@ -1,0 +1,148 @@
+"""Lessons, statistics and estimates of real jobs on two machines."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.process.jobs import WRITER, Fleet, letter, open_fleet
+from tests.process.nodes import Node, git, repository, until
+
+pytestmark = pytest.mark.soak
+
+DISTILLER = "did not go smoothly"
+KEY = "ghp_" + "Ab3dE6gH9jK2mN5pQ8sT1vW4yZ7bC0eF3hJ6"
+CHECK = f"""#!/bin/sh
+grep -q right cart.txt && exit
+echo "rootdir: $PWD, token {KEY}"
+echo "FAILED tests/test_cart.py::test_total - LOGCANARY at $(date +%N)"
+exit 1
+"""
+PLAN = '[[task]]\nname = "cart"\nprompt = "Mend the cart, {}."\n[[task.verify]]\nrun = "./check.sh"\n'
+LESSONS = '[[lesson]]\nkind = "pitfall"\ntext = "PITFALL: the cart rounds."\nfiles = ["cart.txt"]\n[[lesson]]\nkind = "practice"\ntext = "PRACTICE: use cents."\n'
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    with open_fleet(tmp_path_factory.mktemp("history"), nodes=2, agents=("claude",)) as opened:
+        yield opened
+
+
+def lessons(fleet: Fleet, project: str, category: str, node: Node | None = None) -> list[dict[str, Any]]:
+    return list(fleet.call("hive.lessons", node, project=project, category=category))
+
+
+def mend(fleet: Fleet, top: Path, name: str, *turns: str) -> dict[str, Any]:
+    fleet.on(WRITER, f"Mend the cart, {name}.").play(*(f"WRITE cart.txt {word}" for word in turns))
+    return fleet.wait(fleet.start(PLAN.format(name), cwd=top), "ready")
+
+
+def first_prompt(fleet: Fleet, name: str) -> str:
+    return fleet.prompts(WRITER, f"Mend the cart, {name}.")[0].text.partition("\n\n$HOME is ")[0]
+
+
+def test_terminals_d1_d_check_1_2_4_7_9_a_check_that_fails_in_two_jobs_is_told_on_every_machine(fleet: Fleet) -> None:
+    home, mini = fleet.nodes
+    fleet.call("config.set", key="hive.distil", value="off")
+    top = fleet.repository("known", {"check.sh": CHECK})
+    mend(fleet, top, "one", "wrong", "right 1")
+    mend(fleet, top, "two", "wrong", "right 2")
+    (failure,) = lessons(fleet, "known", "failure")
+    assert (failure["pattern"], failure["positive"]) == ("tests/test_cart.py::test_total", 2)
+    assert "hivemesh-lessons" not in first_prompt(fleet, "two")
+
+    until("mini has the failure", lambda: [one["positive"] for one in lessons(fleet, "known", "failure", mini)] == [2])
+    fleet.on(WRITER, "Mend the cart, there.").play("WRITE cart.txt right")
+    (mini.user / "plan.toml").write_text(PLAN.format("there").partition("[[task.verify]]")[0])
+    mini.ask("job", "run", str(mini.user / "plan.toml"), cwd=repository(mini, "known"))
+    assert first_prompt(fleet, "there").count('"tests/test_cart.py::test_total" failed 2 times') == 1
+
+    fleet.call("config.set", key="hive.lessons", value="off")
+    mend(fleet, top, "off", "right")
+    fleet.call("config.set", key="hive.lessons", value="on")
+    assert first_prompt(fleet, "off") == first_prompt(fleet, "one").replace("cart, one", "cart, off")
+    for number in range(5):
+        assert mend(fleet, top, f"clean {number}", "right")["steps"][0]["lessons"] == [failure["lesson"]]
+        until("the clean run has counted", lambda want=number + 2: [one["negative"] for one in lessons(fleet, "known", "failure")] != [want - 1])
+    assert mend(fleet, top, "last", "right")["steps"][0]["lessons"] == []
+    assert not [turn for turn in fleet.prompts() if KEY[4:] in turn.text]
+    assert KEY[4:] not in str(home.ask("hive", "show", failure["lesson"]))
+
+
+def test_terminals_d2_d3_d4_d11_d_check_3_5_6_a_recovered_step_teaches_lessons_that_earn_credit(fleet: Fleet) -> None:
+    home, mini = fleet.nodes
+    fleet.call("config.set", key="hive.distil", value="on")
+    top = fleet.repository("taught", {"check.sh": CHECK})
+    fleet.on(DISTILLER).play('DO cat "$HOME/dossier.md"\n' + letter("lessons.toml", LESSONS))
+    first = mend(fleet, top, "recovered", "wrong", "right")
+    found = until("both lessons are there", lambda: len(rows := lessons(fleet, "taught", "lesson")) == 2 and {row["state"]: row for row in rows})
+    pitfall, practice = found["trial"]["lesson"], found["suggested"]["lesson"]
+    dossier = fleet.prompts(DISTILLER)[-1].results[0]
+    assert "Mend the cart, recovered." in dossier
+    assert "test_total" in dossier
+    assert KEY[4:] not in dossier
+    assert f"{first['job']}/cart" in home.run("hive", "show", pitfall).out
+
+    second = mend(fleet, top, "on trial", "right")
+    assert second["steps"][0]["lessons"] == [pitfall]
+    assert not any(word in first_prompt(fleet, "on trial") for word in ("PITFALL", "PRACTICE", "LOGCANARY"))
+    until("the merge has counted", lambda: home.ask("hive", "show", pitfall)["positive"] == 2)
+    assert git(home, top, "status", "--porcelain", "--ignored").strip() == ""
+    home.ask("job", "accept", second["job"], cwd=top)
+    is_merge = len(git(home, top, "rev-list", "--parents", "-1", "HEAD").split()) > 2
+    git(home, top, "revert", "--no-edit", *["-m1"] * is_merge, "HEAD")
+
+    home.ask("hive", "accept", practice, "--yes")
+    mend(fleet, top, "accepted", "right")
+    assert first_prompt(fleet, "accepted").count('accepted note: "PRACTICE: use cents."') == 1
+    until("the revert has counted", lambda: home.ask("hive", "show", pitfall)["negative"] == 1)
+
+    until("mini has both", lambda: len(lessons(fleet, "taught", "lesson", mini)) == 2)
+    mini.ask("hive", "forget", pitfall, practice, "--yes")
+    until("they are gone at home", lambda: not lessons(fleet, "taught", "lesson"))
+    assert mend(fleet, top, "forgotten", "right")["steps"][0]["lessons"] == []
+
+
+def test_terminals_d7_the_reason_for_discarding_a_job_is_distilled(fleet: Fleet) -> None:
+    fleet.call("config.set", key="hive.distil", value="on")
+    top = fleet.repository("discarded", {"check.sh": CHECK})
+    fleet.on(DISTILLER).play('DO cat "$HOME/dossier.md"\n' + letter("lessons.toml", LESSONS))
+    job = mend(fleet, top, "unwanted", "right")["job"]
+    fleet.home.ask("job", "discard", job, "--reason", "we never touch the cart", cwd=top)
+    found = until("the lessons are there", lambda: lessons(fleet, "discarded", "lesson"))
+    assert "> we never touch the cart" in fleet.prompts(DISTILLER)[-1].results[0]
+    assert fleet.home.ask("hive", "show", found[0]["lesson"])["source"] == job
+    assert job not in git(fleet.home, top, "for-each-ref")
+
+
+def test_terminals_c9_c10_c_check_10_time_left_is_known_after_five_steps(fleet: Fleet) -> None:
+    top = fleet.repository("timed")
+    held = '[[task]]\nname = "held"\nprompt = "HOLD timed"\n'
+    waiting = fleet.start(held, cwd=top)
+    assert fleet.show(waiting)["left_s"] is None
+    assert fleet.home.ask("job", "stats", cwd=top) == []
+    fleet.wait(fleet.start("".join(f'[[task]]\nname = "s{number}"\nrun = "true"\n' for number in range(5)), cwd=top), "ready")
+    assert until("the time left is known", lambda: fleet.show(waiting)["left_s"]) > 0
+    fleet.release("timed")
+    fleet.wait(waiting, "ready")
+    (row,) = until("all steps are counted", lambda: (rows := fleet.home.ask("job", "stats", cwd=top))[0]["merged"] == 6 and rows)
+    assert (row["class"], row["first_try_pct"], [(one["agent"], one["tasks"]) for one in row["by"]]) == ("file", 100, [(None, 5), ("claude", 1)])
+    assert "  laptop" in (table := fleet.home.run("job", "stats", "--by", "machine", cwd=top).out) or "  mini" in table
+
+
+def test_terminals_b16_b17_a_pass_is_not_run_again_and_a_flaky_test_is_proposed_for_quarantine(fleet: Fleet) -> None:
+    top = fleet.repository("flaky")
+
+    def run(number: int) -> dict[str, Any]:
+        check = f"{fleet.first_time(f'flaky{number}')} || exit 0; echo FAILED t.py::test_race; exit 1"
+        return fleet.wait(fleet.start(f"[[task]]\nname = 'a'\nrun = 'echo 1 > b.txt'\n[[task.verify]]\nrun = '{check}'\n", cwd=top), "ready")
+
+    assert [run(number)["steps"][0]["flaky"] for number in (0, 1, 2, 2)] == [True, True, True, False]
+    assert fleet.models.counts["flaky2"] == 2
+    (item,) = until("the proposal is there", lambda: [one for one in fleet.nodes[1].ask("inbox") if "t.py::test_race" in one["what"]])
+    assert item["kind"] == "proposal"
+    assert "in quarantine for 30 days" in fleet.nodes[1].ask("allow", item["id"], "--yes")["note"]
+    assert fleet.home.ask("job", "stats", cwd=top)[0]["flaky_tests"] == [{"test": "t.py::test_race", "count": 3}]
