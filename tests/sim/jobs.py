@@ -118,10 +118,11 @@ class World:
         self.outbox: dict[str, a.Action] = {}
         self.issued: list[a.Action] = []
         self.calls: list[Call] = []
-        self.passed: set[tuple[str, str]] = set()
+        self.passed: dict[str, list[str]] = {}
         self.delivered: list[e.Event] = []
         self.nodes: dict[str, str] = {}
         self.was_lost: set[str] = set()
+        self.cancelled: set[str] = set()
         self.ids: set[str] = set()
         self.most_active = 0
         self.send(e.Conditions(machines=len(MACHINES), profile=profile))
@@ -232,7 +233,7 @@ class World:
 
     def _task(self, action: a.RunAgent | a.RunCommand) -> e.Ended:
         node, stage, task = self.start(action), stage_of(action), f"task of {action.id}"
-        if any(isinstance(one, a.Cancel) and one.action == action.id and one.id not in self.outbox for one in self.issued):
+        if action.id in self.cancelled:
             return e.Ended(id=action.id, task=task, outcome="cancelled")
         if self.random and action.step not in self.was_lost and self.random.random() < self.losses:
             self.was_lost.add(action.step)
@@ -248,7 +249,7 @@ class World:
             reply = next((script for part, script in self.commands.items() if part in action.command), lambda call: True)(call)
             reply = reply if isinstance(reply, Reply) else Reply() if reply else Reply(outcome="failed", tail="1 failed")
             if reply.outcome == "ok":
-                self.passed.add((json.dumps(call.tree, sort_keys=True), action.command))
+                self.passed.setdefault(json.dumps(call.tree, sort_keys=True), []).append(action.command)
         return self._ended(call, reply)
 
     def _ended(self, call: Call, reply: Reply) -> e.Ended:
@@ -283,6 +284,10 @@ class World:
             outside=reply.outside,
             is_quarantined=reply.is_quarantined,
         )
+
+    def _cancel(self, action: a.Cancel) -> e.Done:
+        self.cancelled.add(action.action)
+        return e.Done(id=action.id)
 
     def _askmodel(self, action: a.AskModel) -> e.Judged:
         passed, reason = self.model(action)
@@ -341,7 +346,7 @@ class World:
     def _is_checked(self, action: a.MoveLine) -> None:
         step, tree = self.job.steps[step_of(action)], self.commits[action.new][0]
         assert not any(MARKER in text for text in tree.values())
-        passed = [command for one, command in self.passed if one == json.dumps(tree, sort_keys=True)]
+        passed = self.passed.get(json.dumps(tree, sort_keys=True), [])
         needed = [one.text for one in step.plan.verify if one.kind == "run" and "verify" not in step.waived]
         needed += [self.job.profile.check] if self.job.is_planned and "check" not in step.waived else []
         assert all(any(one in command for command in passed) for one in needed if one), f"{step.plan.name} is merged unchecked"

@@ -143,13 +143,6 @@ class Obstacle(Struct, frozen=True, omit_defaults=True):
     lacks_usd: float = 0
 
 
-class Remark(Struct, frozen=True):
-    """A reviewer's serious finding that the step's author cannot act on, such as one about the brief."""
-
-    step: str
-    text: str
-
-
 class Attempt(Struct, frozen=True, omit_defaults=True):
     """A failed attempt, as later ones and the history are told of it."""
 
@@ -328,7 +321,6 @@ class Job(Struct, omit_defaults=True):
         checked: Number of merges up to which the full check has passed, or -1.
         moved: The time of the last merge.
         fixes: Fix steps since the full check last passed.
-        remarks: Findings for the lead, which takes them out.
         serial: Number of its last action.
     """
 
@@ -364,7 +356,6 @@ class Job(Struct, omit_defaults=True):
     moved: float = 0
     bisect: Bisect | None = None
     fixes: int = 0
-    remarks: list[Remark] = []
     lead: Lead = field(default_factory=Lead)
     log: list[Entry] = []
     serial: int = 0

@@ -52,7 +52,7 @@ def propagate(turn: Turn) -> None:
     """Make the steps ready whose predecessors are merged, and skip those of which one never will be."""
     job = turn.job
     for step in job.steps.values():
-        if step.state not in ("waiting", "skipped") and (step.state != "ready" or step.attempt):
+        if step.state not in ("waiting", "skipped") and (step.state != "ready" or step.attempt or not step.plan.after):
             continue
         before = [job.steps.get(name) for name in predecessors(job, step)]
         lost = next((one for one in before if one and one.state in STEP_ENDED and one.state != "done"), None)

@@ -147,11 +147,11 @@ def options_of(step: Step) -> tuple[str, ...]:
     """List the words that answer a step's inbox item."""
     if is_halting(step):
         return ("resume", "cancel")
-    is_blocked = step.failure is not None and step.failure.kind == "blocked"
+    is_unfinished = step.failure is not None and step.failure.kind in ("blocked", "full")
     if override_refusal(step) is not None:
         return ("retry", "cancel")
     # A plain yes takes the first word, and must not merge work that is unfinished or that nothing has judged.
-    return ("retry", "accept", "cancel") if step.obstacle or is_blocked else ("accept", "retry", "cancel")
+    return ("retry", "accept", "cancel") if step.obstacle or is_unfinished else ("accept", "retry", "cancel")
 
 
 def is_halting(step: Step) -> bool:
@@ -162,7 +162,7 @@ def is_halting(step: Step) -> bool:
 def override_refusal(step: Step) -> str | None:
     """Return why a person cannot accept a step's result as it is, or None."""
     kind = step.failure.kind if step.failure else ""
-    if step.obstacle.is_written if step.obstacle else False:
+    if step.obstacle.is_written if step.obstacle else kind == "full":
         return None
     if not step.report or step.obstacle:
         return f"{step.plan.name} has no result to accept"
@@ -213,6 +213,7 @@ def retry(turn: Turn, step: Step, words: str = "", *, by_lead: bool = False) -> 
     if obstacle is not None and obstacle.is_written and not step.words:
         turn.move(step, "checking", "inspect", "a person asks for its checks again")
     elif not step.attempt:
+        step.failure = None
         turn.move(step, "waiting")
     elif obstacle is not None and not obstacle.is_written:
         turn.move(step, "ready", reason=reason)
@@ -225,6 +226,10 @@ def retry(turn: Turn, step: Step, words: str = "", *, by_lead: bool = False) -> 
 def override(turn: Turn, step: Step) -> None:
     """Take a step's result as it is, on a person's word. The profile's check still runs unless it was the one that failed."""
     kind = "" if step.obstacle or step.failure is None else step.failure.kind
+    if kind == "full":
+        turn.job.checked, turn.job.fixes = len(turn.job.landings), 0
+        graph.cancel_step(turn, step, "a person accepts the line without a green full check", is_replaced=True)
+        return
     graph.stop(turn, step)
     step.obstacle = None
     step.waived = sorted({*step.waived, kind or "verify", "control" if kind == "control" else "verify"})
@@ -268,5 +273,7 @@ def _explain(step: Step, options: tuple[str, ...]) -> str:
         "resume": "`resume` has it undo that change",
         "cancel": "`cancel` drops it and the steps after it",
     }
+    if step.failure is not None and step.failure.kind == "full":
+        meanings |= {"retry": "`retry` has an agent fix it", "accept": "`accept` goes on with the red check", "cancel": "`cancel` fails the job"}
     words = "" if step.plan.run else " Other words go to its next attempt."
     return f"{', '.join(meanings[one] for one in options)}.{words}"

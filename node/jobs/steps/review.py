@@ -12,12 +12,11 @@ from node.jobs.plan.patterns import matches_any
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import AskModel, Quote, RunAgent
 from node.jobs.state.events import Ended, Failed, Judged
-from node.jobs.state.job import Check, Failure, Finding, Obstacle, Pending, Remark, Result, Step
+from node.jobs.state.job import Check, Failure, Finding, Obstacle, Pending, Result, Step
 from node.jobs.steps import budget, checks, ladder, models, prompts, write
 from node.jobs.steps.turn import Turn, brief
 
 FINDINGS_MAX: Final = 12
-REMARKS_MAX: Final = 20
 _POLITE_S: Final = 20 * 60
 _TOOL_CALLS: Final = 100
 
@@ -38,7 +37,7 @@ def ask_agent(turn: Turn, step: Step, amount: float | None, *, again: tuple[str,
     if again is not None:
         prompt = prompts.letter_again(prompts.VERDICT, again[1])
     elif check.kind == "review":
-        before = [_line(one) for one in step.findings if one.weight != "minor"]
+        before = [_line(one) for one in step.findings if one.weight != "minor" and one.about == "code"]
         prompt = prompts.reviewer(work, result, summary=step.message, results=results, weakened=step.weakened, before=before)
     else:
         prompt = prompts.verifier(work, check.text, result, results=results)
@@ -122,8 +121,9 @@ def _on_review(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
             step.todo[0] = replace(check, tries=check.tries + 1)
             ask_agent(turn, step, amount, again=(event.task or pending.task, problems))
         return
-    step.findings = tuple(findings[:FINDINGS_MAX])
-    job.remarks = [*job.remarks, *(Remark(step.plan.name, _line(one)) for one in serious if one not in counted)][-REMARKS_MAX:]
+    # A serious fault in a file that the step does not own is the brief's. The lead reads these, also of the first round.
+    findings = [replace(one, about="brief") if one in serious and one not in counted else one for one in findings]
+    step.findings = tuple(dict.fromkeys((*findings, *(one for one in step.findings if one.about == "brief"))))[:FINDINGS_MAX]
     step.objections += bool(counted)
     _conclude(turn, step, _result(check, pending, event, not counted, [_line(one) for one in counted]))
 
