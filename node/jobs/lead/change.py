@@ -62,11 +62,15 @@ def with_statements(plan: Plan, addition: Plan) -> Plan:
 
 
 def plan_at(job: Job, gate: Gate) -> Plan:
-    """Return the addition that a yes at a gate adopts, without the steps that a person has cancelled meanwhile."""
+    """Return the addition that a yes at a gate adopts, without the steps that a person has cancelled meanwhile and those after them."""
     if gate.kind not in ("plan", "part"):
         return gate.plan
-    steps = (job.steps.get(name) for name in gate.steps)
-    return replace(gate.plan, steps=tuple(one.plan for one in steps if one and not one.is_approved and one.state != "cancelled"))
+    steps = {name: one for name in gate.steps if (one := job.steps.get(name)) and not one.is_approved}
+    gone = {name for name, one in steps.items() if one.state == "cancelled"}
+    while gone:
+        steps = {name: one for name, one in steps.items() if name not in gone}
+        gone = {name for name, one in steps.items() if not gone.isdisjoint(one.plan.after)}
+    return replace(gate.plan, steps=tuple(one.plan for one in steps.values()))
 
 
 def is_within(entry: str, patterns: Iterable[str]) -> bool:

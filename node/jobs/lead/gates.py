@@ -89,6 +89,7 @@ def approve(turn: Turn, gate: Gate, how: str = "approved by a person") -> None:
     job.budget_usd = job.budget_usd or plan.budget_usd
     names = tuple(one.name for one in plan.steps)
     graph.approve(turn, names)
+    withdraw_steps(turn, gate)
     if gate.name:
         others = (one for one in job.plan.parts if one.name != gate.name)
         heirs = (replace(one, after=tuple(name for old in one.after for name in (names if old == gate.name else (old,)))) for one in others)

@@ -54,10 +54,11 @@ def advance(turn: Turn) -> None:
         return
     if not lead.is_begun:
         _begin(turn)
-    if job.ended:
-        return
+    _forget_cancelled(job)
     for gate in list(lead.gates):
         _review_gate(turn, gate)
+    if job.ended:
+        return
     _plan_parts(turn)
     _call_lead(turn)
     for errand in [one for one in lead.errands if not one.action]:
@@ -130,6 +131,13 @@ def _begin(turn: Turn) -> None:
         lead.errands.append(Errand("draft" if job.settings.design == "full" else "plan"))
 
 
+def _forget_cancelled(job: Job) -> None:
+    """Forget the turns and items that were cancelled with a job which now runs again."""
+    awaited = {"", *(action for action, one in job.pending.items() if not one.is_dropped)}
+    job.lead.errands = [one for one in job.lead.errands if one.action in awaited]
+    job.lead.gates = [one for one in job.lead.gates if one.action in awaited]
+
+
 def _review_gate(turn: Turn, gate: Gate) -> None:
     """Close a gate whose subject is gone, and turn words that came during planning into changes."""
     job, lead = turn.job, turn.job.lead
@@ -153,7 +161,7 @@ def _plan_parts(turn: Turn) -> None:
         turn.cancel(errand.action)
         lead.errands.remove(errand)
     busy = {one.part for one in lead.errands} | {one.name for one in lead.gates}
-    for part in () if job.ended else job.plan.parts:
+    for part in job.plan.parts:
         if part.name not in busy and _is_due(job, part) and sum(one.kind == "part" for one in lead.errands) < PLANNERS_MAX:
             lead.errands.append(Errand("part", part.name))
 
