@@ -61,8 +61,9 @@ def test_a_job_is_seen_and_answered_from_another_machine_but_by_no_agent(fleet: 
     assert (blocked["name"], blocked["needs_person"], blocked["steps"][0]["state"]) == ("laptop", True, "needs_human")
     item = item_of(mini, job)
     assert ([item["id"]], item["kind"], item["mode"], item["can_answer"], item["complete"]) == (blocked["inbox"], "problem", "decision", True, True)
-    assert [row["name"] for row in ask(mini, "job.list")["jobs"] if row["job"] == job] == ["laptop"]
-    assert ["one" in row["why"] for row in ask(mini, "report", since_ms=0)["stopped"] if row["job"] == job] == [True]
+    assert until("it is listed", lambda: [row["name"] for row in ask(mini, "job.list")["jobs"] if row["job"] == job]) == ["laptop"]
+    assert "one" in until("it is reported", lambda: [row["why"] for row in ask(mini, "report", since_ms=0)["stopped"] if row["job"] == job])[0]
+    assert item_of(laptop, job)["digest"] == item["digest"]
     assert mini.fault("answer", item["id"], "retry", code=5, **AGENT)["reason"] == "agent_caller"
     mended.touch()
     ask(mini, "answer", id=item["id"], answer="retry", digest=item["digest"])
@@ -81,7 +82,7 @@ def test_a_job_given_to_another_machine_is_accepted_at_the_first(fleet: list[Nod
     (folder / "a.txt").write_text("dirty\n")
     job = start(laptop, folder, step("copy", "cp a.txt b.txt"), on="mini")
     assert ask(laptop, "job.follow", job=job)["name"] == "mini"
-    assert [(row["name"], row["state"]) for row in ask(laptop, "job.list")["jobs"] if row["job"] == job] == [("mini", "ready")]
+    until("it is listed once", lambda: [(row["name"], row["state"]) for row in ask(laptop, "job.list")["jobs"] if row["job"] == job] == [("mini", "ready")])
     assert "+dirty" in ask(laptop, "job.diff", job=job)["diff"]
     with pytest.raises(MeshError, match="is on laptop"):
         ask(mini, "job.accept", job=job)
@@ -113,7 +114,7 @@ def test_a_given_job_goes_on_while_the_first_machine_sleeps_and_obeys_the_policy
         laptop.up()
         assert ask(laptop, "job.list")["unreachable"] == ["mini"]
         assert "mini" in laptop.fault("job", "show", job, code=4)["message"]
-        mini.up()
+        mini.up(listen=mini.facts["listen"][0])
         until("they are linked", lambda: laptop.sees(mini))
         laptop.ask("job", "accept", job, cwd=folder)
         assert ((folder / "two.txt").read_text(), starts(gate)) == ("done\n", 1)

@@ -32,6 +32,8 @@ from node.tasks.inbox.answer_rules import session_refusal
 
 ANSWER_S = 3.0
 """Time in which other machines must list their jobs; the rest is named as unreachable."""
+UNIQUE_CHARS = 8
+"""Length of the start of an id from which the search ends at the first machine that has it."""
 HOMES_MAX = 1_000
 """Jobs of other machines whose home is remembered."""
 FIND, ACCEPTED = "job.find", "job.accepted"
@@ -124,8 +126,10 @@ class FleetJobs:
             except (MeshError, msgspec.MsgspecError):
                 return
             del others[member.node]
+            if verb == FIND and rows and len(str(args["job"])) >= UNIQUE_CHARS:
+                scope.cancel()
 
-        with trio.move_on_after(ANSWER_S):
+        with trio.move_on_after(REACH_S if verb == FIND else ANSWER_S) as scope:
             async with trio.open_nursery() as nursery:
                 for member in [one for one in others.values() if one.linked or one.state == "live"]:
                     nursery.start_soon(ask, member)

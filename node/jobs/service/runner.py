@@ -138,7 +138,7 @@ class JobRun:
             added = decide(draft, self._around.now())
             body, outbox = msgspec.json.encode(draft), self.outbox | {action.id: action for action in added}
             removed = [id_ for id_, action in outbox.items() if isinstance(action, Ask) and id_ not in draft.pending]
-            if not isinstance(event, Order | Tick | Conditions | Started | None):
+            if not isinstance(event, Order | Tick | Conditions | Started | None) and event.id not in removed:
                 removed.append(event.id)
             if body == self._body and not (added or removed or self._is_new):
                 return
