@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import MeshError
-from node.tasks.launcher.kill import read_executor_process
+from node.tasks.launcher.executor_handle import read_executor_process
 from tests.process.jobs import WRITER, Fleet, open_fleet
 from tests.process.nodes import Node, git, until
 

@@ -20,6 +20,8 @@ from node.control.caller import RUN_IT_YOURSELF
 from node.control.protocol import PROMPT_BYTES_MAX
 from node.control.server import VerbHandler
 from node.daemon.machine_names import find_machine
+from node.jobs.lead.documents import document_of
+from node.jobs.lead.lead import predecessor_of
 from node.jobs.line.line import Line
 from node.jobs.plan.checks import check_graph
 from node.jobs.plan.errors import PlanError
@@ -29,6 +31,7 @@ from node.jobs.service.start import StartRequest
 from node.jobs.service.store import Json
 from node.jobs.state.events import Order
 from node.jobs.state.job import Settings
+from node.jobs.state.lead import Predecessor
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.requester.placement import read_requirements
 
@@ -65,9 +68,9 @@ class JobHandlers:
             raise Usage("a job needs a goal or a plan", hint='hivemesh job start "TEXT", or hivemesh job run FILE')
         if plan is not None and (problems := check_graph(plan)):
             raise PlanError(problems)
-        await self._check_after(call)
+        settings = msgspec.structs.replace(self._settings(call), after=self._predecessor(call))
         parallel, name = call.optional_integer("parallel", low=1, high=PARALLEL_MAX), Path(_words(call, "file")).name
-        request = StartRequest(cwd, plan, name, text, parallel, _budget_usd(call), self._settings(call), agent=call.agent)
+        request = StartRequest(cwd, plan, name, text, parallel, _budget_usd(call), settings, agent=call.agent)
         home = self._machine(call.optional_text("on", bytes_max=128) or "")
         return await (self.fleet.here.start(request) if home is None else self.fleet.handover.give(request, home))
 
@@ -90,15 +93,16 @@ class JobHandlers:
         read_requirements(where)
         agent, _, model = _words(call, "lead").partition(":")
         stated = {
-            "writers": now.jobs_parallel, "handoff_pct": now.jobs_handoff_pct, "where": where, "design": call.optional_text("design", bytes_max=8) or "auto",
+            "writers": now.jobs_parallel, "handoff_pct": now.jobs_handoff_pct, "handoff_tokens": now.jobs_handoff_tokens,
+            "where": where, "design": call.optional_text("design", bytes_max=8) or "auto",
             "lead": msgspec.to_builtins(Choice(agent, "" if model == "default" else model)), "yes": call.flag("yes"), "plan_only": call.flag("plan_only"),
         }  # fmt: skip
         return _converted(stated, Settings, "an option")
 
-    async def _check_after(self, call: Call) -> None:
-        """Refuse a job that is to build on another whose work is not in the work tree yet."""
+    def _predecessor(self, call: Call) -> Predecessor:
+        """Return the lead that a job takes over, or refuse it if the other job's work is not in the work tree yet."""
         if not (after := call.optional_text("after", bytes_max=128)):
-            return
+            return Predecessor()
         args, call.args = call.args, {"job": after}
         try:
             before = self.fleet.here.json(self.fleet.id_here(call), details=False)
@@ -107,6 +111,8 @@ class JobHandlers:
         if before["state"] != "accepted" and not before.get("given_to"):
             short = before["job"][:12]
             raise Refused(f"job {short} is {before['state']}, so its work is not in this tree", reason="not_accepted", hint=f'accept it first, or add to it: hivemesh job more {short} "TEXT"')
+        with self.fleet.here.using(before["job"]) as run:
+            return predecessor_of(run.job)
 
     def _machine(self, text: str) -> Member | None:
         replica = self.node.replica
@@ -131,8 +137,6 @@ class JobHandlers:
         id_, name = self.fleet.id_here(call), call.optional_text("document", bytes_max=16)
         if name is None:
             return await self._whole(id_)
-        from node.jobs.lead.documents import document_of
-
         with self.fleet.here.using(id_) as run:
             return {"job": id_, "document": name, "text": document_of(run.job, name)}
 

@@ -333,7 +333,7 @@ class Jobs:
         top = Path(run.origin.base.top)
         if run.origin.approval and run.job.state not in ENDED:
             await self._wait_approval(run)
-        if run.job.profile is None and run.job.state not in ENDED:
+        if run.job.profile is None and run.job.state not in ENDED and not run.job.settings.plan_only:
             try:
                 profile = await self.ports.profiles.wait(top, run.job.plan.profile)
             except (Refused, Usage) as error:
@@ -439,7 +439,7 @@ class Jobs:
             return not any(isinstance(action, Record) for action in outbox)
         if through or (run is not None and any(isinstance(action, Ask) and action.id not in run.items for action in outbox)):
             return False
-        return bool(row["needs_person"]) or (run is not None and run.job.is_planned and run.job.profile is None and not run.origin.approval)
+        return bool(row["needs_person"]) or (row["state"] == "waiting" and run is not None and run.job.profile is None and not run.origin.approval)
 
     # Steering --------------------------------------------------------------------------------------------------
 

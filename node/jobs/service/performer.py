@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -14,7 +15,9 @@ from node.inbox.decisions import Decision, Decisions
 from node.jobs.history.estimate import Remaining, estimate_text
 from node.jobs.history.history import History
 from node.jobs.history.origin import Origin as HistoryOrigin
+from node.jobs.lead.documents import item_text
 from node.jobs.line.line import Line
+from node.jobs.service.gate_facts import facts_of
 from node.jobs.service.runner import JobRun
 from node.jobs.service.start import within_agent_limits
 from node.jobs.service.store import Origin
@@ -117,9 +120,11 @@ class Performer:
             return f"to follow the job: hivemesh job show {run.id[:12]}"
 
         job, text = run.job, action.text
-        if action.kind == "gate" and job.steps:
+        if action.kind in ("gate", "proposal"):
             estimate = self.history.estimate(history_origin(job, run.origin), *remaining(job, self.context.now_ms() / 1000))
-            text = f"{text.rstrip()}\n\n{estimate_text(estimate)}"
+            with suppress(MeshError):
+                machines = await self.work.machines(Path(run.origin.base.top), job.id)
+                text = item_text(job, action.id, facts_of(machines, estimate_text(estimate))) or text
         try:
             run.items[action.id] = await self.decisions.open(Decision(action.id, action.kind, f"job {run.id[:12]}: {action.title}", text, settle, action.options, job.project))
             self.changed()
