@@ -235,7 +235,7 @@ def _state_of(job: Job) -> tuple[JobState, str]:
     is_active = any(one.state in STEP_ACTIVE for one in steps)
     if job.is_planned and not is_active and (found := lead.state_of(job)) is not None:
         return found
-    if job.held and any(one.state == "ready" and not one.began for one in steps):
+    if job.held and any(one.state in ("ready", "running") and not one.tasks for one in steps):
         return "held", job.held
     awaited = [one for one in job.pending.values() if not one.is_dropped]
     if any(one.kind != "Ask" for one in awaited) or any(one.not_before for one in steps):

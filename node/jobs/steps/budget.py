@@ -6,6 +6,7 @@ writer and for its checkers, so that work which has been paid for can also be ch
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
 from node.jobs.state.events import Ended
@@ -120,7 +121,7 @@ def take(step: Step, amount: float | None) -> float | None:
 def book(job: Job, pending: Pending, ended: Ended) -> None:
     """Count a task's cost, and return the rest of its budget to its step."""
     step = None if pending.is_lead else job.steps.get(pending.step)
-    cost = ended.cost_usd or 0
+    cost = ended.cost_usd if ended.cost_usd is not None and 0 < ended.cost_usd < math.inf else 0
     for account in filter(None, (job, step)):
         account.tokens += ended.tokens
         if ended.cost_usd is not None:

@@ -178,6 +178,11 @@ def _set_step(turn: Turn, plan: StepPlan, is_approved: bool) -> None:
     if old is not None and not old.is_replaced and _work(old.plan) == _work(plan):
         old.plan = plan
         return
+    if old is not None and is_approved and _is_grant(old, plan):
+        stop(turn, old)
+        old.plan, old.failure = plan, None
+        turn.move(old, "checking", "inspect", "its `owns` has changed")
+        return
     step = job.steps[plan.name] = Step(plan, is_approved=is_approved)
     # The count passes to the successor, or a lead could rewrite a hopeless step for ever.
     if (before := old or job.steps.get(plan.replaces)) is not None:
@@ -187,6 +192,14 @@ def _set_step(turn: Turn, plan: StepPlan, is_approved: bool) -> None:
         step.cost_usd, step.tokens, step.tasks, step.results = old.cost_usd, old.tokens, old.tasks, old.results
         if old.began:
             turn.log(plan.name, "changed, and begins again")
+
+
+def _is_grant(step: Step, plan: StepPlan) -> bool:
+    """Tell whether a change is only about the paths at which a step has stopped, so that its work can be kept."""
+    has_stopped = (step.state == "needs_human" or step.stage == "lead") and not step.obstacle
+    if not has_stopped or step.failure is None or step.failure.kind not in ("pinned", "protected", "unowned") or plan.owns == ():
+        return False
+    return _work(replace(plan, owns=step.plan.owns, protect=step.plan.protect, size=step.plan.size)) == _work(step.plan)
 
 
 def _work(plan: StepPlan) -> StepPlan:

@@ -25,6 +25,8 @@ LEAD_RETRIES_MAX: Final = 2
 LOSSES_MAX: Final = 5
 WORDS_MAX: Final = 16_000
 _PAUSE_S: Final = {"lost": 0, "limited": 60}
+_GRANTS: Final = frozenset({"protected", "unowned", "control"})
+"""Kinds of failure that a person can accept by themselves, so that the other checks still count."""
 _AMOUNT: Final = re.compile(r"\$?\s*(\d{1,6}(?:\.\d{1,4})?)")
 
 
@@ -147,16 +149,15 @@ def options_of(step: Step) -> tuple[str, ...]:
     """List the words that answer a step's inbox item."""
     if is_halting(step):
         return ("resume", "cancel")
-    is_unfinished = step.failure is not None and step.failure.kind in ("blocked", "full")
     if override_refusal(step) is not None:
         return ("retry", "cancel")
-    # A plain yes takes the first word, and must not merge work that is unfinished or that nothing has judged.
-    return ("retry", "accept", "cancel") if step.obstacle or is_unfinished else ("accept", "retry", "cancel")
+    # A plain yes takes the first word, so it may grant what the item shows, and never merges work that has failed.
+    return ("accept", "retry", "cancel") if _kind(step) in _GRANTS else ("retry", "accept", "cancel")
 
 
 def is_halting(step: Step) -> bool:
     """Tell whether a step halts its job, because it changed a file of its own judge."""
-    return step.state == "needs_human" and step.failure is not None and step.failure.kind == "pinned" and not step.obstacle
+    return step.state == "needs_human" and _kind(step) == "pinned"
 
 
 def override_refusal(step: Step) -> str | None:
@@ -225,14 +226,14 @@ def retry(turn: Turn, step: Step, words: str = "", *, by_lead: bool = False) -> 
 
 def override(turn: Turn, step: Step) -> None:
     """Take a step's result as it is, on a person's word. The profile's check still runs unless it was the one that failed."""
-    kind = "" if step.obstacle or step.failure is None else step.failure.kind
+    kind = _kind(step)
     if kind == "full":
         turn.job.checked, turn.job.fixes = len(turn.job.landings), 0
         graph.cancel_step(turn, step, "a person accepts the line without a green full check", is_replaced=True)
         return
     graph.stop(turn, step)
     step.obstacle = None
-    step.waived = sorted({*step.waived, kind or "verify", "control" if kind == "control" else "verify"})
+    step.waived = sorted({*step.waived, kind or "verify", kind if kind in _GRANTS else "verify"})
     turn.move(step, "checking", "queue" if kind == "control" else "inspect", "accepted by a person")
     if kind == "control":
         turn.job.queue.append(step.plan.name)
@@ -242,6 +243,11 @@ def add_words(step: Step, words: str) -> None:
     """Keep words for a step's next turn; a command has no use for any."""
     if not step.plan.run:
         step.words = "\n\n".join(filter(None, (step.words, words.strip())))[-WORDS_MAX:]
+
+
+def _kind(step: Step) -> str:
+    """Name the kind of failure at which a step has stopped; empty at an obstacle."""
+    return "" if step.obstacle or step.failure is None else step.failure.kind
 
 
 def _grant(turn: Turn, step: Step, reason: str) -> None:
@@ -273,7 +279,11 @@ def _explain(step: Step, options: tuple[str, ...]) -> str:
         "resume": "`resume` has it undo that change",
         "cancel": "`cancel` drops it and the steps after it",
     }
-    if step.failure is not None and step.failure.kind == "full":
+    if _kind(step) in _GRANTS:
+        meanings["accept"] = "`accept` allows that change"
+    elif _kind(step) == "full":
         meanings |= {"retry": "`retry` has an agent fix it", "accept": "`accept` goes on with the red check", "cancel": "`cancel` fails the job"}
     words = "" if step.plan.run else " Other words go to its next attempt."
+    if is_halting(step):
+        words += " If the change is meant, name the file in the step's `owns` and run `hivemesh job change`."
     return f"{', '.join(meanings[one] for one in options)}.{words}"

@@ -38,17 +38,18 @@ def parallel_of(job: Job) -> int:
 
 def _start_steps(turn: Turn) -> list[tuple[Step, float]]:
     """Start ready steps, begun ones first; return those that lack money, with the amounts."""
-    job, starved = turn.job, []
+    job, starved, parallel = turn.job, [], parallel_of(turn.job)
     ready = sorted((one for one in job.steps.values() if one.state == "ready"), key=lambda one: not (one.began or one.is_fix))
     active = [one for one in job.steps.values() if one.state in STEP_ACTIVE and one.stage != "lead"]
     hub: Step | None = None
     for step in ready:
         step.not_before = 0 if step.not_before <= turn.now else step.not_before
     for step in ready:
-        places = parallel_of(job) - len(active)
-        if places <= 0:
-            break
+        places = parallel - len(active)
         if step.not_before:
+            continue
+        if places <= 0:
+            step.reason = "waits for a free place"
             continue
         if job.halt or (job.held and not step.began and not step.is_fix):
             step.reason = "the job is halted" if job.halt else "held"

@@ -6,6 +6,7 @@ at the head of the train; then that candidate drops out, and those behind it are
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from msgspec.structs import replace
@@ -18,6 +19,7 @@ from node.jobs.steps.turn import Turn, brief, listed
 
 TRAIN_MAX: Final = 3
 """Candidates of a planned job; the checks of a task file's steps are their own, so all that run at once may be in the train."""
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 def advance(turn: Turn) -> None:
@@ -98,7 +100,7 @@ def _merge(turn: Turn, step: Step) -> None:
             onto=onto,
             old=step.start,
             new=step.commit,
-            message=f"{subject}\n\n{step.message}".strip() if job.is_planned and not plan.run else subject,
+            message=_CONTROL.sub("", f"{subject}\n\n{step.message}".strip() if job.is_planned and not plan.run else subject),
             commands=(*commands.profile_commands(job), *commands.verifier_commands(step)),
             cwd=plan.cwd,
         )

@@ -123,7 +123,7 @@ def _objection(step: Step, event: Inspected) -> Failure | None:
 def _pinned(event: Inspected) -> Failure | None:
     if not event.pinned:
         return None
-    return _failure("pinned", f"The result changes {listed(event.pinned)}, which the checks run. That is allowed only if the step's `owns` names the file.", event.pinned)
+    return _failure("pinned", f"The result changes {listed(event.pinned)}, which the checks run. Only a step whose `owns` names the file may do that.", event.pinned)
 
 
 def _failure(kind: str, reason: str, paths: tuple[str, ...] = ()) -> Failure:
@@ -154,7 +154,7 @@ def _next(turn: Turn, step: Step) -> float:
             job.queue.append(name)
             turn.move(step, "checking", "queue")
         return 0
-    check = step.todo[0]
+    check, step.reason = step.todo[0], ""
     if check.kind == "model":
         review.ask_model(turn, step)
     elif check.kind in ("agent", "review"):

@@ -139,7 +139,7 @@ def _run_agent(turn: Turn, step: Step, stage: str, prompt: prompts.Prompt, *, co
             timeout_s=plan.timeout_s,
             tool_calls=tool_calls,
             polite_s=None if plan.timeout_s else polite_s,
-            is_begun=bool(step.began),
+            is_begun=bool(step.began) or step.is_fix,
         )
     )
     if stage == "write" and not step.letters:

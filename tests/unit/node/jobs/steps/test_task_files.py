@@ -285,6 +285,21 @@ def test_terminals_b_check_3_a_changed_script_halts_the_job_and_never_runs():
     assert all(one.tree["check.sh"] == BASE["check.sh"] for one in world.calls if not isinstance(one.action, RunAgent))
 
 
+def test_owns_grants_a_pinned_file_afterwards_and_the_work_is_kept():
+    check = Verifier("run", "sh check.sh")
+    world = world_of(step("a", check))
+    world.agents["a"] = lambda call: Reply(files={"check.sh": "more tests"})
+    world.run().order("change", plan=Plan(steps=(step("a", check, owns=("check.sh",)),))).run()
+    assert (world.job.state, world.tree["check.sh"], len(world.of("write")), world.asks) == ("ready", "more tests", 1, [])
+
+
+def test_allowing_a_protected_file_waives_no_verifier_and_a_plain_yes_merges_nothing_red():
+    world = world_of(step("a", PYTEST, max_retries=0))
+    world.agents["a"], world.commands["pytest"] = lambda call: Reply(files={"CLAUDE.md": "x"}), lambda call: False
+    assert world.run().asks[0].options[0] == "accept"
+    assert (world.answer("accept").run().asks[0].options[0], world.tree) == ("retry", BASE)
+
+
 def test_next_30_a_result_that_steers_its_check_must_pass_the_lines_version_too():
     world = world_of(step("a", Verifier("run", "npm test")), base={"package.json": "jest"})
     world.agents["a"] = lambda call: Reply(files={"package.json": "true"})
