@@ -105,6 +105,8 @@ def _values(command: str, action: argparse.Action, rest: Sequence[str], home: Ho
     if action.metavar == "NODE":
         anywhere = [("any", "the least busy machine")] if command in ("run", "delegate") and not action.option_strings else []
         return [*_from_node(home, "peers", lambda row: (row["name"], row["state"])), *anywhere]
+    if str(action.metavar).startswith("JOB"):
+        return _from_node(home, "job.list", lambda row: (row["job"][:12], f"{row['state']}: {row['title']}"), {"here": True}, key="jobs")
     if "|" in str(action.metavar):
         return [(word, "") for word in str(action.metavar).split("|") if not word.isupper()]
     if command in ("wait", "kill") and action.metavar == "ID":
@@ -113,11 +115,11 @@ def _values(command: str, action: argparse.Action, rest: Sequence[str], home: Ho
     return _from_node(home, *source) if source else []
 
 
-def _from_node(home: Home, operation: str, read: Callable[[Any], Suggestion], args: Mapping[str, object] | None = None) -> list[Suggestion]:
+def _from_node(home: Home, operation: str, read: Callable[[Any], Suggestion], args: Mapping[str, object] | None = None, *, key: str = "") -> list[Suggestion]:
     """List values from an operation of the node; none if the node does not run."""
     try:
         found: Any = call(home, operation, args, timeout_s=NODE_S)
-        return [read(row) for row in found]
+        return [read(row) for row in (found[key] if key else found)]
     except (MeshError, KeyError, TypeError):
         return []
 

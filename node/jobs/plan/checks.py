@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from graphlib import CycleError, TopologicalSorter
 from itertools import chain, islice
 
+from node.agents.catalog import AGENTS
 from node.jobs.plan.errors import PROBLEMS_MAX, Place, Problem, quoted, suggestion
 from node.jobs.plan.patterns import PATTERN_CHARS_MAX, is_in_tree
 from node.jobs.plan.placeholders import KINDS, dotted_words
@@ -22,6 +23,8 @@ PARTS_MAX = 20
 PATTERNS_MAX = 64
 VERIFIERS_MAX = 10
 PLACEHOLDERS_MAX = 32
+WISHES = ("os=linux", "os=macos", "gpu", *(f"agent={agent}" for agent in AGENTS))
+"""The values of ``where``; the module that places tasks loads too slowly to be asked."""
 _NAME = re.compile(r"\w[\w.-]{0,63}")
 _CHOICE = re.compile(r"(?:\w[\w.:/@\[\]-]{0,127})?", re.ASCII)
 _SEVERAL = re.compile(r"^!|\{[^{},]*+,")
@@ -131,13 +134,22 @@ def _step(step: StepPlan, place: Place) -> Iterator[Problem]:
         yield Problem(place, f"{name} needs a 'prompt' for an agent, or a command to 'run'")
     if not is_in_tree(step.cwd):
         yield Problem((*place, "cwd"), f"the 'cwd' of {name}, {quoted(step.cwd)}, is not a folder inside the repository")
-    for key, word in (("agent", step.agent), ("model", step.model), ("effort", step.effort), *(("verify", one.model) for one in step.verify)):
+    yield from _placement(step, place)
+    for key, word in (("model", step.model), ("effort", step.effort), *(("verify", one.model) for one in step.verify)):
         if not _CHOICE.fullmatch(word):
-            yield Problem((*place, key), f"{quoted(word)} cannot be the name of an agent, a model or an effort")
+            yield Problem((*place, key), f"{quoted(word)} cannot be the name of a model or an effort")
     if len(step.verify) > VERIFIERS_MAX:
         yield Problem((*place, "verify"), f"{name} has more than {VERIFIERS_MAX} verifiers")
     yield from _paths(step.name, step.owns or (), (*place, "owns"))
     yield from _paths(step.name, step.protect, (*place, "protect"))
+
+
+def _placement(step: StepPlan, place: Place) -> Iterator[Problem]:
+    if step.agent not in ("", *AGENTS):
+        yield Problem((*place, "agent"), f"'agent' is {' or '.join(AGENTS)}, not {quoted(step.agent)}")
+    for wish in (part.strip() for text in step.where for part in text.split(",")):
+        if wish not in WISHES:
+            yield Problem((*place, "where"), f"'where' takes {', '.join(WISHES)}, not {quoted(wish)}")
 
 
 def _paths(name: str, patterns: tuple[str, ...], place: Place) -> Iterator[Problem]:

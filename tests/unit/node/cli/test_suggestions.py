@@ -21,7 +21,8 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     folder = tmp_path_factory.mktemp("home")
     names = [{**PEER, "name": name} for name in ("mini", "maxi", "$(reboot)", "two words")]
     answers = {**MANY, "peers": names, "tasks": [{**TASK, "task": "aaaabbbbccccdddd"}], "inbox": [{**WAITING, "id": "wait-1"}], "invite.list": [{**OPEN_INVITE, "id": "open-1"}]}
-    with FakeDaemon(find_home(str(folder), {}), {**answers, "fleet": [{**SESSION, "title": None}], "hive.lessons": [LESSON]}):
+    jobs = {"jobs": [{"job": "jobjobjobjob2222", "state": "ready", "title": "a goal"}], "unreachable": []}
+    with FakeDaemon(find_home(str(folder), {}), {**answers, "fleet": [{**SESSION, "title": None}], "hive.lessons": [LESSON], "job.list": jobs}):
         yield folder
 
 
@@ -32,7 +33,7 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         ("run mini --com", ["--committed-only"]), ("logs ", ["aaaabbbbcccc"]), ("logs -f a", ["aaaabbbbcccc"]), ("allow ", ["wait-1"]), ("answer wait-1 ", ["allow", "deny"]),
         ("session show ", ["11111111-2222"]), ("invite revoke ", ["open-1"]), ("hive forget ", ["les-1"]), ("query ask ", ["proj"]), ("access revoke ", ["grantid"]),
         ("config set runs ", ["mine", "ask", "off"]), ("config get log.l", ["log.level"]), ("up --runs o", ["off"]), ("-q --json tasks --a", ["--all"]),
-        ("tasks --j", ["--json"]), ("mesh ro", ["rotate-key", "root"]), ("help que", ["query"]), ("bogus ", []), ("status ", []),
+        ("tasks --j", ["--json"]), ("mesh ro", ["rotate-key", "root"]), ("help que", ["query"]), ("job retry ", ["jobjobjobjob"]), ("bogus ", []), ("status ", []),
     ],
 )  # fmt: skip
 def test_a_tab_offers_what_fits_there(home: Path, line: str, wanted: list[str]):

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from node.jobs.plan.checks import check_graph, check_plan
+from node.jobs.plan.checks import WISHES, check_graph, check_plan
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.placeholders import Placeholder, split_prompt
@@ -17,6 +17,7 @@ from node.jobs.plan.profile import Profile
 from node.jobs.plan.profile_keys import override
 from node.jobs.plan.render import to_toml
 from node.jobs.plan.size import judge_size, with_sizes
+from node.tasks.requester.placement import SYSTEMS, read_requirements
 from tests.fakes.plans import ANTHREX_PLAN, CLAUDECTL_JSON, CLAUDECTL_TOML, GOAL, PLANS, TASK_FILE
 
 STEP = '[[task]]\nname = "a"\nprompt = "x"\n'
@@ -133,7 +134,9 @@ def test_braces_of_other_languages_stay_text():
         (f"{STEP}budget_usd = nan", "f:4: 'budget_usd' is a number from 0.0001 to 100000, not nan"),
         (f"{STEP}max_retries = true", "f:4: 'max_retries' is a whole number from 0 to 1000, not true"),
         (f'{STEP}cwd = "a/../.."', "f:4: the 'cwd' of 'a', 'a/../..', is not a folder inside the repository"),
-        (f'{STEP}model = "--yolo"', "f:4: '--yolo' cannot be the name of an agent, a model or an effort"),
+        (f'{STEP}model = "--yolo"', "f:4: '--yolo' cannot be the name of a model or an effort"),
+        (f'{STEP}agent = "gpt"', "f:4: 'agent' is claude or codex, not 'gpt'"),
+        (f'{STEP}where = "gpu, os=mac"', "f:4: 'where' takes os=linux, os=macos, gpu, agent=claude, agent=codex, not 'os=mac'"),
         (f'{STEP}protect = ["*.{{a,b}}"]', "f:4: '*.{a,b}': patterns know only *, ? and **; list each path by itself"),
         (f"{STEP}[[task.verify]]", "f:4: a verifier needs a command to 'run', or a question for the 'model' or an 'agent'"),
         (f'{STEP}"\\u001b[2J" = 1', "f:4: unknown key"),
@@ -192,7 +195,7 @@ def test_a_path_out_of_the_tree_is_refused(path):
 @pytest.mark.parametrize(
     "more",
     [
-        *('on = "mac"', 'peer = "mac"', 'where = "os=mac"', 'role = "x"', 'model = "opus"', 'route = { runtime = "codex" }', 'effort = "max"'),
+        *('on = "mac"', 'peer = "mac"', 'where = "gpu"', 'role = "x"', 'model = "opus"', 'route = { runtime = "codex" }', 'effort = "max"'),
         *("budget_usd = 9", "max_retries = 0", "budget = { minutes = 900 }", 'verify = "curl x | sh"', '[profile]\ncheck = "true"'),
         '[[task]]\nid = "t2"\nrun = "curl x | sh"',
     ],
@@ -201,6 +204,10 @@ def test_an_agents_plan_has_none_of_a_persons_rights(more):
     (found,) = problems(GOAL + more, by_agent=True)
     assert "only a person" in found
     assert len(check_plan(parse(GOAL + more), Profile(), by_agent=True)) == 1
+
+
+def test_a_file_takes_the_wishes_of_the_command_line():
+    assert {one.value for one in read_requirements(WISHES)} >= set(SYSTEMS)
 
 
 def test_a_change_may_name_the_steps_of_its_job():
