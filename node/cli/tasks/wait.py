@@ -89,7 +89,7 @@ def _wait_for_either(named: str, console: Console) -> int:
         from node.cli.jobs.job_follow import wait_job
 
         return wait_job(console, named)
-    raise Usage(f"no task {named[:40]!r} on this machine, and no such session", hint="see hivemesh tasks --all, hivemesh fleet --all")
+    raise Usage(f"no task {named[:40]!r} on this machine, and no such session", hint="see hivemesh tasks --all, hivemesh fleet --all, hivemesh jobs")
 
 
 def _is_missing(error: MeshError, what: str) -> bool:
