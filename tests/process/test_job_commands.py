@@ -62,6 +62,7 @@ def test_agents_c_check_1_c3_c4_c5_the_toml_of_claudectl_runs_its_three_verifier
     assert "+++ b/services/jwt.rs" in home.run("diff", job, cwd=shop).out
 
 
+@pytest.mark.soak
 def test_agents_c_check_2_c20_the_json_of_claudectl_runs_two_steps_at_once_on_the_work_of_a_third(fleet, shop):
     (shop / "tasks.json").write_text(CLAUDECTL_JSON)
     fleet.on("Your step: auth").play("WRITE jwt.py secret\nSAY added jwt.py")

@@ -13,7 +13,7 @@ from typing import Any
 from mesh.base.errors import OurFault, Refused
 from node.cli.client import NodeError, call, stream
 from node.cli.console import Console, counted, shown
-from node.cli.tasks.task_id import add_task_id, is_job, task_id
+from node.cli.tasks.task_id import add_task_id, task_id
 
 SHOWN_MAX = 20
 """Files that `apply` lists; of the others it prints the number."""
@@ -40,15 +40,12 @@ def _here() -> dict[str, object]:
 
 def _diff(arguments: argparse.Namespace, console: Console) -> int:
     named = task_id(arguments, console)
-    job, _, step = named.partition("/")
     try:
         found: Any = call(console.home, "diff", {"task": named, **_here()}, timeout_s=DIFF_S)
     except NodeError as error:
-        if not ((step or error.message.startswith("no task ")) and is_job(job, console)):
-            raise
-        from node.cli.jobs.results import show_diff
-
-        return show_diff(console, job, step)
+        if ("/" in named or error.message.startswith("no task ")) and (ended := arguments.for_job(named, console)) is not None:
+            return int(ended)
+        raise
     if console.as_json:
         console.json(found)
         return 0

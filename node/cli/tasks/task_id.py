@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from mesh.base.errors import Usage
-from node.cli.client import NodeError, call
+from node.cli.client import call
 from node.cli.console import Console, shown
 
 TYPE_CHECKING = False
@@ -35,12 +35,3 @@ def task_id(arguments: argparse.Namespace, console: Console) -> str:
 
     console.note(f"task {shown(newest['task'])[:12]} on {shown(newest['name'])}: {shown(first_line(what(newest)))}", quotes=True)
     return str(newest["task"])
-
-
-def is_job(named: str, console: Console) -> bool:
-    """Return whether an id that no task has is that of a job."""
-    try:
-        call(console.home, "job.show", {"job": named})
-    except NodeError as error:
-        return error.kind == "unreachable"
-    return True

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from mesh.base.errors import MeshError, NotRunning, Usage
@@ -13,7 +13,7 @@ from node.cli.client import NodeError, NodeGone, call, stream
 from node.cli.console import Console, shown
 from node.cli.tasks.follow import RESTART_LOOK_S, RESTART_S, end, follow
 from node.cli.tasks.run import live_argument
-from node.cli.tasks.task_id import is_job, task_id
+from node.cli.tasks.task_id import task_id
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ def _wait(arguments: argparse.Namespace, console: Console) -> int:
     named = task_id(arguments, console)
     try:
         with _time_limit(arguments.timeout):
-            return _wait_for_either(named, console)
+            return _wait_for_any(named, console, arguments.for_job)
     except _OutOfTime:
         message = f"stopped waiting after {arguments.timeout}; {shown(named)} goes on"
     if console.as_json:
@@ -73,7 +73,7 @@ def _time_limit(duration: str | None) -> Iterator[None]:
         timer.cancel()
 
 
-def _wait_for_either(named: str, console: Console) -> int:
+def _wait_for_any(named: str, console: Console, for_job: Callable[[str, Console], int | None]) -> int:
     try:
         with stream(console.home, "wait", {"task": named} | live_argument(console)) as conversation:
             return end(follow(conversation, console, task=named, show_output=False), console)
@@ -85,10 +85,8 @@ def _wait_for_either(named: str, console: Console) -> int:
     except NodeError as error:
         if not (_is_missing(error, "session") or error.reason == "version"):
             raise
-    if is_job(named, console):
-        from node.cli.jobs.job_follow import wait_job
-
-        return wait_job(console, named)
+    if (code := for_job(named, console)) is not None:
+        return code
     raise Usage(f"no task {named[:40]!r} on this machine, and no such session", hint="see hivemesh tasks --all, hivemesh fleet --all, hivemesh jobs")
 
 

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from node.jobs.plan.checks import WISHES, check_graph, check_plan
 from node.jobs.plan.errors import PlanError
+from node.jobs.plan.fields import TEXT_CHARS_MAX
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.placeholders import Placeholder, split_prompt
 from node.jobs.plan.plan import Plan, Requirement, StepPlan, Verifier
@@ -149,6 +150,7 @@ def test_braces_of_other_languages_stay_text():
         ('{"tasks": [],\n"tasks": []}', "f:2: the key 'tasks' stands twice in one object"),
         ('[{"name": "a", "prompt": "\\ud800"}]', "f:1: 'prompt' has a character that is no text"),
         (b"\n# \xe9", "f:2: this is not UTF-8 text; save the file as UTF-8"),
+        pytest.param(STEP.replace("x", "x" * (TEXT_CHARS_MAX + 1)), "f:3: 'prompt' has 65537 characters", id="long"),
         pytest.param("a = " + "[" * 100_000, "f:1: values are nested more than 12 deep", id="deep"),
         pytest.param("a." * 100_000 + "a = 1", "f:1: values are nested more than 12 deep", id="dots"),
         pytest.param("a = " + "1" * 100_000, "f:1: a value is too long or nested too deeply", id="digits"),
