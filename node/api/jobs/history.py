@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
@@ -23,6 +24,7 @@ from node.jobs.history.passes import Passes
 from node.jobs.history.quarantine import Quarantine
 from node.jobs.line.line import Line
 from node.jobs.service.performer import site_of
+from node.jobs.service.runner import FAULTS
 from node.jobs.service.store import UnreadableJob, decode_job
 from node.jobs.state.actions import RunAgent
 from node.jobs.state.events import Ended
@@ -34,7 +36,11 @@ HELPER_USD_MAX = 0.5
 """Budget of the distiller's task; less if its job has less left."""
 HELPER_USD_MIN = 0.05
 """Rest of a job's budget below which nothing is distilled."""
+FAULT_PAUSE_S = 3600.0
+"""Pause of the history's background work after a fault, which must not end the node."""
 _OPTIONS = ("quarantine", "decline")
+
+_log = logging.getLogger(__name__)
 
 
 def start_history(parts: JobParts, nursery: trio.Nursery) -> History:
@@ -49,9 +55,18 @@ def start_history(parts: JobParts, nursery: trio.Nursery) -> History:
         database, Passes(database, git, now_ms), Quarantine(database, partial(_propose, parts), now_ms),
         JobLessons(database, node.curator, make_teacher(node), git, now_ms), Distiller(database, node.curator, partial(_run_helper, parts), distils, now_ms), now_ms,
     )  # fmt: skip
-    nursery.start_soon(history.run)
+    nursery.start_soon(_run, history)
     parts.verbs["job.stats"] = partial(_stats, parts)
     return history
+
+
+async def _run(history: History) -> None:
+    while True:
+        try:
+            await history.run()
+        except FAULTS as fault:
+            _log.error("the history of jobs has a fault, and pauses", exc_info=fault)
+            await trio.sleep(FAULT_PAUSE_S)
 
 
 async def _propose(parts: JobParts, key: str, what: str, text: str, project: str, settle: Callable[[bool], Awaitable[str]]) -> None:

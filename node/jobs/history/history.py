@@ -28,7 +28,9 @@ from node.jobs.state.actions import Record, RunAgent, RunCommand
 from node.jobs.state.events import Ended
 
 UPKEEP_PERIOD_S = 3600.0
-"""Interval at which reverts are looked for and old entries deleted; the start of a job does so too."""
+"""Interval at which old entries are deleted."""
+REVERTS_PERIOD_S = 60.0
+"""Interval at which reverts are looked for; the start of a job does so too."""
 PAGE_ROWS = 1000
 """Rows that are read without a pause."""
 
@@ -40,6 +42,7 @@ class History:
         self._database, self._passes, self._quarantine, self._lessons, self._distiller = database, passes, quarantine, lessons, distiller
         self._now_ms = now_ms
         self.upkeep = Background("the history of jobs could not be kept up", self._keep_up)
+        self.reverts = Background("reverted steps could not be counted", lessons.credit_reverts)
         self.distillation = Background("lessons could not be distilled", distiller.distil_all)
 
     async def run(self) -> None:
@@ -47,14 +50,16 @@ class History:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.upkeep.run, 1)
             nursery.start_soon(self.distillation.run, 0)
+            nursery.start_soon(self.reverts.run, 1)
             self.distillation.ask()
             while True:
                 self.upkeep.ask()
-                await trio.sleep(UPKEEP_PERIOD_S)
+                for _ in range(int(UPKEEP_PERIOD_S / REVERTS_PERIOD_S)):
+                    self.reverts.ask()
+                    await trio.sleep(REVERTS_PERIOD_S)
 
     async def _keep_up(self) -> None:
         await self._quarantine.open_proposals()
-        await self._lessons.credit_reverts()
         await self._database.write(partial(store.delete_old_details, now_ms=self._now_ms()))
 
     # Around a job's actions.
@@ -62,7 +67,7 @@ class History:
     async def begin(self, origin: Origin) -> None:
         """Freeze the lessons of a new job."""
         await self._lessons.freeze(origin)
-        self.upkeep.ask()
+        self.reverts.ask()
 
     async def with_lessons(self, origin: Origin, action: RunAgent, owns: Sequence[str] | None) -> RunAgent:
         """Return an action with its step's lessons quoted below the prompt."""

@@ -48,6 +48,7 @@ class JobLessons:
 
     def __init__(self, database: Database, curator: Curator, teacher: Teacher, git: Git, now_ms: Callable[[], int]) -> None:
         self._database, self._curator, self._teacher, self._git, self._now_ms = database, curator, teacher, git, now_ms
+        self._heads: dict[str, bytes] = {}
 
     async def freeze(self, origin: Origin) -> None:
         """Fix the lessons that a job's steps can get; a second call changes nothing."""
@@ -97,17 +98,22 @@ class JobLessons:
         await self._credit(self._of_category(told - self._database.read(partial(store.failures, job=job)), FAILURE), f"{job} clean", good=True)
 
     async def credit_reverts(self) -> None:
-        """Count reverted steps against their lessons."""
+        """Count reverted steps against their lessons; a repository is examined only if its HEAD has moved."""
+        heads: dict[str, bytes] = {}
         for job, step, folder, commit, at_ms in self._database.read(partial(store.merges, count=WATCHED_MAX)):
             is_over = self._now_ms() > at_ms + REVERT_MS
             try:
-                is_undone = await is_reverted(self._git, Path(folder), commit, at_ms + REVERT_MS)
+                if folder not in heads:
+                    heads[folder] = b""
+                    heads[folder] = await self._git.run(["rev-parse", "HEAD"], cwd=Path(folder))
+                is_undone = heads[folder] != self._heads.get(folder, b"") and await is_reverted(self._git, Path(folder), commit, at_ms + REVERT_MS)
             except (GitFailed, Refused, OSError):
                 is_undone = False
             if is_undone:
                 await self._credit(self._of_category(self._keys(job, step) or (), LESSON), f"{job}/{step} reverted", good=False)
             if is_undone or is_over:
                 await self._database.write(partial(store.delete_merges, job=job, step=step))
+        self._heads = heads
 
     def _of_category(self, keys: Iterable[bytes], category: str) -> list[bytes]:
         return [key for key in keys if (lesson := self._curator.view.lesson(key)) and lesson.category == category]

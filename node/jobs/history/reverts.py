@@ -12,6 +12,9 @@ REVERTS_MAX = 20
 """Latest reverts since a step that are examined."""
 PATHS_MAX = 200
 """Files of a step that are compared; a step with more is found only by the message of ``git revert``."""
+SEARCHED_MAX = 500
+"""Latest commits of a branch among which the copy of a step's commit is looked for."""
+_IDENTITY = "--format=%H %at %ae %B"
 _REVERTS = re.compile(rb"^This reverts commit ([0-9a-f]{40,64})\b", re.MULTILINE)
 
 
@@ -23,7 +26,7 @@ async def is_reverted(git: Git, folder: Path, commit: str, until_ms: int) -> boo
     """
 
     async def run(*args: str) -> bytes:
-        return await git.run(list(args), cwd=folder, env={"GIT_LITERAL_PATHSPECS": "1"})
+        return await git.run(list(args), cwd=folder, env={"GIT_LITERAL_PATHSPECS": "1"}, config={"log.showSignature": "false"})
 
     async def has(revision: str) -> bool:
         try:
@@ -36,8 +39,13 @@ async def is_reverted(git: Git, folder: Path, commit: str, until_ms: int) -> boo
         return os.fsdecode(await run("diff-tree", "-r", "-z", "--name-only", "--no-renames", f"{commit}^", new, "--", *paths)).split("\0")[:-1]
 
     tip = (await run("rev-list", "-1", "--first-parent", f"--min-age={until_ms // 1000}", "HEAD", "--")).decode().strip()
-    if not tip or not await has(tip):
+    if not tip:
         return False
+    if not await has(tip):  # Where a job began on uncommitted work, `accept` makes its commits anew, with their author, time and message.
+        _, _, wanted = (await run("log", "-1", "-z", _IDENTITY, commit, "--")).rstrip(b"\0").partition(b" ")
+        since = await run("log", f"-{SEARCHED_MAX}", "-z", _IDENTITY, tip, f"^{commit}", "--")
+        if not (commit := next((entry[: -len(wanted) - 1].decode() for entry in since.split(b"\0") if entry.partition(b" ")[2] == wanted), "")):
+            return False
     if 0 < len(paths := await changed(commit)) <= PATHS_MAX and not await changed(tip, *paths):
         return True
     messages = await run("rev-list", f"-{REVERTS_MAX}", "--format=%B", "--grep=^This reverts commit", f"{commit}..{tip}", "--")

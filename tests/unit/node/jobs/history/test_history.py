@@ -242,7 +242,7 @@ async def test_terminals_d_check_8_10_an_order_arrives_quoted_and_another_person
 @pytest.mark.parametrize("way", ["revert", "merge", "hand"])
 async def test_terminals_d_check_3_a_merge_counts_for_a_lesson_and_a_block_or_revert_against_it(shop: Shop, way: str) -> None:
     async def counts() -> tuple[int, int]:
-        await shop.history.upkeep.do()
+        await shop.history.reverts.do()
         return shop.lesson("cents").positive - taught.positive, shop.lesson("cents").negative
 
     taught = await shop.curator.teach(Statement("Prices are cents.", project="shop"))
