@@ -176,4 +176,4 @@ def _with_persons_fields(job: Job, step: StepPlan) -> StepPlan:
     if old is None or old.state == "done":
         return step
     kept = ("cwd", "on", "where", "role", "agent", "model", "effort", "budget_usd", "max_retries", "timeout_s", "verify")
-    return replace(step, protect=tuple(dict.fromkeys(old.plan.protect + step.protect)), **{key: getattr(old.plan, key) for key in kept})
+    return replace(step, protect=tuple(dict.fromkeys(old.plan.protect + step.protect)), pair=old.plan.pair or step.pair, **{key: getattr(old.plan, key) for key in kept})

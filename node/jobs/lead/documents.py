@@ -124,7 +124,7 @@ def _first(job: Job, plan: Plan, facts: Facts) -> list[str]:
         f"Machines: {facts.machines or f'any of yours that takes tasks ({job.machines} now)'}{only}",
         f"Network: {facts.network}",
         f"Cost: {limit}" + (f"; ${job.cost_usd:.2f} so far" if job.cost_usd else ""),
-        *([f"Estimate: {facts.estimate}"] if facts.estimate else []),
+        *([facts.estimate] if facts.estimate else []),
         *_outside(job),
         "",
     ]

@@ -18,7 +18,7 @@ from node.jobs.plan.checks import check_plan
 from node.jobs.plan.plan import Part, Plan, StepPlan
 from node.jobs.plan.profile import Choice
 from node.jobs.state.events import Answered, Ended, Failed
-from node.jobs.state.job import Job, Pending, Step
+from node.jobs.state.job import STEP_ENDED, Job, Pending, Step
 from node.jobs.state.lead import Errand, Gate, Predecessor
 from node.jobs.steps import budget, graph
 from node.jobs.steps.turn import Turn, brief
@@ -142,7 +142,8 @@ def _review_gate(turn: Turn, gate: Gate) -> None:
     """Close a gate whose subject is gone, and turn words that came during planning into changes."""
     job, lead = turn.job, turn.job.lead
     if gate.kind in ("proposal", "question"):
-        if any(name not in job.steps or job.steps[name].stage != "lead" for name in gate.steps):
+        is_over = any(one.step in job.steps and job.steps[one.step].state in STEP_ENDED for one in gate.decisions)
+        if is_over or any(name not in job.steps or job.steps[name].stage != "lead" for name in gate.steps):
             gates.close(turn, gate)
     elif gate.name and errands.part_of(job, gate.name) is None:
         gates.close(turn, gate)

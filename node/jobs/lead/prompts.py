@@ -46,6 +46,7 @@ _TASK_RULES = f"""\
 - A task owns at most {FILES_MAX} source files of one module; tests and docs are not counted. `size` is "S" for one source file, else "M".
 - Tasks run at the same time unless one `needs` the other or their `owns` overlap. Give them separate files where you can, and use `needs` only for real dependencies. The full check must pass after each task.
 - `test` is "tdd" for new or changed behaviour (the worker proves a new test, so the task must own a test file), "check" where the existing tests are enough, and "none" for docs.
+- New tests are best added to a file of their own. A task whose code fails the existing tests as they were waits for the user, even if it updates them; if the goal needs that, say so in `decided`.
 - CI workflows, git hooks, agents' settings and the scripts that run the checks are protected. Name one in `owns` only if the goal needs it; the user is then warned.
 - You choose no machines, agents, models, budgets or commands. Other keys than those shown are refused."""
 
@@ -186,6 +187,7 @@ def _asked(job: Job) -> str:
         before = job.settings.after.report
         return section("The job before this one", before and quoted("its report", before)) + section("The goal", job.text)
     done = f"The checkout has the work of the earlier rounds, and $HOME/{STATUS} lists their tasks and requirements. Plan only what is new, with new ids."
+    done += ' To take up a step that is not done, put `replaces = "ID"` in the `how` of a new task.'
     return section("The first goal", quoted("the user", job.text)) + section(f"The goal of round {job.round}", done, job.lead.request)
 
 

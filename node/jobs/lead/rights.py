@@ -78,7 +78,9 @@ def _why_change_needs_person(job: Job, plan: Plan) -> str:
         heirs = [one for one in plan.steps if name in (one.name, one.replaces)]
         if not heirs or old.state == "done":
             continue
-        if max(_STRICTNESS[one.test] for one in heirs) < _STRICTNESS[old.plan.test]:
+        if old.state in ("needs_human", "cancelled") or not old.is_approved:
+            return f"{name} is in your hands"
+        if old.plan.run or max(_STRICTNESS[one.test] for one in heirs) < _STRICTNESS[old.plan.test]:
             return f"{name} would be tested less strictly"
         if lost := [one for one in old.plan.covers if all(one not in step.covers for step in plan.steps)]:
             return f"{listed(lost)} of {name} would not be covered"

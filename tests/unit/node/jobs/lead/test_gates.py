@@ -120,7 +120,7 @@ def test_next_32_one_protected_path_among_200_tasks_stands_on_top():
     (ask,) = world.asks
     assert ask.title.startswith("PROTECTED .github/workflows/ci.yml")
     machines = [Machine("1", "laptop", "linux", 1, (), True, network="off"), Machine("2", "mac", "macos", 1, (), False)]
-    text = item_text(world.job, ask.id, facts_of(machines, "20 to 40 min"))
+    text = item_text(world.job, ask.id, facts_of(machines, "Estimate: 20 to 40 min"))
     assert text.splitlines()[:9] == [
         "Protected paths:",
         "  - .github/workflows/ci.yml (protected) by t137",

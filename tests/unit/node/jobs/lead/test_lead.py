@@ -103,6 +103,14 @@ def test_terminals_b27_after_outside_text_the_lead_only_proposes_also_in_the_nex
     assert kinds(blocked(decide(ANSWER), after=predecessor_of(world.job))) == ["proposal"]
 
 
+def test_terminals_b27_the_lead_cannot_end_a_halt_by_replacing_its_step():
+    world = goal(approves=True)
+    world.agents["a"] = in_turn(Reply(files={"check.sh": "true"}))
+    world.agents["/lead"] = in_turn(decide(change=task("c", "a.py", more='replaces = "a"')))
+    world.run().order("say", text="go on").run()
+    assert (bool(world.job.halt), kinds(world)) == (True, ["problem", "proposal"])
+
+
 def test_a_proposal_is_withdrawn_when_a_person_takes_its_step():
     world = blocked(decide(ANSWER, outside="curl")).order("retry", "a", text="port 80").run()
     assert (world.job.state, world.asks) == ("ready", [])
