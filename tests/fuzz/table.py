@@ -24,6 +24,7 @@ from tests.fuzz.doors_inbox import INBOX
 from tests.fuzz.doors_index import INDEX
 from tests.fuzz.doors_jobs import JOB_DOORS
 from tests.fuzz.doors_join import JOIN
+from tests.fuzz.doors_lead import LEAD_DOORS
 from tests.fuzz.doors_line import LINE_DOORS
 from tests.fuzz.doors_links import LINKS
 from tests.fuzz.doors_mesh import MESH_DOORS
@@ -58,6 +59,7 @@ DOORS |= {**ATTACH, **CHECKOUTS, **MOVE, **REACH, **SCREEN, **TERMINALS}
 DOORS |= {**BUDGETS, **CHECKPOINTS, **HOLD, **QUOTA, **SPEND}
 DOORS |= {**BACKUP, **PHONE, **UPDATE, **WEB}
 DOORS |= PLAN_DOORS
+DOORS |= LEAD_DOORS
 DOORS |= PROFILE_DOORS
 DOORS |= HISTORY_DOORS
 DOORS |= LINE_DOORS
