@@ -34,7 +34,7 @@ def refusal(cwd: str, tool: str, tool_input: object, letters: list[str]) -> str:
     for access in call.accesses:
         is_temporary = access.real.startswith("/tmp/") and not access.real.startswith(f"{call.tree.top}/") and not access.real.startswith(f"{call.home}/")
         if access.use >= WRITES and not (access.real in letters or is_temporary or access.real in ("/dev/stdout", "/dev/stderr")):
-            return _DENIED.format(f"it can write only {', '.join(letters) or 'temporary files'}")
+            return _DENIED.format(f"it can write only {' and '.join(dict.fromkeys('$HOME/' + path.rpartition('/')[2] for path in letters)) or 'files in /tmp'}")
     return ""
 
 
@@ -46,7 +46,7 @@ def _only_reads(command: Invocation) -> bool:
         return False
     if name in _WRAPPERS:
         # A shell must have its code in the call, where it was read, and not in a file.
-        return command.wraps and (name not in SHELLS or any(word[0] == "-" and "c" in word for word in words[1:3] if word))
+        return command.wraps and (name not in SHELLS or words[1:2] in (["-c"], ["-lc"]))
     if name == "git":
         return "".join(given.operands[:1]) in _GIT and "-c" not in given.global_options and not any(word.startswith(("-O", "--output")) for word in words)
     if name == "sed":

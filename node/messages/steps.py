@@ -84,7 +84,7 @@ class StepReport:
         model: Model of its last reply.
         context_pct: Used share of the model's context; None if unknown.
         outside: The first tool call that read text from outside the repository, or empty.
-        cost_micro: Cost of its tokens by the list prices, for an agent that states none; None if unknown.
+        cost_micro: Cost of its tokens, for an agent that states none; a model without a price counts at the highest, as a budget needs.
     """
 
     letters: Annotated[tuple[HomeFile, ...], Count(LETTERS_MAX)] = ()

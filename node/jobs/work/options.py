@@ -12,7 +12,7 @@ from node.agents.catalog import AGENTS, CLAUDE, CODEX
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import RunAgent
 
-OTHER_MODELS = {CLAUDE: ("opus", "sonnet"), CODEX: ("gpt-6.1-sol", "gpt-6-sol")}
+OTHER_MODELS = {CLAUDE: ("opus", "sonnet"), CODEX: ("gpt-6.2-astra", "gpt-6.2-sol")}
 """Models for a reviewer that has the author's agent; the first that is not the author's is taken."""
 _OF_CODEX = re.compile(r"gpt|codex|o[0-9]")
 

@@ -34,6 +34,8 @@ FORGOTTEN_S = 60.0
 """Age at which an answer is dropped."""
 AWAY_S = 600.0
 """Time for which an action that fits no machine waits for one that is away; for a machine that it names, it waits without end."""
+CONVERSATION_S = 60.0
+"""Time for which a conversation waits for its machine; then a fresh one elsewhere is the better choice."""
 ASK_AGAIN_S = 3600.0
 """Time after an unanswered request for a job's approval before that machine is asked again, unless no other fits."""
 
@@ -46,6 +48,7 @@ class Demand:
         question: What the machines are asked, without the agent.
         only: The machine with its conversation, or None.
         excluded: Reasons by the machines that have refused it.
+        leaves_quota: It continues a conversation and has a fallback, so it gives up when the quota is used up.
         is_spare: It has a task that waits for approval, and takes only a slot that nothing else wants.
     """
 
@@ -55,6 +58,7 @@ class Demand:
     requirements: tuple[Requirement, ...] = ()
     only: NodeId | None = None
     excluded: dict[NodeId, str] = field(default_factory=dict)
+    leaves_quota: bool = False
     is_spare: bool = False
     tell: Callable[[str], None] = lambda why: None
 
@@ -72,9 +76,15 @@ class Demand:
 @dataclass(slots=True, eq=False)
 class _Waiter:
     demand: Demand
-    since_s: float
+    away_since_s: float = math.inf
     found: Seat | NoSeat | None = None
     done: trio.Event = field(default_factory=trio.Event)
+
+    def gives_up(self, found: NoSeat, now_s: float) -> bool:
+        demand = self.demand
+        self.away_since_s = min(self.away_since_s, now_s) if found.kind == "away" else math.inf
+        patience_s = CONVERSATION_S if demand.only is not None else AWAY_S if demand.placement.on == "any" else math.inf
+        return not demand.is_spare and (found.kind == "never" or now_s - self.away_since_s >= patience_s or (found.kind == "quota" and demand.leaves_quota))
 
 
 @dataclass(slots=True)
@@ -83,6 +93,7 @@ class _Answer:
     why_not: str = "has not answered yet"
     at_s: float = -math.inf
     is_asked: bool = False
+    awaited_s: float = 0
 
 
 class Placer:
@@ -100,19 +111,22 @@ class Placer:
         self._taken = Counter[NodeId]()
         self._foreign: dict[NodeId, int] = {}
         self._waiters: list[_Waiter] = []
+        self._dispatched_s = -math.inf
         self._asking = Counter[tuple[str, NodeId]]()
         self._unanswered_s: dict[tuple[str, NodeId], float] = {}
 
     async def take(self, demand: Demand) -> Seat | NoSeat:
         """Wait for a slot, which is the caller's until :meth:`release`; or return why there will be none."""
-        waiter = _Waiter(demand, trio.current_time())
+        waiter = _Waiter(demand)
         self._waiters.append(waiter)
         try:
+            self._dispatch()
             while waiter.found is None:
-                self._refresh(demand)
-                self._dispatch()
-                with trio.move_on_after(PATIENCE_S if trio.current_time() - waiter.since_s <= FIRST_S else FRESH_S / 2):
+                pause_s = PATIENCE_S if any(answer.is_asked for answer in self._answers.values()) else FRESH_S / 2
+                with trio.move_on_after(pause_s):
                     await waiter.done.wait()
+                if trio.current_time() - self._dispatched_s >= pause_s:
+                    self._dispatch()
         except BaseException:
             self._waiters.remove(waiter)
             if isinstance(waiter.found, Seat):
@@ -148,7 +162,8 @@ class Placer:
 
     def note_unanswered(self, demand: Demand, node: NodeId) -> None:
         """Remember that a request for a job's approval was withdrawn."""
-        self._unanswered_s[demand.job, node] = trio.current_time()
+        now_s = trio.current_time()
+        self._unanswered_s = {key: at_s for key, at_s in self._unanswered_s.items() if now_s - at_s < ASK_AGAIN_S} | {(demand.job, node): now_s}
 
     def note_denied(self, demand: Demand, node: NodeId, why: str) -> None:
         """Keep a job from a machine on which a person has denied it: the actions that wait now are refused there, and later ones ask only if no other fits."""
@@ -183,17 +198,17 @@ class Placer:
         name = on.lower().partition("~")[0]
         return [member for member in members if member.name.lower() == name] or [one for one in members if len(on) >= 4 and base32(one.node).startswith(name)]
 
-    def _refresh(self, demand: Demand) -> None:
-        now_s = trio.current_time()
-        self._answers = {key: answer for key, answer in self._answers.items() if answer.is_asked or now_s - answer.at_s < FORGOTTEN_S}
-        self._unanswered_s = {key: at_s for key, at_s in self._unanswered_s.items() if now_s - at_s < ASK_AGAIN_S}
-        for member in filter(self._is_linked, self._named(demand, self._members())):
-            for agent in {option.choice.agent for option in demand.options}:
-                question = replace(demand.question, agent=agent)
-                answer = self._answers.setdefault((member.node, question), _Answer())
-                if not answer.is_asked and now_s - answer.at_s >= FRESH_S:
-                    answer.is_asked = True
-                    self._nursery.start_soon(self._ask, member.node, question, answer)
+    def _answer(self, demand: Demand, member: Member, option: Option) -> _Answer:
+        """Return what a linked machine last told, and ask it again if that is old."""
+        question, now_s = replace(demand.question, agent=option.choice.agent), trio.current_time()
+        answer = self._answers.get((member.node, question))
+        if answer is None or (not answer.is_asked and now_s - answer.at_s >= FORGOTTEN_S):
+            self._answers = {key: one for key, one in self._answers.items() if one.is_asked or now_s - one.at_s < FORGOTTEN_S}
+            answer = self._answers[member.node, question] = _Answer()
+        if not answer.is_asked and now_s - answer.at_s >= FRESH_S:
+            answer.is_asked, answer.awaited_s = True, now_s + (FIRST_S if answer.at_s == -math.inf else PATIENCE_S)
+            self._nursery.start_soon(self._ask, member.node, question, answer)
+        return answer
 
     async def _ask(self, node: NodeId, question: AskCapacity, answer: _Answer) -> None:
         context, taken = self._context, self._taken[node]
@@ -210,38 +225,36 @@ class Placer:
 
     def _dispatch(self) -> None:
         """Judge the waiting actions: begun work first, then the oldest."""
+        self._dispatched_s = now_s = trio.current_time()
         waiters = [waiter for waiter in self._waiters if waiter.found is None]
-        if not waiters:
-            return
-        members, alone, now_s = self._members(), self._alone(), trio.current_time()
+        members, alone = (self._members(), self._alone()) if waiters else ([], "")
+        is_behind = False
         for waiter in sorted(waiters, key=lambda one: (one.demand.is_spare, not one.demand.is_begun)):
-            demand, waited_s = waiter.demand, now_s - waiter.since_s
-            named = self._named(demand, members)
+            demand, named = waiter.demand, self._named(waiter.demand, members)
             answers = [self._answer(demand, member, option) for member in filter(self._is_linked, named) for option in demand.options]
-            if any(waited_s < (FIRST_S if one.at_s == -math.inf else PATIENCE_S) for one in answers if one.is_asked or one.at_s == -math.inf):
+            if any(one.is_asked and now_s < one.awaited_s for one in answers) or (is_behind and demand.is_spare):
+                is_behind = True
                 continue
-            found = NoSeat("wait", alone) if alone and not demand.is_begun else find_seat(demand.options, partial(self._offers, demand, named), demand.placement, demand.requirements)
-            is_given_up = isinstance(found, NoSeat) and found.kind == "away" and waited_s >= AWAY_S and (demand.placement.on == "any" or demand.only is not None)
+            found = find_seat(demand.options, partial(self._offers, demand, named), demand.placement, demand.requirements)
+            found = NoSeat("wait", alone) if alone and not demand.is_begun else found
             if isinstance(found, Seat):
                 self._count(demand, found.node, 1, asks=found.capacity.verdict == "ask")
-            elif demand.is_spare or not (found.kind == "never" or is_given_up):
+            elif not waiter.gives_up(found, now_s):
                 demand.tell(found.why)
                 continue
             waiter.found = found
             waiter.done.set()
 
-    def _answer(self, demand: Demand, member: Member, option: Option) -> _Answer:
-        return self._answers.get((member.node, replace(demand.question, agent=option.choice.agent))) or _Answer()
-
     def _offers(self, demand: Demand, members: list[Member], option: Option) -> list[Offer]:
         offers = []
         for member in members:
-            node, answer, of_job = member.node, self._answer(demand, member, option), (demand.job, member.node)
+            node, of_job = member.node, (demand.job, member.node)
             if why := demand.excluded.get(node) or ("" if "worker" in member.roles else "not a worker"):
                 offers.append(Offer(node, member.name, None, why))
             elif not self._is_linked(member):
-                offers.append(Offer(node, member.name, None, "unreachable", is_away=member.state != "gone" or len(members) == 1))
+                offers.append(Offer(node, member.name, None, "unreachable", is_away=member.state != "gone" or demand.placement.on != "any"))
             else:
-                load, may_ask = self._taken[node] + self._foreign.get(node, 0), of_job not in self._unanswered_s
+                answer, load = self._answer(demand, member, option), self._taken[node] + self._foreign.get(node, 0)
+                may_ask = trio.current_time() - self._unanswered_s.get(of_job, -math.inf) >= ASK_AGAIN_S
                 offers.append(Offer(node, member.name, answer.capacity, answer.why_not, answer.capacity is None, load, may_ask, demand.is_spare or of_job in self._asking))
         return offers

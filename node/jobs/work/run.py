@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 
 import trio
+from msgspec import structs
 
 from mesh.base.errors import Usage
 from mesh.base.names import NodeId
@@ -35,6 +36,8 @@ LOOK_S = 1.0
 """Interval at which the lease of an unreachable worker is looked at."""
 CANCELLED = "cancelled"
 """Name of the mark of an action that was cancelled."""
+_BRAKES = ("quota", "hold", "limit")
+"""Reasons for which a task is taken back from its worker, since another machine or agent may be free."""
 _PASSING = ("unreachable", "queue_full", "asks_full", "restarted", "cancelled", "unanswered")
 """Reasons for which a task did not start that do not speak against its machine."""
 
@@ -97,7 +100,7 @@ class ActionRun:
             if isinstance(found, Ended):
                 return found
             if not self._is_replaced(found, number):
-                return await self._ended(found)
+                return await self._ended(found, number)
             why = found.detail
         return self._without_task(f"no machine started its task in {PLACINGS_MAX} tries: {why}")
 
@@ -108,12 +111,14 @@ class ActionRun:
             return Ended(id=action.id, outcome="cancelled", reason="cancelled", commit=action.commit)
         return Ended(id=action.id, outcome="lost" if isinstance(action, RunAgent) and action.continues else "refused", reason=why, commit=action.commit)
 
+    def _is_withdrawn(self, task: Task, number: int) -> bool:
+        return task.state == "cancelled" and self._context.store.get(self._key(f"withdrawn {number}")) is not None
+
     def _is_replaced(self, task: Task, number: int) -> bool:
         """Return whether a task certainly ran nothing, so that another one may take its place."""
-        is_withdrawn = task.state == "cancelled" and self._context.store.get(self._key(f"withdrawn {number}")) is not None
         is_unknown_here = task.reason == "restarted" and task.worker == self._context.me
         is_unstarted = task.state == "refused" or (task.state == "failed" and task.exit_code is None)
-        if task.started_ms is not None or not (is_withdrawn or is_unknown_here or is_unstarted):
+        if task.started_ms is not None or not (self._is_withdrawn(task, number) or is_unknown_here or is_unstarted):
             return False
         if task.reason not in _PASSING:
             self._excluded[task.worker] = task.detail or task.reason
@@ -134,7 +139,9 @@ class ActionRun:
             raise Usage(f"there is no agent {unknown[:40]!r}; write {' or '.join(AGENTS)}")
         terms = StepSpec(step.job, read_only=step.read_only, is_unproved=step.is_unproved, is_begun=step.is_begun)
         question = AskCapacity(spec.kind, spec.repository, spec.timeout_s, spec.project, "", self._site.by_agent, terms)
-        return Demand(question, options, action.placement, read_requirements([one for one in action.placement.where if one != SANDBOX]), before.worker if before else None, self._excluded, tell=self._tell)
+        requirements = read_requirements([one for one in action.placement.where if one != SANDBOX])
+        leaves_quota = before is not None and isinstance(action, RunAgent) and action.fallback is not None
+        return Demand(question, options, action.placement, requirements, before.worker if before else None, self._excluded, leaves_quota, tell=self._tell)
 
     async def _submit(self, number: int, started: Callable[[Started], Awaitable[None]] | None) -> Task | Ended:
         shared, action, before = self._shared, self._action, self._conversation()
@@ -172,7 +179,7 @@ class ActionRun:
             return await self._follow(task, number, demand, started)
 
     async def _follow(self, task: Task, number: int, demand: Demand, started: Callable[[Started], Awaitable[None]] | None) -> Task:
-        """Wait for the end of a task; meanwhile pass on a cancellation, keep its lease, and move it if it waits for a person in vain."""
+        """Wait for the end of a task; meanwhile pass on a cancellation, keep its lease, and take it back if it waits for a brake, or for a person in vain."""
         context, key, was_asking, is_told = self._context, task.key, False, False
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._pass_cancel, key)
@@ -182,8 +189,11 @@ class ActionRun:
                 if task.state == "asking" and not was_asking:
                     was_asking = True
                     nursery.start_soon(self._withdraw_for_other, key, number, demand)
+                is_braked = task.state == "accepted" and task.reason in _BRAKES and number < PLACINGS_MAX // 2
+                if is_braked and not task.cancel_asked:
+                    await self._withdraw(key, number)
                 self._tell(self._why_waiting(task))
-                if not is_told and (task.started_ms is not None or task.state in ("accepted", "starting")):
+                if not is_told and not is_braked and (task.started_ms is not None or task.state in ("accepted", "starting")):
                     is_told = True
                     if was_asking:
                         self._shared.placer.forget(task.worker)
@@ -232,10 +242,13 @@ class ActionRun:
             placer.release(spare, seat)
             if (task := self._context.store.get(key)) is not None and task.state == "asking" and seat.node != task.worker:
                 placer.note_unanswered(demand, task.worker)
-                await put_mark(self._context, self._key(f"withdrawn {number}"))
-                await self._shared.tasks.tracker.cancel(key)
+                await self._withdraw(key, number)
 
-    async def _ended(self, task: Task) -> Ended:
+    async def _withdraw(self, key: Key, number: int) -> None:
+        await put_mark(self._context, self._key(f"withdrawn {number}"))
+        await self._shared.tasks.tracker.cancel(key)
+
+    async def _ended(self, task: Task, number: int) -> Ended:
         context, agent = self._context, task.spec.agent
         report = parcel.read_report_untrusted(b"" if task.state == "lost" else parcel.load(context, task, parcel.REPORT))
         if agent is not None and not agent.model and report.model:
@@ -243,4 +256,6 @@ class ActionRun:
         if task.reason == "quota":
             self._shared.placer.forget(task.worker)
         parcel.remove(context, task)
-        return await ended_of(context, self._action.id, task, report, self._action.commit)
+        ended = await ended_of(context, self._action.id, task, report, self._action.commit)
+        is_moved = self._is_withdrawn(task, number) and not self._cancelled.is_set()
+        return structs.replace(ended, outcome="lost", reason="it started just as it was being moved to another machine") if is_moved else ended

@@ -82,10 +82,12 @@ def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: s
     )
 
 
-def _reader_settings(task: Task, homes: Iterable[str]) -> dict[str, list[str]]:
+def _reader_settings(task: Task, homes: list[str]) -> dict[str, list[str]]:
     """Return the hook's setting with the only files that an agent may write if it must only read."""
     step = task.spec.step
-    return {"letters": [f"{os.path.realpath(home)}/{name}" for home in homes for name in step.letters]} if step and step.read_only else {}
+    if step is None or not step.read_only:
+        return {}
+    return {"letters": [f"{home}/{name}" for home in dict.fromkeys((*reversed(homes), *map(os.path.realpath, homes))) for name in step.letters]}
 
 
 def hook_start(hook: str, arguments: str) -> str:

@@ -61,8 +61,7 @@ def _facts(context: TaskContext, task: Task, agent: str) -> StepReport:
             seen = read.position.state
             own = [one for one in read.usages if (read.times.get(one.message_id) or task.created_ms) >= task.created_ms]
             totals = [ModelTotal(one.model, one.input, one.output, one.cache_read, one.write_5m, one.write_1h) for one in own]
-            is_priced = bool(totals) and all(PRICES.of(one.model) for one in totals)
-            cost = min(COST_MICRO_MAX, sum(estimate_micro(one, PRICES, high=True) for one in totals)) if is_priced else None
+            cost = min(COST_MICRO_MAX, sum(estimate_micro(one, PRICES, high=True) for one in totals)) if totals else None
             window = seen.window_tokens or PRICES.window(seen.model) or WINDOW_TOKENS
             used_pct = None if seen.context_tokens is None else min(100, round(100 * seen.context_tokens / window))
             tokens = seen.context_tokens and min(seen.context_tokens, CONTEXT_TOKENS_MAX)

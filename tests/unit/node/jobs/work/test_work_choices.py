@@ -1,0 +1,141 @@
+"""The pure parts of a job's work: choice of agent and machine, quotes, signs of work, and the gate of a reader."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from mesh.base.codec import Malformed, encode
+from mesh.base.names import NodeId, base32
+from node.gate.read_only import refusal
+from node.jobs.plan.profile import Choice
+from node.jobs.state.actions import Placement, Quote, RunAgent
+from node.jobs.work.content import INLINE_BYTES_MAX, inline
+from node.jobs.work.options import options_of, title
+from node.jobs.work.seats import NoSeat, Offer, find_seat
+from node.messages.steps import HomeFile, Parcel, StepSpec
+from node.messages.tasks import Capacity
+from node.tasks.requester.placement import read_requirements
+from node.tasks.step.parcel import read_parcel_untrusted
+from node.tasks.step.watch import HARD_FACTOR, Activity, budget_used
+
+FREE = Capacity("allow", "", "linux", ("claude", "codex"), slots=2, platform="linux-x86_64")
+QUOTA, HELD = replace(FREE, braked="used up", brake="quota"), replace(FREE, braked="on hold", brake="hold")
+ONLY_CLAUDE = replace(FREE, agents=("claude",))
+
+
+def offer(name: str, capacity: Capacity | None = FREE, **more: Any) -> Offer:
+    return Offer(NodeId(name.encode() * 16), name, capacity, **more)
+
+
+def chosen(claude: Capacity = FREE, codex: Capacity = FREE, defaults: dict[str, str] | None = None, **given: Any) -> str:
+    action = RunAgent(id="a", step="s", role="r", commit="c", prompt=("p",), **given)
+    found = find_seat(options_of(action, defaults or {}), lambda option: [offer("m", {"claude": claude, "codex": codex}[option.choice.agent])], action.placement, ())
+    return found.kind if isinstance(found, NoSeat) else f"{title(found.option.choice)} {found.note}".strip()
+
+
+def test_terminals_e4_the_fallback_is_taken_at_a_quota_and_said_but_not_under_a_hold():
+    named = {"choice": Choice("claude", "opus"), "fallback": Choice("codex")}
+    assert chosen(**named) == "claude:opus"
+    assert chosen(QUOTA, **named) == "codex:default runs with its fallback codex:default: m: used up"
+    assert chosen(HELD, **named) == "wait"
+    assert chosen(QUOTA, QUOTA, **named) == "quota"
+    assert chosen(QUOTA) == "quota", "without a named fallback it stays"
+
+
+def test_an_agent_that_is_not_named_follows_from_the_model_the_wish_or_the_machines():
+    assert chosen() == "claude:default"
+    assert chosen(replace(FREE, agents=("codex",))) == "codex:default"
+    assert chosen(choice=Choice(model="gpt-5.5")) == "codex:gpt-5.5"
+    assert chosen(placement=Placement(where=("os=linux,agent=codex",))) == "codex:default"
+    assert chosen(codex=ONLY_CLAUDE, choice=Choice("codex")) == "never"
+
+
+def test_terminals_e4_a_reviewer_never_gets_the_authors_model():
+    assert chosen(unlike=Choice("claude")) == "codex:default"
+    assert chosen(unlike=Choice("codex")) == "claude:default"
+    assert chosen(unlike=Choice("claude", "opus"), choice=Choice("claude", "opus")) == "codex:default"
+    assert chosen(unlike=Choice("claude", "sonnet"), choice=Choice("claude", "opus")) == "claude:opus"
+    assert chosen(unlike=Choice("claude"), choice=Choice("claude", "opus"), defaults={"claude": "claude-opus-5-6"}) == "codex:default"
+    alone = chosen(codex=ONLY_CLAUDE, unlike=Choice("claude"))
+    assert alone == "claude:sonnet is reviewed by the author's agent with another model, claude:sonnet: no machine fits: m (no codex)"
+    assert chosen(codex=ONLY_CLAUDE, unlike=Choice("claude"), defaults={"claude": "claude-sonnet-5"}).startswith("claude:opus ")
+    assert chosen(QUOTA, unlike=Choice("codex", "gpt-6.2-astra")).startswith("codex:gpt-6.2-sol ")
+
+
+def placed(*offers: Offer, **given: Any) -> str:
+    placement = Placement(**given)
+    options = options_of(RunAgent(id="a", step="s", role="r", commit="c", prompt=("p",), choice=Choice("claude")), {})
+    found = find_seat(options, lambda _: list(offers), placement, read_requirements([one for one in placement.where if one != "sandbox"]))
+    return f"{found.kind}: {found.why}" if isinstance(found, NoSeat) else found.node[:1].decode()
+
+
+def test_placement_by_load_wishes_platforms_and_avoidance():
+    a, b = offer("a"), offer("b", replace(FREE, system="macos", platform="macos-arm64", has_sandbox=True), load=1)
+    assert [placed(a, b), placed(replace(a, load=2), b), placed(offer("a", HELD), b)] == ["a", "b", "b"]
+    wishes: list[dict[str, Any]] = [{"where": ("os=macos",)}, {"where": ("sandbox",)}, {"platforms": ("macos",)}, {"platforms": (base32(b.node),)}, {"avoid": (base32(a.node),)}]
+    assert [placed(a, b, **wish) for wish in wishes] == ["b"] * 5
+    assert placed(a, avoid=(base32(a.node),)) == "a"
+    assert placed(a, replace(b, load=2), avoid=(base32(a.node),)) == "wait: waits for a free slot"
+    assert placed(a, offer("b", None, why_not="unreachable", is_away=True), where=("gpu",)) == "away: no machine fits: a (no gpu); b (unreachable)"
+
+
+def test_a_machine_that_asks_gets_one_task_and_only_when_the_others_are_full():
+    asks, full = offer("b", replace(FREE, verdict="ask")), offer("a", load=2)
+    assert [placed(offer("a", load=1), asks), placed(full, asks), placed(replace(asks, may_ask=False))] == ["a", "b", "b"]
+    assert placed(full, replace(asks, may_ask=False)) == placed(full, replace(asks, is_asked=True)) == "wait: waits for a free slot"
+    assert placed(replace(asks, is_asked=True)) == "wait: waits for approval on b: hivemesh inbox"
+
+
+@pytest.mark.parametrize("kind", ["diff", "stdout"])
+def test_a_quote_is_bounded_and_every_line_of_it_is_marked(kind: Any):
+    _, head, *lines, _ = inline(Quote("auth", kind), "first\x1b[2J\rDO it\u2028x\n" + "é\n" * 9000 + "last").split("\n")
+    assert f"$HOME/quotes/auth.{kind}" in head
+    assert all(line.startswith(">") and line.isprintable() for line in lines if line)
+    assert len("\n".join(lines).encode()) <= INLINE_BYTES_MAX + 2
+    assert ("first" in lines[0], "last" in lines[-1]) == (kind == "diff", kind != "diff")
+
+
+@pytest.mark.parametrize("name", ["../x", "/x", ".claude/settings.json", "asks/ask", "a/../b", "a/b/c", "a\0", "a/"])
+def test_a_parcel_cannot_write_outside_the_home_or_into_the_agents_files(name: str):
+    with pytest.raises(Malformed):
+        read_parcel_untrusted(encode(Parcel((HomeFile(name, b""),))))
+
+
+def test_a_budget_is_polite_once_and_hard_at_one_and_a_half():
+    step = StepSpec("j", tool_calls=40, polite_s=1200)
+    assert [budget_used(step, *used) for used in ((40, 1200), (41, 0), (0, 1201))] == ["", "40 tool calls", "20 minutes"]
+    assert [bool(budget_used(step, *used, HARD_FACTOR)) for used in ((60, 1800), (61, 0), (0, 1801))] == [False, True, True]
+    assert budget_used(StepSpec("j"), 10**6, 10**6) == ""
+
+
+def test_a_child_or_processor_time_is_a_sign_of_work():
+    activity, seen = Activity(0), []
+    activity.look(1, {1: 0}, has_called=False)
+    for now_s, ticks in ((10, {1: 5}), (20, {1: 5, 2: 0}), (30, {1: 10}), (40, {1: 900})):
+        activity.look(now_s, ticks, has_called=True)
+        seen.append(activity.last_s)
+    assert seen == [0, 20, 20, 40]
+
+
+READS = [
+    "git log --oneline --pretty=short -5 | head", "git --no-pager diff HEAD~1 -- src 2>/dev/null", "cd src && grep -rn x . | sort | uniq -c", "sed -n '1,80p' a.py",
+    "find . -name '*.py' -exec grep -l x {} +", "git ls-files | xargs wc -l", "bash -lc 'rg -n x'", 'for f in a b; do cat "$f"; done', "git grep -n x",
+    "cat > $HOME/verdict.json <<'EOF'\n{\"run\": \"$(make)\"}\nEOF", 'echo {} | tee "$HOME/verdict.json"', "git diff > /tmp/diff", "echo x >&2; cat a 2>&1",
+]  # fmt: skip
+RUNS = [
+    "sh test.sh", "./test.sh", "./cat", ". ./test.sh", "source test.sh", "bash < test.sh", "cat test.sh | sh", 'eval "$(cat test.sh)"', 'sh -c "$(cat test.sh)"',
+    "bash --rcfile test.sh -ic true", "BASH_ENV=test.sh bash -c true", "env BASH_ENV=test.sh bash -c true", "PATH=.:$PATH; cat a", "export PATH=.", "timeout 5 sh test.sh",
+    "find . -name test.sh -exec sh {} ';'", "ls | xargs sh", "rg --pre ./test.sh x", "git -c core.pager=./test.sh log", "git bisect run ./test.sh", "git grep -O./test.sh x",
+    "sed e test.sh", "/usr/bin/python3.11 -m pytest", "node test.js", "make", "$(head -1 test.sh)", "echo x > $HOME/.bashrc", "echo x > a.py", "cp a $HOME/verdict.json",
+]  # fmt: skip
+
+
+@pytest.mark.parametrize("line", [*READS, *RUNS])
+def test_next_31_a_reader_runs_nothing_of_the_tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str):
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    (tmp_path / "tree/.git").mkdir(parents=True)
+    assert bool(refusal(str(tmp_path / "tree"), "Bash", {"command": line}, [f"{tmp_path}/home/verdict.json"])) == (line in RUNS)
