@@ -105,8 +105,6 @@ def _values(command: str, action: argparse.Action, rest: Sequence[str], home: Ho
     if action.metavar == "NODE":
         anywhere = [("any", "the least busy machine")] if command in ("run", "delegate") and not action.option_strings else []
         return [*_from_node(home, "peers", lambda row: (row["name"], row["state"])), *anywhere]
-    if str(action.metavar).startswith("JOB"):
-        return _from_node(home, "job.list", lambda row: (row["job"][:12], f"{row['state']}: {row['title']}"), {"here": True}, key="jobs")
     if "|" in str(action.metavar):
         return [(word, "") for word in str(action.metavar).split("|") if not word.isupper()]
     if command in ("wait", "kill") and action.metavar == "ID":
@@ -115,11 +113,11 @@ def _values(command: str, action: argparse.Action, rest: Sequence[str], home: Ho
     return _from_node(home, *source) if source else []
 
 
-def _from_node(home: Home, operation: str, read: Callable[[Any], Suggestion], args: Mapping[str, object] | None = None, *, key: str = "") -> list[Suggestion]:
+def _from_node(home: Home, operation: str, read: Callable[[Any], Suggestion], args: Mapping[str, object] | None = None) -> list[Suggestion]:
     """List values from an operation of the node; none if the node does not run."""
     try:
         found: Any = call(home, operation, args, timeout_s=NODE_S)
-        return [read(row) for row in (found[key] if key else found)]
+        return [read(row) for row in (found["jobs"] if operation == "job.list" else found)]
     except (MeshError, KeyError, TypeError):
         return []
 
@@ -137,6 +135,7 @@ _SOURCES: dict[str, tuple[str, Callable[[Any], Suggestion]] | tuple[str, Callabl
     **dict.fromkeys(("type", "screen", "rename", "restart", "rm"), _TERMINALS),
     **dict.fromkeys(("attach", "open", "put", "move", "SESSION"), _PLACES),
     "invite": ("invite.list", lambda row: (row["id"][:12], row["owner"])),
+    **dict.fromkeys(("JOB", "JOB[/STEP]", "JOB[/GATE]"), ("job.list", lambda row: (row["job"][:12], f"{row['state']}: {row['title']}"), {"here": True})),
     "PERSON": ("peers", lambda row: ("" if row["mine"] else row["owner"], "")),
     "LESSON": ("hive.lessons", lambda row: (row["lesson"][:12], f"{row['tool']}({row['pattern']})")),
     "GRANT": ("access.list", lambda row: (row["grant"], f"{row['project']} {row['label']}")),

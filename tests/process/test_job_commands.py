@@ -1,7 +1,9 @@
 """The command line of jobs on a real node, in the words of HiveMesh, claudectl and anthrex."""
 
 import json
+import os
 import signal
+import subprocess
 
 import pytest
 
@@ -103,6 +105,24 @@ def test_agents_c7_a_drained_fleet_starts_no_step(fleet, shop):
     finally:
         fleet.home.run("supervisor", "undrain")
     assert fleet.home.ask("wait", job["job"])["state"] == "ready"
+
+
+@pytest.mark.soak
+def test_a_yes_on_the_terminal_sends_an_untracked_secret_and_opens_no_gate(fleet, shop):
+    home, plan = fleet.home, fleet.home.user / "asks.toml"
+    plan.write_text(f'{HEAD}[profile]\ncheck = "true"\n{task("one")}{task("two")}')
+    (shop / "id_rsa").write_text("a key\n")
+    assert home.fault("job", "run", str(plan), cwd=shop, code=5)["reason"] == "untracked"
+    keys, terminal = os.openpty()
+    try:
+        os.write(keys, b"y\n")
+        words = home.words("-q", "job", "run", str(plan), "--detach")
+        ran = subprocess.run(words, env=home.environ, cwd=shop, stdin=terminal, stdout=subprocess.PIPE, stderr=terminal, text=True, timeout=120, check=True)
+    finally:
+        os.close(keys)
+        os.close(terminal)
+    assert fleet.wait(ran.stdout.strip())["gate"]["kind"] == "plan"
+    home.run("job", "reject", ran.stdout.strip())
 
 
 @pytest.mark.soak

@@ -172,6 +172,8 @@ def show_dry_run(found: PlanFile, console: Console) -> int:
     plan = found.plan
     if plan.goal:
         console.text(f"goal: {shown(plan.goal)}")
+    for key, value in plan.profile.items():
+        console.text(f"profile: {shown(key)} = {shown(value)}")
     steps = {step.name: step for step in plan.steps}
     ordered = [steps[name] for name in TopologicalSorter({name: step.after for name, step in steps.items()}).static_order() if name in steps]
     rows = [(step.name, list(step.after), step.cwd, step.budget_usd and f"${step.budget_usd:.2f}", _doer(step)) for step in ordered]
@@ -195,7 +197,7 @@ def _details(step: StepPlan) -> list[str]:
 
 def _as_json(found: PlanFile) -> dict[str, object]:
     steps = [{"step": step.name, "after": [], **{key: value for key, value in to_builtins(step).items() if key != "name"}} for step in found.plan.steps]
-    return {"file": found.name, "goal": found.plan.goal or None, "steps": steps}
+    return {"file": found.name, "goal": found.plan.goal or None, "profile": found.plan.profile, "steps": steps}
 
 
 def init(arguments: argparse.Namespace, console: Console) -> int:
