@@ -26,5 +26,5 @@ class ProfileCopy:
     data: Annotated[bytes, Size(0, PROFILE_BYTES_MAX)] = b""
 
 
-PROFILE_MESSAGES = Registry({253: ProfileRequest, 254: ProfileCopy})
+PROFILE_MESSAGES = Registry({280: ProfileRequest, 281: ProfileCopy})
 """Messages on channels with purpose 253 only."""

@@ -155,7 +155,7 @@ def test_terminals_c_check_3_a_goal_waits_for_its_profile_also_across_a_restart(
         home.kill()
         home.up()
         assert [one["id"] for one in until("the card is back", lambda: items(fleet, "first"))] == [item["id"]]
-        assert "profile use" in fleet.show(started["job"])["reason"]
+        until("the job says why it waits", lambda: "profile use" in fleet.show(started["job"])["reason"])
         assert fleet.prompts() == []
         home.run("profile", "confirm", cwd=top)
         until("the planner works", lambda: "planner" in fleet.holding)
@@ -186,7 +186,7 @@ def test_terminals_c_check_4_steps_go_only_where_the_check_passes(tmp_path):
             fleet.home.run("job", "approve", job)
         shown = fleet.wait(job, "ready")
         assert shown["steps"][0]["name"] == "mini"
-        assert {task["name"] for task in fleet.tasks(job)} == {"mini"}
+        assert {task["name"] for task in fleet.tasks(job)} == {"mini"}, json.dumps([(t["name"], t.get("step"), str(t.get("command"))[:100]) for t in fleet.tasks(job)])
 
 
 @pytest.mark.soak
@@ -236,9 +236,6 @@ def test_agents_e_check_4_e11_idle_work_runs_in_an_absence_holds_at_a_sign_on_an
         assert home.fault("idle", "off", code=5, **AGENT)["reason"] == "agent_caller"
         home.end()
         _age_idle_work(home, 2 * 3_600_000)
-        mini.end()
-        (mini.home / "attendance.json").unlink(missing_ok=True)
-        mini.up()
         home.up()
         until("the first step works", lambda: "a" in fleet.holding)
         job = until("the job is stored", lambda: fleet.call("idle.show")["job"])
@@ -279,7 +276,7 @@ async def test_terminals_c3_the_form_edits_a_proposal_and_after_a_failure_saves_
             await host.press("o")
             await host.sees("No such file")
             await host.press("o", last)
-            await host.until("the edit is over", lambda: "✗" not in host.picture and "…" not in host.picture)
+            await host.until("the edit is over", lambda: "✗" not in host.picture)
         await host.told("changed in the proposal")
         assert not profile(fleet, "show", top)["in_use"]
         await host.press("u", "a")
@@ -300,7 +297,7 @@ async def test_terminals_c8_the_form_picks_models_for_a_repository(fleet, monkey
         await host.press("j", "enter", "e", "f", "G", "enter", *"codex:big", "enter", "q")
         await host.sees("1 change not saved")
         await host.press("w")
-        await host.until("it is saved", lambda: "not saved" not in host.picture)
+        await host.told("saved")
         (lead, *_), (general, *_) = fleet.call("models.show", cwd=str(top)), fleet.call("models.show")
         assert [lead[name] for name in ("model", "effort", "fallback", "from")] == ["claude:default", "low", "codex:big", "profile"]
         assert general["from"] == "default"

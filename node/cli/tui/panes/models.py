@@ -67,8 +67,7 @@ class ModelsPane(ListPane):
 
     def draw(self) -> None:
         """Show the table, or the choices for one field."""
-        unsaved = f", {counted(len(self._changes), 'change')} not saved" if self._changes else ""
-        self.set_tabs((*SCOPES, f" models{unsaved}"), SCOPES[self._scope])
+        self.set_tabs((*SCOPES, f" {len(self._changes)} not saved" if self._changes else " models"), SCOPES[self._scope])
         rows = [self._shown(row) for row in self._rows]
         if self._picking:
             self.entries.show([Line(name, item=name, one_row=True) for name in (_NONE, *rows[0]["choices"], _CUSTOM)] if rows else [])
