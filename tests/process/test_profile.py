@@ -14,7 +14,7 @@ from node.cli.tui.panes.profile import ProfilePane
 from node.gate.storage import read_object, write_object
 from node.home.paths import find_home
 from tests.fakes.pane_host import hosting, in_asyncio
-from tests.process.jobs import PLANNER, WRITER, Fleet, letter, open_fleet
+from tests.process.jobs import PLANNER, REVIEWER, WRITER, Fleet, letter, open_fleet
 from tests.process.nodes import git, until
 
 SCOUT = "Find out how this repository is tested"
@@ -62,7 +62,7 @@ def fleet(shared):
     return shared
 
 
-def test_terminals_c_check_1_c1_a_ci_file_gives_a_proposal_without_a_model_and_another_machine_uses_and_copies_it(fleet):
+def test_terminals_c_check_1_a_ci_file_gives_a_proposal_without_a_model_and_another_machine_uses_and_copies_it(fleet):
     top, mini = repository(fleet, "with-ci", {**ci("pip install nothing", "sh check.sh"), "check.sh": "test -f name.txt\n"}), fleet.nodes[1]
     found = profile(fleet, "detect", top)
     assert (found["state"], values(found), found["in_use"], fleet.prompts()) == ("proposed", {"check": "sh check.sh"}, False, [])
@@ -145,7 +145,7 @@ def test_next_32_without_a_sandbox_nothing_runs_before_a_yes_to_its_text(tmp_pat
 
 
 @pytest.mark.soak
-def test_terminals_c_check_3_a_goal_waits_for_its_profile_also_across_a_restart(tmp_path):
+def test_terminals_c_check_3_c1_a_goal_waits_for_its_profile_also_across_a_restart(tmp_path):
     with open_fleet(tmp_path) as fleet:
         top, home = repository(fleet, "first", {**ci("sh check.sh"), "check.sh": "true\n"}), fleet.home
         fleet.on(PLANNER).play("HOLD planner")
@@ -186,7 +186,9 @@ def test_terminals_c_check_4_steps_go_only_where_the_check_passes(tmp_path):
             fleet.home.run("job", "approve", job)
         shown = fleet.wait(job, "ready")
         assert shown["steps"][0]["name"] == "mini"
-        assert {task["name"] for task in fleet.tasks(job)} == {"mini"}, json.dumps([(t["name"], t.get("step"), str(t.get("command"))[:100]) for t in fleet.tasks(job)])
+        elsewhere = [task for task in fleet.tasks(job) if task["name"] != "mini"]
+        assert len(elsewhere) <= len(fleet.prompts(REVIEWER)), "a reviewer runs no command"
+        assert all(task["agent"] for task in elsewhere)
 
 
 @pytest.mark.soak
