@@ -35,7 +35,7 @@ def make_bare(folder: Path, *, sha256: bool, alternates: Iterable[Path] = ()) ->
         (folder / name).mkdir()
     if others := b"".join(map(_alternate, alternates)):
         (folder / "objects" / "info" / "alternates").write_bytes(others)
-    (folder / "config").write_bytes(_config(None, sha256=sha256))
+    (folder / "config").write_bytes(_config(sha256=sha256))
     (folder / "HEAD").write_bytes(b"ref: refs/heads/main\n")
 
 
@@ -110,18 +110,19 @@ def link_large_objects(repository: Path, into: Path) -> dict[str, Path]:
     return shared
 
 
-def set_work_tree(folder: Path, tree: Path, *, sha256: bool) -> None:
-    """Make a repository the one of a work tree.
+def set_work_tree(folder: Path, tree: Path | None, *, sha256: bool) -> None:
+    """Make a repository the one of a work tree; with None, of the one whose ``.git`` file names it, under whichever path that is seen.
 
     Raises:
         OSError: The disk failed.
     """
-    (folder / "config").write_bytes(_config(tree, sha256=sha256))
+    (folder / "config").write_bytes(_config(tree, is_bare=False, sha256=sha256))
 
 
-def _config(tree: Path | None, *, sha256: bool) -> bytes:
-    lines = [b"[core]", b"\trepositoryformatversion = %d" % sha256, b"\tbare = " + (b"false" if tree else b"true")]
-    lines += [b"\tworktree = " + quoted(tree), b"[include]", b"\tpath = " + IDENTITY.encode()] if tree else []
+def _config(tree: Path | None = None, *, is_bare: bool = True, sha256: bool) -> bytes:
+    lines = [b"[core]", b"\trepositoryformatversion = %d" % sha256, b"\tbare = " + (b"true" if is_bare else b"false")]
+    lines += [b"\tworktree = " + quoted(tree)] if tree else []
+    lines += [] if is_bare else [b"[include]", b"\tpath = " + IDENTITY.encode()]
     lines += [b"[extensions]", b"\tobjectformat = sha256"] if sha256 else []
     return b"\n".join(lines) + b"\n"
 

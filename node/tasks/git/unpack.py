@@ -232,7 +232,8 @@ async def check_out(git: Git, folder: Path, commit: str) -> None:
     repo, tree = folder / "repo", folder / "tree"
     env = {"GIT_DIR": str(repo), "GIT_WORK_TREE": str(tree)}
     try:
-        set_work_tree(repo, tree, sha256=len(commit) == 64)
+        # A sandbox shows the tree under a second path, where git would take a subfolder for the top if the first one were stated.
+        set_work_tree(repo, None, sha256=len(commit) == 64)
         (repo / "HEAD").write_text(f"{commit}\n")
         await git.run(["read-tree", "-u", "--reset", commit], cwd=tree, env=env, config=TAKE_CONFIG)
     except GitFailed as failed:

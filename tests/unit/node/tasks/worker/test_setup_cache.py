@@ -88,6 +88,7 @@ async def test_a_setup_script_runs_once_and_its_files_work_in_later_tasks(tmp_pa
         (folder / "app" / "main").write_text("changed\n")
         assert (await two.run(folder, ".venv/bin/tool"))[1] == "tool of v1\n", "a program of it is found at its path"
         assert (await two.run(folder, "sh", "-c", "rm -r .venv; echo spoilt > app/node_modules/one; pwd"))[1] == "/tree/shop\n"
+        assert (await two.run(folder, "sh", "-c", "cd app && git ls-files main"))[1] == "main\n", "git knows its subfolder at that path"
         assert (await two.run(folder))[1] == "tool of v1\ndependency\nhome\n", "each has a copy of its own"
         (folder / "deps.lock").write_text("v2\n")
         assert (await two.run(folder))[1] == "setting up\ntool of v2\ndependency\nhome\n"
