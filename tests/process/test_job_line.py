@@ -10,7 +10,7 @@ import pytest
 
 from tests.fakes.agents import needs
 from tests.fakes.trees import write
-from tests.process.jobs import WRITER, Fleet, done, open_fleet
+from tests.process.jobs import PLANNER, WRITER, Fleet, done, letter, open_fleet
 from tests.process.nodes import git, until
 
 CHECK = "#!/bin/sh\nsh tests/sum.sh\n"
@@ -108,6 +108,25 @@ def test_next_30_a_step_that_is_green_by_its_own_test_waits_for_a_person_and_a_n
     assert "tests/sum.sh" in evading["steps"][0]["reason"]
     fleet.home.run("job", "override", f"{evading['job']}/evading")
     fleet.wait(evading["job"], "ready")
+
+
+@soak
+def test_a_round_after_an_accept_brings_only_what_is_new(fleet):
+    top = fleet.repository("rounds", FILES)
+    write(top, {"notes": "PRIVATE\n"})
+    fleet.on(WRITER, "Do one.").play(f"WRITE one.txt first\n{done()}")
+    fleet.on(WRITER, "Do two.").play(f"WRITE one.txt second\n{done()}")
+    fleet.on(PLANNER).play(letter("plan.toml", GOAL.partition("[profile]")[0] + task("two", "one.txt")))
+    job = approved(fleet, GOAL + task("one", "one.txt"), top)
+    fleet.wait(job, "ready")
+    fleet.home.run("job", "accept", job)
+    fleet.home.run("job", "more", job, "Change it again")
+    if fleet.wait(job)["gate"]:
+        fleet.home.run("job", "approve", job)
+    assert fleet.wait(job, "ready")["round"] == 2
+    assert fleet.home.ask("job", "accept", job)["files"] == [{"path": "one.txt", "change": "M"}]
+    assert git(fleet.home, top, "log", "--no-merges", "--topo-order", "--format=%s", "--", "one.txt").split() == ["two", "one"]
+    assert ((top / "one.txt").read_text(), git(fleet.home, top, "status", "--porcelain").strip()) == ("second\n", "?? notes")
 
 
 @soak

@@ -8,6 +8,7 @@ the ref ``accepted/LINE-COMMIT``, by which a later round knows how much of the l
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -207,7 +208,8 @@ class _Session:
         alone = await commits.trees(Delivery(base.commit, self._end, base.head))
         self._refuse_conflicts([path for path in held if path not in alone.held], target.name)
         message = f"the job's changes of {named(held)} build on your uncommitted work, or are in a submodule or under a filter such as LFS; nothing was changed"
-        hint = f"commit your work first, or accept with the branch checked out, which leaves these files uncommitted: git switch {'' if target.tip else '-c '}{target.name}"
+        switch = f"git switch {'' if target.tip else '-c '}{shlex.quote(target.name)}"
+        hint = f"commit your work first; or {switch} and repeat this command, which then leaves these files uncommitted"
         raise Refused(message, reason="uncommitted", hint=hint)
 
     async def _runs_later(self, repository: Repository, paths: list[str], is_agreed: bool) -> list[str]:

@@ -114,13 +114,15 @@ def _obstacles(tree: WorkTree, changes: Collection[FileChange]) -> tuple[bytes, 
 def _change(job: TreeChange, stage: Path, originals: Originals) -> bytes:
     """Delete files, then write the new ones. Returns the path of a file that was changed meanwhile, at which it stopped, or an empty path."""
     changes = sorted(job.plan.changes, key=lambda change: change.after is not None)
+    # A directory that is deleted and made again would leave the user's shell in none.
+    needed = {one.path[:at] for one in changes if one.after is not None for at, byte in enumerate(one.path) if byte == ord("/")}
     with WorkTree(job.repository.top) as tree:
         for change in changes:
             save = not job.undo and change.before is not None and change.path in job.exact
             try:
                 if save:
                     originals.save(tree, change.path)
-                _change_file(job, change, tree, stage, originals)
+                _change_file(job, change, tree, stage, originals, needed)
             except FileChanged as moved:
                 if save:
                     originals.forget(change.path)
@@ -128,8 +130,8 @@ def _change(job: TreeChange, stage: Path, originals: Originals) -> bytes:
     return b""
 
 
-def _change_file(job: TreeChange, change: FileChange, tree: WorkTree, stage: Path, originals: Originals) -> None:
-    """Delete or write one file.
+def _change_file(job: TreeChange, change: FileChange, tree: WorkTree, stage: Path, originals: Originals, needed: Collection[bytes]) -> None:
+    """Delete or write one file; ``needed`` are the directories that get files.
 
     Raises:
         FileChanged: The file was changed meanwhile.
@@ -138,7 +140,7 @@ def _change_file(job: TreeChange, change: FileChange, tree: WorkTree, stage: Pat
     path, seen = change.path, job.seen[change.path] if change.before else None
     restored = job.undo and path in job.exact
     if change.after is None or (restored and originals.was_absent(path) and path in job.left_out):
-        tree.remove(path, seen)
+        tree.remove(path, seen, () if change.after else needed)
         return
     if restored and (copy := originals.find(path)) is not None:
         tree.put(path, copy, seen, copy.lstat().st_mode & 0o777)

@@ -154,8 +154,8 @@ class WorkTree:
             os.fchmod(fd, mode)
             os.fsync(fd)
 
-    def remove(self, path: bytes, seen: FileStamp | None) -> None:
-        """Delete a file and the directories that become empty.
+    def remove(self, path: bytes, seen: FileStamp | None, needed: Collection[bytes] = ()) -> None:
+        """Delete a file and the directories that become empty, but none of ``needed``.
 
         Raises:
             FileChanged: The file at that path has another state; it is left as it is.
@@ -168,6 +168,8 @@ class WorkTree:
             os.unlink(name, dir_fd=at)
         while b"/" in path:
             path = path.rpartition(b"/")[0]
+            if path in needed:
+                return
             try:
                 with self._parent_of(path) as (at, name):
                     os.rmdir(name, dir_fd=at)

@@ -67,6 +67,14 @@ async def test_terminals_b19_accept_merges_the_line_itself_into_a_clean_branch(t
     assert (again.commit, again.files) == (found.commit, [])
 
 
+async def test_the_users_folder_stays_when_its_only_file_is_renamed(tmp_path, monkeypatch):
+    job = await JobLine.start(make_repository(tmp_path / "repo", {"app/a": TEXT}), tmp_path)
+    await job.step({"app/a": None, "app/b": TEXT})
+    monkeypatch.chdir(job.top / "app")
+    await applied(job)
+    assert os.listdir() == ["b"]
+
+
 async def test_terminals_b19_uncommitted_and_staged_work_stays_out_of_every_commit_although_the_branch_moved(top, tmp_path):
     write(top, {"a": MINE, "b": "PRIVATE staged\n", "notes": "PRIVATE\n", "draft": "PRIVATE draft\n" * 9})
     git(top, "add", "b")
