@@ -38,7 +38,7 @@ def measure_chain(fleet: Fleet, count: int) -> None:
     shown = run(fleet, steps, 1)
     fleet.home.lines("events")
     with closing(sqlite3.connect(fleet.home.home / "journal.db")) as journal:
-        rows = [(at_ms, event, json.loads(fields)) for at_ms, event, fields in journal.execute("SELECT at_ms, event, fields FROM event")]
+        rows = [(at_ms, event, json.loads(fields)) for at_ms, event, fields in journal.execute("SELECT at_ms, event, fields FROM events")]
     at_ms = {(event, fields.get("task")): at for at, event, fields in rows if event.startswith("task.")}
     done_ms = {fields["step"]: at for at, event, fields in rows if event == "job.step" and fields["job"] == shown["job"] and fields["state"] == "done"}
     pairs = list(zip(shown["steps"], shown["steps"][1:], strict=False))

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import MeshError
+from tests.process.jobs import PLANNER, letter, open_fleet
 from tests.process.nodes import Node, git, open_network, repository, until
 from tests.process.terminals import ask
 
@@ -219,3 +220,36 @@ def test_a_damaged_or_newer_row_stops_only_its_job_and_old_jobs_go_with_their_re
         laptop.ask("job", "retry", sound)
         reaches(laptop, sound, "ready")
         assert ask(laptop, "job.cancel", job=damaged)["state"] == "cancelled"
+
+
+@pytest.mark.soak
+def test_two_jobs_do_not_set_the_same_money_aside(tmp_path: Path) -> None:
+    with open_fleet(tmp_path, settings='rules = ["limit usd=1 per=day then=stop"]') as fleet:
+        first, second = (start(fleet.home, fleet.shop, {"name": name, "prompt": f"HOLD {name}", "agent": "claude", "budget_usd": 0.6}) for name in ("first", "second"))
+        until("the first works", lambda: "first" in fleet.holding)
+        waiting = fleet.show(second)
+        assert (waiting["steps"][0]["task"], waiting["reserved_usd"], "limit" in str(waiting["reason"]) + str(waiting["steps"][0]["reason"])) == (None, 0, True)
+        fleet.release("first"), fleet.release("second")
+        assert [fleet.wait(job, "ready")["cost_usd"] for job in (first, second)] == [0.01, 0.01]
+
+
+@pytest.mark.soak
+def test_a_gate_is_opened_by_allow_or_approve_from_the_machines_that_may_answer(tmp_path: Path) -> None:
+    steps = "".join(f'[[task]]\nid = "{name}"\nowns = ["{name}.txt"]\nbrief = "WRITE {name}.txt x\\n{"and so on " * 400}"\nhow = {{ test = "none" }}\n' for name in ("b", "c"))
+    with open_fleet(tmp_path, nodes=2) as fleet:
+        laptop, mini = fleet.nodes
+        fleet.on(PLANNER).play(letter("plan.toml", f'goal = "two files"\ndecided = []\nout_of_scope = []\n{steps}'))
+        laptop.ask("profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
+        allowed, approved = (laptop.ask("job", "start", "two files", "--detach", cwd=fleet.shop)["job"] for _ in range(2))
+        items = [fleet.wait(job)["inbox"][0] for job in (allowed, approved)]
+        until("both are listed there", lambda: len(ask(mini, "inbox")) == 2)
+        laptop.ask("config", "add", "answer_from", "laptop")
+        assert mini.fault("job", "approve", approved, code=5)["reason"] == "not_named"
+        assert mini.fault("deny", items[0], code=5)["reason"] == "not_named"
+        laptop.ask("config", "add", "answer_from", "mini")
+        (item,) = mini.ask("inbox", items[0])
+        assert (item["kind"], item["complete"], item["options"][0], "c.txt" in item["command"]) == ("gate", True, "approve", True)
+        mini.ask("allow", items[0])
+        mini.ask("job", "approve", approved)
+        until("no item is left", lambda: not ask(mini, "inbox"))
+        assert [fleet.wait(job, "ready")["gate"] for job in (allowed, approved)] == [None, None]

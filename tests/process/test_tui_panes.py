@@ -31,7 +31,7 @@ from tests.fakes.pane_host import Host, hosting, in_asyncio
 from tests.fakes.transcripts import Claude
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, name_answerers, reply, verb
-from tests.process.terminals import enter, needs_tmux, new, open_terminal_network, row_of, wait_for
+from tests.process.terminals import ask, enter, needs_tmux, new, open_terminal_network, row_of, wait_for
 
 HOSTILE = "[red]x[/] [@click=app.quit]y[/] \x1b]52;c;AAAA\x07 \u202e"
 ESCAPED = "[@click=app.quit]y[/]", "\\x1b]52", "\\u202e"
@@ -163,6 +163,19 @@ async def test_terminals_a14_next_28_numbers_answer_questions_and_a_secret_needs
         await host.press("Y")
         await host.told("answered")
     assert [*reply(hook)["updatedInput"]["answers"].values()] == ["Postgres", TOKEN]
+
+
+@in_asyncio
+@pytest.mark.soak
+async def test_a_job_s_problem_is_answered_by_the_number_of_an_option(nodes: list[Node], client: NodeClient):
+    laptop, tower = nodes
+    job = ask(laptop, "job.start", cwd=str(laptop.user / "shop"), plan={"steps": [{"name": "red", "run": "false", "max_retries": 0, "on": "laptop"}]})["job"]
+    (item,) = until("its item is listed", lambda: ask(tower, "inbox", whole_bytes=1 << 20))
+    async with hosting(InboxPane(client, item)) as host:
+        await host.sees(f"| [{len(item['options'])}] cancel")
+        await host.press(str(len(item["options"])), **READ)
+        await host.told("answered")
+    assert ask(laptop, "job.follow", job=job, through=True)["steps"][0]["state"] in ("failed", "cancelled")
 
 
 @in_asyncio

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from mesh.base.errors import MeshError
+from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import Incoming
 from node.api.operate.parts import OperateParts
 from node.control.call import AfterReply, Call
@@ -19,6 +19,7 @@ from node.control.server import VerbHandler
 from node.gate.storage import read_object
 from node.messages.jobs import GIVE, JOB_MESSAGES, PURPOSE_JOBS, JobCall, JobEnd
 from node.messages.profile import PURPOSE_PROFILE
+from node.system.build import IS_TRIAL
 from node.tasks.state.channels import closing, serve_channels
 
 if TYPE_CHECKING:
@@ -58,6 +59,8 @@ class LazyJobs:
 
     async def load(self) -> JobParts:
         """Load and start the jobs, unless that has been done."""
+        if IS_TRIAL:  # Its databases may be put back, and the jobs would repeat what they did meanwhile.
+            raise Refused("jobs wait while this machine tries a new version", reason="busy", hint="try again in a minute")
         async with self._loading:
             if self._loaded is None:
                 with trio.CancelScope(shield=True):
@@ -105,7 +108,7 @@ class LazyJobs:
 
     async def run(self) -> None:
         """Load the jobs once there is something to do."""
-        while self._loaded is None:
+        while self._loaded is None and not IS_TRIAL:
             try:
                 if self._is_needed():
                     await self.load()

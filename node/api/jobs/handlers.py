@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass
+from itertools import accumulate
 from pathlib import Path
 from typing import TypeVar, get_args, get_type_hints
 
@@ -27,6 +28,7 @@ from node.jobs.plan.checks import check_graph
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.plan import Plan
 from node.jobs.plan.profile import Choice
+from node.jobs.service.exchange import DOCUMENT_BYTES_MAX
 from node.jobs.service.start import StartRequest
 from node.jobs.service.store import Json
 from node.jobs.state.events import Order
@@ -130,7 +132,10 @@ class JobHandlers:
         return {"jobs": sorted(kept, key=lambda row: row.get("created") or "", reverse=True), "unreachable": unreachable}
 
     async def _list_here(self, call: Call) -> object:
-        return {"jobs": [row for row in self.fleet.here.listed(all_=call.flag("all")) if not row.get("given_to")]}
+        """List as many of the newest jobs as one document holds."""
+        rows = [row for row in self.fleet.here.listed(all_=call.flag("all")) if not row.get("given_to")]
+        sizes = accumulate(len(msgspec.json.encode(row)) + 1 for row in rows)
+        return {"jobs": [row for row, size in zip(rows, sizes, strict=True) if size < DOCUMENT_BYTES_MAX - 64]}
 
     async def show(self, call: Call) -> object:
         """Show a job, or one of its documents."""

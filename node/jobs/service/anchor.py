@@ -6,10 +6,11 @@ import os
 from pathlib import Path
 
 from mesh.base.errors import OurFault
+from mesh.base.names import NodeId, base32
 
 
-def read_anchor(path: Path) -> str:
-    """Return the mark of this home, and create its file if it is missing.
+def read_anchor(path: Path, me: NodeId) -> str:
+    """Return the mark of this home and its key, and create its file if it is missing.
 
     Raises:
         OurFault: The file cannot be created.
@@ -23,6 +24,6 @@ def read_anchor(path: Path) -> str:
                     os.fsync(handle)
                 finally:
                     os.close(handle)
-        return str(path.stat().st_ctime_ns)
+        return f"{base32(me)} {path.stat().st_ctime_ns}"
     except OSError as error:
         raise OurFault(f"{path} cannot be created: {error.strerror}", hint="check the disk and the permissions of the folder") from None

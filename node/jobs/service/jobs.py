@@ -49,7 +49,7 @@ UNCOUNTED_S = 5.0
 GIVEN_D_MIN = 90
 """Days for which the base of a job that runs elsewhere is kept at least."""
 DAY_MS = 86_400_000
-COPIED = "this home is a copy or was restored from a backup, so the job may have gone on elsewhere"
+COPIED = "this home is a copy, was restored from a backup or has left its mesh, so steps could run twice"
 
 _log = logging.getLogger(__name__)
 
@@ -96,7 +96,7 @@ class Jobs:
         self.followers = Counter[str]()
         self._nursery = nursery
         self._performer = Performer(ports.context, ports.work, ports.history, ports.decisions, nursery, self._notify)
-        self._anchor = read_anchor(ports.anchor)
+        self._anchor = read_anchor(ports.anchor, ports.context.me)
         self._runs: dict[str, JobRun] = {}
         self._held: dict[str, str] = {}
         self._uncounted: list[tuple[float, float]] = []
@@ -379,7 +379,7 @@ class Jobs:
             was_restored, is_restored = is_restored, self.ports.is_restored()
         with suppress(OSError, MeshError):
             self.ports.anchor.unlink(missing_ok=True)
-            self._anchor = read_anchor(self.ports.anchor)
+            self._anchor = read_anchor(self.ports.anchor, self.ports.context.me)
         for run in self._runs.values():
             if not run.is_closed:
                 run.stop = COPIED

@@ -83,7 +83,7 @@ def item_lines(item: Item, now: datetime) -> Iterator[Line]:
 
 
 def _summary(item: Item) -> str:
-    first = item["command"][:200].partition("\n")[0]
+    first = "" if item.get("mode") == "decision" else item["command"][:200].partition("\n")[0]
     return f"edit {first.rpartition('/')[2]}" if item.get("form") == "diff" and first.startswith("--- ") else str(first or item["what"])
 
 
