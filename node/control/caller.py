@@ -91,7 +91,7 @@ PRIVILEGED = frozenset(
 _SUBMITTING = {"allow": "--allow", "env": "--env", "yes": "--yes", "may_share": "--yes", "may_send": "--yes", "may_set_up": "--yes"}
 USER_OPTIONS: Mapping[str, Mapping[str, str]] = {
     **dict.fromkeys(("run", "run_with_input", "run_with_tty", "terminal.new", "delegate", "say", "retry"), _SUBMITTING),
-    "job.start": {"yes": "--yes", "on": "--on"},
+    "job.start": {"yes": "--yes", "may_send": "--yes", "may_set_up": "--yes", "on": "--on"},
     "apply": {"yes_executes": "--yes-executes"},
 }
 """Arguments that only a user may pass, with their options, by the operation; agents may call it without them."""

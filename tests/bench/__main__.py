@@ -16,6 +16,7 @@ from tests.bench import (
     bench_hook,
     bench_inbox,
     bench_index,
+    bench_jobs,
     bench_line,
     bench_link,
     bench_merge,
@@ -57,6 +58,7 @@ if __name__ == "__main__":
     bench_spend.main()
     bench_budgets.main()
     bench_hold.main()
+    bench_jobs.main([])
     bench_backup.main()
     bench_health.main([])
     bench_runs.main()

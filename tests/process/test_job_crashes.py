@@ -59,6 +59,12 @@ def is_dead(node: Node) -> bool:
     return node.process is None or node.process.poll() is not None
 
 
+def job_in(fleet: Fleet, top: Path) -> str:
+    """Find the job of a repository, whose start may have been cut off before its reply."""
+    (job,) = {ref.split("/")[3] for ref in git(fleet.home, top, "for-each-ref", "--format=%(refname)", "refs/hivemesh/job").split()}
+    return job
+
+
 def drive(fleet: Fleet, top: Path, job: str, meanwhile: Callable[[], object]) -> dict[str, Any]:
     """Answer a job's question from another machine and accept it, repeating each command that a fault has cut off."""
 
@@ -99,24 +105,29 @@ def test_agents_c_check_5_terminals_b_check_6_the_home_is_killed_at_every_event(
     with pytest.raises((MeshError, OSError)):
         fleet.call("job.start", cwd=str(top), plan=PLAN)
     home.end(None)
-    (job,) = {ref.split("/")[3] for ref in git(home, top, "for-each-ref", "--format=%(refname)", "refs/hivemesh/job").split()}
-    shown = drive(fleet, top, job, lambda: is_dead(home) and restart(home, log, "jobs", moment, number))
+    shown = drive(fleet, top, job_in(fleet, top), lambda: is_dead(home) and restart(home, log, "jobs", moment, number))
     restart(home)
     check_end(fleet, top, shown, log, "home", 25)
 
 
 @pytest.mark.parametrize("victim", [0, 1], ids=["home", "worker"])
 def test_a_node_is_killed_at_the_commits_of_its_tasks(fleet: Fleet, tmp_path: Path, victim: int) -> None:
-    node, log = fleet.nodes[victim], tmp_path / "log"
-    top, faults = fleet.repository(f"tasks{victim}"), cycle([("after", 1), ("before", 2), ("after", 2), ("after", 1), ("before", 3)])
-    fleet.call("hold.on")
-    job = fleet.call("job.start", cwd=str(top), plan=PLAN)["job"]
+    """Some lives are long enough for a task to start; else the job would rightly give up and ask."""
+    top, node, log = fleet.repository(f"tasks{victim}"), fleet.nodes[victim], tmp_path / "log"
+    faults = zip(cycle(("after", "before")), (1, 2, 2, 3, 3, 4, 4, 5, 1, 2, 2, 3, 3, 4, 1, 2))
     restart(node, log, "tasks", *next(faults))
-    until("the other knows the hold", lambda: fleet.call("hold.status", fleet.nodes[2])["held"])
-    fleet.nodes[2].ask("hold", "off")
-    shown = drive(fleet, top, job, lambda: is_dead(node) and restart(node, log, "tasks", *next(faults)))
+    assert node.first_line()
+    until("all are linked", lambda: node.sees(*(other for other in fleet.nodes if other is not node)))
+    with suppress(MeshError, OSError):
+        fleet.call("job.start", cwd=str(top), plan=PLAN)
+
+    def revive() -> None:
+        if is_dead(node):
+            restart(node, *((log, "tasks", *fault) if (fault := next(faults, None)) else ()))
+
+    shown = drive(fleet, top, job_in(fleet, top), revive)
     restart(node)
-    check_end(fleet, top, shown, log, ("home, tasks", "worker")[victim], 10)
+    check_end(fleet, top, shown, log, ("home, tasks", "worker")[victim], 8)
 
 
 def test_the_links_break_at_every_event(fleet: Fleet, tmp_path: Path) -> None:

@@ -216,7 +216,7 @@ class Jobs:
             check_agent(context, agent, None, has_job=any(run.origin.caller == caller and run.job.state not in ENDED for run in self._runs.values()))
         id_ = base32(context.entropy(16))
         try:
-            taken = await take_base(context, id_, request.cwd, yes=yes, setup_yes=yes)
+            taken = await take_base(context, id_, request.cwd, yes=yes or request.may_send, setup_yes=yes or request.may_set_up)
         except trio.Cancelled:
             with trio.CancelScope(shield=True):
                 await self.forget_base(id_, Base(str(request.cwd), "", ""))

@@ -51,6 +51,7 @@ class StartRequest:
         text: The goal, if there is no plan.
         tag: Stored for ``Jobs.hold_by``.
         agent: The agent that asks; None for a person.
+        may_send: With ``may_set_up``, a yes to only the untracked files or the set-up, which opens no gate.
     """
 
     cwd: Path
@@ -62,6 +63,8 @@ class StartRequest:
     settings: Settings = field(default_factory=Settings)
     tag: str = ""
     agent: CallingAgent | None = None
+    may_send: bool = False
+    may_set_up: bool = False
 
     def brief(self) -> Brief:
         """Return its content, within the limits of its agent."""
