@@ -16,6 +16,7 @@ from node.cli.tui.panes.jobs import JobsPane
 from node.cli.tui.panes.worker import WorkerPane
 from node.cli.tui.state import read_state
 from node.home.paths import find_home
+from node.web.job_routes import job_routes
 from tests.fakes.fleet_screen import on_asyncio, press, shows, until
 from tests.fakes.http_client import Client
 from tests.process.job_scenes import STUCK, job_at_gate, open_served_fleet
@@ -63,7 +64,8 @@ def test_agents_c19_c_check_10_a_job_is_read_and_steered_over_http_and_counted_i
     assert grown['hivemesh_verdicts_total{kind="run",verdict="fail"}'] == 1
     assert after['claudectl_verifier_pass_rate{kind="run"}'] == after['hivemesh_verifier_pass_rate{kind="run"}'] < 1
 
-    assert [script.request("POST", f"{url}/{verb}", {}).status for verb in ("retry", "accept", "discard")] == [403] * 3
+    steering = [route.path.format(job=job) for route in job_routes() if route.method == "POST" and not route.path.endswith("/cancel")]
+    assert {script.request("POST", path, {}).refusal for path in steering} == {(403, "rights")}
     assert [page.request("POST", f"{url}/{verb}", {}).status for verb in ("approve", "accept")] == [400, 403]
     page.post(f"{url}/override", step="verify", text="it is fine")
     fleet.wait(job, "ready")

@@ -9,14 +9,13 @@ from functools import partial
 import msgspec
 import trio
 
-from hive.knowledge.curator import Curator
 from hive.unit import LESSON, TECHNIQUE, Finding
 from mesh.base.codec import Malformed
 from mesh.base.db import Database
 from mesh.base.errors import Refused, Unreachable, Usage
 from node.jobs.history import store
 from node.jobs.history.dossier import DOSSIER, LETTER, PROMPT, Dossier, dossier_text, parse_lessons_untrusted
-from node.jobs.history.lessons import source_id
+from node.jobs.history.lessons import LessonKeeper, source_id
 from node.jobs.history.origin import DAY_MS, Origin
 from node.jobs.state.actions import RunAgent
 
@@ -36,7 +35,7 @@ _log = logging.getLogger(__name__)
 class Distiller:
     """The stored queue of dossiers."""
 
-    def __init__(self, database: Database, curator: Curator, helper: Helper, is_enabled: Callable[[], bool], now_ms: Callable[[], int]) -> None:
+    def __init__(self, database: Database, curator: LessonKeeper, helper: Helper, is_enabled: Callable[[], bool], now_ms: Callable[[], int]) -> None:
         self._database, self._curator, self._helper, self._is_enabled, self._now_ms = database, curator, helper, is_enabled, now_ms
 
     async def add(self, origin: Origin, step: str, commit: str, sections: Sequence[tuple[str, str]]) -> None:

@@ -9,12 +9,13 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
+from typing import Protocol
 
 import msgspec
 
 from hive.advice.curriculum import Work
 from hive.knowledge.count_decisions import finding_untrusted
-from hive.knowledge.curator import Curator
+from hive.knowledge.view import View
 from hive.unit import FAILURE, LESSON, Finding
 from mesh.base.crypto import digest
 from mesh.base.db import Database
@@ -38,6 +39,18 @@ _WILDCARD = re.compile(r"(?:^|/)[^/]*[*?\[].*", re.DOTALL)
 _SLASH_COMMAND = re.compile(r"\s*/[\w:-]+(\s|\Z)")
 
 
+class LessonKeeper(Protocol):
+    """The part of the hive's curator that jobs use."""
+
+    view: View
+
+    async def count(self, findings: Sequence[Finding]) -> int:
+        """Count findings, each once."""
+
+    async def credit(self, key: bytes, source_id: bytes, good: bool) -> None:
+        """Count the outcome of work that a lesson applied to."""
+
+
 def source_id(*words: str | bytes) -> bytes:
     """Make the id by which the hive counts something once."""
     return digest(*(word if isinstance(word, bytes) else word.encode(errors="replace") for word in words), size=16, person=b"hivemesh-job")
@@ -46,7 +59,7 @@ def source_id(*words: str | bytes) -> bytes:
 class JobLessons:
     """Gives lessons to the steps of jobs, and tells the hive how these ended."""
 
-    def __init__(self, database: Database, curator: Curator, teacher: Teacher, git: Git, now_ms: Callable[[], int]) -> None:
+    def __init__(self, database: Database, curator: LessonKeeper, teacher: Teacher, git: Git, now_ms: Callable[[], int]) -> None:
         self._database, self._curator, self._teacher, self._git, self._now_ms = database, curator, teacher, git, now_ms
         self._heads: dict[str, bytes] = {}
 

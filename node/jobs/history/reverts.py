@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from node.tasks.git.command import Git, GitFailed
@@ -39,13 +40,10 @@ async def is_reverted(git: Git, folder: Path, commit: str, until_ms: int) -> boo
         return os.fsdecode(await run("diff-tree", "-r", "-z", "--name-only", "--no-renames", f"{commit}^", new, "--", *paths)).split("\0")[:-1]
 
     tip = (await run("rev-list", "-1", "--first-parent", f"--min-age={until_ms // 1000}", "HEAD", "--")).decode().strip()
-    if not tip:
+    if tip and not await has(tip):
+        commit = await _find_copy(run, commit, tip)
+    if not tip or not commit:
         return False
-    if not await has(tip):  # Where a job began on uncommitted work, `accept` makes its commits anew, with their author, time and message.
-        _, _, wanted = (await run("log", "-1", "-z", _IDENTITY, commit, "--")).rstrip(b"\0").partition(b" ")
-        since = await run("log", f"-{SEARCHED_MAX}", "-z", _IDENTITY, tip, f"^{commit}", "--")
-        if not (commit := next((entry[: -len(wanted) - 1].decode() for entry in since.split(b"\0") if entry.partition(b" ")[2] == wanted), "")):
-            return False
     if 0 < len(paths := await changed(commit)) <= PATHS_MAX and not await changed(tip, *paths):
         return True
     messages = await run("rev-list", f"-{REVERTS_MAX}", "--format=%B", "--grep=^This reverts commit", f"{commit}..{tip}", "--")
@@ -53,3 +51,10 @@ async def is_reverted(git: Git, folder: Path, commit: str, until_ms: int) -> boo
         if await has(undone) and not await has(f"{undone}^"):  # The commit itself, or the merge that brought it.
             return True
     return False
+
+
+async def _find_copy(run: Callable[..., Awaitable[bytes]], commit: str, tip: str) -> str:
+    """Find a commit by its author, time and message: ``accept`` makes the steps anew if the job began on uncommitted work."""
+    wanted = (await run("log", "-1", "-z", _IDENTITY, commit, "--")).rstrip(b"\0").partition(b" ")[2]
+    entries = (await run("log", f"-{SEARCHED_MAX}", "-z", _IDENTITY, tip, f"^{commit}", "--")).split(b"\0")
+    return next((id_.decode() for id_, _, identity in (entry.partition(b" ") for entry in entries) if identity == wanted), "")

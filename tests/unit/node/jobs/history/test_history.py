@@ -85,7 +85,7 @@ class Shop:
     def commit(self, text: str, name: str = "cart.py") -> str:
         (self.folder / name).write_text(text)
         self.git("add", name)
-        self.git("commit", "-q", "--allow-empty", "-m", "change")
+        self.git("commit", "-q", "--allow-empty", "-m", text)
         return self.git("rev-parse", "HEAD")
 
     def origin(self, job: str) -> Origin:
@@ -239,7 +239,7 @@ async def test_terminals_d_check_8_10_an_order_arrives_quoted_and_another_person
     assert "cart.py" not in text
 
 
-@pytest.mark.parametrize("way", ["revert", "merge", "hand"])
+@pytest.mark.parametrize("way", ["revert", "merge", "hand", "copy"])
 async def test_terminals_d_check_3_a_merge_counts_for_a_lesson_and_a_block_or_revert_against_it(shop: Shop, way: str) -> None:
     async def counts() -> tuple[int, int]:
         await shop.history.reverts.do()
@@ -255,14 +255,16 @@ async def test_terminals_d_check_3_a_merge_counts_for_a_lesson_and_a_block_or_re
     for _ in range(2):
         await shop.record("j", commit=commit, changed=("cart.py",))
     assert await counts() == (1, 0)
-    shop.git("merge", "-q", "--no-ff", "--no-edit", "line")
+    if way == "copy":
+        shop.commit("other", "other.py")
+    shop.git(*(["cherry-pick"] if way == "copy" else ["merge", "-q", "--no-ff", "--no-edit"]), "line")
     merge = shop.git("rev-parse", "HEAD")
     shop.commit("one\n2\n3\n4\nfive\n")
     assert await counts() == (1, 0)
     if way == "hand":
         shop.commit("1\n2\n3\n4\n5\n")
     else:
-        shop.git("revert", "--no-edit", *(["-m1", merge] if way == "merge" else [commit]))
+        shop.git("revert", "--no-edit", *(["-m1", merge] if way == "merge" else [merge if way == "copy" else commit]))
     assert not await reverts.is_reverted(Git(os.environ, time_limit_s=120, trusted_home=False), shop.folder, commit, shop.clock().wall_ms - DAY_MS)
     assert [await counts(), await counts()] == [(1, 1)] * 2
     await shop.prompt("k")
