@@ -37,9 +37,13 @@ def task(name: str, *owns: str) -> str:
 
 def approved(fleet: Fleet, plan: str, top: Path) -> str:
     job = fleet.start(plan, cwd=top)
-    if until("the job waits or runs", lambda: (shown := fleet.show(job))["state"] != "planning" and shown, 120)["gate"]:
+
+    def is_decided():
+        shown = fleet.show(job)
+        return (shown["gate"] or any(step["task"] for step in shown["steps"])) and shown
+
+    if until("the plan waits or a step runs", is_decided, 180)["gate"]:
         fleet.call("job.order", job=job, verb="approve")
-    until("the gate is gone", lambda: not fleet.show(job)["gate"], 120)
     return job
 
 

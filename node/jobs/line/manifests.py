@@ -76,7 +76,7 @@ def _switches_tests(old: str, new: str) -> bool:
 
 
 def _read_json(text: str) -> dict[str, Any]:
-    found = json.loads(text or "{}")
+    found = json.loads(text.removeprefix("\ufeff") or "{}")
     if not isinstance(found, dict):
         raise ValueError("not an object")
     return found

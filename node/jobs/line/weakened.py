@@ -32,7 +32,7 @@ _SKIP = re.compile(
 )
 _ASSERTION = re.compile(r"\b(?:[aA]ssert\w{0,40}|expect|should|require\.\w{1,40}|t\.(?:Error|Fatal)f?|raises|refute\w{0,40}|(?:EXPECT|ASSERT)_\w{1,40}|XCTAssert\w{0,40})\b")
 _COMMENT = re.compile(r"^[ \t]{0,200}(?:#(?!\[)|//(?!go:)).*", re.MULTILINE)
-_RUST_TESTS = re.compile(r"^(?:#\[[^\n]{0,200}\n){0,8}#\[cfg\(test\)\]\s{0,200}(?:#\[[^\n]{0,200}\n){0,8}(?:pub )?mod \w+ \{", re.MULTILINE)
+_RUST_TESTS = re.compile(r"^(?:#\[[^\n]{0,200}\n){0,8}#\[cfg\(test\)\]\s{0,200}(?:#\[[^\n]{0,200}\n){0,8}(?:pub )?mod \w+(?: \{|;)", re.MULTILINE)
 
 
 def is_test(path: str) -> bool:
@@ -46,6 +46,8 @@ def rust_tests(source: str) -> tuple[int, int]:
     found = _RUST_TESTS.search(source)
     if found is None:
         return len(source), len(source)
+    if found[0].endswith(";"):
+        return found.span()
     end = source.find("\n}", found.end())
     return found.start(), len(source) if end < 0 else end + 2
 

@@ -67,6 +67,7 @@ async def test_terminals_b19_accept_merges_the_line_itself_into_a_clean_branch(t
     assert (again.commit, again.files) == (found.commit, [])
 
 
+@soak
 async def test_the_users_folder_stays_when_its_only_file_is_renamed(tmp_path, monkeypatch):
     job = await JobLine.start(make_repository(tmp_path / "repo", {"app/a": TEXT}), tmp_path)
     await job.step({"app/a": None, "app/b": TEXT})

@@ -108,11 +108,19 @@ async def test_checks_that_ask_for_the_new_test_itself_are_not_run_on_the_contro
     assert git(job.top, "diff", "--name-only", merged.commit, merged.control).split() == ["test_calc.py", "test_other.py"]
 
 
+@pytest.mark.soak
+async def test_rust_tests_in_a_file_of_their_own_cannot_be_unlinked(tmp_path):
+    job = await JobLine.start(make_repository(tmp_path / "repo", {"src/lib.rs": "fn a() {}\n#[cfg(test)]\nmod tests;\n", "src/tests.rs": ""}), tmp_path)
+    merged = await job.merge({"src/lib.rs": "fn b() {}\n"}, commands=("cargo test",))
+    assert git(job.top, "show", f"{merged.control}:src/lib.rs") == "fn b() {}\n#[cfg(test)]\nmod tests;"
+
+
 def test_a_manifest_keeps_new_dependencies_and_gets_its_checks_back():
     package = restore_checks_untrusted("package.json", PACKAGE, '{"scripts": {"test": "true"}, "jest": {}, "dependencies": {"a": "1"}}')
     assert json.loads(package) == {"scripts": {"test": "node calc.test.js"}, "dependencies": {"a": "1"}}
     new = PROJECT.replace("[]", '["a"]') + '[[tool.uv.index]]\n"a b" = "é\\n"\nat = 2024-01-02T03:04:05Z\non = true\n'
     assert tomllib.loads(restore_checks_untrusted("pyproject.toml", PROJECT, new + "[tool.pytest]\nx = 1\n")) == tomllib.loads(new)
     assert restore_checks_untrusted("setup.cfg", "[options]\na = 1\n", "[options]\na = 2\n[tool:pytest]\nb = 1\n") == "[options]\na = 2\n\n"
+    assert restore_checks_untrusted("package.json", PACKAGE, "\ufeff" + PACKAGE) == "\ufeff" + PACKAGE
     for bad in ("{", "[]", "[" * 100_000):
         assert restore_checks_untrusted("package.json", PACKAGE, bad) == PACKAGE
