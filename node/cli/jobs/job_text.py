@@ -76,11 +76,17 @@ def waiting_lines(job: Any, console: Console) -> list[str]:
             found: Any = call(console.home, "inbox", {"id": item, "whole_bytes": 1 << 20})
         except MeshError:
             found = []
-        own = item_lines(console, found[0], datetime.now(UTC)) if found else [console.advice(f"it waits in the inbox: hivemesh inbox {item[:12]}")]
+        own = item_lines(console, _without_repeat(found[0]), datetime.now(UTC)) if found else [console.advice(f"it waits in the inbox: hivemesh inbox {item[:12]}")]
         lines += ["", *map(shown, own)]
     if len(job["inbox"]) > ITEMS_MAX:
         lines += ["", console.advice(f"{len(job['inbox']) - ITEMS_MAX} more: hivemesh inbox")]
     return lines
+
+
+def _without_repeat(item: Any) -> Any:
+    """Cut an item's title where it goes on as its text begins."""
+    start = item["command"].partition("\n")[0][:20]
+    return item | {"what": item["what"].partition(f": {start}")[0]} if start else item
 
 
 def next_steps(job: Any, console: Console) -> list[str]:
