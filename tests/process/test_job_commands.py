@@ -2,16 +2,19 @@
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 
 import pytest
 
+from tests.fakes.agents import PLACES
 from tests.fakes.chat_server import completion, open_chat_server, response
 from tests.fakes.plans import CLAUDECTL_JSON, CLAUDECTL_TOML
 from tests.process.jobs import PLANNER, VERIFIER, WRITER, letter, open_fleet
 from tests.process.nodes import git, until
 
+FOLDERS = {f"{folder}/keep": "" for folder in ("services", "backend", "docs")}
 HEAD = 'goal = "greet"\ndecided = ["in English"]\nout_of_scope = ["farewells"]\n'
 
 
@@ -34,7 +37,7 @@ def fleet(whole_fleet):
 @pytest.fixture
 def shop(fleet, request):
     """A repository of this test's own."""
-    return fleet.repository(request.node.name[5:45], {f"{folder}/keep": "" for folder in ("services", "backend", "docs")})
+    return fleet.repository(request.node.name[5:45], FOLDERS)
 
 
 def states(job):
@@ -46,7 +49,8 @@ def test_agents_c_check_1_c3_c4_c5_the_toml_of_claudectl_runs_its_three_verifier
     (shop / "tasks.toml").write_text(CLAUDECTL_TOML)
     (cargo := tmp_path / "cargo").write_text('#!/bin/sh\ntest "$*" = "test --all-targets" && test -f jwt.rs\n')
     cargo.chmod(0o755)
-    fleet.call("config.set", key="tasks.sandbox_read", value=str(tmp_path))
+    for node in fleet.nodes:
+        fleet.call("config.set", node, key="tasks.sandbox_read", value=str(tmp_path))
     fleet.on(WRITER).play("WRITE jwt.rs verify")
     with open_chat_server() as model:
         model.raw = response(completion("PASS"))
@@ -55,7 +59,8 @@ def test_agents_c_check_1_c3_c4_c5_the_toml_of_claudectl_runs_its_three_verifier
         (step,) = home.ask("wait", job[:8])["steps"]
     assert step["state"] == "done"
     assert [(check["kind"], check["verdict"]) for check in step["checks"]] == [("run", "pass"), ("model", "pass"), ("agent", "pass")]
-    assert [turn.model for turn in (*fleet.prompts(WRITER), *fleet.prompts(VERIFIER))] == ["sonnet", "haiku"]
+    (writer,), (verifier,) = fleet.prompts(WRITER), fleet.prompts(VERIFIER)
+    assert ("sonnet" in writer.model, "haiku" in verifier.model) == (True, True)
     assert job[:12] in home.run("supervisor", "status", "--state", "DONE").out
     assert job not in [row["job"] for row in home.ask("supervisor", "status", "--state", "RUNNING")]
     log = home.run("supervisor", "logs", job).out
@@ -80,6 +85,15 @@ def test_agents_c_check_2_c20_the_json_of_claudectl_runs_two_steps_at_once_on_th
     assert "added jwt.py" in fleet.prompts("Your step: tests")[0].text
     assert [one["path"] for one in fleet.call("job.diff", job=job)["files"]] == ["backend/jwt.py", "backend/test_jwt.py", "docs/auth.md"]
     assert not (shop / "backend/jwt.py").exists()
+
+
+@pytest.mark.soak
+@pytest.mark.skipif(not all(shutil.which(agent, path=PLACES) for agent in ("claude", "codex")), reason="the agents are not installed")
+def test_agents_c_checks_1_and_2_with_the_real_agents_on_three_machines(tmp_path, tmp_path_factory):
+    with open_fleet(tmp_path, 3, real=True, settings='hive.distil = "off"') as fleet:
+        test_agents_c_check_1_c3_c4_c5_the_toml_of_claudectl_runs_its_three_verifiers(fleet, fleet.repository("one", FOLDERS), tmp_path_factory.mktemp("tools"))
+        fleet.forget()
+        test_agents_c_check_2_c20_the_json_of_claudectl_runs_two_steps_at_once_on_the_work_of_a_third(fleet, fleet.repository("two", FOLDERS))
 
 
 @pytest.mark.soak
