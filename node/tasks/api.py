@@ -486,9 +486,8 @@ async def open_tasks(
 
     If cancelled: running tasks continue in their executors, and the database has the state of each.
     """
-    times, brakes = times or RunTimes(), brakes or Brakes(ready=False)
+    times, brakes, loopback = times or RunTimes(), brakes or Brakes(ready=False), Loopback(channels, directory.me.node)
     make_folder(folder)
-    loopback = Loopback(channels, directory.me.node)
     context = TaskContext(
         read_settings=read_settings,
         times=times,
@@ -516,9 +515,8 @@ async def open_tasks(
         brakes=brakes,
     )
     await context.probe.look()
-    inbox = Inbox(context, journal)
+    inbox, tracker = Inbox(context, journal), TaskTracker(context, ended)
     queue = TaskQueue(context, inbox)
-    tracker = TaskTracker(context, ended)
     input_sender, server, capacity = InputSender(context, tracker), TaskServer(context, queue, inbox), CapacityServer(context)
     await end_without_variables(context, queue)
     async with trio.open_nursery() as nursery:

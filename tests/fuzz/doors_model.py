@@ -16,7 +16,8 @@ def take_response(data: bytes) -> None:
 
 MODEL = {
     "node.learning.model.chat.parse_reply_untrusted": Door(
-        lambda data: parse_reply_untrusted(data).reason.encode(), (completion(), completion([{"text": f"<think>x</think>{YES}"}]))
+        lambda data: parse_reply_untrusted(data).reason.encode(), (completion(), completion([{"text": f"<think>x</think>{YES}"}])),
+        ("node.learning.model.chat.completion_text_untrusted",),
     ),
     "node.learning.model.chat.parse_models_untrusted": Door(parse_models_untrusted, (b'{"data":[{"id":"small"}]}',)),
     "node.learning.model.client.ResponseReader.feed_untrusted": Door(take_response, (response(b"{}"), b"HTTP/1.0 200 OK\r\n\r\n{}")),

@@ -48,6 +48,7 @@ from tests.fuzz.doors_sessions import SESSIONS
 from tests.fuzz.doors_share import SHARE
 from tests.fuzz.doors_sharing import SHARING
 from tests.fuzz.doors_spend import SPEND
+from tests.fuzz.doors_steps import STEP_DOORS
 from tests.fuzz.doors_sync import SYNC
 from tests.fuzz.doors_tasks import TASKS
 from tests.fuzz.doors_terminals import TERMINALS
@@ -64,6 +65,7 @@ DOORS |= PROFILE_DOORS
 DOORS |= HISTORY_DOORS
 DOORS |= LINE_DOORS
 DOORS |= JOB_DOORS
+DOORS |= STEP_DOORS
 
 for _name, _door in DOORS.items():
     _door.seeds.extend([*_door.sound, *corpus_of(_name).values(), *corpus_of(EVERYBODY).values()])

@@ -21,6 +21,13 @@ from node.messages.hold import Hold, HoldEnd
 from node.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskSpec
 from node.tasks.policy.rules import NO_CAPS, TaskCaps
 from node.tasks.state.brakes import is_braked, passes_hold
+from node.tasks.state.counts import (
+    count_by_state,
+    count_output_bytes,
+    count_stored_bytes,
+    count_tasks,
+    count_unfinished,
+)
 from node.tasks.state.history_schema import SCHEMA as HISTORY_SCHEMA
 from node.tasks.state.holds import SCHEMA as HOLD_SCHEMA
 from node.tasks.state.holds import StoredHolds, hold_on, put_holds, read_holds
@@ -342,48 +349,6 @@ def put_early_cancel(connection: Connection, task: Task, *, before_ms: int, coun
         return False
     put_task(connection, task)
     return True
-
-
-def count_unfinished(connection: Connection, requester: NodeId) -> tuple[int, int]:
-    """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""
-    row = connection.execute(
-        "SELECT count(*), coalesce(sum(state = 'asking'), 0) FROM task INDEXED BY task_live WHERE side = ? AND final = 0 AND terminal = x'' AND requester = ?",
-        (WORKED, requester),
-    ).fetchone()
-    assert row is not None
-    return row[0], row[1]
-
-
-def count_tasks(connection: Connection, side: str, requester: NodeId) -> int:
-    """Count the tasks of one side and one requester, ended ones included."""
-    row = connection.execute("SELECT count(*) FROM task WHERE side = ? AND requester = ?", (side, requester)).fetchone()
-    assert row is not None
-    return int(row[0])
-
-
-def count_by_state(connection: Connection) -> Counter[tuple[str, str]]:
-    """Count the stored attempts at tasks by side and state, without terminals."""
-    counts = Counter[tuple[str, str]]()
-    rows = connection.execute("SELECT side, is_terminal, state, count(*) FROM task INDEXED BY task_totals GROUP BY side, requester, is_terminal, state")
-    for side, is_terminal, state, count in rows:
-        counts[side, state] += 0 if is_terminal else count
-    return counts
-
-
-def count_stored_bytes(connection: Connection, requester: NodeId) -> int:
-    """Return the size of all output and results that this worker stores for a requester."""
-    row = connection.execute("SELECT total(output_bytes + result_bytes) FROM task WHERE side = ? AND requester = ?", (WORKED, requester)).fetchone()
-    assert row is not None
-    return int(row[0])
-
-
-def count_output_bytes(connection: Connection, each_max: int) -> dict[NodeId, int]:
-    """Sum the stored output of tasks by requester, without terminals; at most ``each_max`` bytes of a task are stored."""
-    rows = connection.execute("SELECT requester, total(min(output_bytes, ?)) FROM task INDEXED BY task_totals WHERE is_terminal = 0 GROUP BY side, requester", (each_max,))
-    sums = Counter[NodeId]()
-    for requester, size in rows:
-        sums[requester] += int(size)
-    return sums
 
 
 def _signed(inode: int) -> int:
