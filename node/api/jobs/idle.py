@@ -20,11 +20,11 @@ from node.gate.storage import read_object, write_object
 from node.jobs.line.base import take_base
 from node.jobs.line.line import Line
 from node.jobs.plan.checks import check_graph
+from node.jobs.plan.document import LETTER_BYTES_MAX, read_document_untrusted
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.plan import Plan
 from node.jobs.profile.idle import (
-    FILE_BYTES_MAX,
     Facts,
     IdleState,
     parse_terms_untrusted,
@@ -33,6 +33,7 @@ from node.jobs.profile.idle import (
 )
 from node.jobs.service.start import StartRequest
 from node.jobs.state.job import Settings
+from node.jobs.work.seats import SANDBOX
 from node.messages.report import Attendance, ReportRequest
 from node.system.power import PowerState
 
@@ -118,7 +119,8 @@ class IdleWork:
         await self._store(replace(state, begun_ms=self._parts.node.replica.now_ms(), trouble=""))
         try:
             plan = _plan(state)
-            budget_usd, settings = min(terms.usd, plan.budget_usd or terms.usd), Settings(where=("sandbox",))
+            budget_usd, now = min(terms.usd, plan.budget_usd or terms.usd), self._parts.node.live.current
+            settings = Settings(where=(SANDBOX,), handoff_pct=now.jobs_handoff_pct, handoff_tokens=now.jobs_handoff_tokens)
             job = await self._jobs.start(StartRequest(Path(state.cwd), plan, parallel=terms.slots, budget_usd=budget_usd, settings=settings, tag=tag))
         except MeshError as error:
             await self._store(replace(self._state, trouble="; ".join(filter(None, (error.message, error.hint)))))
@@ -173,15 +175,13 @@ class IdleWork:
     async def _read(self, call: Call) -> IdleState:
         """Check a new file now, so that nothing is left to ask when nobody is there."""
         data, context, cwd = bytearray(), self._parts.node.runs.context, Path(call.text("cwd", bytes_max=4_096))
-        while len(data) <= FILE_BYTES_MAX and (piece := await call.data()):
+        while len(data) <= LETTER_BYTES_MAX and (piece := await call.data()):
             data += piece
         file = call.text("file", bytes_max=4_096)
         if not (cwd.is_absolute() and str(cwd).isprintable() and file.isprintable()):
             raise Usage("the paths of the file and of the current directory must be printable text")
-        if len(data) <= FILE_BYTES_MAX:
-            parse_plan_untrusted(bytes(data), Path(file).name)
-        terms = parse_terms_untrusted(bytes(data))
-        _plan(state := IdleState(file, str(cwd), data.decode("utf-8-sig"), terms, job=self._state.job))
+        text, terms = read_document_untrusted(bytes(data), Path(file).name).text, parse_terms_untrusted(bytes(data), Path(file).name)
+        _plan(state := IdleState(file, str(cwd), text, terms, job=self._state.job))
         base = (await take_base(context, "idle-check", cwd, setup_yes=call.flag("yes"))).base
         await Line(context, "idle-check", base).remove()
         return state

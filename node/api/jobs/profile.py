@@ -112,7 +112,7 @@ class ProfileHandlers:
 
     async def detect(self, call: Call) -> object:
         """Start a detection, and unless ``detach`` is given send a note for each step until its end."""
-        self.profiles.detect(repository := await self._repository(call))
+        self.profiles.detect(repository := await self._repository(call), by_agent=call.agent is not None)
         return await self._follow(call, repository)
 
     async def use(self, call: Call) -> object:
@@ -122,7 +122,7 @@ class ProfileHandlers:
 
     async def reject(self, call: Call) -> object:
         """Drop the proposal."""
-        await self.profiles.reject(repository := await self._repository(call))
+        await self.profiles.reject(repository := await self._repository(call), by_agent=call.agent is not None)
         return await self.profiles.show(repository)
 
     async def edit(self, call: Call) -> object:

@@ -62,8 +62,10 @@ def key_of(name: str) -> str:
 
 
 def _line(key: str, raw: object) -> str:
-    if not isinstance(raw, str) or len(raw) > TEXT_CHARS_MAX or not raw.isprintable():
-        raise Usage(f"{key} must be one line of text, of at most {TEXT_CHARS_MAX} characters")
+    if not isinstance(raw, str) or len(raw) > TEXT_CHARS_MAX:
+        raise Usage(f"{key} must be a text of at most {TEXT_CHARS_MAX} characters")
+    if hidden := next((sign for sign in raw if not sign.isprintable()), ""):
+        raise Usage(f"{key} must be one line of visible text, and contains {hidden!a}", hint="join several commands with &&" * (hidden == "\n"))
     return raw
 
 

@@ -53,6 +53,7 @@ class Detection:
         agreed: Further commands to whose text a person has said yes.
         helper: The model of the agent.
         tell: Receives a sentence about each step.
+        by_agent: An agent asked for it, and may have changed what the commands call; so none counts as agreed to, and no money is spent.
         tried: Receives the checks that failed.
         trouble: Receives the reason why there is no result.
     """
@@ -64,6 +65,7 @@ class Detection:
     agreed: Collection[str]
     helper: ModelRow
     tell: Callable[[str], None]
+    by_agent: bool = False
     tried: dict[str, Checked] = field(default_factory=dict)
     trouble: str = ""
 
@@ -83,7 +85,7 @@ class Detection:
     async def run(self, now_ms: Callable[[], int]) -> Version | None:
         """Return a version whose check has passed, or None."""
         profile, sample = self.candidates.paths, ""
-        if (found := await self._first_that_passes()) is None and "check" not in self.used.edited:
+        if (found := await self._first_that_passes()) is None and "check" not in self.used.edited and not self.by_agent:
             profile, sample, found = await self._ask_agent()
         if found is None:
             return None
@@ -96,7 +98,7 @@ class Detection:
         return await self._with_one_test(with_proof(version, "check", found[1], now_ms()), own_way)
 
     def _is_agreed(self, command: str) -> bool:
-        return command in (self.used.profile.check, self.used.profile.test_one, *self.agreed)
+        return not self.by_agent and command in (self.used.profile.check, self.used.profile.test_one, *self.agreed)
 
     def _one_tests(self) -> list[OneTest]:
         return [] if "test_one" in self.used.edited else list(self.candidates.one_tests)

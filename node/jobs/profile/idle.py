@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import json
 import math
-import tomllib
 from dataclasses import dataclass
 from typing import Literal
 
@@ -12,9 +10,8 @@ from msgspec import Struct
 
 from mesh.base.clock import parse_duration_s
 from mesh.base.errors import Usage
+from node.jobs.plan.document import read_document_untrusted
 
-FILE_BYTES_MAX = 256 << 10
-"""Bytes of a task file for idle work; a larger one is refused."""
 _EXAMPLE = 'write [idle] with after = "15m", usd = 5, slots = 2, power = "mains" or "any", quota_left = 50'
 
 
@@ -78,19 +75,14 @@ def _number(table: dict[str, object], name: str, default: float, low: float, hig
     return value
 
 
-def parse_terms_untrusted(data: bytes) -> IdleTerms:
+def parse_terms_untrusted(data: bytes, source: str = "idle.toml") -> IdleTerms:
     """Read the terms in a task file, TOML or JSON; without the table they are the defaults.
 
     Raises:
         Usage: The file or the table is invalid.
     """
-    if len(data) > FILE_BYTES_MAX:
-        raise Usage(f"a file of idle work has at most {FILE_BYTES_MAX} bytes")
-    try:
-        text, usual = data.decode("utf-8-sig"), IdleTerms()
-        table = (json.loads if text.lstrip().startswith("{") else tomllib.loads)(text).get("idle", {})
-    except (ValueError, RecursionError) as error:
-        raise Usage(f"the file cannot be read: {str(error)[:200]}") from None
+    value, usual = read_document_untrusted(data, source).value, IdleTerms()
+    table = value.get("idle", {}) if isinstance(value, dict) else {}
     if not isinstance(table, dict):
         raise Usage("idle must be a table", hint=_EXAMPLE)
     if unknown := sorted(table.keys() - {"after", "usd", "slots", "power", "quota_left"}):

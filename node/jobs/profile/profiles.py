@@ -36,6 +36,10 @@ from node.jobs.profile.record import (
 from node.jobs.profile.store import ProfileStore, key_of
 from node.tasks.git.repository import Repository
 
+_FAULTS = (OSError, ArithmeticError, AssertionError, AttributeError, LookupError, RuntimeError, TypeError, ValueError)
+"""Errors that end a detection, and not the node."""
+_REJECTED = "the proposal was rejected"
+
 _log = logging.getLogger(__name__)
 
 
@@ -171,19 +175,19 @@ class Profiles:
         """Copy the profile of another machine, unless there is something here."""
 
         def is_empty(record: Record) -> bool:
-            return not (record.is_in_use or record.is_proposed or record.used.edited or record.trouble or self._of(key_of(repository)).progress)
+            return not (record.is_in_use or record.is_proposed or record.used.edited or record.trouble == _REJECTED or self._of(key_of(repository)).progress)
 
         def take(version: Version, is_trusted: bool, record: Record) -> Record:
             version = _with_models(version, version.profile.models | record.used.profile.models)
-            return replace(record, **{"used" if is_trusted else "proposal": version}) if is_empty(record) else record
+            return Record(record.project, record.top, version if is_trusted else record.used, None if is_trusted else version) if is_empty(record) else record
 
         if repository.repository_id and is_empty(self.record(repository)) and (found := await self._around.copy(repository.repository_id)):
             await self._change(repository, partial(take, *found))
 
-    def detect(self, repository: Repository, agreed: tuple[str, ...] = ()) -> None:
+    def detect(self, repository: Repository, agreed: tuple[str, ...] = (), *, by_agent: bool = False) -> None:
         """Start a detection unless one runs."""
         if not (live := self._of(key_of(repository))).progress:
-            self._start(live, partial(self._detect, repository, agreed))
+            self._start(live, partial(self._detect, repository, agreed, by_agent=by_agent))
             live.tell("reading CI files and manifests")
 
     async def follow(self, repository: Repository, tell: Callable[[str], Awaitable[None]]) -> None:
@@ -219,18 +223,20 @@ class Profiles:
         elif checked and checked.not_run_on and not self._of(key_of(repository)).progress:
             self._start(self._of(key_of(repository)), partial(self._prove_everywhere, repository))
 
-    async def reject(self, subject: Repository | str) -> None:
+    async def reject(self, subject: Repository | str, *, by_agent: bool = False) -> None:
         """Drop the proposal, and end a detection and the jobs that wait for it; a profile in use stays.
 
         Raises:
-            Refused: There is nothing to reject.
+            Refused: There is nothing to reject, or an agent would end jobs.
         """
         live = self._of(key := subject if isinstance(subject, str) else key_of(subject))
         if not (self._store.read(key).is_proposed or live.progress or live.waiting):
             raise Refused("no profile is proposed for this repository", reason="no_proposal", hint="hivemesh profile show")
+        if by_agent and live.waiting:
+            raise Refused("a job waits for this profile, and an agent may not end it", reason="agent_caller", hint="ask your user")
         live.stop()
         live.rejections += 1
-        await self._change(key, lambda record: replace(record, proposal=None, unproved=(), trouble="" if record.is_in_use else "the proposal was rejected"))
+        await self._change(key, lambda record: replace(record, proposal=None, unproved=(), trouble="" if record.is_in_use else _REJECTED))
 
     async def prove_edit(self, repository: Repository, key: str, value: object, *, of_proposal: bool) -> Checked | None:
         """Run the command that an edit concerns; None if there is none, or no test's name is known for it.
@@ -300,7 +306,7 @@ class Profiles:
         if record.is_proposed:
             what = f"Use this {'changed ' * record.is_in_use}profile for the jobs in {record.project}?"
             await self._decisions.open(Decision(name, "proposal", what, card_text(record), settle, ("use", "reject"), record.project))
-        elif record.trouble and not record.is_in_use and self._of(key).waiting and record.trouble != "the proposal was rejected":
+        elif record.trouble and not record.is_in_use and self._of(key).waiting and record.trouble != _REJECTED:
             text = f"{record.trouble}.\n\nIn {record.top}:\n  hivemesh profile show\n  {SET_CHECK}"
             await self._decisions.open(Decision(name, "problem", f"A job in {record.project} needs a check", text, settle, ("detect", "reject"), record.project))
         else:
@@ -325,8 +331,10 @@ class Profiles:
                 try:
                     async with live.detecting:
                         await work()
-                except MeshError as fault:
-                    _log.warning("a profile was not stored: %s", fault.message)
+                except* MeshError as faults:
+                    _log.warning("a profile was not stored: %s", faults.exceptions[0])
+                except* _FAULTS:
+                    _log.exception("the detection of a profile failed")
             if live.scope is scope:
                 live.tell("")
 
@@ -334,15 +342,21 @@ class Profiles:
         live.scope = trio.CancelScope()
         self._nursery.start_soon(run, live.scope)
 
-    async def _detect(self, repository: Repository, agreed: tuple[str, ...]) -> None:
+    async def _detect(self, repository: Repository, agreed: tuple[str, ...], *, by_agent: bool) -> None:
         live, files = self._of(key_of(repository)), await trio.to_thread.run_sync(read_files, repository.top)
         candidates, version = await trio.to_thread.run_sync(find_candidates_untrusted, files), None
         unproved, tried = tuple[str, ...](), dict[str, Checked]()
         helper = self._complete(repository, {}).models.get("helper", ModelRow())
         scope = live.scope
+
+        def tell(text: str) -> None:
+            if not scope.cancel_called:
+                live.tell(text)
+
         try:
             async with self._around.open_prover("profile-detect", repository) as prover:
-                detection = Detection(prover, files, candidates, self.record(repository).used, agreed, helper, lambda text: None if scope.cancel_called else live.tell(text))
+                detection = Detection(prover, files, candidates, self.record(repository).used, agreed, helper, tell, by_agent)
+                agreed = () if prover.has_sandbox else agreed  # Then other commands can pass too, which nobody has seen.
                 if not (unproved := detection.needs_yes()):
                     version, tried = await detection.run(self._around.now_ms), detection.tried
             setup = f"dependencies are installed by .hivemesh/setup, which is missing ({candidates.setup})" if candidates.setup and tried else ""

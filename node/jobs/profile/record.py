@@ -166,7 +166,8 @@ def card_text(record: Record) -> str:
         lines += [f"{key}: {value_text(value_of(proposal.profile, key)) or '(none)'}", *[f"  before: {before}"] * bool(before)]
         lines += [f"  {where_text(proposal.checked.get(key))}"] * (KEYS[key].kind == "command" and bool(value_of(proposal.profile, key)))
     origin = f"Copied from {proposal.copied_from}." if proposal.copied_from else f"From {proposal.source}."
-    return "\n".join([*lines, "", f"{origin} Jobs will run these commands like your own tasks."])
+    failed = ["", "These were tried first, and did not pass:", *(f"  {command}" for command in record.tried)] * bool(record.tried)
+    return "\n".join([*lines, *failed, "", f"{origin} Jobs will run these commands like your own tasks."])
 
 
 def checked_json(checked: Checked | None) -> dict[str, Any] | None:

@@ -61,6 +61,12 @@ async def test_a_persons_keys_stay_and_no_agent_is_asked_to_replace_their_check(
     assert (await found.run(lambda: 1), [(one.command, one.is_unproved) for one in actions]) == (None, [("mine", False)])
 
 
+async def test_next_32_a_detection_that_an_agent_asks_for_stays_in_the_sandbox_and_spends_nothing():
+    found, actions = detection((), lambda action: False, (LAPTOP, MAC), used=Version(Profile("make test")))
+    found.by_agent = True
+    assert (await found.run(lambda: 1), [(one.placement.on, one.is_unproved) for one in actions]) == (None, [(LAPTOP.node, True)])
+
+
 async def test_the_agent_only_reads_and_has_the_model_that_the_user_named():
     found, actions = detection(("Makefile",), lambda action: False)
     assert await found.run(lambda: 1) is None
