@@ -51,8 +51,7 @@ def test_terminals_b8_a_gate_outlives_a_crash_and_takes_changes_and_an_edit_from
     home, mini = fleet.nodes
     huge = 'DO head -c 10000000 /dev/zero > "$HOME/plan.toml"'
     fleet.on(PLANNER).play(huge, letter("plan.toml", HEAD + task("b") + task("x")), letter("plan.toml", HEAD + task("b") + task("c", "c.txt", "AGENTS.md")))
-    ran = home.run("job", "start", "write some files", cwd=top, code=5, timeout_s=180)
-    print(ran.out, ran.err)
+    assert "Decided for you" in home.run("job", "start", "write some files", cwd=top, code=5, timeout_s=180).err
     job = home.ask("job", "list")[0]["job"]
     first = at_gate(fleet, job, "plan")["gate"]
     assert "256 KiB" in fleet.prompts(PLANNER)[1].text
@@ -66,7 +65,7 @@ def test_terminals_b8_a_gate_outlives_a_crash_and_takes_changes_and_an_edit_from
     assert shown["command"].startswith("Protected paths:\n  - AGENTS.md (protected) by c\nCommands:\n  - true\nMachines: ")
     assert [turn.is_continued for turn in fleet.prompts(PLANNER)] == [False, True, True]
     (mine := mini.user / "mine.toml").write_text(mini.run("job", "show", job, "--document", "plan").out.replace("write b", "write b my way"))
-    print(mine.read_text(), mini.run("job", "edit", job, str(mine)).out, mini.run("job", "show", job).out)
+    mini.run("job", "edit", job, str(mine))
     at_gate(fleet, job, "plan", 3)
     assert not fleet.prompts(WRITER)
     mini.run("job", "approve", job)
@@ -83,7 +82,6 @@ def test_terminals_b_check_9_no_agent_opens_a_gate_and_yes_leaves_a_full_one_shu
     job = fleet.home.ask("job", "start", "write b", "--design", "full", "--yes", "--detach", cwd=top)["job"]
     for kind in ("brainstorm", "spec", "plan"):
         (item,) = at_gate(fleet, job, kind)["inbox"]
-        print(fleet.home.run("inbox").out, fleet.home.run("job", "show", job, "--document", kind).out)
         for words in (("job", "approve", job), ("allow", item)):
             assert fleet.home.fault(*words, code=5, cwd=top, CLAUDECODE="1")["reason"] == "agent_caller"
         assert not fleet.prompts(WRITER)
@@ -99,17 +97,18 @@ def test_terminals_b22_b28_e5_a_lead_answers_a_worker_plans_more_and_is_replaced
     fleet.on(WRITER, "## Your step: b").play(letter("done.json", {"blocked": "question", "text": "which letter?"}), f"WRITE b.txt b\n{done()}")
     answer = letter("decisions.json", {"decisions": [{"do": "retry", "step": "b", "text": "the second", "why": "it is in the goal"}]})
     fleet.on(LEAD).play(f'DO cat "$HOME/status.json"\n{answer}\nSAY I told it')
-    job = home.ask("job", "start", "write b", cwd=top)["job"]
+    job = home.ask("job", "start", "write b", "--detach", cwd=top)["job"]
+    fleet.wait(job, "ready")
     (turn,) = fleet.prompts(LEAD)
     assert turn.is_continued
     assert "which letter?" in turn.results[0]
     assert "the second" in fleet.prompts(WRITER)[-1].text
     assert [one["what"] for one in fleet.show(job)["handled"]] == ["retried b"]
-    print(home.run("job", "show", job).out)
     home.run("job", "accept", job, cwd=top)
 
     fleet.on("## The goal\n\nwrite c").play(letter("plan.toml", HEAD + task("c")) + "\nCONTEXT 85")
-    following = home.ask("job", "start", "write c", "--after", job, cwd=top)["job"]
+    following = home.ask("job", "start", "write c", "--after", job, "--detach", cwd=top)["job"]
+    fleet.wait(following, "ready")
     assert fleet.prompts(PLANNER)[-1].conversation == turn.conversation
     fleet.on("## The goal of round 2").play(letter("plan.toml", HEAD + task("d")))
     home.run("job", "more", following, "write d")
@@ -139,3 +138,21 @@ def test_plan_only_asks_for_no_profile_and_prints_a_file_that_can_be_run(fleet):
     text = fleet.home.run("job", "start", "write b and c", "--plan-only", cwd=top, timeout_s=180).out
     fleet.home.run("job", "check", "-", stdin=text, cwd=top)
     assert (len(fleet.prompts()), fleet.home.ask("profile", "show", cwd=top)["state"]) == (1, "none")
+
+
+@needs("claude", "codex")
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_a_real_agent_plans_is_corrected_and_leads_in_one_conversation(tmp_path, agent):
+    with open_fleet(tmp_path, real=True) as fleet:
+        fleet.home.run("profile", "edit", "check", "true", "--anyway", cwd=fleet.shop)
+        fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("b", "../b.txt")), letter("plan.toml", HEAD + task("b")))
+        fleet.on(WRITER).play(letter("done.json", {"blocked": "question", "text": "which letter?"}), f"WRITE b.txt b\n{done()}")
+        answer = letter("decisions.json", {"decisions": [{"do": "retry", "step": "b", "text": "the second"}]})
+        fleet.on(LEAD).play(f'DO cat "$HOME/status.json"\n{answer}')
+        job = fleet.home.ask("job", "start", "write b", "--lead", agent, "--detach", cwd=fleet.shop)["job"]
+        shown = fleet.wait(job, time_s=600)
+        assert (shown["state"], len(shown["handled"]), shown["untrusted"]) == ("ready", 1, None)
+        _, told, led = turns = fleet.prompts(PLANNER)
+        assert {(turn.agent, turn.conversation) for turn in turns} == {(agent, told.conversation)}
+        assert "not a path inside the repository" in told.text
+        assert "which letter?" in led.results[0]

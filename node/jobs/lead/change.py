@@ -21,6 +21,8 @@ from node.jobs.state.lead import Gate
 from node.jobs.steps import graph
 
 DOCUMENT_BYTES_MAX: Final = 64 * 1024
+_PERSONS_FIELDS: Final = ("cwd", "on", "where", "role", "agent", "model", "effort", "budget_usd", "max_retries", "timeout_s", "verify")
+_KEEP: Final = "This task is a command of the user. Keep it as it is, or drop it."
 _REQUIREMENT: Final = re.compile(r"^[-*# \t]{0,12}(R\d{1,3})\*{0,2}[:.)]\*{0,2}[ \t]+(\S.*)$", re.M)
 
 
@@ -107,7 +109,7 @@ def requirements_of(spec: str) -> tuple[Requirement, ...]:
     return tuple(Requirement(name, text) for name, text in found.items())
 
 
-def read_addition(job: Job, data: bytes, *, part: Part | None = None, is_change: bool = False) -> Plan:
+def read_addition(job: Job, data: bytes, *, part: Part | None = None, previous: Plan | None = None, is_change: bool = False) -> Plan:
     """Read an agent's plan of a round or a part, or the lead's change.
 
     Raises:
@@ -133,7 +135,7 @@ def read_addition(job: Job, data: bytes, *, part: Part | None = None, is_change:
         problems += [f"the job has another requirement {quoted(one.id)}; use a new id" for one in plan.requirements if stated.get(one.id, one.text) != one.text]
     if problems:
         raise PlanError(problems)
-    return replace(plan, goal="", steps=tuple(_with_persons_fields(job, one) for one in plan.steps))
+    return _with_persons_fields(job, plan, previous or Plan())
 
 
 def problems_of(job: Job, plan: Plan, *, is_change: bool = False, free: Iterable[str] = ()) -> list[str]:
@@ -170,10 +172,23 @@ def _cycle(job: Job, plan: Plan) -> list[str]:
     return []
 
 
-def _with_persons_fields(job: Job, step: StepPlan) -> StepPlan:
-    """Hand on the checks, limits and choices that a person gave the step that this one rewrites or replaces."""
-    old = job.steps.get(step.name) or job.steps.get(step.replaces)
-    if old is None or old.state == "done":
-        return step
-    kept = ("cwd", "on", "where", "role", "agent", "model", "effort", "budget_usd", "max_retries", "timeout_s", "verify")
-    return replace(step, protect=tuple(dict.fromkeys(old.plan.protect + step.protect)), pair=old.plan.pair or step.pair, **{key: getattr(old.plan, key) for key in kept})
+def without_persons_fields(plan: Plan) -> Plan:
+    """Return a plan as an agent may write it; :func:`read_addition` puts the person's fields back."""
+    steps = (_inherit(replace(one, prompt=_KEEP) if one.run else one, StepPlan("")) for one in plan.steps)
+    return replace(plan, steps=tuple(replace(one, run="", owns=one.owns or ()) for one in steps), profile={}, budget_usd=None, parallel=None)
+
+
+def _with_persons_fields(job: Job, plan: Plan, previous: Plan) -> Plan:
+    """Hand on what a person gave the plan that was sent back, and the steps that this one rewrites or replaces."""
+    olds = {name: one.plan for name, one in job.steps.items() if one.state != "done"} | {one.name: one for one in previous.steps}
+    steps = []
+    for step in plan.steps:
+        old = olds.get(step.name) or olds.get(step.replaces)
+        is_command = old is not None and bool(old.run) and step.prompt.strip() == _KEEP
+        steps.append(step if old is None else replace(old, after=step.after) if is_command else _inherit(step, old))
+    return replace(plan, goal="", steps=tuple(steps), profile=previous.profile, budget_usd=previous.budget_usd, parallel=previous.parallel)
+
+
+def _inherit(step: StepPlan, old: StepPlan) -> StepPlan:
+    protect = tuple(dict.fromkeys(old.protect + step.protect))
+    return replace(step, protect=protect, pair=old.pair or step.pair, **{key: getattr(old, key) for key in _PERSONS_FIELDS})

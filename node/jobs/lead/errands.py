@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from node.jobs.lead import prompts
-from node.jobs.lead.change import with_steps
+from node.jobs.lead.change import with_steps, without_persons_fields
 from node.jobs.lead.status import status_of
 from node.jobs.plan.plan import Part
 from node.jobs.plan.profile import Choice
@@ -113,7 +113,7 @@ def _files(job: Job, errand: Errand) -> dict[str, str]:
         prompts.STATUS: status_of(job, (*errand.steps, *errand.noted)) if kind in ("lead", "part") or job.round > 1 else "",
         prompts.SPEC: lead.spec if kind not in ("draft", "brainstorm") else "",
         prompts.BRAINSTORM: lead.brainstorm if kind in ("brainstorm", "spec") else "",
-        prompts.PREVIOUS: errand.previous,
+        prompts.PREVIOUS: to_toml(without_persons_fields(errand.previous)) if errand.previous else "",
     }
     if kind == "brainstorm":
         files |= {f"draft-{number}.md": text for number, text in enumerate(lead.drafts, 1)}

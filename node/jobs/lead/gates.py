@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from node.jobs.lead import change, documents, rights
 from node.jobs.plan.plan import Plan
-from node.jobs.plan.render import to_toml
 from node.jobs.state.actions import Ask
 from node.jobs.state.job import Job
 from node.jobs.state.lead import Errand, Gate
@@ -110,6 +109,9 @@ def reject(turn: Turn, gate: Gate, words: str = "") -> None:
     turn.log("", reason)
     if not gate.name:
         job.lead.request, job.lead.spec = "", job.lead.spec_before
+        if job.lead.was_accepted:
+            job.is_planning = False
+            graph.end_job(turn, "accepted", reason)
         return
     gone = {gate.name}
     while later := {one.name for one in job.plan.parts if one.name not in gone and not gone.isdisjoint(one.after)}:
@@ -130,7 +132,7 @@ def send_back(turn: Turn, gate: Gate, words: str) -> None:
     assert gate.kind in ("brainstorm", "spec", "plan", "part")
     withdraw_steps(turn, gate)
     job.lead.remarks.pop(gate.kind, None)
-    job.lead.errands.append(Errand(gate.kind, gate.name, words, previous=to_toml(plan) if plan.steps or plan.parts else ""))
+    job.lead.errands.append(Errand(gate.kind, gate.name, words, previous=plan if plan.steps or plan.parts else None))
 
 
 def may_go_back(job: Job, gate: Gate, verb: str) -> bool:

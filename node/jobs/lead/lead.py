@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Final, Literal
 
-from msgspec import to_builtins
 from msgspec.structs import replace
 
+from mesh.base.clock import rfc3339
 from node.jobs.lead import change, decisions, documents, errands, gates, results
 from node.jobs.lead.orders import on_answer, on_order, refusal
 from node.jobs.lead.status import DETAILED_MAX
@@ -21,6 +21,7 @@ from node.jobs.state.events import Answered, Ended, Failed
 from node.jobs.state.job import STEP_ENDED, Job, Pending, Step
 from node.jobs.state.lead import Errand, Gate, Predecessor
 from node.jobs.steps import budget, graph
+from node.jobs.steps.prompts import literal
 from node.jobs.steps.turn import Turn, brief
 
 __all__ = ["advance", "on_order", "on_result", "predecessor_of", "refusal", "state_of", "view"]
@@ -100,16 +101,20 @@ def view(job: Job) -> dict[str, object]:
     """Return the lead's fields of a job's JSON; ``gate`` is the first of ``gates``."""
     lead = job.lead
     shown = [] if job.ended else sorted((one for one in lead.gates if one.action), key=lambda one: bool(one.name))
-    rows = [{"kind": one.kind, "name": one.name or None, "version": one.version, "digest": one.digest, "since": one.since} for one in shown]
+    rows = [{"kind": one.kind, "name": one.name or None, "version": one.version, "digest": one.digest, "since": _time(one.since)} for one in shown]
     last = lead.conversation
     return {
         "gate": rows[0] if rows else None,
         "gates": rows,
-        "handled": to_builtins(lead.handled),
-        "untrusted": to_builtins(lead.outside),
+        "handled": [{"at": _time(one.at), "what": one.what, "why": one.why} for one in lead.handled],
+        "untrusted": lead.outside and {"source": lead.outside.source, "at": _time(lead.outside.at)},
         "lead": {"task": last.task or None, "agent": last.choice.agent or None, "context_pct": last.context_pct} if lead.is_led else None,
         "reply": lead.reply or None,
     }
+
+
+def _time(at: float) -> str | None:
+    return rfc3339(int(at * 1000))
 
 
 def _begin(turn: Turn) -> None:
@@ -125,7 +130,7 @@ def _begin(turn: Turn) -> None:
         else:
             gates.pass_if_agreed(turn, gates.put_plan(turn, plan), is_persons=True)
     elif job.settings.design == "off":
-        step = StepPlan("work", job.text.replace("{{", "{ {"), title=brief(job.text, 72), size="M", test="check")
+        step = StepPlan("work", literal(job.text), title=brief(job.text, 72), size="M", test="check")
         graph.set_plan(turn, replace(job.plan, steps=(step,)))
     else:
         lead.errands.append(Errand("draft" if job.settings.design == "full" else "plan"))

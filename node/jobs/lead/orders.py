@@ -161,6 +161,7 @@ def _more_refusal(job: Job) -> str | None:
 
 def _next_round(turn: Turn, words: str) -> None:
     job, lead = turn.job, turn.job.lead
+    lead.was_accepted = job.state == "accepted"
     graph.reopen(turn)
     job.round += 1
     job.is_planning = True

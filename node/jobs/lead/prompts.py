@@ -63,7 +63,7 @@ id = "admin"
 brief = "what this area must do, and its interfaces"
 owns = ["admin/**", "tests/admin/**"]
 needs = ["limiter"]
-covers = ["R2"]"""
+covers = ["R1"]"""
 
 _DECISIONS = f"""\
 Write $HOME/{DECISIONS} (in your home folder), with one decision for each waiting step:

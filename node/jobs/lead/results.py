@@ -127,7 +127,7 @@ def _after_reader(turn: Turn, errand: Errand, findings: tuple[str, ...], *, is_s
 
 def _after_plan(turn: Turn, errand: Errand, letter: bytes) -> None:
     job = turn.job
-    plan = change.read_addition(job, letter, part=errands.part_of(job, errand.part))
+    plan = change.read_addition(job, letter, part=errands.part_of(job, errand.part), previous=errand.previous)
     if job.settings.plan_only and not job.lead.said:
         job.plan = change.with_statements(change.with_steps(job, with_sizes(plan, change.profile_of(job)).steps), plan)
         job.is_planning = False

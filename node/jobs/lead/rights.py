@@ -39,10 +39,12 @@ def grants_of(job: Job, plan: Plan) -> list[Grant]:
     named = {names(word) for word in re.split(r"[\s;&|()<>='\"`:]+", commands)}
     found = []
     for one in members(plan):
-        for path in filter(is_exact, one.owns or ()):
+        for path in filter(names, one.owns or ()):
             last = names(path)[-1]
-            if is_protected(path, profile.protected) or runs_later(path.encode()):
-                found.append(Grant(one.name, path, "protected", True))
+            if is_protected("/".join(names(path)), profile.protected):
+                found.append(Grant(one.name, path, "protected" if is_exact(path) else "protected; only an exact name opens a file", True))
+            elif runs_later(path.encode()):
+                found.append(Grant(one.name, path, "runs later", True))
             elif names(path) in named or _TOOL_FILES.fullmatch(last):
                 is_script = bool(_TOOL_FILES.fullmatch(last) or _SCRIPT.fullmatch(last))
                 found.append(Grant(one.name, path, "runs the checks" if is_script else "named by a check", is_script))

@@ -31,7 +31,7 @@ class Errand(Struct, omit_defaults=True):
         words: Words of the person for it.
         steps: The steps on which the lead decides.
         noted: The merged steps whose briefs a reviewer found fault with.
-        previous: The plan that was sent back, as a file.
+        previous: The plan that was sent back.
         action: The id of its running action.
         task: The conversation in which a refused letter is asked for again.
         problems: The objections to its last letter.
@@ -44,7 +44,7 @@ class Errand(Struct, omit_defaults=True):
     words: str = ""
     steps: tuple[str, ...] = ()
     noted: tuple[str, ...] = ()
-    previous: str = ""
+    previous: Plan | None = None
     action: str = ""
     task: str = ""
     problems: tuple[str, ...] = ()
@@ -121,7 +121,7 @@ class Lead(Struct, omit_defaults=True):
         drafts: With ``brainstorm`` and ``spec``, the documents of ``--design full``.
         author: The agent that wrote the first draft.
         remarks: The findings of an independent reader, by document.
-        spec_before: The specification to which a rejected round returns.
+        spec_before: With ``was_accepted``, the state to which a rejected round returns.
         owned: The patterns of approved steps that the lead has since rewritten.
         said: Words of the person that the lead has not had yet.
         reply: The lead's last words.
@@ -143,6 +143,7 @@ class Lead(Struct, omit_defaults=True):
     spec: str = ""
     remarks: dict[str, tuple[str, ...]] = {}
     spec_before: str = ""
+    was_accepted: bool = False
     owned: list[str] = []
     said: list[str] = []
     reply: str = ""

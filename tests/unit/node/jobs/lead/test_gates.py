@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
+from msgspec.structs import replace
 
 from mesh.base.errors import Refused, Usage
 from node.jobs import engine
@@ -235,6 +236,26 @@ def test_a_plan_file_has_a_gate_that_shows_its_commands_and_no_planner():
     assert "  - make lint" in world.asks[0].text
     assert not world.of("plan")
     assert World(mine, approves=False, settings=Settings(yes=True)).run().job.state == "ready"
+
+
+def test_changes_to_a_persons_file_keep_its_commands_checks_and_budget():
+    text = 'goal = "g"\nbudget_usd = 3\n' + HEAD + task("a", more='verify = ["lint"]\non = "tower"') + '[[task]]\nid = "gen"\nrun = "make gen"\n'
+    world = World(mine := parse_plan_untrusted(text.encode()), approves=False)
+    world.agents["/plan"] = lambda call: plan(call.action.files["previous.toml"] + task("b"))
+    world.run().order("changes", text="also b").run().answer("approve")
+    assert [replace(one, size="") for one in world.job.plan.steps[:2]] == list(mine.steps)
+    assert (len(world.of("plan")), list(world.states), world.job.plan.budget_usd) == (1, ["a", "gen", "b"], 3)
+
+
+@pytest.mark.parametrize("entry", [".github/workflows/**", ".github/workflows/", "./AGENTS.md", "web/.envrc", "Makefile", "check.sh"])
+def test_next_32_yes_covers_no_path_that_steers_agents_checks_or_later_programs(entry):
+    world = goal(HEAD + task("a", entry), yes=True).run()
+    assert world.asks[0].text.startswith(f"Protected paths:\n  - {entry} (")
+
+
+def test_a_rejected_round_leaves_an_accepted_job_accepted():
+    world = goal(HEAD + task("a"), HEAD + task("b")).run().order("accept").order("more", text="b").run().answer("reject").run()
+    assert (world.job.state, list(world.states), engine.refusal(world.job, "more")) == ("accepted", ["a"], None)
 
 
 def test_plan_only_needs_no_profile_runs_nothing_and_gives_a_file():
