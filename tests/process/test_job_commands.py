@@ -2,13 +2,12 @@
 
 import json
 import os
-import shutil
 import signal
 import subprocess
 
 import pytest
 
-from tests.fakes.agents import PLACES
+from tests.fakes.agents import needs
 from tests.fakes.chat_server import completion, open_chat_server, response
 from tests.fakes.plans import CLAUDECTL_JSON, CLAUDECTL_TOML
 from tests.process.jobs import PLANNER, VERIFIER, WRITER, letter, open_fleet
@@ -88,7 +87,7 @@ def test_agents_c_check_2_c20_the_json_of_claudectl_runs_two_steps_at_once_on_th
 
 
 @pytest.mark.soak
-@pytest.mark.skipif(not all(shutil.which(agent, path=PLACES) for agent in ("claude", "codex")), reason="the agents are not installed")
+@needs("claude", "codex")
 def test_agents_c_checks_1_and_2_with_the_real_agents_on_three_machines(tmp_path, tmp_path_factory):
     with open_fleet(tmp_path, 3, real=True, settings='hive.distil = "off"') as fleet:
         test_agents_c_check_1_c3_c4_c5_the_toml_of_claudectl_runs_its_three_verifiers(fleet, fleet.repository("one", FOLDERS), tmp_path_factory.mktemp("tools"))
