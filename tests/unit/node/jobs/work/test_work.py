@@ -168,7 +168,7 @@ async def test_terminals_e4_a_quota_that_the_worker_finds_first_still_leads_to_t
 
 
 @soak
-async def test_terminals_b_check_7_a_lost_worker_ends_after_its_lease_and_its_late_result_is_not_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+async def test_agents_c_check_6_terminals_b_check_7_a_lost_worker_ends_after_its_lease_and_its_late_result_is_not_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(run, "LEASE_SLACK_S", 0)
     async with open_site(tmp_path, 2, sandbox=False) as site:
         laptop, mini = site.machines
