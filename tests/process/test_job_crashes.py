@@ -127,7 +127,7 @@ def test_a_node_is_killed_at_the_commits_of_its_tasks(fleet: Fleet, tmp_path: Pa
 
     shown = drive(fleet, top, job_in(fleet, top), revive)
     restart(node)
-    check_end(fleet, top, shown, log, ("home, tasks", "worker")[victim], 8)
+    check_end(fleet, top, shown, log, ("home, tasks", "worker")[victim], 5)
 
 
 def test_the_links_break_at_every_event(fleet: Fleet, tmp_path: Path) -> None:
