@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import Damaged, OurFault, Refused, Usage
-from node.config.models import flat_keys
+from node.agents.roles import flat_keys
 
 FILE_BYTES_MAX = 256 * 1024
 """Bytes of the settings file; a larger one is refused."""

@@ -9,9 +9,9 @@ from typing import Literal
 
 from mesh.base.errors import Usage
 from mesh.base.names import NAME_BYTES_MAX, clean_name
+from node.agents.roles import check_field, split_key
 from node.config.addresses import read_endpoint
 from node.config.file import Value
-from node.config.models import check_field, split_key
 from node.gate.rules.grammar import parse_rule_untrusted
 from node.messages.tasks import VARIABLES_MAX
 from node.tasks.executor.egress_rules import is_place

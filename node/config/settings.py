@@ -13,9 +13,9 @@ from pathlib import Path
 
 from mesh.base.errors import Usage
 from mesh.base.names import clean_name
+from node.agents.roles import split_key
 from node.config.addresses import API_PORT, MESH_PORT, Endpoint, parse_endpoint
 from node.config.file import Value, insert_item, read_keys, remove_item, write_key
-from node.config.models import split_key
 from node.config.setting import LISTS, Setting, check_value, read_typed
 from node.home.paths import Home
 from node.tasks.policy.rules import PolicyRule, read_line

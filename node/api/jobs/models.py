@@ -9,9 +9,9 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused, Usage
+from node.agents.roles import ROLES, check_field, role_of, split_key
 from node.api.learning import NodeParts
 from node.config.file import read_version, write_keys
-from node.config.models import ROLES, check_field, role_of, split_key
 from node.control.call import Call
 from node.jobs.plan.profile import ModelRow
 from node.jobs.plan.profile_keys import model_rows, model_text

@@ -12,7 +12,7 @@ from typing import Any, Literal, NamedTuple
 from msgspec.structs import replace
 
 from mesh.base.errors import Usage
-from node.config.models import ROLES, check_field, flat_keys, split_key
+from node.agents.roles import ROLES, check_field, flat_keys, split_key
 from node.jobs.plan.profile import Choice, ModelRow, Profile
 from node.tasks.policy.environment import why_never_sent
 

@@ -18,7 +18,7 @@ import trio
 
 from mesh.base.errors import Refused, Usage
 from node.agents.catalog import CLAUDE, CODEX, environment_of
-from node.config.models import check_field
+from node.agents.roles import check_field
 from node.hooks.plugins.codex_server import ask_new_server
 from node.tasks.agent.setup import find_executable
 

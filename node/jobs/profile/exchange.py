@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from mesh.base.errors import MeshError, PeerFault, Usage
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Incoming, Member
-from node.config.models import ROLES, check_field
+from node.agents.roles import ROLES, check_field
 from node.jobs.plan.profile_keys import KEYS, check_value, model_text, value_of
 from node.jobs.profile.record import Version
 from node.jobs.profile.store import ProfileStore

@@ -8,6 +8,7 @@ from typing import Any, ClassVar
 from textual import events
 
 from mesh.base.errors import Usage
+from node.agents.roles import check_field
 from node.cli.console import counted
 from node.cli.jobs.profile import current_folder
 from node.cli.table import Column, table_lines
@@ -15,7 +16,6 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ClosePane
 from node.cli.tui.panes.line_view import DIM, YELLOW, Line
 from node.cli.tui.panes.pane import CLOSE_KEYS, ListPane, explained
-from node.config.models import check_field
 
 SCOPES = ("everywhere", "this repository")
 _FIELDS = ("model", "effort", "fallback")

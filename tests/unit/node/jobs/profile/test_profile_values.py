@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from mesh.base.errors import OurFault, PeerFault, Usage
-from node.config.models import ROLES
+from node.agents.roles import ROLES
 from node.config.settings import load_settings, set_setting
 from node.home.paths import find_home
 from node.jobs.plan.profile import Choice, ModelRow, Profile
