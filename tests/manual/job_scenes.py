@@ -41,3 +41,14 @@ def goal(read: Reader) -> None:
     laptop.sh("hivemesh profile edit check 'make test' --anyway")
     laptop.agents.models.rules.append(Rule((PLANNER,), [letter("plan.toml", f'decided = ["per account"]\nout_of_scope = []\n{_PLAN}')]))
     assert "per account" in read.run("job start", code=5)
+
+
+@scene("README.md", "Give the fleet a job", needs=(*AGENTS, "make"))
+def first_job(read: Reader) -> None:
+    laptop = _laptop(read)
+    laptop.sh("hivemesh profile edit check true --anyway")
+    laptop.agents.models.rules.append(Rule((PLANNER,), [letter("plan.toml", f"decided = []\nout_of_scope = []\n{_PLAN}")]))
+    laptop.agents.models.rules += [Rule((WRITER, f"Your step: {name}"), [f"WRITE {name}.py TRIES = 5"]) for name in ("limiter", "routes")]
+    read.values["JOB"] = found(r"job approve (\w+)", read.run("job start", code=5))
+    read.run("job accept")
+    assert laptop.sh("git show HEAD:limiter.py HEAD:routes.py") == "TRIES = 5\nTRIES = 5"
