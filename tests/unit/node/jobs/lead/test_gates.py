@@ -10,7 +10,10 @@ from msgspec.structs import replace
 from mesh.base.errors import Refused, Usage
 from node.jobs import engine
 from node.jobs.lead.documents import document_of, item_text
+from node.jobs.lead.errands import TIMEOUT_S
 from node.jobs.lead.lead import predecessor_of
+from node.jobs.lead.orders import ROUNDS_MAX
+from node.jobs.lead.rights import grants_of
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.profile import Choice
 from node.jobs.service.gate_facts import facts_of
@@ -48,7 +51,7 @@ def test_a_goal_waits_for_its_profile_then_for_one_planner_then_at_one_gate():
     world.send(Conditions(profile=PROFILE))
     assert world.job.state == "planning"
     (planner,) = world.run().of("plan")
-    assert planner.read_only
+    assert (planner.read_only, planner.timeout_s) == (True, TIMEOUT_S)
     assert prompt_of(planner).endswith("limit the login")
     assert (world.job.state, world.states, engine.needs_person(world.job)) == ("waiting", {"a": "waiting", "b": "waiting"}, True)
     assert not world.of("write")
@@ -253,6 +256,12 @@ def test_next_32_yes_covers_no_path_that_steers_agents_checks_or_later_programs(
     assert world.asks[0].text.startswith(f"Protected paths:\n  - {entry} (")
 
 
+def test_next_32_harmless_files_of_a_check_do_not_push_a_protected_path_off_the_top():
+    world = World(None, text="goal", profile=replace(PROFILE, check="lint app.py"))
+    mine = parse_plan_untrusted((task("a", "app.py") + task("b", "AGENTS.md") + task("c")).encode())
+    assert [(one.path, one.is_grave) for one in grants_of(world.job, mine)] == [("AGENTS.md", True), ("app.py", False)]
+
+
 def test_a_rejected_round_leaves_an_accepted_job_accepted():
     world = goal(HEAD + task("a"), HEAD + task("b")).run().order("accept").order("more", text="b").run().answer("reject").run()
     assert (world.job.state, list(world.states), engine.refusal(world.job, "more")) == ("accepted", ["a"], None)
@@ -304,6 +313,6 @@ def test_terminals_b28_more_plans_a_round_in_the_same_conversation_and_after_tak
     assert "> Step c (done" in prompt_of(following)
     other = goal(after=predecessor_of(world.job), lead=Choice("codex", "gpt-5")).of("plan")[0]
     assert (other.continues, other.choice) == ("", Choice("codex", "gpt-5"))
-    world.job.round = 20
+    world.job.round = ROUNDS_MAX
     with pytest.raises(Refused, match="20 rounds"):
         world.order("more", text="again")
