@@ -203,6 +203,12 @@ class World:
     def tree(self) -> Tree:
         return self.commits[self.line][0]
 
+    @property
+    def item(self) -> str:
+        """The title and the text of the one open item."""
+        (ask,) = self.asks
+        return f"{ask.title}\n{ask.text}"
+
     def json(self) -> dict:
         return json.loads(json.dumps(view.job_json(self.job)))
 

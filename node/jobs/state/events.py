@@ -69,11 +69,16 @@ class Ended(_Result, frozen=True, kw_only=True):
 
 
 class Judged(_Result, frozen=True, kw_only=True):
-    """The verdict of a model; anything but a clear pass is a fail."""
+    """The verdict of a model; anything but a clear pass is a fail.
+
+    Attributes:
+        is_answered: False if no model could be asked, which another attempt of the writer would not change.
+    """
 
     passed: bool
     reasons: tuple[str, ...] = ()
     took_ms: int = 0
+    is_answered: bool = True
 
 
 class Inspected(_Result, frozen=True, kw_only=True):

@@ -126,19 +126,20 @@ def ask_person(turn: Turn, step: Step, note: str = "") -> None:
     turn.move(step, "needs_human", reason=reason)
     options = options_of(step)
     waiting = [other for other, one in job.steps.items() if name in one.plan.after]
+    is_question = failure is not None and failure.kind == "blocked"
+    title = brief(f"{name}: {failure.output if failure and is_question else reason}", 160)
     parts = (
-        f"{reason} {note}".strip(),
+        note if title.endswith(reason) else f"{reason} {note}".strip(),
         quoted(failure.source or "the check", failure.output, 2000) if failure and failure.output else "",
         f"Waiting for it: {brief(', '.join(waiting), 200)}" if waiting else "",
         _explain(step, options),
     )
-    is_question = failure is not None and failure.kind == "blocked"
     turn.emit(
         Ask(
             id=turn.new_id(name, "ask"),
             kind="question" if is_question else "problem",
             step=name,
-            title=brief(f"{name}: {failure.output if failure and is_question else reason}", 160),
+            title=title,
             text="\n\n".join(filter(None, parts)),
             options=options,
         )

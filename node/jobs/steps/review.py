@@ -69,7 +69,9 @@ def ask_agent(turn: Turn, step: Step, amount: float | None, *, again: tuple[str,
 def on_result(turn: Turn, step: Step, pending: Pending, event: Ended | Judged | Failed) -> None:
     """Take the answer of a model or an agent to a step's next check."""
     check = step.todo[0]
-    if isinstance(event, Judged):
+    if isinstance(event, Judged) and not event.is_answered:
+        _without_verdict(turn, step, pending, " ".join(event.reasons))
+    elif isinstance(event, Judged):
         _conclude(turn, step, Result("model", "", event.passed, reasons=event.reasons, took_ms=event.took_ms))
     elif isinstance(event, Failed):
         _without_verdict(turn, step, pending, event.reason, may_repeat=check.tries > 0 and check.kind == "review")

@@ -22,7 +22,7 @@ def advance(turn: Turn) -> None:
     train.advance(turn)
     full_check.advance(turn)
     halting = next((one for one in job.steps.values() if one.failure and ladder.is_halting(one)), None)
-    job.halt = f"halted: {halting.plan.name}: {halting.reason}" if halting else ""
+    job.halt = f"halted by the step {halting.plan.name}. {halting.reason}" if halting else ""
     starved += _start_steps(turn)
     for step, _ in starved:
         step.reason = NO_MONEY

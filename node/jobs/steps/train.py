@@ -93,7 +93,7 @@ def _merge(turn: Turn, step: Step) -> None:
     onto = job.train[-1].commit if job.train else job.line
     job.train.append(Candidate(plan.name, onto))
     turn.move(step, "checking", "merge")
-    subject = brief(plan.title or plan.name, 72)
+    subject = brief(plan.title or plan.prompt.strip().partition("\n")[0] or plan.name, 72)
     turn.emit(
         Merge(
             id=turn.new_id(plan.name, "merge"),

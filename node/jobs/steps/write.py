@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.letters import DoneLetter, parse_done_untrusted
-from node.jobs.plan.placeholders import Placeholder, split_prompt
+from node.jobs.plan.placeholders import Kind, Placeholder, split_prompt
 from node.jobs.state.actions import Quote, RunAgent, RunCommand
 from node.jobs.state.events import Ended, Failed
 from node.jobs.state.job import Failure, Job, Obstacle, Pending, Step
@@ -166,7 +166,7 @@ def _run_command(turn: Turn, step: Step) -> None:
     )
 
 
-def _quote(job: Job, name: str, kind: prompts.QuoteKind) -> Quote:
+def _quote(job: Job, name: str, kind: Kind) -> Quote:
     step = job.steps.get(name)
     if step is None or step.is_replaced:
         step = next((one for one in job.steps.values() if one.plan.replaces == name and one.state == "done"), None)

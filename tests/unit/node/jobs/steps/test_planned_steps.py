@@ -65,7 +65,7 @@ def test_terminals_b13_b14_a_test_fails_at_red_and_passes_at_the_end_then_check_
 def test_terminals_b13_a_proof_that_proves_nothing_is_not_merged(reply, words):
     world = tdd_world(max_retries=0)
     world.agents["a"] = lambda call: reply
-    assert words in world.run().asks[0].text
+    assert words in world.run().item
     assert world.tree == BASE
 
 
@@ -162,7 +162,7 @@ def test_a_review_must_answer_each_weakened_test():
 def test_a_reviewer_without_a_verdict_approves_nothing(reply):
     world = world_of(step("a"))
     world.agents["reviewer"] = lambda call: reply
-    assert "gave no verdict" in world.run().asks[0].text
+    assert "gave no verdict" in world.run().item
     assert (world.tree, len(world.of("write")), world.asks[0].options[0]) == (BASE, 1, "retry")
 
 
@@ -244,7 +244,7 @@ def test_the_full_check_runs_when_the_line_rests():
 def test_a_check_that_was_red_before_the_job_goes_to_a_person(word, state):
     world = slow_test_broken_by("s1", 2)
     world.commands["--all"] = lambda call: False
-    assert "without any step" in world.run().asks[0].text
+    assert "without any step" in world.run().item
     assert world.answer(word).run().job.state == state
     assert (engine.refusal(world.job, "accept") is None) == (state == "ready")
 

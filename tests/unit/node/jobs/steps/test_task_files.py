@@ -10,7 +10,7 @@ from node.jobs import engine
 from node.jobs.plan.plan import Plan, StepPlan, Verifier
 from node.jobs.plan.profile import Choice, ModelRow, Profile
 from node.jobs.state.actions import Cancel, Quote, RunAgent
-from node.jobs.state.events import Conditions, Ended, Order
+from node.jobs.state.events import Conditions, Ended, Judged, Order
 from node.jobs.steps import commands, ladder
 from tests.sim.jobs import BASE, MARKER, Reply, World, prompt_of, stage_of, step_of
 
@@ -108,10 +108,16 @@ def test_agents_c15_agents_c_check_4_anything_but_a_clear_pass_fails_and_its_wor
     assert [one["verdict"] for one in world.json()["steps"][0]["checks"]] == ["fail", "pass"]
 
 
+def test_a_model_that_cannot_be_asked_costs_no_attempt():
+    world = world_of(step("a", Verifier("model", "Complete?")))
+    world.run(until=lambda: world.open("model")).send(Judged(id=world.open("model")[0].id, passed=False, reasons=("none is set up",), is_answered=False))
+    assert ("none is set up" in world.run().item, len(world.of("write"))) == (True, 1)
+
+
 def test_agents_c15_a_checker_that_cannot_run_fails_without_sending_the_writer_back():
     world = world_of(step("a", Verifier("model", "Complete?")))
     world.broken = lambda action: "no model is set" * (stage_of(action) == "model")
-    assert "no model is set" in world.run().asks[0].text
+    assert "no model is set" in world.run().item
     assert world.json()["steps"][0]["checks"][0]["verdict"] == "fail"
     world.broken = lambda action: ""
     assert world.answer("retry").run().job.state == "ready"
@@ -130,7 +136,7 @@ def test_agents_c_check_7_the_same_failure_twice_asks_a_person_whose_words_reach
     world = stuck(step("after", after=("a",)), step("apart"))
     assert world.states == {"a": "needs_human", "after": "waiting", "apart": "done"}
     assert (world.job.state, engine.needs_person(world.job), world.job.steps["a"].attempt) == ("waiting", True, 2)
-    assert "1 failed" in world.asks[0].text
+    assert "1 failed" in world.item
     world.commands.clear()
     world.answer("Use the other port.").run()
     assert "Use the other port." in prompt_of(world.of("write", "a")[-1])
@@ -198,7 +204,7 @@ def test_agents_c_check_9_a_budget_is_set_aside_and_the_rest_given_back(cost, st
     world.agents["/write"] = lambda call: Reply(files={"*": "x"}, cost_usd=cost)
     assert list(world.run().states.values()) == states
     if world.asks:
-        assert "adds $0.10" in world.asks[0].text
+        assert "adds $0.10" in world.item
         assert (world.answer("retry").run().job.state, world.job.budget_usd) == ("ready", 1.1)
 
 
@@ -223,7 +229,7 @@ def test_a_steps_budget_covers_all_its_attempts():
     world.agents["a"] = lambda call: Reply(files={"a.txt": "x" * (call.number + 1)}, cost_usd=0.6)
     world.commands["pytest"] = red_in_new_ways
     assert [one.budget_usd for one in world.run().of("write")] == [1.0, 0.4]
-    assert "used up" in world.asks[0].text
+    assert "used up" in world.item
     assert world.answer("retry").of("write")[-1].budget_usd == 1.0
 
 
@@ -280,7 +286,7 @@ def test_terminals_b_check_3_a_changed_script_halts_the_job_and_never_runs():
     assert (world.job.state, world.states["c"], engine.needs_person(world.job)) == ("held", "ready", True)
     with pytest.raises(Refused, match="owns"):
         world.order("override", "a")
-    assert "cannot be accepted" in world.answer("accept").asks[0].text
+    assert "cannot be accepted" in world.answer("accept").item
     assert world.order("resume").run().job.state == "ready"
     assert all(one.tree["check.sh"] == BASE["check.sh"] for one in world.calls if not isinstance(one.action, RunAgent))
 
