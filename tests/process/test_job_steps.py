@@ -4,6 +4,7 @@ import os
 
 import pytest
 
+from tests.fakes.agents import needs
 from tests.process.jobs import REVIEWER, VERIFIER, WRITER, done, open_fleet, verdict
 from tests.process.nodes import git, until
 
@@ -13,9 +14,9 @@ RUN_ALL = '#!/bin/sh\nfor one in tests/*.sh; do sh "$one" || { echo "FAILED $one
 FILES = {"check.sh": RUN_ALL, "tests/old.sh": "test ! -e broken\n"}
 
 
-@pytest.fixture(scope="module")
-def shared(tmp_path_factory):
-    with open_fleet(tmp_path_factory.mktemp("steps"), nodes=2) as fleet:
+@pytest.fixture(scope="module", params=["light", pytest.param("real", marks=needs("claude", "codex"))])
+def shared(request, tmp_path_factory):
+    with open_fleet(tmp_path_factory.mktemp("steps"), nodes=2, real=request.param == "real") as fleet:
         yield fleet
 
 

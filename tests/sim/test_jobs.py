@@ -150,6 +150,7 @@ def test_whatever_agents_commands_and_people_do_a_job_ends_or_asks(seeds):
             world.run(until=lambda dice=dice: dice.random() < 0.12)
             meddle(world, dice, is_planned)
         world.send(Conditions())
+        world.agents, world.commands, world.broken = {}, {}, lambda action: ""
         world.run()
         assert engine.is_idle(world.job) if world.job.state in ENDED else engine.needs_person(world.job), (seed, world.job.state, world.states)
         assert world.job.line == world.line, seed

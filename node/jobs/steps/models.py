@@ -38,7 +38,9 @@ def choice_of(job: Job, step: Step) -> Choice:
 def fallback_of(job: Job, step: Step) -> Choice | None:
     """Return the fallback that the user named, unless the step names its own agent or is on the fallback already."""
     fallback = row_of(job, role_of(step)).fallback
-    return None if step.plan.agent or step.plan.model or step.wish == fallback else fallback
+    if fallback is None or step.plan.agent or step.plan.model:
+        return None
+    return None if step.wish and replace(step.wish, effort=fallback.effort) == fallback else fallback
 
 
 def strengthen(job: Job, step: Step) -> None:

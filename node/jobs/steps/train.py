@@ -80,10 +80,13 @@ def on_moved(turn: Turn, step: Step, event: Done | Failed) -> None:
         else:
             ladder.park(turn, step, Obstacle(f"The job's line could not be moved: {event.reason}", is_written=True))
         return
-    job.line = step.merged = job.train.pop(0).commit
-    job.landings.append(Landing(step.plan.name, job.line))
-    job.moved = turn.now
-    if not commands.profile_of(job).affected and "check" not in step.waived:
+    commit = job.train.pop(0).commit
+    if commit != job.line:
+        job.line = step.merged = commit
+        job.landings.append(Landing(step.plan.name, commit))
+        job.moved = turn.now
+    if not commands.profile_of(job).affected:
+        # The candidate's check was the full one; it has passed, or a person has accepted it.
         job.checked, job.fixes = len(job.landings), 0
     graph.finish(turn, step)
 

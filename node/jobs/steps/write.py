@@ -49,8 +49,9 @@ def start(turn: Turn, step: Step) -> None:
     if step.plan.run:
         _run_command(turn, step)
     elif commands.is_paired(job, step) and not step.red:
-        _run_agent(turn, step, "test", prompts.pair_writer(assignment(job, step)))
+        _run_agent(turn, step, "test", (*prompts.pair_writer(assignment(job, step)), *_words(step)))
     else:
+        step.told = step.words
         _run_agent(turn, step, "write", _prompt(job, step, meanwhile), continues=step.task if step.next == "same" else "")
     step.began = step.began or turn.now
 
@@ -84,7 +85,7 @@ def on_ended(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) ->
 def continue_with_words(turn: Turn, step: Step) -> None:
     """Give a step's writer another turn for a person's words; that is no attempt."""
     graph.stop(turn, step)
-    step.failure, step.waived = None, []
+    step.failure, step.waived, step.letters = None, [], 0
     step.next = "same" if ladder.can_continue(step) else "resume"
     turn.move(step, "ready", reason="a person has words for it")
 
@@ -92,13 +93,11 @@ def continue_with_words(turn: Turn, step: Step) -> None:
 def _prompt(job: Job, step: Step, meanwhile: list[str]) -> prompts.Prompt:
     work, failure, is_fresh = assignment(job, step), step.failure, step.next != "same"
     test = step.test if commands.is_paired(job, step) else ""
-    words = prompts.section("Directions from the job's owner", step.words).rstrip()
     if failure is None:
-        begun = "\n\nThe checkout has the work on this step so far." if step.next == "resume" else ""
-        first = prompts.writer(work, test=test) if is_fresh else ()
-        return (*first, f"{begun}\n\n{words}") if begun or words else first
+        begun = ["\n\nThe checkout has the work on this step so far."] * (step.commit != step.start and is_fresh)
+        return (*(prompts.writer(work, test=test) if is_fresh else ()), *begun, *_words(step))
     if failure.paths and step.next != "fresh":
-        return (*prompts.conflict(work, failure.paths, is_fresh=is_fresh), *([f"\n\n{words}"] if words else []))
+        return (*prompts.conflict(work, failure.paths, is_fresh=is_fresh), *_words(step))
     return prompts.retry(
         work,
         prompts.Failure(failure.reason, failure.output, failure.source or "the check"),
@@ -109,6 +108,10 @@ def _prompt(job: Job, step: Step, meanwhile: list[str]) -> prompts.Prompt:
         has_work=step.next == "resume",
         test=test,
     )
+
+
+def _words(step: Step) -> prompts.Prompt:
+    return ("\n\n" + prompts.section("Directions from the job's owner", step.words).rstrip(),) if step.words else ()
 
 
 def _run_agent(turn: Turn, step: Step, stage: str, prompt: prompts.Prompt, *, continues: str = "") -> None:
@@ -142,8 +145,6 @@ def _run_agent(turn: Turn, step: Step, stage: str, prompt: prompts.Prompt, *, co
             is_begun=bool(step.began) or step.is_fix,
         )
     )
-    if stage == "write" and not step.letters:
-        step.told = step.words
 
 
 def _run_command(turn: Turn, step: Step) -> None:

@@ -2,6 +2,7 @@
 
 import subprocess
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -11,8 +12,8 @@ from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Choice, ModelRow, Profile
 from node.jobs.state.actions import RunCommand
 from node.jobs.state.events import QUARANTINE_RUNS, Conditions
-from node.jobs.state.job import Settings
-from node.jobs.steps import commands
+from node.jobs.state.job import LOG_MAX, Settings
+from node.jobs.steps import commands, full_check, review, train, write
 from tests.sim.jobs import BASE, PROFILE, Reply, World, prompt_of, stage_of, step_of, verdict
 
 BUG = {"weight": "important", "about": "code", "file": "a.py", "line": 3, "text": "off by one"}
@@ -155,7 +156,7 @@ def test_a_review_must_answer_each_weakened_test():
         answer = verdict({"weight": "minor", "file": "tests/old.py", "text": "obsolete"}, word="approve")
         world.agents["reviewer"] = lambda call, answer=answer, answers=answers: answer if answers and call.number else verdict()
         assert all("tests/old.py" in prompt_of(one) for one in world.run().of("review"))
-        assert (world.states["a"], len(world.of("review"))) == (("done", 2) if answers else ("needs_human", 3))
+        assert (world.states["a"], len(world.of("review"))) == (("done", 2) if answers else ("needs_human", write.LETTERS_MAX))
 
 
 @pytest.mark.parametrize("reply", [Reply(letters={}), Reply(letters={"verdict.json": b"\xff" * 300_000}), Reply(outcome="timed_out"), Reply(outcome="lost")])
@@ -195,7 +196,7 @@ def test_terminals_b16_a_train_checks_three_candidates_at_once_and_a_red_one_dro
     world.agents["c"] = lambda call: Reply(files={"c.py": "fits" if call.number else "alone"})
     world.commands["check.sh"] = lambda call: not ("b.py" in call.tree and call.tree.get("c.py") == "alone")
     world.run(but=lambda action: stage_of(action) == "train")
-    assert [step_of(one) for one in world.open("train")] == ["b", "c", "d"]
+    assert [step_of(one) for one in world.open("train")] == list("bcde")[: train.TRAIN_MAX]
     assert [set(world.commits[one.commit][0]) - set(BASE) for one in world.open("train")] == [{f"{name}.py" for name in "abcd"[:end]} for end in (2, 3, 4)]
     world.run(but=lambda action: step_of(action) == "b")
     assert ([one.step for one in world.job.landings], world.job.steps["d"].attempt) == (["a"], 1)
@@ -253,8 +254,39 @@ def test_a_line_that_fix_steps_do_not_make_green_goes_to_a_person():
     world = slow_test_broken_by("s1", 1)
     world.agents["/write"] = lambda call: Reply(files={"*": f"by {call.action.step}"})
     world.commands["--all"] = lambda call: stage_of(call.action) not in ("full", "bisect") or "s1.py" not in call.tree
-    assert (list(world.run().states), len(world.asks)) == (["s1", "fix-s1", "fix-s1-2"], 1)
+    assert (list(world.run().states), world.job.fixes, len(world.asks)) == (["s1", "fix-s1", "fix-s1-2"], full_check.FIXES_MAX, 1)
     assert world.answer("accept").run().job.state == "ready"
+
+
+def test_a_step_whose_change_is_on_the_line_already_adds_no_merge():
+    world = world_of(step("a"), step("b", owns=("a.py",), max_retries=0), profile=AFFECTED)
+    world.agents["/write"] = lambda call: Reply(files={"a.py": "same"})
+    world.agents["reviewer"] = lambda call: verdict(BUG) if call.action.step == "a" else verdict()
+    world.run().order("override", "a").run()
+    assert (world.job.state, [one.step for one in world.job.landings]) == ("ready", ["b"])
+
+
+def test_a_red_check_that_a_person_accepted_is_not_asked_about_again():
+    world = world_of(step("a", max_retries=0))
+    world.commands["check.sh"] = lambda call: False
+    assert world.run().answer("accept").run().job.state == "ready"
+
+
+def test_words_that_come_while_a_letter_is_asked_for_are_told_once():
+    world = world_of(step("a"))
+    world.agents["a"] = lambda call: always_new(call) if call.number else Reply(files={"a.py": "x"}, letters={})
+    world.run(until=lambda: len(world.of("write")) == 2).order("say", "a", text="Mind the gap.").run()
+    assert (["Mind the gap." in prompt_of(one) for one in world.of("write")], world.job.state) == ([False, False, True], "ready")
+
+
+def test_the_state_stays_small_whatever_agents_say_and_however_often_a_person_retries():
+    world = world_of(step("a"), restarts=False)
+    world.agents["a"] = lambda call: Reply(files={"a.py": str(call.number)}, message="x" * 60_000)
+    world.agents["reviewer"] = lambda call: verdict(*(BUG | {"text": f"{number} " + "y" * 4000} for number in range(40)))
+    for _ in range(60):
+        world.run().answer("retry")
+    assert (len(world.job.steps["a"].findings), len(world.job.log)) == (review.FINDINGS_MAX, LOG_MAX)
+    assert len(msgspec.json.encode(world.job)) < 100_000
 
 
 def test_a_review_has_money_although_the_writer_spent_all_of_its_own():

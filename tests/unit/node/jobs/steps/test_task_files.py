@@ -2,15 +2,14 @@
 
 import subprocess
 
-import msgspec
 import pytest
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Refused
 from node.jobs import engine
 from node.jobs.plan.plan import Plan, StepPlan, Verifier
 from node.jobs.plan.profile import Choice, ModelRow, Profile
 from node.jobs.state.actions import Cancel, Quote, RunAgent
-from node.jobs.state.events import Conditions, Ended, Judged, Order
+from node.jobs.state.events import Conditions, Ended, Judged
 from node.jobs.steps import commands, ladder
 from tests.sim.jobs import BASE, MARKER, Reply, World, prompt_of, stage_of, step_of
 
@@ -371,36 +370,6 @@ def test_terminals_b11_steps_after_a_replaced_one_wait_for_those_that_replace_it
     world.order("change", plan=Plan(steps=(step("a1", replaces="a"), step("a2", replaces="a"), step("c", after=("a",))))).run()
     assert {"a1.txt", "a2.txt"} <= set(world.commits[world.of("write", "c")[0].commit][0])
     assert (world.job.state, [one.outcome for one in world.of("record", "a")]) == ("ready", ["blocked", "replaced"])
-
-
-@pytest.mark.parametrize(
-    ("order", "error"),
-    [
-        (Order(verb="accept"), Refused),
-        (Order(verb="approve"), Refused),
-        (Order(verb="resume"), Refused),
-        (Order(verb="retry", step="a"), Refused),
-        (Order(verb="override", step="a"), Refused),
-        (Order(verb="say", text="x"), Refused),
-        (Order(verb="say", step="a", text=" "), Usage),
-        (Order(verb="cancel", step="nobody"), Usage),
-        (Order(verb="discard", step="a"), Usage),
-        (Order(verb="change", plan=Plan(steps=(step("x", after=("y",)),))), Usage),
-    ],
-)
-def test_a_wrong_order_changes_nothing(order, error):
-    world = world_of(step("a"))
-    before = msgspec.json.encode(world.job)
-    with pytest.raises(error):
-        world.send(order)
-    assert msgspec.json.encode(world.job) == before
-
-
-def test_accept_and_discard_close_a_job():
-    assert world_of(step("a")).run().order("accept").job.state == "accepted"
-    world = world_of(step("a")).order("discard", text="wrong way").order("discard")
-    assert (world.job.state, world.job.reason) == ("discarded", "wrong way")
-    assert all(one["refused"] for one in world.json()["actions"] if one["do"] != "cancel")
 
 
 @pytest.mark.parametrize("command", ["printf %s {{a.stdout}}", 'printf %s "{{a.stdout}}"', "printf %s '{{a.stdout}}'", "printf %s \\'>/dev/null; printf %s {{a.stdout}}"])
