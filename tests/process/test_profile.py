@@ -42,6 +42,16 @@ def profile(fleet: Fleet, word: str, top: Path, node=None, **arguments: object):
     return fleet.call(f"profile.{word}", node, cwd=str(top), **arguments)
 
 
+def detect_on_all(fleet: Fleet, top: Path) -> dict:
+    """Detect until every machine has told its capacity in time."""
+
+    def detect() -> dict | None:
+        checked = (found := profile(fleet, "detect", top))["keys"][0]["checked"]
+        return found if checked and len(checked["on"] + checked["failed_on"]) == len(fleet.nodes) else None
+
+    return until("every machine has run the check", detect, 180)
+
+
 def values(found) -> dict:
     return {row["key"]: row["value"] for row in found["keys"] if row["value"] != row["default"]}
 
@@ -65,7 +75,7 @@ def fleet(shared):
 
 def test_terminals_c_check_1_a_ci_file_gives_a_proposal_without_a_model_and_another_machine_uses_and_copies_it(fleet):
     top, mini = repository(fleet, "with-ci", {**ci("pip install nothing", "sh check.sh"), "check.sh": "test -f name.txt\n"}), fleet.nodes[1]
-    found = profile(fleet, "detect", top)
+    found = detect_on_all(fleet, top)
     assert (found["state"], values(found), found["in_use"], fleet.prompts()) == ("proposed", {"check": "sh check.sh"}, False, [])
     assert sorted(found["keys"][0]["checked"]["on"]) == ["laptop", "mini"]
     assert git(fleet.home, top, "status", "--porcelain") + git(fleet.home, top, "for-each-ref", "refs/hivemesh") == ""
@@ -75,7 +85,7 @@ def test_terminals_c_check_1_a_ci_file_gives_a_proposal_without_a_model_and_anot
     until("the card is gone", lambda: not items(fleet, "with-ci"))
 
     shutil.copytree(top, clone := mini.user / "clone")
-    copied = profile(fleet, "show", clone, mini)
+    copied = until("mini has a copy", lambda: (shown := profile(fleet, "show", clone, mini))["in_use"] and shown)
     assert (copied["state"], copied["copied_from"], copied["verified_at"], values(copied)) == ("ready", "laptop", found["verified_at"], values(found))
 
 
@@ -111,7 +121,7 @@ def test_terminals_c_check_6_c4_a_changed_manifest_makes_it_stale_and_only_chang
     (top / "go.sum").write_text("")
     found = profile(fleet, "detect", top)
     assert [row["key"] for row in found["keys"] if row["changed"]] == ["generated"]
-    (item,) = items(fleet, "changing")
+    (item,) = until("the card", lambda: items(fleet, "changing"))
     assert "generated: go.sum" in json.dumps(item)
     assert "check.sh" not in json.dumps(item)
     assert profile(fleet, "reject", top)["state"] == "ready"
@@ -191,7 +201,7 @@ def test_terminals_c_check_4_steps_go_only_where_the_check_passes(tmp_path):
     with open_fleet(tmp_path, nodes=2) as fleet:
         fleet.home.run("config", "set", "tasks.files_max", "777")
         top = repository(fleet, "split", {**ci("sh check.sh"), "check.sh": 'test "$(ulimit -n)" != 777\n'})
-        profile(fleet, "detect", top)
+        detect_on_all(fleet, top)
         found = profile(fleet, "use", top)
         assert "passed on mini; failed on laptop, so tasks go only to mini" in found["why"]
         job = fleet.start(GOAL, "--yes", cwd=top)

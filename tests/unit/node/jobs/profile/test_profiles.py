@@ -20,6 +20,7 @@ class Around:
 
     def __init__(self, top: Path) -> None:
         self.top, self.repository_id, self.copied, self.items = top, bytes(16), None, {}
+        self.asked = trio.Event()
 
     def now_ms(self):
         return 1
@@ -38,6 +39,7 @@ class Around:
 
     async def open(self, decision):
         self.items[decision.key] = decision
+        self.asked.set()
 
     def withdraw(self, key):
         self.items.pop(key, None)
@@ -72,8 +74,9 @@ async def test_a_job_whose_detection_fails_waits_for_a_check_and_an_agent_cannot
 
     async with trio.open_nursery() as jobs:
         jobs.start_soon(job)
-        while "no machine takes tasks" not in profiles.why(tmp_path):
-            await trio.sleep(0.01)
+        await around.asked.wait()
+        await profiles.follow(repository, lambda _: trio.lowlevel.checkpoint())
+        assert "no machine takes tasks" in profiles.why(tmp_path)
         assert [one.kind for one in around.items.values()] == ["problem"]
         with pytest.raises(Refused, match="an agent may not"):
             await profiles.reject(repository, by_agent=True)
