@@ -48,6 +48,10 @@ class Around:
         return None
 
 
+async def ignore(_: str) -> None:
+    await trio.lowlevel.checkpoint()
+
+
 def opened(tmp_path, nursery) -> tuple[Profiles, Around]:
     around = Around(tmp_path)
     return Profiles(ProfileStore(str(tmp_path / "profiles.json")), around, around, nursery), around
@@ -75,7 +79,7 @@ async def test_a_job_whose_detection_fails_waits_for_a_check_and_an_agent_cannot
     async with trio.open_nursery() as jobs:
         jobs.start_soon(job)
         await around.asked.wait()
-        await profiles.follow(repository, lambda _: trio.lowlevel.checkpoint())
+        await profiles.follow(repository, ignore)
         assert "no machine takes tasks" in profiles.why(tmp_path)
         assert [one.kind for one in around.items.values()] == ["problem"]
         with pytest.raises(Refused, match="an agent may not"):
