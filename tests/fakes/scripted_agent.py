@@ -63,7 +63,7 @@ class Conversation:
         asked = json.dumps({"session_id": self.id, "cwd": os.getcwd(), "hook_event_name": "PreToolUse", "tool_name": "Bash", "tool_input": {"command": command}})
         gate = subprocess.run([sys.executable, "-I", "-S", f"{HOME}/.hivemesh-gate/start.py", AGENT], input=asked, capture_output=True, text=True, check=True)
         verdict = json.loads(gate.stdout or "{}").get("hookSpecificOutput", {})
-        if verdict.get("permissionDecision") == "deny":
+        if verdict.get("permissionDecision") in ("deny", "ask"):
             return verdict["permissionDecisionReason"]
         return subprocess.run(["bash", "-c", command], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False).stdout.decode(errors="replace")
 

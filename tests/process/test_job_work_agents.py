@@ -96,3 +96,11 @@ async def test_real_agents_write_letters_with_their_own_tools(tmp_path: Path, ag
         ended = await site.run(site.agent(f"TOOL {write[agent][0]} {json.dumps(write[agent][1])}", choice=Choice(agent), read_only=True, letters=("verdict.json",)))
         assert ended.letters == {"verdict.json": b"{}\n"}, site.models.turns[0].results
         assert "$HOME is /home/task." in site.models.turns[0].text
+
+
+@SOAK
+@needs("codex")
+async def test_without_a_sandbox_codex_commits_and_writes_its_letter_in_its_own(tmp_path: Path):
+    async with open_site(tmp_path, real=True, sandbox=False) as site:
+        ended = await site.run(site.agent("WRITE b.txt b", "COMMIT mine", letter("done.json", {}), choice=Choice("codex"), letters=("done.json",)))
+        assert (ended.letters, git(site.top, "log", "-1", "--format=%s", ended.commit).strip()) == ({"done.json": b"{}\n"}, "mine"), site.models.turns[0].results

@@ -38,7 +38,7 @@ CANCELLED = "cancelled"
 """Name of the mark of an action that was cancelled."""
 _BRAKES = ("quota", "hold", "limit")
 """Reasons for which a task is taken back from its worker, since another machine or agent may be free."""
-_PASSING = ("unreachable", "queue_full", "asks_full", "restarted", "cancelled", "unanswered")
+_PASSING = ("unreachable", "queue_full", "asks_full", "restarted", "other_spec", "cancelled", "unanswered")
 """Reasons for which a task did not start that do not speak against its machine."""
 
 
@@ -201,19 +201,20 @@ class ActionRun:
                         await started(started_of(context, self._action.id, task))
                 if task.final:
                     break
+                await self._keep_lease(task)
                 with trio.move_on_after(LOOK_S):
                     await news.wait()
-                await self._keep_lease(task)
             nursery.cancel_scope.cancel()
         if task.reason == "denied":
             self._shared.placer.note_denied(demand, task.worker, task.detail)
         return task
 
     def _why_waiting(self, task: Task) -> str:
-        name = started_of(self._context, "", task).name
-        if task.final:
+        worker = self._context.directory.member(task.worker)
+        if task.final or worker is None:
             return ""
-        if task.state != "queued" and self._shared.tasks.tracker.unreachable_s(task.key) > 5 * LOOK_S:
+        name = worker.name
+        if not worker.linked and task.worker != self._context.me and task.state != "queued":
             return f"{name} is unreachable; after its lease of {self._lease_s(task)} s the step runs elsewhere"
         if task.state == "asking":
             return f"waits for approval on {name}: hivemesh inbox"

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from node.gate.read_only import PROGRAMS
-from node.tasks.launcher.bwrap import Bind, SandboxSpec
+from node.tasks.agent.task_gate import PYTHON
+from node.tasks.launcher.bwrap import Bind, SandboxSpec, is_below, read_binds
 
 PATH = "/reading"
 _FOLDERS = ("/usr/bin", "/bin", "/usr/local/bin", "/usr/sbin", "/sbin", "/usr/local/sbin", "/usr/games")
@@ -21,13 +22,14 @@ _HELPERS = ("sh", "bash", "env", "mkdir", "mv", "rm", "sleep", "date", "uname", 
 """Programs that the agents' shells and the hook for questions need."""
 
 
-def restrict(spec: SandboxSpec, folder: Path, needed: Iterable[str]) -> SandboxSpec:
+def restrict(spec: SandboxSpec, folder: Path, agent: Sequence[str], readable: Iterable[str]) -> SandboxSpec:
     """Restrict a sandbox to reading.
 
     Args:
         spec: Sandbox of an ordinary agent.
         folder: The task's folder; the replacements of the system's folders are made in its ``kept``.
-        needed: Paths without links of further programs that must stay.
+        agent: Paths of the agent's program and its runtime.
+        readable: Further paths that tasks may read; only those with the agent stay, since it may need their libraries.
 
     Raises:
         OSError: The replacements cannot be written.
@@ -36,7 +38,8 @@ def restrict(spec: SandboxSpec, folder: Path, needed: Iterable[str]) -> SandboxS
     links = folder / "kept" / "path"
     for empty in (*hidden.values(), links):
         empty.mkdir()
-    shown = {path: path for path in needed if os.path.dirname(path) in hidden}
+    needed = (os.path.join(os.path.realpath(os.path.dirname(path)), os.path.basename(path)) for path in (PYTHON, *agent, *_interpreter(agent[0])))
+    shown = {path: os.path.realpath(path) for path in needed if os.path.dirname(path) in hidden}
     for name in dict.fromkeys((*PROGRAMS, *_HELPERS)):
         found = [path for place in hidden if (path := shutil.which(name, path=place))]
         shown |= {path: os.path.realpath(path) for path in found}
@@ -46,4 +49,11 @@ def restrict(spec: SandboxSpec, folder: Path, needed: Iterable[str]) -> SandboxS
         (hidden[os.path.dirname(path)] / os.path.basename(path)).touch()
     own = (replace(bind, writable=False) if bind.source == str(folder / "tree") else bind for bind in spec.binds)
     programs = (*(Bind(str(empty), path) for path, empty in hidden.items()), *(Bind(real, path) for path, real in shown.items()))
-    return replace(spec, binds=(*own, *programs, Bind(str(links), PATH)), env={**spec.env, "PATH": PATH})
+    around = read_binds(path for path in readable if any(is_below(program, os.path.realpath(path)) for program in agent))
+    return replace(spec, binds=(*around, *own, *programs, Bind(str(links), PATH)), env={**spec.env, "PATH": PATH})
+
+
+def _interpreter(program: str) -> list[str]:
+    with open(program, "rb") as file:
+        line = file.readline(256)
+    return [os.fsdecode(word) for word in line[2:].split()[:1]] if line.startswith(b"#!") else []

@@ -6,10 +6,11 @@ import os
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 import trio
 
-from node.agents.catalog import GATE
+from node.agents.catalog import GATE, QUESTIONS
 from node.gate.storage import write_object
 from node.messages.steps import StepSpec
 from node.system.processes import stat_fields
@@ -24,6 +25,8 @@ LOOK_S = 5.0
 """Interval at which the time and the processes of a silent agent are looked at."""
 BUSY_TICKS_PER_S = 2.0
 """Processor time, in hundredths of a second per second, from which processes count as working; a waiting agent uses less."""
+_OWN_WORDS = (b"\0stream-json\0", b"\0--skip-git-repo-check\0", f"/{QUESTIONS}/server\0".encode())
+"""Arguments of the agents, of the sandbox around them, and of their server for questions."""
 FINISH = (
     "HiveMesh: this step has used up its budget of {what}, so this one call was not run. Finish now: keep what works, "
     "write the files that you were asked for, and say what is left. You are ended at one and a half times the budget."
@@ -39,40 +42,37 @@ def budget_used(step: StepSpec, calls: int, elapsed_s: float, factor: float = 1)
 
 @dataclass(slots=True)
 class Activity:
-    """Signs that a silent agent works: a process that it started since it began to answer, or processor time.
+    """Signs that a silent agent works: a process that it started for a tool, or processor time.
 
     Attributes:
         last_s: Time of the last sign.
-        own: Its processes before its first tool call, such as the sandbox and its servers.
     """
 
     last_s: float
-    own: frozenset[int] = frozenset()
     ticks: int = 0
     looked_s: float = 0
 
-    def look(self, now_s: float, ticks: dict[int, int], *, has_called: bool) -> None:
-        """Take the processor time of each of the task's processes."""
-        if not has_called:
-            self.own = frozenset(ticks)
-        is_busy = sum(ticks.values()) - self.ticks > BUSY_TICKS_PER_S * (now_s - self.looked_s)
-        if is_busy or not self.own.issuperset(ticks):
+    def look(self, now_s: float, ticks: int, *, has_child: bool) -> None:
+        """Take the processor time of all the task's processes."""
+        if has_child or ticks - self.ticks > BUSY_TICKS_PER_S * (now_s - self.looked_s):
             self.last_s = now_s
-        self.ticks, self.looked_s = sum(ticks.values()), now_s
+        self.ticks, self.looked_s = ticks, now_s
 
 
-def _ticks(task: str, agent: str) -> dict[int, int]:
-    """Return the processor time of a task's processes; those of the agent's own programs, which Codex starts on demand and keeps, count as process 0."""
-    found = {0: 0}
-    for pid in task_processes(task):
+def _look_at_processes(task: str, agent: str) -> tuple[int, bool]:
+    """Return the processor time of a task's processes, and whether its agent has a child that is not a part of itself."""
+    stats = {pid: fields for pid in task_processes(task) if len(fields := stat_fields(pid)) > 14}
+    own = set()
+    for pid in stats:
         with suppress(OSError):
-            own = 0 if os.path.basename(os.readlink(f"/proc/{pid}/exe")).startswith(agent) else pid
-            found[own] = found.get(own, 0) + sum(map(int, stat_fields(pid)[11:15]))
-    return found
+            words = Path(f"/proc/{pid}/cmdline").read_bytes()
+            if any(mark in words for mark in _OWN_WORDS) or os.path.basename(os.readlink(f"/proc/{pid}/exe")).startswith(f"{agent}-"):
+                own.add(pid)
+    return sum(int(ticks) for fields in stats.values() for ticks in fields[11:15]), any(pid not in own and int(fields[1]) in own for pid, fields in stats.items())
 
 
 async def watch_step(context: TaskContext, task: Task, is_asking: Callable[[], bool], end: Callable[[str], Awaitable[object]]) -> None:
-    """Follow the agent of a running step until it has to be ended. Time in which it waits for a person does not count.
+    """Follow the agent of a running step until it has to be ended. Time in which it waits for a person or for the setup script does not count.
 
     Args:
         context: Shared dependencies of the task code.
@@ -88,14 +88,15 @@ async def watch_step(context: TaskContext, task: Task, is_asking: Callable[[], b
     with context.opened(task) as at, closing(AgentMonitor(at, agent.agent)) as monitor:
         while True:
             news, now_s = context.signals.next_output(task.key), trio.current_time()
-            has_output, waits, calls = monitor.read(), is_asking(), monitor.account.steps
+            has_output, calls = monitor.read(), monitor.account.steps
+            waits = is_asking() or (bool(task.spec.setup) and not monitor.account.session)
             elapsed_s, before_s = elapsed_s + (0 if waits else now_s - before_s), now_s
             if has_output or waits:
                 activity.last_s = now_s
-            if step.stall_s and (now_s - activity.looked_s >= LOOK_S or (has_output and not calls)):
-                ticks = await trio.to_thread.run_sync(_ticks, task.text_id, agent.agent)
-                activity.look(now_s, ticks, has_called=bool(calls))
-                if any(ticks.values()) and now_s - activity.last_s >= step.stall_s:  # Without /proc nothing is known of the processes.
+            if step.stall_s and now_s - max(activity.looked_s, activity.last_s) >= min(step.stall_s, LOOK_S):
+                ticks, has_child = await trio.to_thread.run_sync(_look_at_processes, task.text_id, agent.agent)
+                activity.look(now_s, ticks, has_child=has_child)
+                if ticks and now_s - activity.last_s >= step.stall_s:  # Without /proc nothing is known of the processes.
                     await end("stalled")
                     return
             if budget_used(step, monitor.account.steps, elapsed_s, HARD_FACTOR):

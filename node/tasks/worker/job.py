@@ -14,7 +14,6 @@ from node.agents.catalog import GATE, KNOWN, QUESTIONS
 from node.messages.tasks import KIND_INPUT, KIND_TTY, has_result
 from node.system.files import inner_place, opened_folder
 from node.tasks.agent.setup import AgentSetup, prepare_agent
-from node.tasks.agent.task_gate import PYTHON
 from node.tasks.executor.job import EgressRoute, JobSpec, JobStep, SandboxLaunch
 from node.tasks.executor.limits import count_threads
 from node.tasks.launcher.bwrap import (
@@ -36,7 +35,6 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
 from node.tasks.state.task import Task
 from node.tasks.state.terminal_spec import agent_of
-from node.tasks.step.read_only import restrict
 from node.tasks.worker.collect_script import AUTHOR, COLLECT_S_MAX, SETTINGS, collect_command
 from node.tasks.worker.setup_cache import SetupState, project_folder
 from node.tasks.worker.setup_script import INSIDE_HOME, INSIDE_TREE, setup_command
@@ -83,7 +81,9 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
     sandbox_spec = SandboxSpec(binds, own, str(cwd), network, dataclasses.replace(egress, credentials=agent_setup.credentials))
     sandbox_spec = _with_stable_paths(task, folder, sandbox_spec)
     if _only_reads(task) and context.sandbox != "none":
-        sandbox_spec = restrict(sandbox_spec, folder, (PYTHON, *map(os.fsdecode, agent_setup.argv[:2])))
+        from node.tasks.step.read_only import restrict
+
+        sandbox_spec = restrict(sandbox_spec, folder, [os.fsdecode(word) for word in agent_setup.argv[:2] if word.startswith(b"/")], _shown(context))
     sandbox = build_sandbox_launch(context, task, sandbox_spec)
     return JobSpec(
         argv=agent_setup.argv,
@@ -248,9 +248,7 @@ def build_sandbox_launch(context: TaskContext, task: Task, sandbox_spec: Sandbox
             detail = found.reason or "the setting tasks.sandbox is off"
             raise Refused(f"the task may run only in a sandbox, and this machine has none: {detail}", reason="sandbox")
         return None
-    kept = (*settings.kept, os.path.realpath(context.folder.parent))
-    shown = [path for path in settings.sandbox_read if not refused_path(os.path.realpath(path), kept)]
-    mirror = context.mirror_of(task)
+    shown, mirror = _shown(context), context.mirror_of(task)
     if _only_reads(task):
         return build_launch(found, dataclasses.replace(sandbox_spec, binds=(*read_binds([str(mirror.objects)] if mirror else []), *sandbox_spec.binds)))
     # A task's repository reads earlier objects from the mirror.
@@ -260,6 +258,12 @@ def build_sandbox_launch(context: TaskContext, task: Task, sandbox_spec: Sandbox
     tools = inside_path(":".join(f"{folder}:{folder}/bin" for folder in shown), shown, os.path.isdir)
     path = ":".join(dict.fromkeys([*path.split(":"), *filter(None, tools.split(":"))]))
     return build_launch(found, dataclasses.replace(sandbox_spec, binds=binds, env={**sandbox_spec.env, "PATH": path}))
+
+
+def _shown(context: TaskContext) -> list[str]:
+    """List the paths of ``tasks.sandbox_read`` that a task may see."""
+    kept = (*context.settings.kept, os.path.realpath(context.folder.parent))
+    return [path for path in context.settings.sandbox_read if not refused_path(os.path.realpath(path), kept)]
 
 
 def hidden_note(context: TaskContext, task: Task, programs: Iterable[str]) -> str:

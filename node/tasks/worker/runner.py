@@ -46,8 +46,6 @@ from node.tasks.state.output_reader import log_end
 from node.tasks.state.state_machine import CANCELLED_CODE, TIMED_OUT_CODE
 from node.tasks.state.task import Key, Task
 from node.tasks.step.parcel import unpack
-from node.tasks.step.report import save_report
-from node.tasks.step.watch import watch_step
 from node.tasks.worker.collect_script import COLLECT_S_MAX
 from node.tasks.worker.job import build_job_spec, hidden_note
 from node.tasks.worker.send_result import result_bytes
@@ -182,7 +180,8 @@ class TaskRunner:
                 nursery.start_soon(self._listen, key, executor, nursery)
                 nursery.start_soon(self._inbox.listen, task)
                 nursery.start_soon(enforce_budget, self._context, task, partial(self._advance, key, Overspent()))
-                nursery.start_soon(watch_step, self._context, task, partial(self._inbox.prompts.is_waiting, key), lambda why: self._advance(key, Overspent(why)))
+                if task.spec.step is not None:
+                    nursery.start_soon(self._watch_step, task)
                 if self.meter is not None:
                     nursery.start_soon(self.meter.follow, task)
                 overdue = await self._wait_until_overdue(key, executor)
@@ -197,6 +196,11 @@ class TaskRunner:
         else:
             await self._settle_by_exit(task, executor.pid)
         await executor.reap()
+
+    async def _watch_step(self, task: Task) -> None:
+        from node.tasks.step.watch import watch_step
+
+        await watch_step(self._context, task, partial(self._inbox.prompts.is_waiting, task.key), lambda why: self._advance(task.key, Overspent(why)))
 
     async def _listen(self, key: Key, executor: ExecutorHandle, nursery: trio.Nursery) -> None:
         """Forward notifications from an executor, and end the nursery when the executor has ended."""
@@ -286,7 +290,10 @@ class TaskRunner:
             self._asking.discard(task.key)
             exited = dataclasses.replace(exited_event(exit_, note), result_bytes=collected_bytes)
             exited = await with_agent_report(self._context, task, exited)
-            await save_report(self._context, task)
+            if task.spec.step is not None:
+                from node.tasks.step.report import save_report
+
+                await save_report(self._context, task)
             await self._settle(task.key, await self.meter.finish(task, exited) if self.meter else exited)
             return
         killed = await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode, pid)

@@ -13,14 +13,16 @@ from mesh.base.names import base32
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import AskModel, Cancel, Placement, Quote
 from node.jobs.state.events import Done, Failed, Judged
-from node.jobs.work import run
+from node.jobs.work import placer, run
 from node.learning.model.endpoint import Endpoint
 from node.messages.hold import FLEET, Hold
 from node.messages.steps import LETTER_BYTES_MAX
 from node.messages.tasks import Capacity
+from node.tasks.policy.decide import Allow, Ask
 from node.tasks.requester.resume import FollowUp
 from node.tasks.state.brakes import Wait
 from node.tasks.state.task import WORKED
+from node.tasks.step.approval import with_approval
 from tests.fakes.chat_server import completion, open_chat_server, response
 from tests.fakes.job_work import Site, eventually, open_site
 from tests.fakes.trees import git
@@ -94,6 +96,9 @@ async def test_a_worker_that_asks_is_asked_once_for_a_job(tmp_path: Path):
         await mini.answer(item.text_id, allow=True)
         await eventually(lambda: all(ends))
         assert [end.outcome for [end] in ends] == ["ok"] * 3
+        spec, laptop = mini.tasks()[0].spec, site.machines[0].node
+        others = ((laptop, replace(spec, repository=bytes(16))), (site.machines[1].node, spec), (laptop, replace(spec, step=replace(spec.step, read_only=True))))
+        assert [with_approval(mini.context, *asked, Ask()) for asked in ((laptop, spec), *others)] == [Allow(), Ask(), Ask(), Ask()]
 
         site.job = replace(site.job, job="another")
         ends = [site.begin(site.command("true", placement=there)) for _ in range(2)]
@@ -207,6 +212,22 @@ async def test_machines_that_cannot_take_an_action_are_named_with_their_reasons(
         assert (ended.outcome, ended.reason) == ("refused", "no machine fits: laptop (no codex); mini (too old for jobs; update hivemesh there)")
         assert "no machine of yours is named 'tower'" in (await site.run(site.command("true", placement=Placement(on="tower")))).reason
         assert [one.node for one in await site.work.machines(site.top)] == [base32(site.machines[0].node)]
+
+
+@soak
+async def test_an_action_waits_for_a_machine_that_is_away_but_not_for_ever(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    async with open_site(tmp_path, 2, sandbox=False) as site:
+        nodes = [machine.node for machine in site.machines]
+        site.set(0, runs="off")
+        site.fleet.network.cut(*nodes)
+        actions = site.command("true"), site.command("true", placement=Placement(on="mini"))
+        anywhere, there = map(site.begin, actions)
+        await eventually(lambda: all("mini (unreachable)" in site.work.waiting(action.id) for action in actions))
+        monkeypatch.setattr(placer, "AWAY_S", 0)
+        await eventually(lambda: anywhere)
+        site.fleet.network.mend(*nodes)
+        await eventually(lambda: there)
+        assert [end.outcome for end in (*anywhere, *there)] == ["refused", "ok"]
 
 
 async def test_a_machine_that_hears_of_no_other_starts_nothing_new(tmp_path: Path):

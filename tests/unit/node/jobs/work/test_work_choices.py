@@ -9,17 +9,22 @@ from typing import Any
 import pytest
 
 from mesh.base.codec import Malformed, encode
-from mesh.base.names import NodeId, base32
+from mesh.base.names import NodeId, TaskId, base32
 from node.gate.read_only import refusal
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import Placement, Quote, RunAgent
 from node.jobs.work.content import INLINE_BYTES_MAX, inline
+from node.jobs.work.ended import outcome_of
 from node.jobs.work.options import options_of, title
 from node.jobs.work.seats import NoSeat, Offer, find_seat
 from node.messages.steps import HomeFile, Parcel, StepSpec
-from node.messages.tasks import Capacity
+from node.messages.tasks import Capacity, TaskSpec
+from node.tasks.launcher.bwrap import Bind, SandboxSpec
 from node.tasks.requester.placement import read_requirements
+from node.tasks.state.result import TaskResult
+from node.tasks.state.task import REQUESTED, Key, Task
 from node.tasks.step.parcel import read_parcel_untrusted
+from node.tasks.step.read_only import restrict
 from node.tasks.step.watch import HARD_FACTOR, Activity, budget_used
 
 FREE = Capacity("allow", "", "linux", ("claude", "codex"), slots=2, platform="linux-x86_64")
@@ -114,11 +119,29 @@ def test_a_budget_is_polite_once_and_hard_at_one_and_a_half():
 
 def test_a_child_or_processor_time_is_a_sign_of_work():
     activity, seen = Activity(0), []
-    activity.look(1, {1: 0}, has_called=False)
-    for now_s, ticks in ((10, {1: 5}), (20, {1: 5, 2: 0}), (30, {1: 10}), (40, {1: 900})):
-        activity.look(now_s, ticks, has_called=True)
+    for now_s, ticks in ((10, 5), (20, 5), (30, 10), (40, 900)):
+        activity.look(now_s, ticks, has_child=now_s == 20)
         seen.append(activity.last_s)
     assert seen == [0, 20, 20, 40]
+
+
+def test_a_task_whose_changes_did_not_come_back_has_failed_and_a_quota_is_no_failure():
+    node = NodeId(bytes(16))
+    task = Task(Key(REQUESTED, node, TaskId(bytes(16)), 1), node, TaskSpec(1, (b"x",), "", None, "0" * 40, 1, step=StepSpec("j")), "done", 0)
+    results = (None, TaskResult("1" * 40), TaskResult("1" * 40, "refs/x"), TaskResult())
+    assert [outcome_of(replace(task, result=result)) for result in results] == ["failed", "failed", "ok", "ok"]
+    assert [outcome_of(replace(task, state="failed", reason=reason)) for reason in ("quota", "effort", "exit")] == ["limited", "over_budget", "failed"]
+
+
+def test_next_31_of_further_folders_a_reader_sees_only_that_of_its_agent(tmp_path: Path):
+    for name in ("kept", "tools", "agent"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "agent/claude").write_text("#!/usr/bin/perl\n")
+    spec = SandboxSpec((Bind(f"{tmp_path}/tree", writable=True),), {"PATH": "/usr/bin"}, "/")
+    binds = restrict(spec, tmp_path, [f"{tmp_path}/agent/claude"], [f"{tmp_path}/tools", f"{tmp_path}/agent"]).binds
+    assert {bind.target for bind in binds if bind.target.startswith(str(tmp_path))} == {f"{tmp_path}/tree", f"{tmp_path}/agent"}
+    assert "/usr/bin/perl" in {bind.target for bind in binds}
+    assert not any(bind.writable for bind in binds)
 
 
 READS = [
