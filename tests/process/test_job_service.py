@@ -112,10 +112,10 @@ def test_a_given_job_goes_on_while_the_first_machine_sleeps_and_obeys_the_policy
         gate.touch()
         reaches(mini, job, "ready")
         mini.end()
-        laptop.up()
+        laptop.up(listen=laptop.facts["listen"][0])
         assert ask(laptop, "job.list")["unreachable"] == ["mini"]
         assert "mini" in laptop.fault("job", "show", job, code=4)["message"]
-        mini.up(listen=mini.facts["listen"][0])
+        mini.up()
         until("they are linked", lambda: laptop.sees(mini))
         laptop.ask("job", "accept", job, cwd=folder)
         assert ((folder / "two.txt").read_text(), starts(gate)) == ("done\n", 1)
