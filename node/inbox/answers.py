@@ -58,7 +58,7 @@ def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machi
         return False, f"hivemesh deny {short}; for other answers go to {machine.name}: {WITHHELD.get(request.withheld, 'it is not shown in full')}"
     if not body.complete:
         return True, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
-    return True, f'hivemesh answer {short} {"|".join((*options, ""))}"TEXT"'
+    return True, _answer_command(short, 1) + f", with {', '.join(options)} or your own words" * bool(options)
 
 
 def decision_refusal(me: Member, sender: Member | None, named: Sequence[NodeId]) -> Refused | None:

@@ -12,9 +12,11 @@ from typing import Any
 import pytest
 
 from mesh.base.errors import MeshError
+from tests.fakes.webhook import open_webhook
 from tests.process.jobs import PLANNER, letter, open_fleet
 from tests.process.nodes import Node, git, open_network, repository, until
 from tests.process.terminals import ask
+from tests.process.test_backup import SEALED
 
 AGENT = {"CLAUDECODE": "1"}
 
@@ -253,3 +255,25 @@ def test_a_gate_is_opened_by_allow_or_approve_from_the_machines_that_may_answer(
         mini.ask("job", "approve", approved)
         until("no item is left", lambda: not ask(mini, "inbox"))
         assert [fleet.wait(job, "ready")["gate"] for job in (allowed, approved)] == [None, None]
+
+
+@pytest.mark.soak
+def test_an_unwatched_end_is_a_notice_and_a_restored_backup_does_not_run_the_job_again(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network, open_webhook() as (url, posted):
+        laptop = network.node("laptop").up()
+        laptop.ask("rules", "add", f"when status=needs_you then=webhook:{url}/hook")
+        folder, first, second = repository(laptop), tmp_path / "first", tmp_path / "second"
+        job = start(laptop, folder, step("one", waits_for(first)), step("two", waits_for(second), after=["one"]))
+        until("the first step runs", lambda: starts(first))
+        assert "jobs" in laptop.fault("leave", code=5)["message"]
+        file = laptop.ask("backup", str(tmp_path), **SEALED)["file"]
+        first.touch(), second.touch()
+        until("the notice arrives", lambda: [one for one in posted if f"job {job[:12]} is ready".encode() in one.body])
+        laptop.end()
+        laptop.ask("restore", file, "--yes", **SEALED)
+        for _ in range(2):
+            laptop.up()
+            row = ask(laptop, "job.follow", job=job)
+            assert (row["state"], "restored" in row["reason"], starts(first), starts(second)) == ("held", True, 1, 1)
+            laptop.ask("doctor", "--accept-restore")
+            laptop.end()

@@ -20,6 +20,7 @@ from node.api.jobs.results import start_results
 from node.api.jobs.work import open_work
 from node.api.operate.parts import OperateParts
 from node.control.call import Call
+from node.jobs.service.anchor import read_anchor
 from node.jobs.service.handover import Handover
 from node.jobs.service.jobs import JobPorts, Jobs
 from node.jobs.service.store import JobStore
@@ -28,6 +29,7 @@ from node.jobs.service.store import JobStore
 async def assemble(operate: OperateParts, database: Database, anchor: Path, nursery: trio.Nursery) -> JobParts:
     """Start all services, and go on with the unfinished jobs."""
     node = operate.node
+    read_anchor(anchor, node.replica.me.node)  # If it fails, nothing has started, and a later call can try again.
     parts = JobParts(node, operate, database)
     parts.work = open_work(node, nursery)
     profiles = open_profiles(operate, nursery, parts.work)

@@ -19,7 +19,7 @@ from node.control.call import Call, Caller, error_line
 from node.control.server import VerbHandler
 from node.inbox.answers import decision_refusal
 from node.jobs import engine
-from node.jobs.line.base import Base
+from node.jobs.line.base import Base, as_text
 from node.jobs.service.exchange import REACH_S, NoJobs, OnEvent, call_machine, receive_document, send_document
 from node.jobs.service.handover import FETCH, Handover
 from node.jobs.service.jobs import Jobs
@@ -28,7 +28,7 @@ from node.jobs.service.store import Json, Origin
 from node.jobs.state.events import Order
 from node.jobs.state.job import Job
 from node.messages.jobs import GIVE
-from node.tasks.inbox.answer_rules import session_refusal
+from node.tasks.inbox.answer_rules import naming_command, session_refusal
 
 ANSWER_S = 3.0
 """Time in which other machines must list their jobs; the rest is named as unreachable."""
@@ -213,13 +213,14 @@ class FleetJobs:
         try:
             if args is None:
                 raise Malformed("the arguments are missing")
-            reply: Mapping[str, object] | None = await self._run(verb, {name: value for name, value in args.items() if name != "cwd"}, channel)
+            if (reply := await self._run(verb, {name: value for name, value in args.items() if name != "cwd"}, channel)) is not None:
+                await send_document(channel, reply)
         except FAULTS as fault:
             if (known := mesh_error_in(fault)) is None:
                 _log.error("%s of another machine failed", verb, exc_info=fault)
-            reply = error_line(known or OurFault(f"{verb} failed because of an error in the node", hint="see its log"))
-        if reply is not None:
-            await send_document(channel, reply)
+            error = known or OurFault(f"{verb} failed because of an error in the node", hint="see its log")
+            error.message, error.hint = as_text(error.message), as_text(error.hint)
+            await send_document(channel, error_line(error))
 
     async def _run(self, verb: str, args: Json, channel: Channel) -> Json | None:
         sender, call = self._admitted(verb, channel), RemoteCall(verb, args, channel)
@@ -251,7 +252,7 @@ class FleetJobs:
         if verb not in READING and (refusal := decision_refusal(me, sender, live.task_answerers())):
             raise refusal
         if verb in WRITING and (refusal := session_refusal(me, sender, live.session_answerers())):
-            raise Refused(f"this changes files on {me.name}, so type it there; {refusal.message}", reason=refusal.reason)
+            raise Refused(f"this changes files on {me.name}, so type it there", reason=refusal.reason, hint=f"to allow it from {sender.name}, type there: {naming_command(sender)}")
         return sender
 
     async def _accepted(self, id_: str, origin: Origin | None, sender: Member, line: str) -> Json:

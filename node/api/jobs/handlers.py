@@ -29,7 +29,7 @@ from node.jobs.plan.errors import PlanError
 from node.jobs.plan.plan import Plan
 from node.jobs.plan.profile import Choice
 from node.jobs.service.exchange import DOCUMENT_BYTES_MAX
-from node.jobs.service.start import StartRequest
+from node.jobs.service.start import PARALLEL_MAX, StartRequest
 from node.jobs.service.store import Json
 from node.jobs.state.events import Order
 from node.jobs.state.job import Settings
@@ -39,8 +39,6 @@ from node.tasks.requester.placement import read_requirements
 
 PLAN_BYTES_MAX = 4 << 20
 """Size of a plan that is sent as data; a larger one is a usage error."""
-PARALLEL_MAX = 32
-"""Steps of one job that can run at the same time."""
 FOLLOW_S = 0.1
 """Least time between two events of a followed job."""
 REFRESH_S = 5.0

@@ -25,7 +25,7 @@ _BRAKES = {
 _OF_SESSIONS = ("session.status", "session.ended")
 _JOB_ENDS = {"job.ready": "", "job.accepted": "", "job.failed": "it failed", "job.cancelled": "it was cancelled", "job.blocked": "it waited for you", "job.stopped": "it stopped"}
 """Events after which a job rests, each with its words if it is not done."""
-_OF_JOBS = (*_JOB_ENDS, "job.running", "job.discarded")
+_OF_JOBS = (*_JOB_ENDS, "job.planning", "job.waiting", "job.running", "job.held", "job.discarded")
 EVENTS = (*_OF_JOBS, *(f"task.{state}" for state in sorted(FINAL)), *_OF_SESSIONS, *_BRAKES, "session.resumed", "quota.freed", "hold.off", "inbox.expired")
 """Events from which the items are made."""
 _TROUBLES = {"limited": "its quota is used up", "died": "its process died", "api_error": "the model's API failed", "stuck": "it seems stuck"}

@@ -5,6 +5,7 @@ The other machine keeps the tree in a private repository without a checkout, whi
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import tempfile
@@ -22,6 +23,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import MeshError, OurFault, Refused, Unreachable
 from mesh.base.names import base32
 from mesh.base.ports import Channel, Member
+from node.control.protocol import PROMPT_BYTES_MAX
 from node.jobs.line.base import Base
 from node.jobs.line.line import Line
 from node.jobs.line.objects import open_scratch
@@ -37,7 +39,7 @@ from node.jobs.service.exchange import (
     send_parts,
 )
 from node.jobs.service.jobs import Jobs
-from node.jobs.service.start import Brief, StartRequest
+from node.jobs.service.start import PARALLEL_MAX, Brief, StartRequest
 from node.jobs.service.store import Change, Json, Origin
 from node.jobs.state.job import Job
 from node.messages.agents import AgentSpec
@@ -77,7 +79,8 @@ def parse_gift_untrusted(args: Json) -> Gift:
         raise Malformed("this is no job; update hivemesh on both machines") from None
     base, plan = gift.base, gift.brief.plan
     is_named = base.project.isprintable() and len(base.project.encode()) <= 200 and re.fullmatch(r"([0-9a-f]{32})?", base.repository_id)
-    if not (_ID.fullmatch(gift.job) and is_commit_id(base.commit) and is_named) or (plan is not None and check_graph(plan)):
+    is_bounded = len(gift.brief.text) <= PROMPT_BYTES_MAX and 0 < (gift.brief.parallel or 1) <= PARALLEL_MAX and 0 < (gift.brief.budget_usd or 1) < math.inf
+    if not (is_bounded and _ID.fullmatch(gift.job) and is_commit_id(base.commit) and is_named) or (plan is not None and check_graph(plan)):
         raise Malformed("this job is not valid")
     return gift
 

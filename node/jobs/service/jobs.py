@@ -399,11 +399,11 @@ class Jobs:
         store = self.ports.store
         try:
             return self._json(self._runs.get(id_) or JobRun(store.get(id_), store, self), details=details)
-        except UnreadableJob as error:
+        except FAULTS as error:
             row = self._completed(store.summary(id_))
             if id_ not in store.unfinished():
                 return row
-            return row | {"state": "held", "reason": f"{error}; to give it up: hivemesh job cancel {id_[:12]}", "needs_person": True, "actions": []}
+            return row | {"state": "held", "reason": f"{error if isinstance(error, UnreadableJob | MeshError) else 'it cannot be shown'}; to give it up: hivemesh job cancel {id_[:12]}", "needs_person": True, "actions": []}
 
     def _completed(self, summary: Json) -> Json:
         me = self.ports.context.directory.me
@@ -460,6 +460,8 @@ class Jobs:
                 return await self._abandon(id_, order, with_tasks=run.stop != COPIED)
             if run.stop and order.verb != "resume":
                 raise Refused(f"job {id_[:12]} takes no orders: {run.stop}", reason="stopped", hint=f"hivemesh job resume {id_[:12]}, or hivemesh job cancel {id_[:12]}")
+            if run.origin.approval and not (is_giving_up or run.stop):
+                raise Refused(f"job {id_[:12]} has no yes of this machine yet", reason="state", hint="see hivemesh inbox")
             if run.origin.anchor != self._anchor:
                 await run.set_origin(msgspec.structs.replace(run.origin, anchor=self._anchor))
             if run.stop:

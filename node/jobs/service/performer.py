@@ -91,15 +91,17 @@ class Performer:
 
         if run.origin.caller:
             action = within_agent_limits(action)
-        if isinstance(action, RunAgent):
-            step = run.job.steps.get(action.step)
-            action = await self.history.with_lessons(origin, action, step.plan.owns if step else None)
-        elif not run.job.pending[action.id].task and (cached := await self.history.cached(origin, action, run.job.profile)):
-            return cached
+        with suppress(MeshError):  # The work goes on without its history.
+            if isinstance(action, RunAgent):
+                step = run.job.steps.get(action.step)
+                action = await self.history.with_lessons(origin, action, step.plan.owns if step else None)
+            elif not run.job.pending[action.id].task and (cached := await self.history.cached(origin, action, run.job.profile)):
+                return cached
         begin()
         event = await self.work.perform(action, site_of(run.job, run.origin), started)
         if isinstance(event, Ended) and isinstance(action, RunCommand):
-            return await self.history.checked(origin, action, run.job.profile, platform, event)
+            with suppress(MeshError):
+                return await self.history.checked(origin, action, run.job.profile, platform, event)
         return event
 
     async def _ask(self, run: JobRun, action: Ask) -> None:

@@ -19,6 +19,8 @@ from node.tasks.state.task import WORKED
 
 UNFINISHED_MAX = 32
 """Unfinished jobs of one machine; a further one is refused."""
+PARALLEL_MAX = 32
+"""Steps of one job that can run at the same time."""
 AGENT_BUDGET_USD = OPEN_MAX * BUDGET_CENTS / 100
 """Budget of a job that an agent starts: that of all the tasks that it may have at one time."""
 
