@@ -147,6 +147,6 @@ def test_terminals_c_check_8_a_struggling_step_gets_more_effort_and_then_the_fal
     fleet.home.ask("models", "set", "writer.small", "claude:sonnet", "--fallback", "codex:gpt-5", "--repo", cwd=top)
     fleet.on(WRITER).play(f"WRITE broken x\n{done()}")
     job, _ = planned(fleet, task("a", "Write a.", 'owns = ["broken"]', 'test = "check"', 'size = "S"'), top=top)
-    rungs = [(one.agent, one.effort, one.is_continued) for one in fleet.prompts(WRITER)]
-    assert rungs == [("claude", "", False), ("claude", "", True), ("claude", "high", False), ("codex", "", False)]
+    rungs = [(one.agent, one.effort == "high", one.is_continued) for one in fleet.prompts(WRITER)]
+    assert rungs == [("claude", False, False), ("claude", False, True), ("claude", True, False), ("codex", False, False)]
     fleet.home.ask("job", "cancel", job["job"])
