@@ -59,7 +59,7 @@ class TaskHook(Hook):
             if text := refusal(self._report["cwd"] or os.getcwd(), self._report["tool"], self._fields.get("tool_input"), letters):
                 return text
             self._report["decision"] = decision
-        if finish := read_object(f"{self._home.gate_dir}/finish.json"):
+        if (path := self._setting("finish", "")) and (finish := read_object(path)):
             try:
                 os.makedirs(f"{self._setting('reports', '')}/told")
             except OSError:

@@ -61,7 +61,10 @@ class Conversation:
         item = {"type": "command_execution", "command": command}
         tell(self.reply({"type": "tool_use", "id": "t", "name": "Bash", "input": {"command": command}}), {"type": "item.started", "item": item})
         asked = json.dumps({"session_id": self.id, "cwd": os.getcwd(), "hook_event_name": "PreToolUse", "tool_name": "Bash", "tool_input": {"command": command}})
-        gate = subprocess.run([sys.executable, "-I", "-S", f"{HOME}/.hivemesh-gate/start.py", AGENT], input=asked, capture_output=True, text=True, check=True)
+        for _ in range(5):  # On a very busy machine the gate may run out of time; a model would try again too.
+            gate = subprocess.run([sys.executable, "-I", "-S", f"{HOME}/.hivemesh-gate/start.py", AGENT], input=asked, capture_output=True, text=True, check=True)
+            if "could not check this call" not in gate.stdout:
+                break
         verdict = json.loads(gate.stdout or "{}").get("hookSpecificOutput", {})
         if verdict.get("permissionDecision") in ("deny", "ask"):
             return verdict["permissionDecisionReason"]

@@ -151,7 +151,7 @@ class ActionRun:
         demand = self._demand(spec)
         seat = await self._take_seat(demand)
         if isinstance(seat, NoSeat):
-            return self._without_task("; ".join(filter(None, (seat.why, spec.step and spec.step.note))))
+            return self._without_task("; ".join(filter(None, (seat.why, spec.step.note if spec.step else ""))))
         try:
             content = await content_of(self._context, self._site.top, action)
             task = await shared.submitter.record(self._site, self._key(number), seated(spec, action, content, seat, before), seat, content)

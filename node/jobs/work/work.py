@@ -75,7 +75,7 @@ class Work:
         except* (MeshError, OSError) as group:
             reason = _sentence(group)
             _log.warning("action %s failed: %s", action.id, reason)
-            found = Judged(id=action.id, passed=False, reasons=(reason,)) if isinstance(action, AskModel) else Failed(id=action.id, reason=reason)
+            found = Judged(id=action.id, passed=False, reasons=(reason,), is_answered=False) if isinstance(action, AskModel) else Failed(id=action.id, reason=reason)
         return found
 
     async def _run(self, action: RunAgent | RunCommand, site: JobSite, started: Callable[[Started], Awaitable[None]] | None) -> Ended:

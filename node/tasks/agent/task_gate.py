@@ -27,6 +27,8 @@ from node.tasks.state.task import Task
 LDD_S = 5.0
 """Seconds for listing Python's shared libraries; after them only those of the system are in the sandbox."""
 PYTHON = os.path.realpath(sys.executable)
+FINISH_FILE = f"{GATE}/finish.json"
+"""File in the home of a job's agent that tells its hook that the budget is used up."""
 _ENTRY = "node.hooks.task_hook"
 HOOK_MODULES = marshal.dumps(collect(_ENTRY, IMPORTER))
 _CANNOT_START = "HiveMesh denied this call: its gate cannot start in this task."
@@ -64,7 +66,7 @@ def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: s
         task_lines(settings.rules, trusted=context.is_mine(task.key.requester) and not task.request),
         danger=settings.danger,
         protected=[f"{home}/{name}" for home in homes for name in (GATE, QUESTIONS)],
-        hook={"ask": ["/bin/sh", "-c", HOOK, "ask", str(int(wait_s))], "reports": f"{inside_home}/{QUESTIONS}", **_reader_settings(task, homes)},
+        hook={"ask": ["/bin/sh", "-c", HOOK, "ask", str(int(wait_s))], "reports": f"{inside_home}/{QUESTIONS}", **_step_settings(task, homes)},
         tree=None if task.spec.tree is None else f"{folder}/tree",
         project=task.spec.project,
         start=start,
@@ -82,12 +84,12 @@ def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: s
     )
 
 
-def _reader_settings(task: Task, homes: list[str]) -> dict[str, list[str]]:
-    """Return the hook's setting with the only files that an agent may write if it must only read."""
-    step = task.spec.step
-    if step is None or not step.read_only:
+def _step_settings(task: Task, homes: list[str]) -> dict[str, object]:
+    """Return the hook's settings for a job's agent: where its order to finish appears, and the only files that it may write if it must only read."""
+    if (step := task.spec.step) is None:
         return {}
-    return {"letters": [f"{home}/{name}" for home in dict.fromkeys((*reversed(homes), *map(os.path.realpath, homes))) for name in step.letters]}
+    letters = [f"{home}/{name}" for home in dict.fromkeys((*homes, *map(os.path.realpath, homes))) for name in step.letters]
+    return {"finish": f"{homes[-1]}/{FINISH_FILE}", **({"letters": letters} if step.read_only else {})}
 
 
 def hook_start(hook: str, arguments: str) -> str:

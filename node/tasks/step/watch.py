@@ -10,11 +10,12 @@ from pathlib import Path
 
 import trio
 
-from node.agents.catalog import GATE, QUESTIONS
+from node.agents.catalog import QUESTIONS
 from node.gate.storage import write_object
 from node.messages.steps import StepSpec
 from node.system.processes import stat_fields
 from node.tasks.agent.monitor import AgentMonitor
+from node.tasks.agent.task_gate import FINISH_FILE
 from node.tasks.launcher.kill import task_processes
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -105,6 +106,6 @@ async def watch_step(context: TaskContext, task: Task, is_asking: Callable[[], b
             if not is_told and (what := budget_used(step, calls + 1, elapsed_s)):
                 is_told = True
                 with suppress(OSError):
-                    write_object(f"{context.folder_of(task.key)}/home/{GATE}/gate/finish.json", {"text": FINISH.format(what=what)}, durable=False)
+                    write_object(f"{context.folder_of(task.key)}/home/{FINISH_FILE}", {"text": FINISH.format(what=what)}, durable=False)
             with trio.move_on_after(0 if has_output else LOOK_S):
                 await news.wait()

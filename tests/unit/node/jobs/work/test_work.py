@@ -70,7 +70,7 @@ async def test_slots_of_all_machines_are_kept_full_and_a_waiting_action_can_be_c
         ends = []
         for action in actions:
             ends.append(site.begin(action))
-            await eventually(lambda action=action: action.id in site.started or site.work.waiting(action.id))
+            await eventually(lambda action=action: action.id in site.started or (action in actions[2:] and site.work.waiting(action.id)))
         assert {site.started[action.id].name for action in actions[:2]} == {"laptop", "mini"}
         assert site.work.waiting(actions[2].id) == "waits for a free slot"
         assert await site.work.perform(Cancel(id="c1", action=actions[2].id), site.job) == Done(id="c1")
