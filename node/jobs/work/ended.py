@@ -53,12 +53,14 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
     output = await read_output(context, task, OUTPUT_BYTES_MAX if keeps_more else 2 * TAIL_BYTES_MAX, STDERR if task.spec.agent else 0)
     output = await trio.to_thread.run_sync(redact, output) if output else ""
     code = f"exit code {task.exit_code}" if task.reason == "exit" else ""
+    # Only an agent's error is foreign text; the other sentences may have a command with a path, to be typed as it is.
+    detail = _ADVICE.sub("", redact(task.detail) if task.reason == "agent" else task.detail)
     cost_micro = report.cost_micro if agent is None or agent.cost_micro is None else agent.cost_micro
     return Ended(
         id=action,
         outcome=outcome,
         task=task.text_id,
-        reason="" if outcome == "ok" else redact("; ".join(filter(None, (code, _ADVICE.sub("", task.detail).rstrip(". "))))) or task.state,
+        reason="" if outcome == "ok" else "; ".join(filter(None, (code, detail.rstrip(". ")))) or task.state,
         commit=task.result.tip if task.result and task.result.ref else commit,
         message=agent.message if agent else "",
         tail=output.encode()[-TAIL_BYTES_MAX:].decode("utf-8", "ignore"),

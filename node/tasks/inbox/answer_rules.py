@@ -110,7 +110,8 @@ def waiting_body(task: Task, digest_shown: bytes, *, requester: Member | None, w
         work = "planners and reviewers" if step.read_only and sandbox == "none" else "agents and commands"
         work = f"wants to run all {work} of job {step.job[:12]} in {task.spec.project or 'a repository'} on {worker}"
         what = escaped_exactly(f"{who} {work}, {'WITHOUT A SANDBOX' if sandbox == 'none' else f'in a sandbox ({sandbox})'}{step.title and f': {step.title}'}")
-        command = truncate(command, SHOWN_BYTES_MAX // 4)
+        first = truncate(command, SHOWN_BYTES_MAX // 4) if task.spec.agent is None else task.spec.agent.agent
+        command = escaped_exactly(f"{first}  # step {step.step}, the first there")
     clipped = (what, command) if full else (truncate(what, WHAT_BYTES_MAX), truncate(command, SHOWN_BYTES_MAX))
     return WaitingBody(
         kind="task",

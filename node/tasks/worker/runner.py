@@ -285,6 +285,10 @@ class TaskRunner:
             collected_bytes = exit_.collected and result_bytes(self._context, task)
             if has_result(task.spec) and exit_.outcome not in NOT_RUN:
                 note = keep_uncollected(self._context, task, collected=bool(collected_bytes))
+            if task.spec.step is not None and task.spec.agent is None and exit_.outcome == "exited" and exit_.code:
+                from node.tasks.step.report import missing_programs
+
+                note += hidden_note(self._context, task, missing_programs(self._context, task, exit_.output_bytes))
             if exit_.outcome == "timed_out" and task.key in self._asking:
                 note = f"the agent was waiting for a person's answer. {note}"
             self._asking.discard(task.key)

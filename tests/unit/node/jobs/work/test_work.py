@@ -62,6 +62,16 @@ async def test_terminals_b31_a_command_runs_once_on_this_machine_and_sees_no_tok
         assert isinstance(await site.work.perform(site.command("true", commit="1" * 40), site.job), Failed)
 
 
+@soak
+async def test_a_check_whose_program_the_sandbox_hides_says_how_to_show_it(tmp_path: Path):
+    async with open_site(tmp_path) as site:
+        tool = tmp_path / "laptop-bin/mytool"
+        tool.write_text("#!/bin/sh\n")
+        tool.chmod(0o755)
+        ended = await site.run(site.command("true && mytool --check", is_check=True))
+        assert ended.reason.startswith(f"exit code 127; {tool} exists but is hidden by the sandbox; to show it, there: hivemesh config set tasks.sandbox_read /")
+
+
 async def test_slots_of_all_machines_are_kept_full_and_a_waiting_action_can_be_cancelled(tmp_path: Path):
     async with open_site(tmp_path, 2, sandbox=False) as site:
         for number in (0, 1):
