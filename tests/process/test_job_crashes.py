@@ -15,7 +15,8 @@ import pytest
 
 from mesh.base.errors import MeshError
 from node.tasks.launcher.executor_handle import read_executor_process
-from tests.process.jobs import WRITER, Fleet, open_fleet
+from tests.fakes.agents import needs
+from tests.process.jobs import PLANNER, REVIEWER, WRITER, Fleet, done, letter, open_fleet, verdict
 from tests.process.nodes import Node, git, until
 
 pytestmark = pytest.mark.soak
@@ -65,7 +66,7 @@ def job_in(fleet: Fleet, top: Path) -> str:
     return job
 
 
-def drive(fleet: Fleet, top: Path, job: str, meanwhile: Callable[[], object]) -> dict[str, Any]:
+def drive(fleet: Fleet, top: Path, job: str, meanwhile: Callable[[], object], words: str = WORDS) -> dict[str, Any]:
     """Answer a job's question from another machine and accept it, repeating each command that a fault has cut off."""
 
     def look() -> dict[str, Any] | None:
@@ -74,7 +75,7 @@ def drive(fleet: Fleet, top: Path, job: str, meanwhile: Callable[[], object]) ->
             shown = fleet.show(job)
             assert shown["state"] not in ("failed", "cancelled"), shown
             for item in shown["inbox"]:
-                fleet.call("answer", fleet.nodes[2], id=item, answer=WORDS)
+                fleet.call("answer", fleet.nodes[-1], id=item, answer=words)
             if shown["state"] == "ready":
                 fleet.call("job.accept", job=job, cwd=str(top))
             return shown if shown["state"] == "accepted" else None
@@ -108,6 +109,27 @@ def test_agents_c_check_5_terminals_b_check_6_the_home_is_killed_at_every_event(
     shown = drive(fleet, top, job_in(fleet, top), lambda: is_dead(home) and restart(home, log, "jobs", moment, number))
     restart(home)
     check_end(fleet, top, shown, log, "home", 25)
+
+
+@pytest.mark.parametrize("real", [False, pytest.param(True, marks=needs("claude", "codex"))], ids=["scripted", "real"])
+def test_terminals_b_check_6_the_home_of_a_goal_is_killed_at_every_event(tmp_path: Path, real: bool) -> None:
+    """Planner, gate, writer, check, a review with a finding, and the full check."""
+    plan = 'goal = "b"\ndecided = []\nout_of_scope = []\n[[task]]\nid = "b"\nowns = ["b.txt", "c.txt"]\nbrief = "write b"\nhow = { test = "check" }\n'
+    with open_fleet(tmp_path, nodes=2, real=real, settings="hive.distil = false") as fleet:
+        home, log = fleet.home, tmp_path / "log"
+        fleet.on(PLANNER).play(letter("plan.toml", plan))
+        fleet.on(WRITER).play(f"WRITE b.txt first\n{done()}", f"WRITE b.txt second\n{done()}")
+        fleet.on(REVIEWER).play(verdict("changes", "write it again"), verdict("approve"))
+        home.ask("profile", "edit", "check", "test -s a.txt", "--anyway", cwd=fleet.shop)
+        restart(home, log, "jobs", "after", 1)
+        assert home.first_line()
+        with pytest.raises((MeshError, OSError)):
+            fleet.call("job.start", cwd=str(fleet.shop), text="b")
+        home.end(None)
+        drive(fleet, fleet.shop, job_in(fleet, fleet.shop), lambda: is_dead(home) and restart(home, log, "jobs", "after", 1), "approve")
+        points, turns = log.read_text().splitlines(), [len(fleet.prompts(role)) for role in (PLANNER, WRITER, REVIEWER)]
+        print("", *(f"goal\t{point}" for point in points), f"= goal: {len(points)} points; accepted; turns of planner, writer and reviewer {turns}", sep="\n")
+        assert ((fleet.shop / "b.txt").read_text(), turns, len(points) >= 20) == ("second\n", [1, 2, 2], True)
 
 
 @pytest.mark.parametrize("victim", [0, 1], ids=["home", "worker"])

@@ -45,7 +45,7 @@ def item_of(node: Node, job: str) -> dict[str, Any]:
 
 def waits_for(file: Path) -> str:
     """A command that notes each of its starts beside a file, and ends when that exists."""
-    return f"echo x >> {file}.starts; while [ ! -e {file} ]; do sleep 0.1; done; echo done > out.txt"
+    return f"echo x >> {file}.starts; for _ in $(seq 3000); do [ -e {file} ] && break; sleep 0.1; done; echo done > out.txt"
 
 
 def starts(file: Path) -> int:
@@ -265,7 +265,8 @@ def test_an_unwatched_end_is_a_notice_and_a_restored_backup_does_not_run_the_job
         folder, first, second = repository(laptop), tmp_path / "first", tmp_path / "second"
         job = start(laptop, folder, step("one", waits_for(first)), step("two", waits_for(second), after=["one"]))
         until("the first step runs", lambda: starts(first))
-        assert "jobs" in laptop.fault("leave", code=5)["message"]
+        with pytest.raises(MeshError, match="tasks or jobs are unfinished"):
+            ask(laptop, "leave")
         file = laptop.ask("backup", str(tmp_path), **SEALED)["file"]
         first.touch(), second.touch()
         until("the notice arrives", lambda: [one for one in posted if f"job {job[:12]} is ready".encode() in one.body])
