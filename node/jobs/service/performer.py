@@ -36,7 +36,7 @@ def history_origin(job: Job, origin: Origin) -> HistoryOrigin:
 
 def site_of(job: Job, origin: Origin) -> JobSite:
     """Return a job as its tasks know it."""
-    return JobSite(job=job.id, top=Path(origin.base.top), by_agent=bool(origin.caller))
+    return JobSite(job=job.id, top=Path(origin.base.top), title=job.text.partition("\n")[0], by_agent=bool(origin.caller))
 
 
 def remaining(job: Job, now: float) -> tuple[list[Remaining], int]:
