@@ -23,6 +23,7 @@ PARTS_MAX = 20
 PATTERNS_MAX = 64
 VERIFIERS_MAX = 10
 PLACEHOLDERS_MAX = 32
+USD_MAX = 100_000
 WISHES = ("os=linux", "os=macos", "gpu", *(f"agent={agent}" for agent in AGENTS))
 """The values of ``where``; the module that places tasks loads too slowly to be asked."""
 _NAME = re.compile(r"\w[\w.-]{0,63}")
@@ -56,7 +57,7 @@ def find_problems(plan: Plan, profile: Profile | None, known: Collection[str] = 
     """List problems with their places, such as ``("steps", 2, "after")``. Coverage and size are checked only with a profile."""
     if len(plan.steps) > STEPS_MAX or len(plan.parts) > PARTS_MAX:
         return [Problem((), f"a plan has at most {STEPS_MAX} tasks and {PARTS_MAX} parts; split it into several jobs")]
-    found = [_names(plan, known), _order(plan), *(_step(step, ("steps", at)) for at, step in enumerate(plan.steps))]
+    found = [_names(plan, known), _order(plan), _budgets(plan), *(_step(step, ("steps", at)) for at, step in enumerate(plan.steps))]
     found += (_paths(part.name, part.owns, ("parts", at, "owns")) for at, part in enumerate(plan.parts))
     if by_agent:
         found.append(_rights(plan))
@@ -124,6 +125,13 @@ def _order(plan: Plan) -> Iterator[Problem]:
         for other in step.after:
             if stages.get(other, 0) > step.stage:
                 yield Problem(("steps", at, "after"), f"{quoted(step.name)} of stage {step.stage} cannot come after {quoted(other)} of stage {stages[other]}")
+
+
+def _budgets(plan: Plan) -> Iterator[Problem]:
+    """Check the amounts of a plan that came as data, and not through the grammar; setting aside a negative one would add money."""
+    amounts = (plan.budget_usd, *(one.budget_usd for step in plan.steps for one in (step, *step.verify)))
+    if not all(usd is None or 0 < usd <= USD_MAX for usd in amounts):
+        yield Problem((), f"'budget_usd' is a number above 0 and up to {USD_MAX}")
 
 
 def _step(step: StepPlan, place: Place) -> Iterator[Problem]:

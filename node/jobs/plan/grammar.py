@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from mesh.base.errors import Usage
 from mesh.base.printable import one_line
-from node.jobs.plan.checks import find_problems
+from node.jobs.plan.checks import USD_MAX, find_problems
 from node.jobs.plan.document import read_document_untrusted
 from node.jobs.plan.errors import PROBLEMS_MAX, Place, PlanError, Problem, quoted
 from node.jobs.plan.fields import Fields
@@ -23,7 +23,6 @@ from node.jobs.plan.profile_keys import override
 RETRIES_MAX = 4
 """Retries of a step, which has five attempts at most."""
 PARALLEL_MAX = 32
-_USD_MAX = 100_000
 _WEEK_S = 7 * 86400
 _VERIFIER_KINDS: dict[str, Literal["run", "model", "agent"]] = {"run": "run", "command": "run", "brain": "model", "model": "model", "agent": "agent"}
 _UNUSED_OF_PLAN = ("max_readers", "max_bounces")
@@ -249,7 +248,7 @@ def _after(fields: Fields) -> tuple[str, ...]:
 
 
 def _budget(fields: Fields) -> float | None:
-    return fields.number("budget_usd", low=0.0001, high=_USD_MAX)
+    return fields.number("budget_usd", low=0.0001, high=USD_MAX)
 
 
 def _retries(fields: Fields) -> int | None:

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from node.jobs.plan.patterns import is_exact, matches
 
 PROTECTED = (
-    ".claude/**", ".mcp.json", ".codex/**", ".agents/**", "**/CLAUDE.md", "**/CLAUDE.local.md", "**/AGENTS.md", "**/AGENTS.override.md",
+    "**/.claude/**", "**/.mcp.json", "**/.codex/**", "**/.agents/**", "**/CLAUDE.md", "**/CLAUDE.local.md", "**/AGENTS.md", "**/AGENTS.override.md",
     ".github/workflows/**", ".github/actions/**", ".gitlab-ci.yml", ".circleci/**", ".buildkite/**", "Jenkinsfile", "azure-pipelines.yml",
     ".githooks/**", ".husky/**", ".pre-commit-config.yaml", "**/.cargo/**", "**/rust-toolchain", "**/rust-toolchain.toml",
     ".hivemesh/**",
