@@ -6,8 +6,12 @@ import posixpath
 import unicodedata
 from collections.abc import Iterable
 
+from mesh.base.errors import Refused
+
 ALIASES_MAX = 64
 """Names through links that are followed for one path; further ones are ignored."""
+FOLLOWED_MAX = 200_000
+"""Links that are followed for all paths of one result; with more it is not merged."""
 
 
 def folded(path: str) -> str:
@@ -27,6 +31,7 @@ class Links:
     def __init__(self, targets: Iterable[tuple[str, str]]) -> None:
         self._to: dict[str, set[str]] = {}
         self._through: dict[str, set[str]] = {}
+        self._followed = 0
         for path, content in targets:
             target = posixpath.normpath(posixpath.join(posixpath.dirname(path), content))
             if target == "." or target.startswith(("/", "../")):
@@ -36,12 +41,15 @@ class Links:
                 self._through.setdefault(folded(target), set()).add(path)
 
     def names(self, path: str) -> list[str]:
-        """List a file's path, and all paths whose content changes with it."""
+        """List a file's path, and all paths whose content changes with it; raises Refused beyond FOLLOWED_MAX."""
         found = [path]
         for name in found if self._to else ():
             parts = name.split("/")
             more = set(self._through.get(folded(name), ()))
             for count in range(1, len(parts) + 1):
                 more |= {"/".join((link, *parts[count:])) for link in self._to.get(folded("/".join(parts[:count])), ())}
+            self._followed += len(more)
+            if self._followed > FOLLOWED_MAX:
+                raise Refused("too many symbolic links lead to the changed files", reason="limit")
             found += sorted(more.difference(found))[: ALIASES_MAX - len(found)]
         return found
