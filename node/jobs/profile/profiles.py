@@ -138,7 +138,7 @@ class Profiles:
         await self.copy(repository := await self.find(top))
         return profile if (profile := self._complete(repository, overrides)).check else None
 
-    async def wait(self, top: Path, overrides: Mapping[str, object]) -> Profile:
+    async def wait(self, top: Path, overrides: Mapping[str, object], *, by_agent: bool = False) -> Profile:
         """Return the profile of a planned job, after a detection and a person's yes if there is none.
 
         Raises:
@@ -152,7 +152,7 @@ class Profiles:
         live.waiting.append(top)
         try:
             if not (self.record(repository).is_proposed or self.record(repository).is_in_use):
-                self.detect(repository)
+                self.detect(repository, by_agent=by_agent)
             while not (profile := self._complete(repository, overrides)).check:
                 if live.rejections != rejections:
                     raise Refused("the repository's profile was rejected", reason="no_profile", hint=SET_CHECK)
