@@ -335,7 +335,7 @@ class Jobs:
             await self._wait_approval(run)
         if run.job.profile is None and run.job.state not in ENDED and not run.job.settings.plan_only:
             try:
-                profile = await self.ports.profiles.wait(top, run.job.plan.profile)
+                profile = await self.ports.profiles.wait(top, run.job.plan.profile, by_agent=bool(run.origin.caller))
             except (Refused, Usage) as error:
                 await run.insist(partial(run.fail, error.message))
             else:

@@ -69,9 +69,11 @@ class StartRequest:
     may_set_up: bool = False
 
     def brief(self) -> Brief:
-        """Return its content, within the limits of its agent."""
+        """Return its content, within the limits of its agent; raises Refused if an agent's plan has a profile."""
         plan, parallel, budget_usd = self.plan, self.parallel, self.budget_usd
         if self.agent is not None:
+            if plan is not None and plan.profile:
+                raise Refused("an agent's job is held to the repository's profile, and this file has a [profile]", reason="agent_caller", hint=f"remove that table, or {RUN_IT_YOURSELF}")
             parallel = min(parallel or (plan and plan.parallel) or OPEN_MAX, OPEN_MAX)
             budget_usd = min(budget_usd or (plan and plan.budget_usd) or AGENT_BUDGET_USD, AGENT_BUDGET_USD)
         return Brief(self.text if plan is None else plan.goal or plan.name or self.name or "a task file", plan, parallel, budget_usd, self.settings)
