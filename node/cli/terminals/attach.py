@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import select
 from typing import Any
 
@@ -16,6 +17,8 @@ from node.cli.terminals.node_link import NodeLink
 from node.cli.terminals.prefix_key import parse_prefix
 from node.messages.attach import CELLS_MAX
 
+_JOB = re.compile(r"[a-z2-7]{8,26}(/[\w.-]+)?")
+
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``attach``."""
@@ -27,7 +30,12 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _attach(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.id is None:  # The entry point turns a bare ``attach`` into ``tui``.
         raise Usage("attach --watch needs a terminal to watch", hint="hivemesh attach ID --watch")
-    return attach(console, arguments.id, watch=arguments.watch)
+    try:
+        return attach(console, arguments.id, watch=arguments.watch)
+    except MeshError as error:
+        if error.kind == "unknown_terminal" and _JOB.fullmatch(arguments.id):
+            error.hint = f'{error.hint}. A job has no terminal; to talk to one: hivemesh job say {arguments.id} "TEXT"'
+        raise
 
 
 def attach(console: Console, terminal: str, *, watch: bool = False) -> int:

@@ -46,7 +46,7 @@ class Passes:
 
     async def _key(self, origin: Origin, action: RunCommand, profile: Profile | None) -> bytes | None:
         """Hash all that decides the result; None for a command that is always run."""
-        if not action.is_check or action.is_unproved or action.quotes or (tree := await self._tree(origin, action.commit)) is None:
+        if not action.is_check or action.must_run or action.is_unproved or action.quotes or (tree := await self._tree(origin, action.commit)) is None:
             return None
         commands = msgspec.structs.replace(profile or Profile(), models={})
         place = action.placement

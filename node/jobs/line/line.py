@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -92,10 +92,10 @@ class Line:
         except MeshError:
             return False
 
-    async def remove(self) -> None:
-        """Delete the job's refs, so that ``git gc`` frees its objects; a repository that is gone is no error."""
+    async def remove(self, tasks: Iterable[str] = ()) -> None:
+        """Delete the refs of the job and its tasks, so that ``git gc`` frees its objects; a repository that is gone is no error."""
         try:
-            await self.refs.remove()
+            await self.refs.remove(tasks)
         except MeshError as fault:
             _log.info("the refs of job %s were not deleted: %s", self.job, fault.message)
 

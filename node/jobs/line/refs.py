@@ -13,7 +13,7 @@ from pathlib import Path
 
 from node.jobs.line.objects import DURABLE
 from node.tasks.git.command import Git, GitFailed
-from node.tasks.state.result import REFS
+from node.tasks.state.result import REFS, ref_of
 
 _RESULT = re.compile(rf"{REFS}[a-z2-7]+(-\d+)?")
 _CONFIG = {**DURABLE, "core.filesRefLockTimeout": "5000", "core.packedRefsTimeout": "5000"}
@@ -62,10 +62,10 @@ class JobRefs:
             return found == new
         return True
 
-    async def remove(self) -> None:
-        """Delete all refs of the job, and those of its tasks' results."""
+    async def remove(self, tasks: Iterable[str] = ()) -> None:
+        """Delete all refs of the job, those of the results that it kept, and those of some tasks."""
         refs = await self.read(REFS.rstrip("/"))
         own = [ref for ref in refs if ref.startswith(self.prefix)]
         kept = {refs[ref] for ref in own if ref.startswith(f"{self.prefix}keep/")}
-        results = [ref for ref, commit in refs.items() if commit in kept and _RESULT.fullmatch(ref)]
+        results = {ref for ref, commit in refs.items() if commit in kept and _RESULT.fullmatch(ref)} | {ref_of(task, 1) for task in tasks}
         await self.change(f"delete {ref}" for ref in (*own, *results, *(f"{ref}-left" for ref in results)) if ref in refs)

@@ -90,6 +90,7 @@ class RunCommand(_Action, frozen=True, kw_only=True):
     Attributes:
         quotes: Put into files of the task.
         is_check: Its changes are dropped, and a pass for the same tree, command and platform is taken from the history.
+        must_run: A check whose earlier pass says nothing, because it is not about files.
         is_unproved: Found in the repository and not agreed to, so it needs a sandbox and gets no private files.
         expects_failure: It is meant to be red, so its failure teaches nothing.
     """
@@ -104,6 +105,7 @@ class RunCommand(_Action, frozen=True, kw_only=True):
     quotes: tuple[Quote, ...] = ()
     timeout_s: int | None = None
     is_check: bool = False
+    must_run: bool = False
     is_unproved: bool = False
     expects_failure: bool = False
     is_begun: bool = False
