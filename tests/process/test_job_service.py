@@ -278,3 +278,10 @@ def test_an_unwatched_end_is_a_notice_and_a_restored_backup_does_not_run_the_job
             assert (row["state"], "restored" in row["reason"], starts(first), starts(second)) == ("held", True, 1, 1)
             laptop.ask("doctor", "--accept-restore")
             laptop.end()
+
+
+@pytest.mark.soak
+def test_the_steps_of_a_given_job_avoid_the_machine_that_gave_it(fleet: list[Node]) -> None:
+    laptop, _ = fleet
+    job = start(laptop, repository(laptop, "avoided"), step("one", "true"), step("two", "true"), on="mini")
+    assert [one["name"] for one in ask(laptop, "job.follow", job=job)["steps"]] == ["mini", "mini"]

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+import msgspec
 import trio
 
 from mesh.base.errors import MeshError, Refused
@@ -91,6 +92,8 @@ class Performer:
 
         if run.origin.caller:
             action = within_agent_limits(action)
+        if run.origin.given_by:  # That machine is about to sleep.
+            action = msgspec.structs.replace(action, placement=msgspec.structs.replace(action.placement, avoid=(*action.placement.avoid, run.origin.given_by)))
         with suppress(MeshError):  # The work goes on without its history.
             if isinstance(action, RunAgent):
                 step = run.job.steps.get(action.step)
