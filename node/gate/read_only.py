@@ -18,8 +18,8 @@ _BUILT_IN = ("", "cd", "type", ":", "read", "exit", "set", "apply_patch")
 _WRAPPERS = (*SHELLS, "xargs", "timeout", "env", "command", "time")
 _PLACES = ("", "/bin", "/usr/bin", "/reading")
 _GIT = ("status", "log", "diff", "show", "blame", "grep", "rev-parse", "rev-list", "ls-files", "ls-tree", "cat-file", "describe", "shortlog", "merge-base")
-_STARTS = ("--pre", "--hostname-bin", "--compress-program", "--open-files-in-pager", "--exec-path", "--config-env")
-"""Options that start another program."""
+_STARTS = ("--pre", "--hostname-bin", "--compress-program", "--open-files-in-pager", "--exec-path", "--config-env", "--git-dir", "--bare")
+"""Options that start another program, or make git obey settings in the tree."""
 _DENIED = "HiveMesh denied this call: this task only reads, and {}. Use cat, grep, find, ls, sed -n or git log, diff and show; results of tests are in your prompt."
 
 
@@ -38,16 +38,24 @@ def refusal(cwd: str, tool: str, tool_input: object, letters: list[str]) -> str:
     return ""
 
 
+def _starts_program(word: str) -> bool:
+    """Return whether a word is one of these options, which may be abbreviated."""
+    name = word.partition("=")[0]
+    return (word.startswith(_STARTS) and not word.startswith("--pretty")) or (len(name) > 3 and any(option.startswith(name) for option in _STARTS))
+
+
 def _only_reads(command: Invocation) -> bool:
     words, name, given = command.words, command.program, command.arguments
     if words and (is_unknown(words[0]) or words[0].rpartition("/")[0] not in _PLACES):
         return False
-    if any(word.startswith(_STARTS) and not word.startswith("--pretty") for word in words) or (words and command.assignments):
+    if any(map(_starts_program, words)) or (words and command.assignments):
         return False
     if name in _WRAPPERS:
         # A shell must have its code in the call, where it was read, and not in a file.
         return command.wraps and (name not in SHELLS or words[1:2] in (["-c"], ["-lc"]))
     if name == "git":
+        if "grep" in given.operands[:1] and any(word[:1] == "-" and "O" in word and word[:2] != "--" for word in words):
+            return False
         return "".join(given.operands[:1]) in _GIT and "-c" not in given.global_options and not any(word.startswith(("-O", "--output")) for word in words)
     if name == "sed":
         return list(given.options) == ["-n"] and not "".join(given.operands[:1]).strip("0123456789,$p;")

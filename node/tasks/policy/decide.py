@@ -85,7 +85,7 @@ def decide(settings: RunSettings, me: Member, requester: Member | None, spec: Ta
         return Deny("other_person", f"{me.name} runs the steps of jobs only for the machines of its owner")
     if spec.step.is_unproved and not sandbox:
         return Deny("sandbox", f"{me.name} has no sandbox, which a command or setup script needs that nobody has agreed to")
-    if requester.node == me.node and settings.runs == "ask":
+    if requester.node == me.node and settings.runs == "ask" and not by_agent:
         settings = dataclasses.replace(settings, runs="mine")  # The person started the job here.
     verdict = _decide_run(settings, me, requester, spec, sandbox=sandbox, by_agent=by_agent or spec.step.read_only)
     if isinstance(verdict, Deny) or not (sandbox and (spec.step.read_only or spec.step.is_unproved)):

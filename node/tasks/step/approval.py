@@ -19,6 +19,6 @@ def with_approval(context: TaskContext, requester: NodeId, spec: TaskSpec, verdi
     for task in context.store.asked(step.job):
         seen = task.spec.step
         is_same = seen is not None and (task.key.requester, seen.job, task.spec.repository) == (requester, step.job, spec.repository)
-        if seen and is_same and any(hop.state == _ACCEPTED for hop in task.hops) and (not is_unprotected or (seen.read_only and not task.caps.sandbox)):
+        if seen and is_same and any(hop.state == _ACCEPTED for hop in task.hops) and is_unprotected == (seen.read_only and not task.caps.sandbox):
             return Allow(verdict.caps)
     return verdict

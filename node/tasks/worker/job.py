@@ -41,6 +41,8 @@ from node.tasks.worker.setup_script import INSIDE_HOME, INSIDE_TREE, setup_comma
 
 Prepare = Callable[[TaskContext, Task, Mapping[str, str], Path, Path, str], AgentSetup]
 """Returns a task's command, as :func:`prepare_agent` does."""
+_READER_ENV = {"GIT_CONFIG_PARAMETERS": "'safe.bareRepository=explicit' 'core.fsmonitor='"}
+"""Variables of an agent that only reads: a result can make a folder look like a repository, whose settings name programs."""
 
 
 def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = None, lessons: str = "", prepare: Prepare = prepare_agent) -> JobSpec:
@@ -71,7 +73,7 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
     tree, home = (folder / "tree", env["HOME"]) if context.sandbox == "none" else (Path(_stable_tree(task)), INSIDE_HOME)
     agent_setup = prepare(context, task, env, cwd, tree, home)
     # Sent variables and an agent's login are for the command alone, not for the setup script or the collect step.
-    own = {**env, **{name: os.fsdecode(value) for name, value in variables.items()}, **agent_setup.env}
+    own = {**env, **{name: os.fsdecode(value) for name, value in variables.items()}, **agent_setup.env, **(_READER_ENV if _only_reads(task) else {})}
     if tty := task.spec.tty if task.spec.kind == KIND_TTY else None:
         own["TERM"] = known_term(tty.term)
     binds, network = (*task_binds(str(folder)), *agent_setup.binds), task.caps.network_of(settings.network)
