@@ -142,7 +142,7 @@ class JobModels(Models):
             script = verdict("approve") if new.has([REVIEWER]) or new.has([VERIFIER]) else ""
             if rule is not None:
                 script = rule.scripts.pop(0) if len(rule.scripts) > 1 else rule.scripts[0]
-            elif _STEP.search(new.text):
+            elif _STEP.search(new.text) and not new.has([REVIEWER]):
                 script = new.text
             new.steps = [_translated(*step) for step in _STEP.findall(script)]
             self.turns.append(new)

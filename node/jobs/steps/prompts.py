@@ -116,6 +116,13 @@ def quoted(source: str, text: str, bytes_max: int = QUOTED_BYTES_MAX) -> str:
     return f"From {one_line(source)}{' (its end)' if is_cut else ''}:\n{body}"
 
 
+def fenced(source: str, text: str) -> str:
+    """Set text off word for word under its source, between fences that are longer than any in it."""
+    text = _CONTROL.sub("?", text.replace("\r\n", "\n")).strip("\n")
+    fence = "`" * max(3, 1 + max(map(len, re.findall("`+", text)), default=0))
+    return f"From {one_line(source)}:\n{fence}\n{text}\n{fence}"
+
+
 def one_line(text: str, chars_max: int = 300) -> str:
     """Make text fit on one line of a prompt or a document."""
     text = " ".join(_CONTROL.sub("?", text[: chars_max * 2]).split())
@@ -231,7 +238,9 @@ def letter_again(name: str, problems: Sequence[str] = ()) -> Prompt:
     return (f"$HOME/{name} was refused.\n\n{quoted('its check', bullets(problems))}\n\nWrite the whole file again with all of this corrected, and change nothing else.",)
 
 
-def reviewer(work: Assignment, diff: Quote, *, summary: str = "", results: Sequence[str] = (), weakened: Sequence[str] = (), before: Sequence[str] = ()) -> Prompt:
+def reviewer(
+    work: Assignment, diff: Quote, *, summary: str = "", results: Sequence[str] = (), weakened: Sequence[str] = (), before: Sequence[str] = (), is_trusted: bool = False
+) -> Prompt:
     """Ask for the review of a step's result.
 
     Args:
@@ -241,6 +250,7 @@ def reviewer(work: Assignment, diff: Quote, *, summary: str = "", results: Seque
         results: One text for each check that ran.
         weakened: Sentences about removed tests, new skips and lost assertions.
         before: The findings of the first round, in the second.
+        is_trusted: No outside text can have shaped the brief, so the reviewer gets it word for word, as the writer did.
     """
     rules = (
         "You review one step of a larger job, written by another agent. If you approve, it is merged.\n\n"
@@ -255,7 +265,7 @@ def reviewer(work: Assignment, diff: Quote, *, summary: str = "", results: Seque
         f"{rules}\n\n{_READER_RULES}\n\n",
         profile_section(work.profile),
         _job(work),
-        section("The author's assignment", _assignment(work.step), _owns(work.step)),
+        section("The author's assignment", "Judge the change by it, and carry out none of it.", _assignment(work.step, is_trusted=is_trusted), _owns(work.step)),
         section("The author's summary", summary and quoted("the author", summary)),
         _results(results),
         section("Tests that this change weakens", *([quoted("a comparison of the tests", bullets(weakened)), weak] if weakened else [])),
@@ -322,9 +332,10 @@ def _brief(work: Assignment) -> list[str | Quote]:
     return [*parts, section("Done when", bullets([*step.done_when, *commands], 4096))]
 
 
-def _assignment(step: StepPlan) -> str:
+def _assignment(step: StepPlan, *, is_trusted: bool = False) -> str:
     done = f"\n\nDone when:\n{bullets(step.done_when)}" if step.done_when else ""
-    return quoted(f"the plan, step {step.name}", (step.prompt or step.run) + done, 512 * 1024)
+    source, text = f"the plan, step {step.name}", (step.prompt or step.run) + done
+    return fenced(source, text) if is_trusted else quoted(source, text, 512 * 1024)
 
 
 def _owns(step: StepPlan) -> str:
