@@ -20,7 +20,7 @@ _AT_GATE = {
     "approve": ("let a job go on with the plan that it shows", ""),
     "reject": ("refuse a job's plan, or the steps that wait in a hold", "the reason"),
     "changes": ("have the planner change its plan", "what should be different"),
-    "back": ("return from the plan to the specification (--design full)", "what should be different"),
+    "back": ("return to the gate before (--design full)", "what should be different"),
     "rethink": ("have the approach thought through again (--design full)", "what was wrong with it"),
 }
 _ON_STEPS = {

@@ -16,6 +16,7 @@ from node.cli.jobs.job_text import (
     next_steps,
     notable,
     short,
+    standing,
     summary,
     waiting_lines,
 )
@@ -28,6 +29,8 @@ PROFILE_LOOK_S = 0.5
 EXIT_NEEDS_PERSON = 5
 REPEATED_MAX = 5
 """Entries of the log from before the command that are printed, the last."""
+_OF_STATE = ("planning: ", "waiting: ", "held: ")
+"""Entries of the log that name an earlier state of the job. Without their time, they would read as the present one."""
 
 
 def wait_job(console: Console, named: str) -> int:
@@ -84,7 +87,7 @@ def report_end(job: Any, console: Console) -> int:
     if console.as_json:
         console.json(job)
     else:
-        console.warn(f"job {short(job)} {'needs you' if needs_person else 'is ' + shown(job['state'])}: {summary(job)}")
+        console.warn(f"job {short(job)} {'needs you' if needs_person else standing(job)}: {summary(job)}")
         if job["reason"] and not job["inbox"] and (needs_person or job["state"] in ENDED):
             console.warn(f"  {shown(job['reason'])}")
         ways = next_steps(job, console)
@@ -109,7 +112,7 @@ class _Progress:
             self._console.show_event(event)
             return
         job = event["job"]
-        entries = [(entry["at"], entry["step"], entry["text"]) for entry in notable(job)]
+        entries = [(entry["at"], entry["step"], entry["text"]) for entry in notable(job) if entry["step"] or not entry["text"].startswith(_OF_STATE)]
         if self._seen is None:
             self._seen = set(entries[:-REPEATED_MAX])
         width = min(24, max((len(step["step"]) for step in job["steps"]), default=0))

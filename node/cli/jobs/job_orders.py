@@ -11,7 +11,7 @@ from typing import Any
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.cli.jobs.job_text import ENDED, read_text, short
+from node.cli.jobs.job_text import ENDED, read_text, short, standing
 
 ORDER_S = 180.0
 _DONE = {
@@ -19,7 +19,7 @@ _DONE = {
     "reject": "rejected",
     "changes": "the planner has your note",
     "edit": "your version is taken",
-    "back": "back at the specification",
+    "back": "back by one gate",
     "rethink": "the approach is thought through again",
     "say": "sent",
     "change": "the plan is changed",
@@ -160,7 +160,7 @@ def _report(console: Console, job: Any, done: str, name: str = "") -> int:
         console.json(job)
         return 0
     step = next((step for step in job["steps"] if step["step"] == name), None)
-    subject = f"step {shown(name)} is {shown(step['state'])}" if step else f"job {short(job)} is {shown(job['state'])}"
+    subject = f"step {shown(name)} is {shown(step['state'])}" if step else f"job {short(job)} {standing(job)}"
     console.text(f"{done}; {subject}" if done else subject)
     console.flush()
     if job["gate"]:

@@ -55,6 +55,8 @@ def show(arguments: argparse.Namespace, console: Console) -> int:
 
         return show_diff(console, named, step)
     found: Any = call(console.home, "job.show", {"job": named} | ({"document": arguments.document} if arguments.document else {}))
+    if step and not arguments.document and all(one["step"] != step for one in found["steps"]):
+        raise Usage(f"job {short(found)} has no step {step[:64]!r}", hint=f"see hivemesh job show {short(found)}")
     if console.as_json:
         console.json(found)
     elif arguments.document:

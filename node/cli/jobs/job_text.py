@@ -31,6 +31,11 @@ def short(job: Any) -> str:
     return shown(job["job"][:12])
 
 
+def standing(job: Any) -> str:
+    """Return a job's state as the end of a sentence."""
+    return "has failed" if job["state"] == "failed" else f"is {shown(job['state'])}"
+
+
 def lacks_profile(job: Any) -> bool:
     """Return whether a job waits only for the profile of its repository."""
     return bool(job["state"] == "waiting" and job["planned"] and not job["inbox"] and not job["gate"] and not job["steps"])
@@ -45,11 +50,11 @@ def summary(job: Any) -> str:
     """Describe a job's progress, such as ``2 of 5 steps done, 1 running, $0.40``."""
     counts = Counter(step["state"] for step in job["steps"])
     total = len(job["steps"])
-    parts = [f"{counts['done']} of {total} step{'s' * (total != 1)} done" if total else "no steps"]
+    parts = [f"{counts['done']} of {total} step{'s' * (total != 1)} done" if total else "no steps" + " yet" * (job["state"] not in ENDED)]
     parts += [f"{counts[state]} {word.replace('need', 'needs') if counts[state] == 1 else word}" for state, word in _COUNTED.items() if counts[state]]
     if job["cost_usd"] or job["budget_usd"]:
         parts.append(f"{money(job['cost_usd'] or 0)}" + (f" of {money(job['budget_usd'])}" if job["budget_usd"] else ""))
-    if job["left_s"] is not None:
+    if job["left_s"] is not None and not job["needs_person"]:
         parts.append(f"about {age(job['left_s'])} left")
     return ", ".join(parts)
 
@@ -95,7 +100,7 @@ def next_steps(job: Any, console: Console) -> list[str]:
     has_work = any(step.get("commit") for step in job["steps"])
     ways = [
         ("approve" in allowed, "go on", f"job approve {named}"),
-        ("changes" in allowed, "or have it changed", f'job changes {named} "TEXT"'),
+        ("changes" in allowed, "or have it changed" if "approve" in allowed else "tell the planner", f'job changes {named} "TEXT"'),
         ("resume" in allowed, "go on", f"job resume {named}"),
         (job["state"] == "failed" and "retry" in allowed, "try again", f"job retry {named}"),
         (job["state"] in ("ready", "failed") and has_work, "see the change", f"job diff {named}"),

@@ -70,7 +70,7 @@ def title_of(job: Job, gate: Gate) -> str:
     grants = [grant.path for grant in grants_of(job, plan) if grant.is_grave]
     warning = f"PROTECTED {_line(listed(grants, 2), 80)}: " if grants else ""
     if gate.kind in ("question", "problem"):
-        return _line(gate.text, 160)
+        return _line(gate.text.partition("\n")[0] if gate.kind == "problem" else gate.text, 160)
     if gate.kind == "proposal":
         return f"{warning}the lead proposes: {_line('; '.join(_VERBS[one.do].format(one.step) for one in gate.decisions), 120)}"
     if gate.kind in _DOCUMENTS:
@@ -85,7 +85,7 @@ def text_of(job: Job, gate: Gate, facts: Facts = Facts()) -> str:  # noqa: B008 
     if gate.kind == "question":
         return "\n".join(["The lead asks:", *_quote(gate.text), *_outside(job), "", "Your words go to the lead; `skip` lets it decide."])
     if gate.kind == "problem":
-        return "\n".join([*_quote(gate.text), "", "`retry` tries again, `cancel` gives it up. Other words go to the next try."])
+        return "\n".join([*_quote(gate.text), "", "`retry` tries again, `cancel` gives it up.", "Other words go to the next try."])
     if gate.kind in _DOCUMENTS:
         document = job.lead.spec if gate.kind == "spec" else job.lead.brainstorm
         lines = ["A yes starts no step: the plan has a gate of its own.", *_outside(job), "", *_remarks(job, gate.kind), *_quote(document)]

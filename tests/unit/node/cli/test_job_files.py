@@ -88,6 +88,7 @@ def test_a_cwd_outside_of_the_repository_gets_a_sentence(call, tmp_path, folders
         ("job start x --deliver pr", "no pull requests"),
         ("job start x --parallel 0", "from 1 to 32"),
         ("job start x --budget-usd nan", "above 0"),
+        ("job start x --lead opus", "claude:opus"),
         ("job add", "one prompt"),
         ("job add x --max-retries -1", "'max_retries' is a whole number"),
         ("job changes abc", "needs your note"),
