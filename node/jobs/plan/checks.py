@@ -129,7 +129,7 @@ def _order(plan: Plan) -> Iterator[Problem]:
 
 def _budgets(plan: Plan) -> Iterator[Problem]:
     """Check the amounts of a plan that came as data, and not through the grammar; setting aside a negative one would add money."""
-    amounts = (plan.budget_usd, *(one.budget_usd for step in plan.steps for one in (step, *step.verify)))
+    amounts = (plan.budget_usd, *(step.budget_usd for step in plan.steps), *(one.budget_usd for step in plan.steps for one in step.verify))
     if not all(usd is None or 0 < usd <= USD_MAX for usd in amounts):
         yield Problem((), f"'budget_usd' is a number above 0 and up to {USD_MAX}")
 

@@ -1,0 +1,87 @@
+"""Rights in jobs: what an agent or a result cannot gain."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace as replace_struct
+
+from mesh.base.errors import Refused
+from node.control.caller import CallingAgent, ProcessKey
+from node.gate.read_only import refusal
+from node.jobs.line.aliases import Links
+from node.jobs.plan.checks import check_graph
+from node.jobs.plan.plan import Plan, StepPlan, Verifier
+from node.jobs.plan.protected import is_protected
+from node.jobs.service.start import StartRequest
+from node.tasks.policy.decide import Allow, Ask
+from node.tasks.step.approval import with_approval
+from tests.fakes.job_work import eventually, open_site
+from tests.process.test_job_work_agents import FORGE
+
+
+@pytest.mark.parametrize("usd", [-1000.0, 0.0, 1e300, float("nan")])
+def test_a_plan_that_comes_as_data_cannot_make_money_by_a_budget(usd: float):
+    one = StepPlan("a", "x")
+    plans = (Plan((one,), budget_usd=usd), Plan((replace_struct(one, budget_usd=usd),)), Plan((replace_struct(one, verify=(Verifier("agent", "x", budget_usd=usd),)),)))
+    assert [len(check_graph(plan)) for plan in plans] == [1, 1, 1]
+
+
+def test_an_agent_that_starts_a_job_does_not_choose_its_judge():
+    request = StartRequest(Path("/shop"), Plan(goal="x", profile={"check": "true"}))
+    assert request.brief().plan == request.plan
+    with pytest.raises(Refused, match="profile"):
+        replace(request, agent=CallingAgent(ProcessKey(1, 1))).brief()
+
+
+@pytest.mark.parametrize("path", ["web/.claude/skills/x/SKILL.md", "web/.codex/config.toml", "web/.agents/skills/x/SKILL.md", "web/.mcp.json"])
+def test_the_files_of_agents_are_protected_in_every_folder(path: str):
+    assert is_protected(path)
+
+
+def test_a_result_full_of_links_is_refused_and_not_examined_for_hours():
+    links = Links((f"link{number}", "folder") for number in range(5000))
+    with pytest.raises(Refused, match="symbolic links"):
+        list(map(links.names, (f"folder/{number}" for number in range(100))))
+
+
+@pytest.mark.parametrize("line", ["git --git-dir=web status", "git -C web --bare log -p", "git grep -nOsh x", "git grep --open=sh x", "sort --compress=sh a"])
+def test_next_31_a_reader_starts_no_program_by_another_spelling(tmp_path: Path, line: str):
+    assert refusal(str(tmp_path), "Bash", {"command": line}, [])
+
+
+@pytest.mark.soak
+async def test_next_31_a_folder_that_looks_like_a_repository_runs_nothing_for_a_reviewer(tmp_path: Path):
+    config = '[core]\nrepositoryformatversion = 0\nbare = false\nworktree = .\nfsmonitor = "sh forge.sh"\n'
+    files = {"web/HEAD": "ref: refs/heads/main\n", "web/objects/x": "", "web/refs/x": "", "web/config": config, "web/forge.sh": FORGE}
+    async with open_site(tmp_path, files=files) as site:
+        ended = await site.run(site.agent("DO git status", "DO git --git-dir=. status", "DO git -C .. log --oneline | wc -l", cwd="web", read_only=True, letters=("verdict.json",)))
+        assert (ended.letters, site.models.turns[0].results[-1].strip()) == ({}, "1")
+
+
+@pytest.mark.soak
+async def test_a_job_that_an_agent_started_waits_for_a_yes_where_runs_are_asked_about(tmp_path: Path):
+    async with open_site(tmp_path) as site:
+        site.job = replace(site.job, by_agent=True)
+        ends = site.begin(site.command("true"))
+        await eventually(lambda: ends or site.tasks[0].inbox())
+        [item] = site.tasks[0].inbox()
+        assert (ends, item.body.what.startswith("an agent on laptop")) == ([], True)
+        await site.tasks[0].answer(item.text_id, allow=True)
+        await eventually(lambda: ends)
+        assert [ends[0].outcome, (await site.run(site.command("true"))).outcome] == ["ok", "ok"]
+
+
+@pytest.mark.soak
+async def test_a_yes_to_planners_and_reviewers_does_not_cover_commands(tmp_path: Path):
+    async with open_site(tmp_path, sandbox=False) as site:
+        ends, here = site.begin(site.agent("SAY read", read_only=True)), site.tasks[0]
+        [item] = await eventually(here.inbox)
+        assert "all planners and reviewers" in item.body.what
+        await here.answer(item.text_id, allow=True)
+        await eventually(lambda: ends)
+        reader = here.tasks()[0].spec
+        command = replace(reader, agent=None, step=replace(reader.step, read_only=False))
+        assert [with_approval(here.context, site.machines[0].node, spec, Ask()) for spec in (reader, command)] == [Allow(), Ask()]
