@@ -33,10 +33,14 @@ LOST = "this machine was restored from a backup before the task's end was known;
 _KEY = "side, requester, task, attempt"
 _LATER_ROWS = {
     # A task that ended is final, whichever of the two knows of it. Replacing a task deletes its transitions.
+    # A job's later state is the one that fits its tasks and refs; replacing a job deletes its other rows.
     "tasks.db": f"""
         INSERT OR REPLACE INTO main.task SELECT * FROM later.task
             WHERE final OR terminal <> x'' OR ({_KEY}) NOT IN (SELECT {_KEY} FROM main.task);
         INSERT INTO main.hop SELECT * FROM later.hop WHERE ({_KEY}) NOT IN (SELECT {_KEY} FROM main.hop);
+        INSERT OR REPLACE INTO main.job SELECT * FROM later.job;
+        INSERT INTO main.job_action SELECT * FROM later.job_action ORDER BY rowid;
+        INSERT INTO main.job_task SELECT * FROM later.job_task;
         INSERT OR IGNORE INTO main.agreed_setup SELECT * FROM later.agreed_setup;
         INSERT OR REPLACE INTO main.hold SELECT theirs.* FROM later.hold AS theirs LEFT JOIN main.hold AS ours USING (id)
             WHERE ours.id IS NULL OR (theirs.round, theirs.ended) > (ours.round, ours.ended);
@@ -124,7 +128,7 @@ def _owner_key(standing: Standing, now: Path) -> bytes | None:
 
 
 def merge_history(new: Path, now: Path, clock: Now, *, same: bool) -> int:
-    """Take over the machine's later tasks, holds, events, spending and forgettings; returns the number of tasks that are ``lost``.
+    """Take over the machine's later tasks, jobs, holds, events, spending and forgettings; returns the number of tasks that are ``lost``.
 
     An unfinished task may have run since the backup, so none is continued; nor is a terminal of the backup started again.
     """
