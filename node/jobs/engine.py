@@ -109,6 +109,14 @@ def fail(job: Job, reason: str, now: float) -> list[Action]:
     return turn.actions
 
 
+def charge(job: Job, ended: Ended) -> list[Action]:
+    """Count the cost of a task that ran for a job outside the engine; the same task twice in a row counts once."""
+    if job.charged != ended.id:
+        job.charged = ended.id
+        budget.book(job, Pending("RunAgent", "", ""), ended)
+    return []
+
+
 def wake_at(job: Job) -> float | None:
     """Return the time of the next ``Tick``, if one is needed."""
     if job.state in ENDED:

@@ -129,7 +129,7 @@ def test_a_round_after_an_accept_brings_only_what_is_new(fleet):
         fleet.home.run("job", "approve", job)
     assert fleet.wait(job, "ready")["round"] == 2
     assert fleet.home.ask("job", "accept", job)["files"] == [{"path": "one.txt", "change": "M"}]
-    assert git(fleet.home, top, "log", "--no-merges", "--topo-order", "--format=%s", "--", "one.txt").split() == ["two", "one"]
+    assert git(fleet.home, top, "log", "--no-merges", "--topo-order", "--format=%s", "--", "one.txt").splitlines() == ["Do two.", "Do one."]
     assert ((top / "one.txt").read_text(), git(fleet.home, top, "status", "--porcelain").strip()) == ("second\n", "?? notes")
 
 

@@ -208,7 +208,10 @@ def _start(turn: Turn, errand: Errand) -> None:
     if free is None or free >= budget.CENT:
         errands.start(turn, errand)
     elif left is not None and left < budget.CENT:
+        if errand.kind == "lead":
+            # Words that stayed would call the lead again at once.
+            errand.words, job.lead.said = "\n\n".join((errand.words, *job.lead.said)).strip(), []
         results.give_up(turn, errand, f"the job's budget of ${job.budget_usd:.2f} is used up; an amount as the answer sets a new one")
         turn.changes += 1
-    elif errand.kind == "lead" and not errand.words and not budget.reserved_usd(job):
+    elif errand.kind == "lead" and not errand.words and not job.lead.said and not budget.reserved_usd(job):
         results.give_up(turn, errand, "a limit leaves it no money")

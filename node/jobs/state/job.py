@@ -322,6 +322,7 @@ class Job(Struct, omit_defaults=True):
         moved: The time of the last merge.
         fixes: Fix steps since the full check last passed.
         serial: Number of its last action.
+        charged: The last task from outside the engine whose cost was counted.
     """
 
     id: str
@@ -359,4 +360,5 @@ class Job(Struct, omit_defaults=True):
     lead: Lead = field(default_factory=Lead)
     log: list[Entry] = []
     serial: int = 0
+    charged: str = ""
     ended: float = 0

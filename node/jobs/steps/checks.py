@@ -36,6 +36,8 @@ def run(turn: Turn, name: str, stage: str, check: Check) -> None:
             env=commands.env_of(job),
             timeout_s=check.timeout_s or (step.plan.timeout_s if step and check.kind in ("run", "red_before") else None),
             is_check=True,
+            # The work of a step that changed no file is elsewhere, such as a deployment.
+            must_run=step is not None and step.commit == step.start,
             expects_failure=check.kind in _MUST_FAIL or check.kind == "control" or stage == "bisect",
             is_begun=True,
         ),

@@ -206,7 +206,7 @@ def retry(turn: Turn, step: Step, words: str = "", *, by_lead: bool = False) -> 
     graph.stop(turn, step)
     step.obstacle, step.losses, step.ended = None, 0, 0
     step.lead_retries += by_lead
-    if obstacle is not None and obstacle.lacks_usd:
+    if obstacle is not None and obstacle.lacks_usd and not was_ended:
         words = _raise_budget(turn, obstacle, words)
     add_words(step, words)
     if not by_lead and (obstacle is None or budget.is_spent(step)):

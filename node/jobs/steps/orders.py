@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from mesh.base.errors import Usage
 from node.jobs.plan.checks import check_graph, check_plan
 from node.jobs.plan.errors import PlanError
@@ -38,7 +40,8 @@ def refusal(job: Job, verb: str, step: Step | None) -> str | None:
     able = _targets(job, verb)
     if verb == "override" and len(able) > 1:
         return f"name one of the steps {listed([one.plan.name for one in able])}, as in JOB/STEP"
-    return None if able else "no step has stopped" if verb == "retry" else "no step waits with a result"
+    is_unchecked = verb == "retry" and job.ended and not full_check.is_checked(job)
+    return None if able or is_unchecked else "no step has stopped" if verb == "retry" else "no step waits with a result"
 
 
 def check(job: Job, order: Order) -> None:
@@ -77,7 +80,7 @@ def carry_out(turn: Turn, order: Order) -> None:
         assert order.plan is not None
         graph.reopen(turn)
         turn.log("", "a person changes the plan")
-        job.budget_usd = order.plan.budget_usd if order.plan.budget_usd != job.plan.budget_usd else job.budget_usd
+        _change_budget(turn, order.plan.budget_usd)
         graph.set_plan(turn, order.plan)
     elif order.verb == "say":
         assert step is not None
@@ -90,6 +93,18 @@ def carry_out(turn: Turn, order: Order) -> None:
         graph.reopen(turn)
         for one in [step] if step and order.verb == "retry" else _targets(job, order.verb):
             ladder.retry(turn, one, order.text)
+
+
+def _change_budget(turn: Turn, budget_usd: float | None) -> None:
+    """Take a changed file's budget, and let the step that lacked money try again; a file removes only a budget that it has set."""
+    job = turn.job
+    if budget_usd == job.plan.budget_usd or (budget_usd is None and job.budget_usd != job.plan.budget_usd):
+        return
+    job.budget_usd = budget_usd
+    for step in job.steps.values():
+        if step.state == "needs_human" and step.obstacle and step.obstacle.lacks_usd:
+            step.obstacle = replace(step.obstacle, lacks_usd=0)
+            ladder.retry(turn, step)
 
 
 def _cancel(turn: Turn, step: Step | None, reason: str) -> None:

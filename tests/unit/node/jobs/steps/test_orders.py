@@ -6,7 +6,7 @@ import pytest
 from mesh.base.errors import Refused, Usage
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.state.events import Order
-from tests.sim.jobs import World
+from tests.sim.jobs import PROFILE, Reply, World
 
 PLAN = Plan(steps=(StepPlan("a", "Write a."),))
 
@@ -39,3 +39,38 @@ def test_accept_and_discard_close_a_job():
     world = World(PLAN).order("discard", text="wrong way").order("discard")
     assert (world.job.state, world.job.reason) == ("discarded", "wrong way")
     assert all(one["refused"] for one in world.json()["actions"] if one["do"] != "cancel")
+
+
+def costly(budget_usd):
+    return Plan(budget_usd=budget_usd, steps=(StepPlan("a", "Write a.", budget_usd=2),))
+
+
+def test_the_retry_of_a_cancelled_step_adds_no_money_unasked():
+    world = World(costly(1)).run().order("cancel").run().order("retry").run()
+    assert (world.job.budget_usd, world.of("write")) == (1, [])
+    assert "adds $1.00" in world.item
+
+
+@pytest.mark.parametrize("budget_usd", [5, None])
+def test_a_changed_budget_frees_the_step_that_lacked_money(budget_usd):
+    world = World(costly(1)).run().order("change", plan=costly(budget_usd)).run()
+    assert (world.job.state, world.job.budget_usd) == ("ready", budget_usd)
+
+
+def test_a_changed_file_without_a_budget_keeps_that_of_the_command_line():
+    assert World(costly(9), budget_usd=3).order("change", plan=costly(None)).job.budget_usd == 3
+
+
+def test_a_job_that_was_cancelled_in_its_full_check_can_be_taken_up_again():
+    plan = Plan(goal="a", steps=(StepPlan("a", "Write a.", owns=("a.py",), test="check"),))
+    world = World(plan, profile=msgspec.structs.replace(PROFILE, affected="pick"))
+    world.run(until=lambda: world.open("full")).order("cancel").run()
+    assert (world.job.state, world.states) == ("cancelled", {"a": "done"})
+    assert world.order("retry").run().job.state == "ready"
+
+
+def test_words_for_a_lead_that_has_no_money_are_given_up_once():
+    world = World(Plan(goal="a", steps=(StepPlan("a", "Write a.", owns=("a.py",), test="check", budget_usd=1),)), budget_usd=1)
+    world.agents["a"] = lambda call: Reply(cost_usd=2)
+    world.run().order("say", text="Go on.")
+    assert "budget" in world.json()["reply"]
