@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 import trio
 
+from mesh.base.errors import MeshError
 from node.jobs.plan.profile import Profile
 from node.jobs.profile.record import Checked
 from node.jobs.state.actions import Cancel, Placement, RunAgent, RunCommand
@@ -76,7 +78,7 @@ class Prover:
             event = await self.perform(action)
         finally:
             if event is None:
-                with trio.move_on_after(CANCEL_S, shield=True):
+                with trio.move_on_after(CANCEL_S, shield=True), suppress(MeshError):
                     await self.perform(Cancel(id=self.new_id(action.step), action=action.id))
         return event if isinstance(event, Ended) else Ended(id=action.id, outcome="refused", reason=event.reason if isinstance(event, Failed) else "")
 

@@ -48,6 +48,8 @@ async def content_of(context: TaskContext, top: Path, action: RunAgent | RunComm
         Refused: The repository cannot be read.
     """
     quotes = action.quotes if isinstance(action, RunCommand) else [part for part in action.prompt if isinstance(part, Quote)]
+    if isinstance(action, RunCommand) and (gone := next((one for one in quotes if one.kind != "diff" and one.task and not context.store.find(one.task)), None)):
+        raise Usage(f"the {gone.kind} of the step {gone.step} is no longer stored (tasks.keep_d)")
     texts = {quote: await _quoted_text(context, top, quote) for quote in dict.fromkeys(quotes)}
     files = {quote_path(quote): text for quote, text in texts.items()}
     if isinstance(action, RunCommand):

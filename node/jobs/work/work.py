@@ -62,13 +62,16 @@ class Work:
             site: Its job.
             started: Called when a machine has accepted its task.
 
+        Raises:
+            MeshError: A cancellation could not be recorded.
+
         If cancelled: its task goes on.
         """
-        found: Ended | Judged | Done | Failed
+        if isinstance(action, Cancel):
+            return await self._cancel(action)
+        found: Ended | Judged | Failed
         try:
-            if isinstance(action, Cancel):
-                found = await self._cancel(action)
-            elif isinstance(action, AskModel):
+            if isinstance(action, AskModel):
                 found = await self._ask_model(action, site)
             else:
                 found = await self._run(action, site, started)

@@ -183,6 +183,14 @@ async def test_terminals_e4_a_quota_that_the_worker_finds_first_still_leads_to_t
 
 
 @soak
+async def test_a_command_does_not_run_without_the_text_that_it_quotes(tmp_path: Path):
+    async with open_site(tmp_path) as site:
+        found = await site.work.perform(site.command("true", quotes=(Quote("build", "stdout", task="a" * 26),)), site.job)
+        assert isinstance(found, Failed)
+        assert "the stdout of the step build is no longer stored" in found.reason
+
+
+@soak
 async def test_agents_c_check_6_terminals_b_check_7_a_lost_worker_ends_after_its_lease_and_its_late_result_is_not_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(run, "LEASE_SLACK_S", 0)
     async with open_site(tmp_path, 2, sandbox=False) as site:
