@@ -326,7 +326,7 @@ class Jobs:
     async def finish(self, run: JobRun) -> None:
         """Do what follows from the end of a job."""
         self._held.pop(run.id, None)
-        await self._performer.finish(run)
+        await self._performer.finish(run, self.ports.store.tasks(run.id))
 
     async def accompany(self, run: JobRun) -> None:
         """Get a job its approval and its profile, and count its machines, until cancelled."""
@@ -504,11 +504,11 @@ class Jobs:
         ports, now_ms = self.ports, self.ports.context.now_ms()
         oldest = set(ports.store.finished_before(now_ms - GIVEN_D_MIN * DAY_MS))
         for id_ in ports.store.finished_before(now_ms - ports.keep_d() * DAY_MS):
-            origin = self.origin_of(id_)
+            origin = ports.store.origin(id_)
             if id_ in self._runs or (origin is not None and origin.given_to and id_ not in oldest):
                 continue
             if origin is not None:
-                await Line(ports.context, id_, origin.base).remove()
+                await Line(ports.context, id_, origin.base).remove(ports.store.tasks(id_))
             await ports.store.delete(id_)
 
 

@@ -138,9 +138,9 @@ class Performer:
             run.items.pop(action.id, None)
             self.decisions.withdraw(action.id)
 
-    async def finish(self, run: JobRun) -> None:
-        """Tell the history of a job's end, and drop the refs of a discarded one."""
+    async def finish(self, run: JobRun, tasks: list[str]) -> None:
+        """Tell the history of a job's end, and drop the refs of a discarded one and of its tasks."""
         job = run.job
         await self.history.end(history_origin(job, run.origin), job.state, job.reason, job.line)
         if job.state == "discarded":
-            await Line(self.context, job.id, run.origin.base).remove()
+            await Line(self.context, job.id, run.origin.base).remove(tasks)

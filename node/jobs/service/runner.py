@@ -16,7 +16,7 @@ from node.jobs import engine
 from node.jobs.plan.profile import Profile
 from node.jobs.service.store import Change, JobStore, Json, Origin, Stored, decode_job
 from node.jobs.state.actions import Action, Ask, Cancel
-from node.jobs.state.events import Conditions, Event, Failed, Order, Started, Tick
+from node.jobs.state.events import Conditions, Ended, Event, Failed, Order, Started, Tick
 from node.jobs.state.job import ENDED, Job
 from node.jobs.steps.budget import reserved_usd
 
@@ -124,6 +124,10 @@ class JobRun:
     async def fail(self, reason: str) -> None:
         """End a job that cannot run."""
         await self._commit(lambda job, now: engine.fail(job, reason, now), None)
+
+    async def charge(self, ended: Ended) -> None:
+        """Add the cost of a task that was none of its actions."""
+        await self._commit(lambda job, _: engine.charge(job, ended), None)
 
     async def set_origin(self, origin: Origin) -> None:
         """Commit other facts."""

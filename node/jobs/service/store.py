@@ -153,6 +153,13 @@ class JobStore:
             return Stored(_decoded(msgspec.json.Decoder(Origin), origin), body, outbox, ended_ms is not None)
         raise UnreadableJob("it has been deleted")
 
+    def origin(self, id_: str) -> Origin | None:
+        """Read a job's origin, also if it was given up; None if that is damaged."""
+        try:
+            return next((_decoded(msgspec.json.Decoder(Origin), data) for (data,) in self._rows("SELECT origin FROM job WHERE id = ?", id_)), None)
+        except UnreadableJob:
+            return None
+
     def find(self, prefix: str) -> list[str]:
         """List some ids with a prefix."""
         return [id_ for (id_,) in self._rows("SELECT id FROM job WHERE id >= ?1 AND id < ?1 || '{' LIMIT 5", prefix)]
