@@ -115,4 +115,4 @@ def _reason(check: Check, event: Ended) -> str:
         return f"{label(check)} passes at the commit where it should fail, so it proves nothing."
     if check.kind == "red_before":
         return f"{label(check)} passes without the step's work, so it proves nothing."
-    return f"{label(check)} failed" + (f" ({brief(event.reason, 100)})." if event.reason else ".")
+    return f"{label(check)} failed" + (f" ({brief(event.reason, 300)})." if event.reason else ".")
