@@ -164,7 +164,7 @@ class Tasks:
         found = self._context.store.find(text)
         ids = {task.key.task for task in found}
         if not ids:
-            raise Usage(f"no task {text[:40]!r} on this machine", hint="see hivemesh tasks --all; only the submitter machine and the worker know a task")
+            raise Usage(f"no task {text[:40]!r} on this machine", hint="see hivemesh tasks --all; only the submitter machine and the worker know a task. For a job, see hivemesh job --help")
         if len(ids) > 1:
             names = ", ".join(sorted(base32(task)[:12] for task in ids)[:5])
             raise Usage(f"{text[:40]!r} matches several tasks: {names}", hint="type more characters of the id")

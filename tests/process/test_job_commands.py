@@ -110,6 +110,17 @@ def test_agents_c1_c6_c12_c18_a_submitted_task_with_a_role_gets_an_agent_and_is_
 
 
 @pytest.mark.soak
+def test_a_verifier_without_a_model_is_told_at_the_start(fleet, shop):
+    fleet.home.run("config", "set", "brain.url", "")
+    plan = '[[task]]\nname = "a"\nrun = "true"\n[[task.verify]]\nbrain = "Is it good?"\n'
+    ran = fleet.home.run("job", "run", "-", "--detach", stdin=plan, cwd=shop)
+    assert "none is set up" in ran.err
+    assert "none is set up" in fleet.wait(ran.out.strip())["steps"][0]["reason"]
+    fleet.home.run("job", "cancel", ran.out.strip())
+    assert "has no step 'b'" in fleet.home.run("job", "show", f"{ran.out.strip()}/b", code=2).err
+
+
+@pytest.mark.soak
 def test_agents_c7_a_drained_fleet_starts_no_step(fleet, shop):
     fleet.home.run("supervisor", "drain")
     try:

@@ -69,8 +69,21 @@ def _start_plan(found: PlanFile, args: dict[str, object], arguments: argparse.Na
     if arguments.dry_run:
         _options(arguments)
         return show_dry_run(found, console)
+    if arguments.on is None:
+        _warn_without_model(found, console)
     data = json.dumps(to_builtins(found.plan), ensure_ascii=False).encode()
     return _start(args | {"cwd": found.folder, "plan": "data", "file": found.name}, data, arguments, console)
+
+
+def _warn_without_model(found: PlanFile, console: Console) -> None:
+    """Tell now that a verifier has no model, so that it can be set up while the agent works."""
+    name = next((step.name for step in found.plan.steps if any(one.kind == "model" for one in step.verify)), None)
+    if name is None:
+        return
+    from node.config.settings import load_settings
+
+    if not load_settings(console.home, console.environ).brain_url:
+        console.warn(f"warning: a verifier of {shown(name)} asks a model, and none is set up, so the step will wait for you: hivemesh config set brain.url URL")
 
 
 def _options(arguments: argparse.Namespace) -> dict[str, object]:

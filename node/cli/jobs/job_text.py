@@ -98,6 +98,8 @@ def next_steps(job: Any, console: Console) -> list[str]:
     """Return the commands that a person is likely to want now."""
     named, allowed = short(job), {action["do"] for action in job["actions"] if not action["refused"]}
     has_work = any(step.get("commit") for step in job["steps"])
+    # Where no check was found, the job's reason has the command that names one.
+    awaits_proposal = lacks_profile(job) and "profile edit" not in (job["reason"] or "")
     ways = [
         ("approve" in allowed, "go on", f"job approve {named}"),
         ("changes" in allowed, "or have it changed" if "approve" in allowed else "tell the planner", f'job changes {named} "TEXT"'),
@@ -107,8 +109,8 @@ def next_steps(job: Any, console: Console) -> list[str]:
         (job["state"] == "ready" and not has_work, "nothing was changed; read what it found", f"job show {named} --document report"),
         ("accept" in allowed and has_work, "commit it", f"job accept {named}"),
         (job["state"] in ("ready", "failed") and has_work, "or drop it", f"job discard {named}"),
-        (lacks_profile(job), "see the proposal", "profile show"),
-        (lacks_profile(job), "use it, and so start the job", "profile use"),
+        (awaits_proposal, "see the proposal", "profile show"),
+        (awaits_proposal, "use it, and so start the job", "profile use"),
         (lacks_profile(job), "follow the job", f"wait {named}"),
     ]
     shown_ways = [(f"{label}:", command) for is_shown, label, command in ways if is_shown]

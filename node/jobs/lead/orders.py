@@ -43,8 +43,9 @@ def refusal(job: Job, verb: str, step: str = "") -> str | None:
         return None
     if verb in ("back", "rethink"):
         return "only a job with --design full has gates to go back to" if job.settings.design != "full" else f"no gate is open from which `{verb}` leads anywhere"
-    if step and (names := [one.name for one in _gates_for(job, verb, "") if one.name]):
-        return f"no gate is named {step!r}; these are open: {listed(names)}"
+    if step and (others := _gates_for(job, verb, "")):
+        names = [one.name for one in others if one.name]
+        return f"no gate is named {step!r}; " + (f"these are open: {listed(names)}" if names else "the open one needs no name")
     if any(one.kind == "problem" for one in job.lead.gates):
         return "the planner has failed; `job changes` has it try again, `job edit` takes your own plan"
     return "the plan is still being written" if job.is_planning else "nothing waits for an approval"

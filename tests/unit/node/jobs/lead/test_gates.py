@@ -55,6 +55,7 @@ def test_a_goal_waits_for_its_profile_then_for_one_planner_then_at_one_gate():
     assert prompt_of(planner).endswith("limit the login")
     assert (world.job.state, world.states, engine.needs_person(world.job)) == ("waiting", {"a": "waiting", "b": "waiting"}, True)
     assert not world.of("write")
+    assert engine.refusal(world.job, "approve", "a") == "no gate is named 'a'; the open one needs no name"
     assert world.answer("approve").run().job.state == "ready"
     assert len(world.of("gate")) == 1
 
