@@ -28,6 +28,7 @@ from node.jobs.service.runner import FAULTS
 from node.jobs.service.store import UnreadableJob, decode_job
 from node.jobs.state.actions import RunAgent
 from node.jobs.state.events import Ended
+from node.jobs.state.job import ENDED
 from node.jobs.steps.budget import free_usd
 from node.jobs.steps.models import placement, row_of
 from node.tasks.git.repository import find_repository
@@ -78,14 +79,16 @@ async def _propose(parts: JobParts, key: str, what: str, text: str, project: str
     await parts.node.inbox.sessions.decisions.open(Decision(key, "proposal", what, text, answered, _OPTIONS, project))
 
 
-async def _run_helper(parts: JobParts, origin: Origin, action: RunAgent) -> dict[str, bytes]:
-    """Run an agent with the model, the machines and the money of a job; one that an agent started gets none."""
+async def _run_helper(parts: JobParts, origin: Origin, action: RunAgent) -> dict[str, bytes] | None:
+    """Run an agent with the model, the machines and the money of a job; one that an agent started gets none, and a budget is its steps' first."""
     store = parts.jobs.here.ports.store
     try:
         stored = store.get(origin.job)
         job = decode_job(stored.body)
     except UnreadableJob:
         return {}
+    if job.budget_usd is not None and job.state not in ENDED:
+        return None
     left_usd = free_usd(job)
     if stored.origin.caller or (left_usd is not None and left_usd < HELPER_USD_MIN):
         return {}
@@ -94,7 +97,11 @@ async def _run_helper(parts: JobParts, origin: Origin, action: RunAgent) -> dict
     ended = await parts.work.perform(msgspec.structs.replace(action, choice=row.choice, fallback=row.fallback, placement=placement(job), budget_usd=budget_usd), site, None)
     if store.summary(origin.job).get("state") == "discarded":
         await Line(parts.node.runs.context, job.id, stored.origin.base).remove()
-    return ended.letters if isinstance(ended, Ended) else {}
+    if not isinstance(ended, Ended):
+        return {}
+    with parts.jobs.here.using(job.id) as run:
+        await run.charge(ended)
+    return ended.letters
 
 
 async def _stats(parts: JobParts, call: Call) -> object:

@@ -26,8 +26,8 @@ TIMEOUT_S = 300
 WAIT_MS = DAY_MS
 """Age at which a dossier that was not distilled is dropped."""
 
-Helper = Callable[[Origin, RunAgent], Awaitable[dict[str, bytes]]]
-"""Runs an agent with the repository's model for its role, and returns its letters; an id that has run does not run again."""
+Helper = Callable[[Origin, RunAgent], Awaitable[dict[str, bytes] | None]]
+"""Runs an agent with the repository's model for its role, and returns its letters, or None until the job has ended; an id that has run does not run again."""
 
 _log = logging.getLogger(__name__)
 
@@ -48,22 +48,25 @@ class Distiller:
 
     async def distil_all(self) -> None:
         """Work through the queue."""
-        while found := self._database.read(store.next_dossier):
-            id_, at_ms, body = found
+        place = 0
+        while found := self._database.read(partial(store.next_dossier, after=place)):
+            place, id_, at_ms, body = found
             try:
-                if self._is_enabled() and self._now_ms() < at_ms + WAIT_MS:
-                    await self._distil(id_, msgspec.json.decode(body, type=Dossier))
+                if self._is_enabled() and self._now_ms() < at_ms + WAIT_MS and not await self._distil(id_, msgspec.json.decode(body, type=Dossier)):
+                    continue
             except (Malformed, Refused, Unreachable, Usage, OSError, msgspec.DecodeError) as error:
                 _log.info("%s taught nothing: %s", id_, type(error).__name__)
             await self._database.write(partial(store.close_dossier, id_=id_))
 
-    async def _distil(self, id_: str, dossier: Dossier) -> None:
+    async def _distil(self, id_: str, dossier: Dossier) -> bool:
+        """Distil a dossier; False if it has to wait."""
         origin = dossier.origin
         action = RunAgent(
             id=id_, step=dossier.step, role="helper", commit=dossier.commit, prompt=(PROMPT,), read_only=True,
             files={DOSSIER: dossier.text}, letters=(LETTER,), timeout_s=TIMEOUT_S,
         )  # fmt: skip
-        letters = await self._helper(origin, action)
+        if (letters := await self._helper(origin, action)) is None:
+            return False
         await self._curator.count([
             Finding(
                 source_id(id_, lesson.text), LESSON, origin.project, self._now_ms(), text=lesson.text, files=lesson.files,
@@ -71,3 +74,4 @@ class Distiller:
             )
             for lesson in parse_lessons_untrusted(letters.get(LETTER, b""))
         ])  # fmt: skip
+        return True

@@ -123,7 +123,7 @@ class History:
                 steps = "\n".join(f"{step}: {outcome} in attempt {attempts}" for step, outcome, attempts, _ in rows)
                 title = "The person's reason for discarding its work" if state == "discarded" else "Reason why it failed"
                 await self._distiller.add(origin, "", commit, [(title, reason), ("Steps", steps)])
-                self.distillation.ask()
+        self.distillation.ask()
 
     # Reading.
 

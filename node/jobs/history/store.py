@@ -194,9 +194,9 @@ def put_dossier(connection: Connection, id_: str, body: bytes, now_ms: int, dail
         connection.execute("INSERT OR IGNORE INTO dossier VALUES (?, ?, ?)", (id_, now_ms, body))
 
 
-def next_dossier(connection: Connection) -> tuple[Any, ...] | None:
-    """Read id, time and body of the dossier that has waited longest."""
-    return connection.execute("SELECT id, at_ms, body FROM dossier WHERE body IS NOT NULL ORDER BY rowid LIMIT 1").fetchone()
+def next_dossier(connection: Connection, after: int) -> tuple[Any, ...] | None:
+    """Read place, id, time and body of the next dossier that waits behind a place."""
+    return connection.execute("SELECT rowid, id, at_ms, body FROM dossier WHERE body IS NOT NULL AND rowid > ? ORDER BY rowid LIMIT 1", (after,)).fetchone()
 
 
 def close_dossier(connection: Connection, id_: str) -> None:
