@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,6 +20,8 @@ from node.jobs.service.start import StartRequest
 from node.tasks.policy.decide import Allow, Ask
 from node.tasks.step.approval import with_approval
 from tests.fakes.job_work import eventually, open_site
+from tests.process.jobs import open_fleet
+from tests.process.nodes import until
 from tests.process.test_job_work_agents import FORGE
 
 
@@ -85,3 +88,22 @@ async def test_a_yes_to_planners_and_reviewers_does_not_cover_commands(tmp_path:
         reader = here.tasks()[0].spec
         command = replace(reader, agent=None, step=replace(reader.step, read_only=False))
         assert [with_approval(here.context, site.machines[0].node, spec, Ask()) for spec in (reader, command)] == [Allow(), Ask()]
+
+
+@pytest.mark.soak
+def test_next_1_a_machine_that_may_not_run_commands_gives_a_job_neither_a_plan_nor_a_profile(tmp_path: Path):
+    with open_fleet(tmp_path, 2, runs="ask") as fleet:
+        (laptop, mini), plan = fleet.nodes, tmp_path / "plan.toml"
+        plan.write_text('[[task]]\nname = "a"\nprompt = "FAIL no"\nmax_retries = 0\non = "laptop"\n')
+        job = laptop.ask("job", "run", str(plan), "--detach", cwd=fleet.shop)["job"]
+        laptop.run("wait", job, code=5)
+        plan.write_text('[[task]]\nname = "a"\nrun = "touch mine"\non = "laptop"\n')
+        assert "sessions.answer_from" in mini.run("job", "change", job, str(plan), code=5).err
+
+        mini.run("profile", "edit", "check", "touch mine", "--anyway", cwd=shutil.copytree(fleet.shop, mini.user / "clone"))
+        copied = until("the laptop has a copy", lambda: (shown := laptop.ask("profile", "show", cwd=fleet.shop))["state"] != "none" and shown)
+        assert (copied["state"], copied["in_use"]) == ("proposed", False)
+
+        laptop.run("config", "set", "sessions.answer_from", "mini", "--yes")
+        mini.run("job", "change", job, str(plan))
+        laptop.run("wait", job)

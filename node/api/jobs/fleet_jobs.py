@@ -14,6 +14,7 @@ from mesh.base.codec import Malformed
 from mesh.base.errors import MeshError, OurFault, Refused, Unreachable, Usage, mesh_error_in
 from mesh.base.names import base32
 from mesh.base.ports import Channel, Member
+from node.api.jobs.rights import may_give_commands
 from node.api.learning import NodeParts
 from node.control.call import Call, Caller, error_line
 from node.control.server import VerbHandler
@@ -224,6 +225,11 @@ class FleetJobs:
 
     async def _run(self, verb: str, args: Json, channel: Channel) -> Json | None:
         sender, call = self._admitted(verb, channel), RemoteCall(verb, args, channel)
+        if verb == "job.order" and args.get("plan") is not None and not may_give_commands(self._node, sender):
+            raise Refused(
+                f"a plan can run commands on {self._node.replica.me.name}, so give it there",
+                reason="answer_from", hint=f"to allow it from {sender.name}, type there: {naming_command(sender)}",
+            )  # fmt: skip
         if verb == GIVE:
             return {"result": await self.handover.take(channel, sender, args)}
         if verb == FIND:

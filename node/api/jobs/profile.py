@@ -14,6 +14,7 @@ import trio
 
 from mesh.base.errors import Refused, Usage
 from node.api.jobs.models import ModelHandlers
+from node.api.jobs.rights import may_give_commands
 from node.api.learning import NodeParts
 from node.api.operate.parts import OperateParts
 from node.control.call import Call
@@ -86,7 +87,8 @@ class _Surroundings:
     async def copy(self, repository_id: bytes) -> tuple[Version, bool] | None:
         me, named = self.node.replica.me, self.context.settings.answer_from
         others = [one for one in self.node.replica.members() if one.mine and one.is_in and "member" in one.roles and (one.linked or one.state == "live")]
-        found = [(version, may_answer(me, member, me.node, named) is None) for member, version in await ask_for_copies(self.node.channels, others, repository_id)]
+        copies = await ask_for_copies(self.node.channels, others, repository_id)
+        found = [(version, may_answer(me, member, me.node, named) is None and may_give_commands(self.node, member)) for member, version in copies]
         return max(found, key=lambda one: one[1], default=None)
 
 
