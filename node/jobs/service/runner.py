@@ -11,6 +11,7 @@ from typing import Protocol
 import msgspec
 import trio
 
+from mesh.base.db import StorageFull
 from mesh.base.errors import MeshError, Refused, Usage
 from node.jobs import engine
 from node.jobs.plan.profile import Profile
@@ -244,12 +245,17 @@ class JobRun:
         with scope:
             if isinstance(action, Cancel) and action.action in self._begun:
                 await self._begun[action.action].wait()
-            try:
-                event = await self._around.perform(self, action, begun.set)
-            except MeshError as error:
-                event = Failed(id=action.id, reason=error.message)
-            if event is not None:
+            if (event := await self._perform(action, begun)) is not None:
                 await self.insist(partial(self.apply, event))
+
+    async def _perform(self, action: Action, begun: trio.Event) -> Event | None:
+        while True:
+            try:
+                return await self._around.perform(self, action, begun.set)
+            except StorageFull:
+                await trio.sleep(RETRY_S)
+            except MeshError as error:
+                return Failed(id=action.id, reason=error.message)
 
 
 def _named(fault: BaseException) -> str:

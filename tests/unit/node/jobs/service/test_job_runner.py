@@ -117,6 +117,17 @@ async def test_a_full_disk_delays_a_result_and_repeats_no_action(world: World, m
     assert (run.job.state, world.troubled.is_set(), run.trouble, len(set(world.performed))) == ("ready", True, "", len(world.performed))
 
 
+async def test_an_action_that_meets_a_full_disk_is_carried_out_later(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse_once(action: Action) -> None:
+        if world.performed.count(action.id) == 1:
+            raise StorageFull("the disk is full")
+
+    monkeypatch.setattr(runner, "RETRY_S", 0)
+    run, world.act = await world.new(), refuse_once
+    await run.run()
+    assert (run.job.state, len(run.job.landings)) == ("ready", 2)
+
+
 async def test_a_fault_stops_its_job_alone_until_it_is_resumed(world: World) -> None:
     faulty, sound = await world.new("faulty"), await world.new("sound")
     world.act = lambda action: action.id.startswith("faulty/two") and {}["missing"]  # type: ignore[var-annotated]
