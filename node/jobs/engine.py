@@ -29,6 +29,7 @@ from node.jobs.state.events import (
 )
 from node.jobs.state.job import ENDED, STEP_ACTIVE, STEP_ENDED, Job, JobState, Pending, Settings, Step
 from node.jobs.steps import budget, full_check, graph, ladder, orders, review, schedule, train, verify, write
+from node.jobs.steps.prompts import DONE
 from node.jobs.steps.turn import Turn, is_working, listed
 
 LEAD_VERBS: Final = ("approve", "reject", "changes", "edit", "back", "rethink", "more")
@@ -172,7 +173,7 @@ def _on_started(turn: Turn, event: Started) -> None:
         step = turn.job.steps[pending.step]
         step.node, step.name, step.platform, step.choice = event.node, event.name, event.platform, event.choice
         step.tasks = [*step.tasks[-TASKS_MAX + 1 :], event.task]
-        turn.log(pending.step, f"attempt {step.attempt} is task {event.task[:8]} on {event.name}")
+        turn.log(pending.step, f"attempt {step.attempt} is task {event.task[:8]} on {event.name}" + f", which asks for its {DONE}" * bool(step.letters))
 
 
 def _on_result(turn: Turn, pending: Pending, event: _Outcome) -> None:

@@ -81,7 +81,7 @@ def _print_head(job: Any, console: Console) -> None:
         "goal" if job["planned"] else "name": job["text"],
         "state": job["state"] + (f": {job['reason']}" if job["reason"] else ""),
         "progress": summary(job),
-        "base": f"{job['project']}, the work tree on {base['branch'] or 'no branch'} as it was at the start" + ("; the branch has moved since" if base.get("moved") else ""),
+        "base": f"{job['project']}, the work tree{f' on {branch}' if (branch := base['branch']) else ''} as it was at the start" + ("; the branch has moved since" if base.get("moved") else ""),
         "started": local_time(job["created"]),
         "lead": job.get("reply"),
         "handled": job["handled"] and f"{counted(len(job['handled']), 'matter')} by the lead",

@@ -284,7 +284,7 @@ def _explain(step: Step, options: tuple[str, ...]) -> str:
         meanings["accept"] = "`accept` allows that change"
     elif _kind(step) == "full":
         meanings |= {"retry": "`retry` has an agent fix it", "accept": "`accept` goes on with the red check", "cancel": "`cancel` fails the job"}
-    words = "" if step.plan.run else " Other words go to its next attempt."
+    words = "" if step.plan.run else "\nOther words go to its next attempt."
     if is_halting(step):
-        words += " If the change is meant, name the file in the step's `owns` and run `hivemesh job change`."
-    return f"{', '.join(meanings[one] for one in options)}.{words}"
+        words += "\nIf the change is meant, name the file in the step's `owns`\nand run `hivemesh job change`."
+    return "\n".join(f"{meanings[one]}." for one in options) + words
