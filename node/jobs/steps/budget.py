@@ -122,7 +122,8 @@ def book(job: Job, pending: Pending, ended: Ended) -> None:
     """Count a task's cost, and return the rest of its budget to its step."""
     step = None if pending.is_lead else job.steps.get(pending.step)
     cost = ended.cost_usd if ended.cost_usd is not None and 0 < ended.cost_usd < math.inf else 0
-    for account in filter(None, (job, step)):
+    accounts: list[Job | Step] = [job] if step is None else [job, step]
+    for account in accounts:
         account.tokens += ended.tokens
         if ended.cost_usd is not None:
             account.cost_usd = round((account.cost_usd or 0) + cost, 6)

@@ -66,7 +66,7 @@ def test_agents_c_check_10_verdicts_and_retries_of_jobs_are_counted_under_both_n
     assert found["hivemesh_verifier_pass_rate"] == {("run",): 0.75, ("model",): 0, ("agent",): 1}
     assert found["claudectl_verifier_pass_rate"] == {("run",): 0.75, ("brain",): 0, ("agent",): 1}
     assert found["claudectl_retries_total"] == found["hivemesh_retries_total"] == {("manual",): 0, ("step",): 1}
-    assert (JOB_STATES, STEP_STATES) == (get_args(JobState), get_args(StepState))
+    assert (get_args(JobState), get_args(StepState)) == (JOB_STATES, STEP_STATES)
 
 
 def test_the_dashboard_uses_only_series_labels_and_values_that_exist():
