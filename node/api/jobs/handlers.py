@@ -110,7 +110,8 @@ class JobHandlers:
             call.args = args
         if before["state"] != "accepted" and not before.get("given_to"):
             short = before["job"][:12]
-            raise Refused(f"job {short} is {before['state']}, so its work is not in this tree", reason="not_accepted", hint=f'accept it first, or add to it: hivemesh job more {short} "TEXT"')
+            hint = f'accept it first, or add to it: hivemesh job more {short} "TEXT"' if before["planned"] else f"accept it first: hivemesh job accept {short}"
+            raise Refused(f"job {short} is {before['state']}, so its work is not in this tree", reason="not_accepted", hint=hint)
         with self.fleet.here.using(before["job"]) as run:
             return predecessor_of(run.job)
 
