@@ -78,7 +78,7 @@ def test_every_other_key_is_converted_or_named(convert):
         ("deny tool=WebFetch", False),
         ("when context_pct=60 then=run:beep", True),
     ]
-    named = "health.loop_max_calls models.gpt-4o hooks.on_context_high.timeout hooks.on_budget_warning hooks.on_idle"
+    named = "health.loop_max_calls models.gpt-4o.input_per_m hooks.on_context_high.timeout hooks.on_budget_warning hooks.on_idle"
     assert [part.origin for part in parts if not part.line] == named.split()
 
 
