@@ -16,8 +16,9 @@ from functools import partial
 from pathlib import Path
 
 from tests.bench.bench_commands import ssh, timed
+from tests.fakes.ports import free_port
 from tests.fakes.windows import Window, open_window
-from tests.process.nodes import free_port, until
+from tests.process.nodes import until
 from tests.process.terminals import new, open_terminal_network
 
 BULK_BYTES = 50_000_000

@@ -17,8 +17,9 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from tests.fakes.ports import free_port
 from tests.lan.lab import missing, open_slow_lab
-from tests.process.nodes import Node, free_port, until
+from tests.process.nodes import Node, until
 from tests.process.prompts import name_answerers
 from tests.process.terminals import ask, open_terminal_network, row_of, tmux
 from tests.process.windows import Windows, open_windows

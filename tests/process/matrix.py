@@ -26,7 +26,8 @@ from mesh.base.errors import MeshError
 from node.cli.client import call, stream
 from node.home.paths import find_home
 from node.system.processes import stat_fields
-from tests.process.nodes import START_S, Network, Node, free_port, git, open_network, until
+from tests.fakes.ports import free_port
+from tests.process.nodes import START_S, Network, Node, git, open_network, until
 
 VICTIMS = ("requester", "worker", "supervisor", "link")
 FINAL = frozenset({"done", "failed", "cancelled", "timed_out", "refused", "lost"})

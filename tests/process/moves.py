@@ -14,7 +14,8 @@ from typing import Any
 
 from node.move.records import Records
 from tests.fakes.agents import Agents, open_agents
-from tests.process.nodes import Node, free_port, git, repository, until
+from tests.fakes.ports import free_port
+from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask, open_terminal_network, picture, tmux
 
 FAULTS = str(Path(__file__).with_name("move_faults.py"))

@@ -11,7 +11,6 @@ import os
 import re
 import select
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -27,6 +26,7 @@ from node.cli.client import call
 from node.home.paths import find_home
 from tests.fakes.commands import PYTHONPATH
 from tests.fakes.files import at_rest
+from tests.fakes.ports import free_port
 from tests.process import preloaded
 
 ROOT = Path(__file__).parents[2]
@@ -51,12 +51,6 @@ def until(what: str, true: Callable[[], Any], time_s: float = NEAR_S) -> Any:
         assert time.monotonic() < end_s, f"not within {time_s:.0f} s: {what}"
         time.sleep(0.03)
     return found
-
-
-def free_port() -> int:
-    """Find a port on which nothing listens, for a node that must keep it."""
-    with socket.create_server(("127.0.0.1", 0)) as one:
-        return int(one.getsockname()[1])
 
 
 class Node:
@@ -97,7 +91,7 @@ class Node:
     def up(
         self,
         *options: str,
-        listen: str = "127.0.0.1:0",
+        listen: str = "",
         wait: bool = True,
         discovery: bool = False,
         crash: tuple[str, str, int] | None = None,
@@ -115,7 +109,7 @@ class Node:
         if self.prefix:
             options = (*options, "--name", self.name)
         quiet = [] if discovery else ["--no-discovery"]
-        words = self.words("up", "--json", "--listen", listen, *quiet, "--api", "off", *options)
+        words = self.words("up", "--json", "--listen", listen or f"127.0.0.1:{free_port()}", *quiet, "--api", "off", *options)
         if crash is not None:
             through = (str(Path(__file__).with_name("crashing.py")), *map(str, crash))
         if through:

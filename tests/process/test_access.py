@@ -14,8 +14,9 @@ from mesh.base.clock import read_clock
 from tests.fakes.agents import needs
 from tests.fakes.commands import call_here
 from tests.fakes.grants import later
+from tests.fakes.ports import free_port
 from tests.fakes.query_server import index_files, running
-from tests.process.nodes import free_port, open_network, until
+from tests.process.nodes import open_network, until
 
 FACT = "Fill it with water."
 ASK = {"question": "how do I get started?"}

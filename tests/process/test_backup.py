@@ -17,8 +17,9 @@ from node.cli.client import call
 from node.daemon.restore_swap import SIDECARS
 from node.home.paths import find_home
 from tests.fakes.phones import Authority, Visitor
+from tests.fakes.ports import free_port
 from tests.fakes.transcripts import Claude, claude_usage, fake_uuid
-from tests.process.nodes import NEAR_S, Network, Node, free_port, open_network, repository, until
+from tests.process.nodes import NEAR_S, Network, Node, open_network, repository, until
 from tests.process.terminals import open_terminal_network
 from tests.process.test_nodes_view import write_session
 from tests.unit.node.backup.homes import PASSPHRASE, back_up, empty, files_of, founded, restore

@@ -19,8 +19,9 @@ import pytest
 from node.cli.setup.troubles import TROUBLES
 from node.hooks.replies import TESTED
 from tests.fakes.agents import needs, open_agents
+from tests.fakes.ports import free_port
 from tests.fakes.service_managers import ServiceManagers
-from tests.process.nodes import ROOT, Node, free_port, until
+from tests.process.nodes import ROOT, Node, until
 from tests.process.test_nodes_disk import on_disk, private_disk
 from tests.process.troubles import (
     SYSTEM_PATH,

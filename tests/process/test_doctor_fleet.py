@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.nodes import Network, Node, free_port, until
+from tests.fakes.ports import free_port
+from tests.process.nodes import Network, Node, until
 from tests.process.troubles import (
     follow,
     gone,

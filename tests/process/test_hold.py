@@ -21,8 +21,9 @@ from node.gate.brakes import PAUSES, read_brakes
 from node.home.paths import find_home
 from node.sessions.sample import write_sample
 from node.tasks.state.run_times import RunTimes
+from tests.fakes.ports import free_port
 from tests.process.budgets import Spender, items, rules
-from tests.process.nodes import Network, Node, free_port, repository, until
+from tests.process.nodes import Network, Node, repository, until
 from tests.process.terminals import ask, open_terminal_network
 from tests.released.installation import RELEASED, Installation
 

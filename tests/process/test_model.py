@@ -15,7 +15,8 @@ import pytest
 
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.chat_server import DANGEROUS, ChatServer, open_chat_server
-from tests.process.nodes import NEAR_S, Node, free_port, open_network, repository, until
+from tests.fakes.ports import free_port
+from tests.process.nodes import NEAR_S, Node, open_network, repository, until
 from tests.process.prompts import Session, answer, decisions, reply, verb
 
 

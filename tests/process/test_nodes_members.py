@@ -12,7 +12,8 @@ import pytest
 from mesh.base.errors import MeshError
 from node.cli.client import call
 from node.home.paths import find_home
-from tests.process.nodes import Network, Node, free_port, open_network, until
+from tests.fakes.ports import free_port
+from tests.process.nodes import Network, Node, open_network, until
 
 
 @pytest.fixture(scope="module")

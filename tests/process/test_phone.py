@@ -22,10 +22,11 @@ from node.cli.client import NodeError, call
 from node.home.paths import find_home
 from tests.fakes.browser import open_browser
 from tests.fakes.phones import Authority, Visitor, events
+from tests.fakes.ports import free_port
 from tests.fakes.screens import Terminal
 from tests.fakes.transcripts import Claude
 from tests.fakes.webhook import open_webhook
-from tests.process.nodes import Node, free_port, open_network, repository, until
+from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import Session, name_answerers, reply, verb
 from tests.process.test_nodes_view import CANARY, TOKEN, Agent, now_ms, write_session
 

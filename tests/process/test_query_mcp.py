@@ -17,8 +17,9 @@ from query.server.mcp.tools import RESULT_BYTES_MAX, TOOLS
 from query.server.self_signed import keep_certificate
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.mcp_messages import headers, message
+from tests.fakes.ports import free_port
 from tests.fakes.query_server import index_files, running
-from tests.process.nodes import PROGRAM, ROOT, free_port, until
+from tests.process.nodes import PROGRAM, ROOT, until
 from tests.process.test_query_clients import NAME, PROXIES, need
 
 FACT = "Soak it in vinegar for 37 minutes."

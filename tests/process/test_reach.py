@@ -24,9 +24,10 @@ from node.home.paths import find_home
 from node.terminals.reach import forward, loopback
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.commands import interrupt
+from tests.fakes.ports import free_port
 from tests.fakes.transcripts import Claude, fake_uuid, process_note, start_of
 from tests.fakes.windows import PLAIN, UserTmux, Window, open_user_tmux, open_window
-from tests.process.nodes import Node, free_port, repository, until
+from tests.process.nodes import Node, repository, until
 from tests.process.terminals import open_terminal_network
 from tests.released.installation import RELEASED, Installation
 

@@ -15,7 +15,8 @@ from mesh.base.clock import parse_rfc3339_ms
 from node.cli.client import call
 from node.home.paths import find_home
 from tests.fakes.agents import Agents, Terminal, needs, open_agents
-from tests.process.nodes import NEAR_S, Node, free_port, open_network, repository, until
+from tests.fakes.ports import free_port
+from tests.process.nodes import NEAR_S, Node, open_network, repository, until
 
 pytestmark = needs("claude", "codex", "tmux")
 Row = dict[str, Any]

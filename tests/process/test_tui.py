@@ -21,8 +21,9 @@ from node.sessions.sample import write_sample
 from tests.fakes import fleet_screen
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.fleet_screen import on_asyncio, press, shows, text_of
+from tests.fakes.ports import free_port
 from tests.fakes.screens import Terminal
-from tests.process.nodes import ROOT, Node, free_port, git, repository, until
+from tests.process.nodes import ROOT, Node, git, repository, until
 from tests.process.prompts import Session, name_answerers, reply
 from tests.process.terminals import ask, enter, needs_tmux, open_terminal_network, row_of
 from tests.process.tui import open_window

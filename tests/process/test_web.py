@@ -24,7 +24,8 @@ from tests.browser.fleet import Agent, shop, start_machines, wait_task
 from tests.fakes.browser import Browser, needs_browser, open_browser
 from tests.fakes.http_client import Client
 from tests.fakes.models import models
-from tests.process.nodes import NEAR_S, Network, Node, free_port, git, open_network, repository, until
+from tests.fakes.ports import free_port
+from tests.process.nodes import NEAR_S, Network, Node, git, open_network, repository, until
 from tests.process.prompts import Session, reply, verb
 from tests.process.test_agents import PLACES, needs
 

@@ -20,7 +20,8 @@ from node.cli.client import call
 from node.control.caller import agents_behind_me, open_guard
 from node.home.lock import lock_holder, make_home
 from node.home.paths import find_home
-from tests.process.nodes import Network, Node, free_port, open_network, until
+from tests.fakes.ports import free_port
+from tests.process.nodes import Network, Node, open_network, until
 
 Row = dict[str, Any]
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"

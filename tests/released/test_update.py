@@ -23,8 +23,9 @@ from mesh.base.db import read_schema_version
 from node import VERSION
 from node.system.processes import parents, stat_fields
 from node.system.wheel import build_wheel
+from tests.fakes.ports import free_port
 from tests.fakes.service_managers import ServiceManagers
-from tests.process.nodes import Node, free_port, open_network, until
+from tests.process.nodes import Node, open_network, until
 from tests.process.ssh_host import SshHost
 from tests.released.installation import RELEASED, Installation
 from tests.released.updates import (

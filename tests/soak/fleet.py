@@ -8,7 +8,8 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.process.nodes import Network, Node, free_port, repository, until
+from tests.fakes.ports import free_port
+from tests.process.nodes import Network, Node, repository, until
 from tests.process.prompts import name_answerers
 from tests.process.terminals import power_off
 from tests.soak.proxy import Proxy
