@@ -1,4 +1,4 @@
-"""What a job does to the person's repository, on real nodes: nothing until it is accepted, and never with a changed judge."""
+"""The person's repository under a job, on real nodes: it is unchanged until the job is accepted, and no changed check runs."""
 
 from __future__ import annotations
 

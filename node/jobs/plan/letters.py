@@ -99,7 +99,7 @@ def parse_pass_untrusted(text: str) -> tuple[bool, str]:
     """Read a verifier's answer. It passes only if it begins with the word ``PASS`` and no line begins with ``FAIL``.
 
     Returns:
-        Whether it passed, and its reasons.
+        True for a pass, and the reasons.
     """
     if len(text) > LETTER_BYTES_MAX:
         return False, "the verifier's answer is too long"

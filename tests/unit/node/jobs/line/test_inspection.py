@@ -1,4 +1,4 @@
-"""What a result changed, judged against the rights of its step."""
+"""The changes of a result, judged against the rights of its step."""
 
 from __future__ import annotations
 
