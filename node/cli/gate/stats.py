@@ -1,4 +1,4 @@
-"""``stats impact|learning|accuracy``: prints the statistics of the gate's decisions."""
+"""``stats impact|learning|accuracy|times``: prints the statistics of the gate's decisions."""
 
 from __future__ import annotations
 
@@ -16,11 +16,20 @@ _VIEWS = {
     "impact": "show what the gate answered, stopped and saved",
     "learning": "show automatic answers and accuracy week by week",
     "accuracy": "show how often you agreed with the gate, by tool and by source",
+    "times": "show how long the gate and you took to answer",
 }
+_GROUPS = ("tool", "source", "project", "severity", "confidence")
 _PROGRESS_DECISIONS = 100_000
 _WIDTH, _BAR = 56, 28
 _ASCII = str.maketrans("╔╗╚╝╠╣═║█░↓↑→", "++++++=|#.v^=")
-_COLUMNS = (Column("DECISIONS", 1), Column("AUTO", 2), Column("JUDGED"), Column("WRONG YES", 3), Column("WRONG NO", 3), Column("ACCURACY"))
+_COLUMNS = (
+    Column("DECISIONS", 1),
+    Column("AUTO", 2),
+    Column("JUDGED"),
+    Column("WRONG YES", 3),
+    Column("WRONG NO", 3),
+    Column("ACCURACY"),
+)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -28,27 +37,48 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     inner = parser.add_subparsers(metavar="COMMAND")
     for view, about in _VIEWS.items():
         declare_filter(command := inner.add_parser(view, help=about))
-        command.set_defaults(act=_stats, view=view)
+        command.set_defaults(act=_stats, view=view, by=None)
+        if view == "accuracy":
+            command.add_argument(
+                "--by",
+                metavar="FIELD",
+                choices=_GROUPS,
+                action="append",
+                help=f"{', '.join(_GROUPS)}; repeatable",
+            )
     register_stats(inner.add_parser("coordination", help="count the mail, claims and roles of agents"))
 
 
 def _stats(arguments: argparse.Namespace, console: Console) -> int:
-    from node.learning.review.stats import JUDGED_MIN, accuracy, impact, learning
+    from node.learning.review.stats import JUDGED_MIN, accuracy, impact, learning, plural, times
 
-    found = {"impact": impact, "learning": learning, "accuracy": accuracy}[arguments.view](_with_progress(chosen(arguments, console, brief=True), console))
+    fields = list(dict.fromkeys(arguments.by or _GROUPS[:2]))
+    decisions = _with_progress(
+        chosen(arguments, console, brief=arguments.view != "times" and "confidence" not in fields), console
+    )
+    found = (
+        accuracy(decisions, fields)
+        if arguments.view == "accuracy"
+        else {"impact": impact, "learning": learning, "times": times}[arguments.view](decisions)
+    )
     if console.as_json:
         console.json(found)
         return 0
+    if arguments.view == "times":
+        _print_times(console, found)
+        return 0
     if arguments.view == "impact":
         for line in scorecard(found, boxed=(console.columns or 80) >= _WIDTH + 6):
-            console.text(line if "utf" in (sys.stdout.encoding or "utf-8").lower() else line.translate(_ASCII))
+            console.text(
+                line if "utf" in (sys.stdout.encoding or "utf-8").lower() else line.translate(_ASCII)
+            )
     elif arguments.view == "learning":
-        _print_groups(console, found, "week")
+        _print_groups(console, found, "week", found["weeks"])
     else:
-        _print_groups(console, found, "tool")
-        if found["decisions"]:
-            console.line()
-            _print_groups(console, found, "source")
+        for at, field in enumerate(fields if found["decisions"] else fields[:1]):
+            if at:
+                console.line()
+            _print_groups(console, found, field, found[plural(field)])
     console.flush()
     if found["decisions"] and found["judged"] < JUDGED_MIN:
         console.note(f"a dash needs {JUDGED_MIN} judged decisions; to judge more: hivemesh gate review")
@@ -62,13 +92,40 @@ def _with_progress(decisions: Iterator[dict[str, Any]], console: Console) -> Ite
         yield one
 
 
-def _print_groups(console: Console, found: Any, field: str) -> None:
-    groups = [*found[f"{field}s"], found | {field: "all"}] if found["decisions"] else []
+def _print_times(console: Console, found: Any) -> None:
     rows = [
-        (one[field], one["decisions"], _pct(one["auto_pct"]), one["judged"], one["wrong_allows"], one["wrong_denies"], _pct(one["accuracy_pct"]))
+        (who, count, *(f"{ms:.0f} ms" if ms < 1000 else f"{ms / 1000:.1f} s" for ms in ranks))
+        for who, (count, *ranks) in (
+            ("the gate", found["took_ms"].values()),
+            ("you", found["answer_ms"].values()),
+        )
+        if count
+    ]
+    print_table(
+        console,
+        ("WHO", "ANSWERS", "P50", "P95", "P99", "MAX"),
+        rows,
+        empty="no decisions on this machine match",
+    )
+
+
+def _print_groups(console: Console, found: Any, field: str, groups: list[Any]) -> None:
+    groups = [*groups, found | {field: "all"}] if found["decisions"] else []
+    rows = [
+        (
+            one[field],
+            one["decisions"],
+            _pct(one["auto_pct"]),
+            one["judged"],
+            one["wrong_allows"],
+            one["wrong_denies"],
+            _pct(one["accuracy_pct"]),
+        )
         for one in groups
     ]
-    print_table(console, (Column(field.upper(), 0, 10), *_COLUMNS), rows, empty="no decisions on this machine match")
+    print_table(
+        console, (Column(field.upper(), 0, 10), *_COLUMNS), rows, empty="no decisions on this machine match"
+    )
 
 
 def scorecard(found: Any, *, boxed: bool = True) -> list[str]:
@@ -86,7 +143,10 @@ def scorecard(found: Any, *, boxed: bool = True) -> list[str]:
         figure("Accuracy", _pct(found["accuracy_pct"])),
         f"{_bar(found['accuracy_pct'])}  {found['right']}/{found['judged']} judged",
         "",
-        figure("Coverage vs static rules", f"{coverage['all_pct'] / coverage['rules_pct']:.1f}x" if coverage["rules_pct"] else "-"),
+        figure(
+            "Coverage vs static rules",
+            f"{coverage['all_pct'] / coverage['rules_pct']:.1f}x" if coverage["rules_pct"] else "-",
+        ),
         f"gate  {_bar(coverage['all_pct'])}  {_pct(coverage['all_pct'])}",
         f"rules {_bar(coverage['rules_pct'])}  {_pct(coverage['rules_pct'])}",
         "",
@@ -94,14 +154,21 @@ def scorecard(found: Any, *, boxed: bool = True) -> list[str]:
         f"{stopped['critical']} critical | {stopped['high']} high-risk",
         "",
         figure("Time saved", _duration(found["saved_s"])),
-        f"{counted(found['prompts_answered'], 'prompt')} answered for you" + ("" if answer_ms is None else f" x {answer_ms / 1000:.1f}s"),
+        f"{counted(found['prompts_answered'], 'prompt')} answered for you"
+        + ("" if answer_ms is None else f" x {answer_ms / 1000:.1f}s"),
         "",
         figure("Learning: correction rate", _trend(**found["corrections"])),
     ]
     if not boxed:
         return [*head, "", *body]
     rule = "═" * (_WIDTH + 4)
-    return [f"╔{rule}╗", *(f"║  {line:^{_WIDTH}}  ║" for line in head), f"╠{rule}╣", *(f"║  {line:<{_WIDTH}}  ║" for line in body), f"╚{rule}╝"]
+    return [
+        f"╔{rule}╗",
+        *(f"║  {line:^{_WIDTH}}  ║" for line in head),
+        f"╠{rule}╣",
+        *(f"║  {line:<{_WIDTH}}  ║" for line in body),
+        f"╚{rule}╝",
+    ]
 
 
 def _pct(value: float | None) -> str:
@@ -115,7 +182,13 @@ def _bar(pct: float | None) -> str:
 def _duration(seconds: int | None) -> str:
     if seconds is None:
         return "-"
-    return f"{seconds}s" if seconds < 120 else f"{seconds // 60}m" if seconds < 7200 else f"{seconds / 3600:.1f}h"
+    return (
+        f"{seconds}s"
+        if seconds < 120
+        else f"{seconds // 60}m"
+        if seconds < 7200
+        else f"{seconds / 3600:.1f}h"
+    )
 
 
 def _trend(now_pct: float | None, before_pct: float | None) -> str:

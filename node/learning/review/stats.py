@@ -80,12 +80,17 @@ def impact(decisions: Iterable[Decision]) -> dict[str, Any]:
     halves = {"now_pct": wrong[half:], "before_pct": wrong[:half]}
     answer_ms = median(answers_ms) if enough and answers_ms else None
     return counts.json() | {
-        "coverage": {"all_pct": percent(covered, counts.decisions), "rules_pct": percent(ruled, counts.decisions)},
+        "coverage": {
+            "all_pct": percent(covered, counts.decisions),
+            "rules_pct": percent(ruled, counts.decisions),
+        },
         "stopped": {name: stopped[name] for name in ("critical", "high")},
         "prompts_answered": spared,
         "median_answer_ms": answer_ms,
         "saved_s": None if answer_ms is None else round(spared * answer_ms / 1000),
-        "corrections": {name: percent(sum(part), len(part)) if enough else None for name, part in halves.items()},
+        "corrections": {
+            name: percent(sum(part), len(part)) if enough else None for name, part in halves.items()
+        },
     }
 
 
@@ -104,14 +109,45 @@ def _monday(day: str) -> str:
     return str(found - timedelta(days=found.weekday()))
 
 
-def accuracy(decisions: Iterable[Decision]) -> dict[str, Any]:
-    """Count decisions by tool and by source, the most frequent first."""
-    counts, groups = Counts(), {field: defaultdict[str | None, Counts](Counts) for field in ("tool", "source")}
+def accuracy(decisions: Iterable[Decision], fields: Iterable[str] = ("tool", "source")) -> dict[str, Any]:
+    """Count decisions by each of some fields, the most frequent first; confidences are rounded down to tenths."""
+    counts, groups = Counts(), {field: defaultdict[object, Counts](Counts) for field in fields}
     for one in decisions:
         counts.add(one)
         for field, group in groups.items():
-            group[one[field] if one[field] in group or len(group) < GROUPS_MAX else None].add(one)
+            value = _tenth(one[field]) if field == "confidence" else one[field]
+            group[value if value in group or len(group) < GROUPS_MAX else None].add(one)
     return counts.json() | {
-        f"{field}s": [{field: name, **part.json()} for name, part in sorted(group.items(), key=lambda item: -item[1].decisions)]
+        plural(field): [
+            {field: name, **part.json()}
+            for name, part in sorted(group.items(), key=lambda item: -item[1].decisions)
+        ]
         for field, group in groups.items()
+    }
+
+
+def plural(field: str) -> str:
+    """Return the name of the list that has a row for each value of a field."""
+    return "severities" if field == "severity" else f"{field}s"
+
+
+def _tenth(confidence: float | None) -> float | None:
+    return int(10 * confidence) / 10 if confidence is not None and 0 <= confidence <= 1 else None
+
+
+def times(decisions: Iterable[Decision]) -> dict[str, Any]:
+    """Find percentiles, by nearest rank, of the time that the gate and the person took."""
+    taken = {"took_ms": array("d"), "answer_ms": array("d")}
+    for one in decisions:
+        for field, values in taken.items():
+            if one[field] is not None and 0 <= one[field] < 1 << 53:
+                values.append(one[field])
+    return {field: _percentiles(sorted(values)) for field, values in taken.items()}
+
+
+def _percentiles(values: list[float]) -> dict[str, float | None]:
+    ranks = {"p50": 50, "p95": 95, "p99": 99, "max": 100}
+    return {
+        "count": len(values),
+        **{name: values[(len(values) * pct - 1) // 100] if values else None for name, pct in ranks.items()},
     }
