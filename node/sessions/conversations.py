@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
-from sys import maxsize
 from typing import Any
 
 import trio
@@ -26,6 +26,10 @@ TAIL_BYTES_MAX = 16 << 20
 """Bytes read from the end of a transcript for its last turns, if the last megabyte has too few; older turns are left out."""
 SUBAGENTS_MAX = 200
 """Sub-agents of a session whose conversations can be shown, the most recently active."""
+REWRITTEN_ROWS_MAX = 256
+"""Events that are held back because Gemini CLI may write their message again; a later version is left out."""
+PASSED_IDS_MAX = 200_000
+"""Messages that are remembered as read; then all are forgotten, and one that is written again appears twice."""
 _FIRST_TAIL_BYTES = 1 << 20
 _OPEN_STATES = {"ended": "interrupted", "your_turn": "done"}
 """State of a turn whose end was not written, by the status of its session; with any other it is running."""
@@ -106,11 +110,25 @@ class Conversations:
 
 
 def _all_rows(agent: str, paths: list[str]) -> Iterator[Row]:
-    """Read a transcript line by line; of one whose messages are rewritten, the last TAIL_BYTES_MAX at once."""
-    if paths and (agent == opencode_db.AGENT or FORMATS[agent].rewrites):
-        yield from _read_rows(agent, paths, maxsize, helper=False)
-    else:
-        yield from (row for path in paths for row in each_row(agent, path) if not row.helper)
+    files = [opencode_db.each_row(path) if agent == opencode_db.AGENT else each_row(agent, path) for path in paths]
+    rows = (row for row in heapq.merge(*files, key=lambda row: row.at_ms or 0) if not row.helper)
+    return _last_versions(rows) if agent in FORMATS and FORMATS[agent].rewrites else rows
+
+
+def _last_versions(rows: Iterable[Row]) -> Iterator[Row]:
+    """Yield each message once, at the place of its first version."""
+    held: dict[str | int, Row] = {}
+    passed: set[int] = set()
+    for at, row in enumerate(rows):
+        if not row.message_id or hash(row.message_id) not in passed:
+            held[row.message_id or at] = row
+        if len(held) > REWRITTEN_ROWS_MAX:
+            oldest = held.pop(next(iter(held)))
+            if len(passed) >= PASSED_IDS_MAX:
+                passed.clear()
+            passed.add(hash(oldest.message_id))
+            yield oldest
+    yield from held.values()
 
 
 def _subagent_paths(subagents: list[store.Subagent], prefix: str) -> list[str]:

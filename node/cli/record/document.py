@@ -10,7 +10,7 @@ from html import escape
 from typing import Any
 
 from node.cli.console import shown
-from node.cli.record.reel import Part
+from node.cli.record.reel import SPACES, Part
 
 CUT = "The conversation goes on; the rest is left out."
 _STYLE = """
@@ -27,6 +27,7 @@ _POLICY = (
     f"default-src 'none'; style-src 'sha256-{b64encode(sha256(_STYLE.encode()).digest()).decode()}'; "
     "base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'"
 )
+_BLANK = re.compile(f"([\\t\\n{SPACES}])")
 _FOOT = "Secrets that were recognised are replaced, and long texts end with an ellipsis."
 
 
@@ -40,7 +41,8 @@ def _about(facts: Mapping[str, Any]) -> str:
 
 
 def _printable(text: str) -> str:
-    return "\n".join("\t".join(map(shown, line.split("\t"))) for line in text.replace("\r\n", "\n").strip("\n").split("\n"))
+    pieces = _BLANK.split(re.sub("\r\n?", "\n", text).strip("\n"))
+    return "".join(piece if at % 2 else shown(piece) for at, piece in enumerate(pieces))
 
 
 def _headed(parts: Iterable[Part]) -> Iterator[tuple[str, Part]]:

@@ -64,10 +64,10 @@ def confirm_target(console: Console, path: str) -> None:
 
 
 def write_file(path: str, pieces: Iterable[bytes]) -> int:
-    """Write a file under another name and rename it, and return its size."""
+    """Write a file under another name and rename it, and return its size; a new one is as private as a transcript."""
     temporary = os.path.join(os.path.dirname(path), f".hivemesh-{os.urandom(6).hex()}.tmp")
     try:
-        with open(temporary, "xb") as file:
+        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             with suppress(FileNotFoundError):
                 os.fchmod(file.fileno(), os.stat(path).st_mode & 0o777)
             size = sum(map(file.write, pieces))

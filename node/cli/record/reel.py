@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -31,6 +32,8 @@ PAUSE_MS = 5 * 60_000
 """Time between two highlights from which the film names the pause; it never waits for it."""
 STAY_MS = range(700, 3001)
 """Time for which a highlight stays, by the length of its text."""
+SPACES = "\xa0\u2000-\u200a\u202f\u205f\u3000"
+"""Spaces beyond ASCII, as a class of a regular expression; they are ordinary text in many languages."""
 
 Part = Mapping[str, Any]
 """A part of ``session show --turns --json``, with the ``role`` of its turn."""
@@ -81,7 +84,7 @@ def _block(mark: Span, spans: list[Span], count: int) -> Iterator[Line]:
 
 
 def _text(text: str) -> list[str]:
-    return [shown(line.expandtabs(4)) for line in text.splitlines() if line.strip()]
+    return [shown(re.sub(f"[{SPACES}]", " ", line.expandtabs(4))) for line in text.splitlines() if line.strip()]
 
 
 def _cut(text: str, columns: int) -> str:

@@ -13,6 +13,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from hive.observation.text import without_split_secrets
+from hive.redaction.redact import strip_hidden
 from mesh.base.clock import rfc3339
 from mesh.base.codec import encode
 from node.agents.calls import diff_of
@@ -45,6 +47,8 @@ _CODEX_HEAD = re.compile(
     r"\A(?:(?:(?:Chunk ID: .*|Wall time:? .*|Original token count: .*|Process exited with code 0|Exit code: 0|Script \w+)\n)+Output:\n*)+"
 )
 """Bookkeeping that Codex puts before the output of a call, and that would fill its folded lines."""
+_STYLE = re.compile(r"(?:\x1b|\\u001b)(?:\[[0-?]{0,64}[@-~]|\([B0]|\]8;[!-~]{0,2000}?(?:\x07|\x1b\\|\\u0007|\\u001b\\\\))")
+"""Colours, cursor movements and links of a terminal, also within JSON, which would hide a secret that they stand in."""
 _BACKGROUND_NEWS = "<task-notification>"
 """Start of the prompt with which Claude Code tells its model that a background task has ended."""
 _AGENT_TOOLS = frozenset({"Agent", "Task", "task", "spawn_agent", "invoke_agent"})
@@ -62,7 +66,7 @@ class _Part:
         """Merge a result into what is known; Codex writes the sub-agent, the exit code and the output in separate lines."""
         old = self.result or new
         failed = old.failed or new.failed or new.verdict == "deny"
-        self.result = replace(new, failed=failed, text=old.text or new.text, subagent=old.subagent or new.subagent)
+        self.result = replace(new, failed=failed, text=old.text or new.text, output="", subagent=old.subagent or new.subagent)
 
 
 @dataclass(slots=True)
@@ -271,7 +275,7 @@ def _argument(name: str, value: object, redact: Redact) -> Argument:
 def _clean(text: str, bytes_max: int, redact: Redact) -> str:
     """Redact and cut a text; a cut one ends with an ellipsis."""
     read = bytes_max + SECRET_CHARS_MAX
-    redacted = redact(encodable(text[:read]))
+    redacted = redact(without_split_secrets(strip_hidden(_STYLE.sub("", encodable(text[:read])))))
     return fit(redacted if len(text) < read else redacted[:-SECRET_CHARS_MAX] + "…", bytes_max)
 
 

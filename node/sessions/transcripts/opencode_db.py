@@ -28,6 +28,8 @@ PARTS_MAX = 256
 """Parts of one of opencode's messages that are read; further ones are ignored."""
 MESSAGES_MAX = 2_000
 """Messages of one of opencode's sessions that are read in one pass; the rest is read in the next."""
+PAGE_BYTES = 1 << 20
+"""Bytes of messages after which the reading of a whole session lets go of the database."""
 LINEAGE_MAX = 64
 """Parents of one of opencode's sessions that are followed; the last one counts as the session."""
 
@@ -38,6 +40,7 @@ Cursor = tuple[int, bytes]
 _ID = re.compile(rb"[\w-]{1,64}\Z")
 _DATA = f"iif(octet_length(data) <= {LINE_BYTES_MAX}, CAST(data AS BLOB), x'')"
 _MESSAGES = "SELECT time_created, CAST(id AS BLOB) FROM message WHERE session_id=? AND typeof(time_created)='integer' AND length(id) <= 200"
+_AFTER = " AND (time_created, id) > (?, CAST(? AS TEXT)) ORDER BY time_created, id LIMIT ?"
 _SESSIONS = """
     SELECT CAST(s.id AS BLOB), s.parent_id IS NOT NULL, s.updated, (
         SELECT total(m.time_updated + octet_length(m.data)
@@ -133,8 +136,7 @@ def read_after(path: str, cursor: Cursor, budget_bytes: int, take: Callable[[Row
             return None
         for row in head:
             take(row)
-        after = " AND (time_created, id) > (?, CAST(? AS TEXT)) ORDER BY time_created, id LIMIT ?"
-        keys: list[Any] = connection.execute(_MESSAGES + after, (session, *cursor, MESSAGES_MAX + 1)).fetchall()
+        keys: list[Any] = connection.execute(_MESSAGES + _AFTER, (session, *cursor, MESSAGES_MAX + 1)).fetchall()
         read = MessagesRead(cursor)
         for at, key in enumerate(keys):
             if at == MESSAGES_MAX or read.bytes_read >= budget_bytes:
@@ -172,6 +174,26 @@ def last_rows(path: str, bytes_max: int) -> list[Row]:
         return _query(database, work)
     except BadLine:
         return []
+
+
+def each_row(path: str) -> Iterator[Row]:
+    """Yield the events of a whole session, oldest first.
+
+    Raises:
+        BadLine: The database is locked, damaged or has other tables.
+    """
+    database, session = os.path.split(path)
+    cursor: Cursor = (-1, b"")
+
+    def page(connection: Connection) -> list[tuple[Cursor, opencode.Message]]:
+        keys: list[Any] = connection.execute(_MESSAGES + _AFTER, (session, *cursor, MESSAGES_MAX)).fetchall()
+        read = MessagesRead(cursor)
+        return [(key, _message(connection, key, read)) for key in keys if read.bytes_read < PAGE_BYTES]
+
+    # An id that is no text compares above its own text, so that a page may not advance.
+    while (messages := _query(database, page)) and messages[-1][0] != cursor:
+        cursor = messages[-1][0]
+        yield from (row for _, message in messages for row in message.rows)
 
 
 def _session_rows(connection: Connection, session: str) -> list[Row]:

@@ -233,7 +233,7 @@ def last_rows(agent: str, path: str, bytes_max: int) -> list[Row]:
 
 
 def each_row(agent: str, path: str) -> Iterator[Row]:
-    """Yield the events of a whole transcript whose lines are only appended, not redacted; lines that are too long are left out.
+    """Yield the events of a whole transcript file, not redacted; lines that are too long are left out.
 
     Raises:
         OSError: The file cannot be read.

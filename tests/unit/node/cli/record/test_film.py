@@ -148,3 +148,38 @@ def test_a_private_key_and_personal_data_on_the_screen_are_blanked():
     text = "\n".join(screens(rows)[0])
     assert not any(words in text for words in ("b3Bl", "carla"))
     assert "/shop by" in text
+
+
+AWS, GITHUB = "AKIA" + "IOSFODNN7EXAMPLE", "ghp_" + "a1B2c3D4e5F6g7H8i9J0k1L2m3N4o5P6q7R8"
+
+
+@pytest.mark.parametrize(
+    ("text", "piece"),
+    [
+        (f"\x1b[01;31m\x1b[K{AWS[:4]}\x1b[m\x1b[K{AWS[4:]}", AWS[4:]),
+        (f"{GITHUB[:3]}\x1b(B\x1b[38:5:1m{GITHUB[3:]}", GITHUB[4:]),
+        (f"{AWS[:9]}\x1b]8;;file:///a\x1b\\{AWS[9:]}\x1b]8;;\x07", AWS[9:]),
+        ('\x1b[34;1m"password"\x1b[0m: \x1b[32m"hunter2x"\x1b[0m', "hunter2x"),
+        (f"{AWS[:10]}\n{AWS[10:]}", AWS[10:]),
+        (f"{KEY[:30]}\r\n  {KEY[30:60]}\r\n  {KEY[60:]}", KEY[60:]),
+    ],
+)
+def test_a_secret_that_colours_or_line_ends_have_split_is_taken_out(text, piece):
+    made = Claude("s")
+    made.prompt(text)
+    made.result(made.call("Bash", {"command": text}), text)
+    made.result(made.call("Write", {"file_path": "a", "content": text}))
+    made.result(made.call("mcp__notes__add", {"lines": [text]}))
+    assert piece not in repr(parts_of(made))
+
+
+def test_colours_wide_spaces_and_progress_lines_read_as_they_looked():
+    made = Claude("s")
+    made.result(made.call("Bash", {"command": "make"}), "\x1b[32m14\xa0passed\x1b[0m\u3000ok\r100%")
+    assert "\n14\xa0passed\u3000ok\n100%\n" in "".join(document.markdown(FACTS, parts_of(made)))
+    assert "  14 passed ok" in texts(film_of(parts_of(made), "shop").frames[-1])
+
+
+def test_a_new_file_is_as_private_as_the_transcript(tmp_path):
+    output.write_file(str(path := tmp_path / "a.md"), [b"new"])
+    assert path.stat().st_mode & 0o777 == 0o600
