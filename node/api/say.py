@@ -197,7 +197,11 @@ async def open_say(
     def refusal(sender: NodeId) -> Refused | None:
         return None if sender == directory.me.node else session_refusal(directory.me, directory.member(sender), live.session_answerers())
 
-    wake = partial(wake_codex, live.current.sessions_codex_dir, watcher.process_of)
+    folders = live.current.sessions_codex_dir
+
+    async def wake(session: str, text: str) -> bool:
+        return await wake_codex(folders, watcher.process_of, session, text, live.current.programs["codex"])
+
     with closing(open_rebuilt(home.say_db, partial(Database, home.say_db, store.SCHEMA))) as database:
         delivery = Delivery(MessageQueue(database, journal), watcher, read_clock, refusal, partial(installed_agents, home), wake)
         async with open_delivery(delivery, hooks), trio.open_nursery() as nursery:

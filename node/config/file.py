@@ -259,3 +259,10 @@ def _flat(path: Path, text: str) -> dict[str, object]:
         else:
             flat[key] = value
     return flat
+
+
+def read_colour(raw: object) -> str | None:
+    """Return a colour of the file in lower case, empty for the default; None if it is no colour."""
+    word = raw.strip().lower() if isinstance(raw, str) else "?"
+    is_hex = len(word) == 7 and word[0] == "#" and not word[1:].strip("0123456789abcdef")
+    return word if is_hex or word in ("", "red", "green", "yellow", "blue", "magenta", "cyan", "white") else None

@@ -17,7 +17,7 @@ from node.tasks.policy.settings import RunSettings
 
 LIVE_KEYS = frozenset(
     {"name", "relay", "relay_on_battery", "runs", "updates", "policy", "answer_from", "notify", "rules", "danger", "tools", "sessions.answer_from", "sessions.codex_wait_s"}
-    | {setting.key for setting in SETTINGS if setting.key.startswith(("tasks.", "gate.", "hive.", "brain.", "terminals.", "git.", "bell.", "tui.", "limits.", "jobs.", "forge.", "phone.", "sessions.checkpoints"))}
+    | {setting.key for setting in SETTINGS if setting.key.startswith(("tasks.", "gate.", "hive.", "brain.", "terminals.", "agents.", "git.", "bell.", "tui.", "limits.", "jobs.", "forge.", "phone.", "sessions.checkpoints"))}
 )
 """Settings whose changes apply at once; other settings change at the next start."""
 KEY_FOLDERS = ("~/.ssh", "~/.gnupg", "~/.aws", "~/.config/gh", "~/.kube", "~/.docker", "~/.netrc")
@@ -110,6 +110,7 @@ class LiveSettings:
             rules=now.rules,
             danger=now.danger,
             terminals=now.terminals_allow,
+            programs=now.programs,
         )
 
     def _hidden_folders(self) -> tuple[str, ...]:

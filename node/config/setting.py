@@ -11,7 +11,7 @@ from mesh.base.errors import Usage
 from mesh.base.names import NAME_BYTES_MAX, clean_name
 from node.agents.roles import check_field, split_key
 from node.config.addresses import read_endpoint
-from node.config.file import Value
+from node.config.file import Value, read_colour
 from node.gate.rules.grammar import parse_rule_untrusted
 from node.messages.tasks import VARIABLES_MAX
 from node.tasks.executor.egress_rules import is_place
@@ -32,7 +32,7 @@ PATHS_MAX = 32
 
 Kind = Literal[
     "text", "line", "switch", "number", "choice", "addresses", "address or off", "folders", "paths", "places", "policy", "rules",
-    "variables", "machines", "names", "words", "url", "file", "model",
+    "variables", "machines", "names", "words", "url", "file", "model", "program", "colour",
 ]  # fmt: skip
 
 
@@ -98,6 +98,8 @@ def _expected(setting: Setting) -> str:
 _EXPECTED = {
     "switch": "true or false",
     "line": f"one line of at most {PATH_BYTES_MAX} bytes",
+    "program": "one program without arguments: its name, or a path that begins with / or ~/",
+    "colour": "#RRGGBB, or one of red, green, yellow, blue, magenta, cyan, white",
     "words": f"a list of at most {PATHS_MAX} names without blanks",
     "text": f"text of at most {NAME_BYTES_MAX} bytes",
     "addresses": f"HOST:PORT, or a list of at most {ADDRESSES_MAX} of them; :PORT is every interface",
@@ -255,6 +257,15 @@ def _check_file(setting: Setting, raw: object) -> Value | None:
     return path
 
 
+def _check_program(setting: Setting, raw: object) -> Value | None:
+    program = _check_line(setting, raw)
+    return program if re.fullmatch(r"~?/.*[^/]|(\w[\w.+@-]*)?", str(program)) else None
+
+
+def _check_colour(setting: Setting, raw: object) -> Value | None:
+    return read_colour(raw)
+
+
 def _check_model(setting: Setting, raw: object) -> Value | None:
     return check_field(split_key(setting.key)[1], raw)
 
@@ -282,6 +293,8 @@ _CHECKS = {
     "url": _check_url,
     "file": _check_file,
     "model": _check_model,
+    "program": _check_program,
+    "colour": _check_colour,
 }
 SINGLE_WORDS = ("switch", "number", "choice", "address or off")
 """Kinds of settings whose value is one word or number; letter case and quotation marks make no difference."""

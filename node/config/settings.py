@@ -6,6 +6,7 @@ The table is used to validate the file ``config.toml``, the options of ``up`` an
 from __future__ import annotations
 
 import difflib
+import os
 import socket
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
@@ -146,10 +147,13 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("terminals.worktrees", "file", "", "Folder for the work trees of new --worktree; empty uses one in the data folder."),
     Setting("terminals.prefix", "line", "", "Key that precedes the keys of attach and tui, such as C-a; empty uses C-b, and C-] inside tmux."),
     Setting("terminals.scrollback", "number", 5000, "Lines that a new terminal keeps above its screen.", 0, 100_000),
+    Setting("agents.claude", "program", "", "Program that this machine starts for Claude Code, in terminals and tasks; empty looks for claude."),
+    Setting("agents.codex", "program", "", "Program that this machine starts for Codex, in terminals and tasks; empty looks for codex."),
     Setting("bell.attention", "switch", True, "Ring the bell of hivemesh tui when a session begins to need you."),
     Setting("bell.done", "switch", False, "Ring the bell of hivemesh tui when a session's turn ends."),
     Setting("tui.keep_finished_s", "number", 300, "Seconds for which hivemesh tui lists a finished sub-agent, session or task.", 0, 86_400),
     Setting("tui.list_width", "number", 0, "Columns of the list of hivemesh tui, at least 24; 0 takes a quarter of the screen.", 0, 60),
+    Setting("tui.accent", "colour", "", "Colour by which hivemesh tui marks what has the focus, such as #89b4fa; empty uses the terminal's blue."),
     Setting("git.enabled", "switch", True, "Read and show the branch and uncommitted work of the checkouts of sessions and terminals."),
     Setting("git.poll_s", "number", 30, "Seconds between two readings of a checkout while somebody watches the fleet.", 1, 3_600),
     Setting("limits.quota_brake", "switch", True, "Let tasks of an agent wait here while the quota of its login is nearly used up."),
@@ -252,10 +256,13 @@ class Settings:
     terminals_worktrees: str
     terminals_prefix: str
     terminals_scrollback: int
+    agents_claude: str
+    agents_codex: str
     bell_attention: bool
     bell_done: bool
     tui_keep_finished_s: int
     tui_list_width: int
+    tui_accent: str
     git_enabled: bool
     git_poll_s: int
     limits_quota_brake: bool
@@ -286,6 +293,11 @@ class Settings:
     models: Mapping[str, str]
     warnings: tuple[str, ...] = ()
     stated: frozenset[str] = frozenset()
+
+    @property
+    def programs(self) -> dict[str, str]:
+        """The name or path of the program of each agent that can be started."""
+        return {"claude": os.path.expanduser(self.agents_claude or "claude"), "codex": os.path.expanduser(self.agents_codex or "codex")}
 
 
 def load_settings(home: Home, environ: Mapping[str, str], overrides: Mapping[str, Value] | None = None) -> Settings:

@@ -17,7 +17,7 @@ from node.hooks.protocol import CODEX
 from node.sessions.processes.process_scan import AgentProcess
 
 
-async def wake_codex(folders: Sequence[Path], process_of: Callable[[str, str], AgentProcess | None], session: str, text: str) -> bool:
+async def wake_codex(folders: Sequence[Path], process_of: Callable[[str, str], AgentProcess | None], session: str, text: str, program: str = CODEX) -> bool:
     """Give a session a text as its next prompt.
 
     Args:
@@ -25,6 +25,7 @@ async def wake_codex(folders: Sequence[Path], process_of: Callable[[str, str], A
         process_of: Finds the process of a session.
         session: Id of the session.
         text: The prompt.
+        program: Name or path of Codex's program.
 
     Returns:
         True if the turn has started, False if the text is in Codex's queue.
@@ -40,7 +41,7 @@ async def wake_codex(folders: Sequence[Path], process_of: Callable[[str, str], A
     if process.served:
         await ask_background_server(folder, "turn/start", params)
         return True
-    await ask_new_server(folder, os.environ, "thread/queue/add", params)
+    await ask_new_server(folder, os.environ, "thread/queue/add", params, program)
     return False
 
 

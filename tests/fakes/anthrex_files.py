@@ -20,6 +20,7 @@ sidebar_width = 40
 tree_keep_finished_secs = 300
 [runtimes]
 claude.command = "claude"
+codex.command = "/opt/bin/codex-at-work"
 [git]
 enabled = true
 poll_secs = 0

@@ -183,3 +183,35 @@ def test_mail_wakes_an_agent_in_a_sandbox_and_goes_with_its_next_call(scene):
     reaches(laptop, mini, terminal, "your_turn", last_words="woken inside")
     assert agents.models.heard("| into the sandbox")
     ask(laptop, "terminal.rm", terminal=terminal)
+
+
+@needs_sandbox
+@pytest.mark.soak
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_terminals_a20_a_machine_starts_the_program_of_its_setting_as_the_user_and_in_the_sandbox(scene, agent):
+    laptop, mini, agents, shop = scene
+    folder, wrapper = mini.user / f"wrapped-{agent}", mini.user / f"at work {agent}"
+    folder.mkdir()
+    agents._trust_folder(agent, folder)
+    mini.run("config", "set", f"agents.{agent}", f"~/{wrapper.name}")
+    laptop.run("config", "set", f"agents.{agent}", "/bin/false")
+    try:
+        refusal = laptop.fault("new", "mini", "--agent", agent, "--cwd", folder.name, code=5)["message"]
+        assert (f"agents.{agent}" in refusal, wrapper.name in refusal) == (True, False)
+        assert wrapper.name in " ".join(mini.run("doctor", code=None).out.split())
+        wrapper.write_text(f'#!/bin/sh\ncase "$1" in --version) ;; *) touch wrapped ;; esac\nexec {agent} "$@"\n')
+        wrapper.chmod(0o755)
+        own = new(laptop, "mini", "--agent", agent, "--cwd", folder.name, "--prompt", "Go.\nSAY as the user")
+        reaches(laptop, mini, own, "your_turn", last_words="as the user")
+        assert (folder / "wrapped").exists()
+        inside = new(laptop, "mini", "--agent", agent, "--prompt", "Go.\nSAY inside", cwd=shop)
+        reaches(laptop, mini, inside, "your_turn", last_words="inside")
+        mini.run("config", "set", "runs", "mine")
+        task = laptop.ask("delegate", "mini", "--agent", agent, "--detach", "Go.\nSAY delegated", cwd=shop)["task"]
+        laptop.run("wait", task)
+        assert [[file["path"] for file in laptop.ask("diff", one, cwd=shop)["files"]] for one in (inside, task)] == [["wrapped"]] * 2
+        for one in (own, inside):
+            ask(laptop, "terminal.rm", terminal=one)
+    finally:
+        for node in (laptop, mini):
+            node.run("config", "set", f"agents.{agent}", "")

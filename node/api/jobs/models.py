@@ -39,7 +39,7 @@ class ModelHandlers:
         """List the rows that count in the folder ``cwd``; without one, those of the settings."""
         async with self.asking:
             if self.choices is None or call.flag("refresh"):
-                self.choices = await ask_agents(os.environ, self.node.live.current.sessions_codex_dir[0])
+                self.choices = await ask_agents(os.environ, self.node.live.current.sessions_codex_dir[0], self.node.live.current.programs)
         return self._rows(await self._repository(call))
 
     async def set(self, call: Call) -> object:

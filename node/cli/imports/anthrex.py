@@ -91,7 +91,7 @@ def plan(arguments: argparse.Namespace, console: Console) -> Plan:
     if not folders and not os.path.exists(config):
         raise Usage(f"anthrex has left neither {config} nor anything in {data / 'repos'}", hint="name its places with --config FILE and --data DIR")
     keys = _keys(config)
-    items = [setting_item(console, one.origin, one.key, one.value) if one.key else _skipped("setting", one) for one in settings_of(keys)]
+    items = [_setting(console, one) if one.key else _skipped("setting", one) for one in settings_of(keys)]
     items += [item for entry in models_of(keys) for item in _general_models(console, entry)]
     is_running = lock_holder(console.home) is not None
     for at, folder in enumerate(folders):
@@ -106,6 +106,11 @@ def plan(arguments: argparse.Namespace, console: Console) -> Plan:
         items.append(Item("setting", PROTECTED, note="in each repository: hivemesh profile edit protected PATTERNS"))
     advice = "for profiles and lessons: hivemesh up -d, then import again" if folders and not is_running else "to keep your words: alias anthrex='hivemesh anthrex'"
     return Plan([*map(str, [config] * os.path.exists(config) + folders)], items, advice)
+
+
+def _setting(console: Console, entry: Entry) -> Item:
+    is_program = entry.key.startswith("agents.")
+    return setting_item(console, entry.origin, entry.key, entry.value, "this machine will start that program" * is_program, needs_yes=is_program)
 
 
 def _skipped(kind: str, entry: Entry, prefix: str = "") -> Item:

@@ -22,6 +22,8 @@ _SETTINGS = {
     "prefix": "terminals.prefix",
     "default_runtime": "terminals.agent",
     "scrollback_lines": "terminals.scrollback",
+    "accent": "tui.accent",
+    **{f"runtimes.{agent}.command": f"agents.{agent}" for agent in ("claude", "codex")},
     "ui.sidebar_width": "tui.list_width",
     "ui.tree_keep_finished_secs": "tui.keep_finished_s",
     **{key: key for key in ("bell.attention", "bell.done", "git.enabled")},
@@ -38,8 +40,7 @@ _SETTINGS = {
     "lessons.max_items": "hive.max_prompt_units",
 }
 _WHY_NOT = {
-    r"accent|theme\..*": "the screen uses your terminal's colours",
-    r"runtimes\..*": "agents are found on the PATH of your login shell",
+    r"theme\..*": "the screen uses your terminal's colours, as many as COLORTERM says",
     r"orchestrator\.worker_sandbox": "each machine decides that by tasks.sandbox",
     r"orchestrator\.max_readers|testing\.test_slots": "reviews and checks take the slots of your machines, tasks.slots",
     r"orchestrator\.design\.default": "choose it for each job: --design full",
@@ -85,7 +86,9 @@ def read_keys_untrusted(data: bytes, source: str = "config.toml") -> dict[str, o
 def settings_of(keys: Mapping[str, object]) -> Iterator[Entry]:
     """Convert ``config.toml``; values are as for ``config set``. As in anthrex, an invalid one is only named."""
     for origin, raw in keys.items():
-        if origin in _SETTINGS:
+        if origin == f"runtimes.{raw}.command" and origin in _SETTINGS:
+            yield Entry(origin, why_not="the default here too")
+        elif origin in _SETTINGS:
             text = ("off", "on")[raw] if isinstance(raw, bool) else str(raw)
             try:
                 parse_prefix(text, {}) if origin == "prefix" else parse_setting(_SETTINGS[origin], text)

@@ -43,7 +43,7 @@ def show_agents(console: Console) -> int:
         can["dialog"] = has_hooks and REPLIES[name, PRE_TOOL_USE, "ask"]("", None) != REPLIES[name, PRE_TOOL_USE, "deny"]("", None)
         state = None if not has_hooks else "missing" if not is_installed else "broken" if problem else "ready"
         mend = "hivemesh init" if state == "missing" else problem.mend if problem and state == "broken" else ""
-        program = find_executable(name, console.environ) if name in KNOWN else shutil.which(name, path=console.environ.get("PATH"))
+        program = find_executable(settings.programs[name], console.environ) if name in KNOWN else shutil.which(name, path=console.environ.get("PATH"))
         rows.append({"agent": name, "program": program or None, "plugin": state, "tested": list(TESTED.get(name, ())), "can": can, "mend": console.advice(mend)})
     if console.as_json:
         console.json(rows)

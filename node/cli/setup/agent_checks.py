@@ -50,8 +50,11 @@ def check_agents(settings: Settings, environ: Mapping[str, str]) -> list[Check]:
     checks: list[Check] = []
     for name, folders in _folders(settings).items():
         agent = KNOWN[name]
-        if program := find_executable(name, environ):
+        if program := find_executable(settings.programs[name], environ):
             checks.append(_check_version(name, program, environ))
+        elif settings.programs[name] != name:
+            found = f"agents.{name} is {settings.programs[name]}, which is no program that can run"
+            checks.append(Check("agent", "warn", found, f"hivemesh config set agents.{name} PROGRAM", "agent"))
         elif any(os.path.isdir(os.path.join(folder, kept)) for folder in folders for kept in ("projects", "sessions")):
             found = f"{agent.title} has sessions here, but its program is not found, so nothing can be delegated to it"
             checks.append(Check("agent", "warn", found, agent.install, "agent"))

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from node import VERSION
 from node.cli.console import Console, age
-from node.config.settings import Settings
+from node.config.settings import Settings, load_settings
 from node.control.checks import Check
 from node.gate.compiled import read_compiled
 from node.home.lock import lock_holder
@@ -46,7 +46,7 @@ def list_missing(console: Console, plugins: list[Plugin]) -> list[Missing]:
     for plugin in plugins:
         if problem := check_files(plugin):
             missing.append(Missing("plugin", plugin.agent, *problem))
-        elif problem := check_consent(plugin, console.environ):
+        elif problem := check_consent(plugin, console.environ, load_settings(console.home, console.environ).programs[plugin.agent]):
             missing.append(Missing("trust", plugin.agent, *problem))
     if any(plugin.is_installed() for plugin in plugins) and (problem := _check_rules(console)):
         missing.append(Missing("gate", None, *problem))
@@ -61,7 +61,7 @@ def check_hooks(console: Console, settings: Settings) -> list[Check]:
             rows.append(Check("plugin", "ok", f"{plugin.agent}: none in {plugin.folder}, so no rules hold and no prompts reach the inbox", "hivemesh init"))
             continue
         rows.append(_row("plugin", plugin, "warn", check_files(plugin), f"version {VERSION} in {plugin.root}"))
-        consent = check_consent(plugin, console.environ)
+        consent = check_consent(plugin, console.environ, settings.programs[plugin.agent])
         if consent or plugin.agent == CODEX:
             rows.append(_row("trust", plugin, "warn", consent, "the hooks are trusted"))
         rows.append(_heard(console, plugin))

@@ -222,7 +222,7 @@ def _install(console: Console, plan: Plan) -> dict[str, object]:
         _print(console, f"the plugin is up to date for {_titles(list(plan))}")
     console.flush()
     for plugin in plan:
-        if problem := check_consent(plugin, console.environ):
+        if problem := check_consent(plugin, console.environ, _settings(console, or_defaults=True).programs[plugin.agent]):
             console.warn(shown(problem.found))
             console.warn(f"  to fix: {shown(problem.mend)}")
     return _changes(plan)

@@ -184,8 +184,11 @@ class FleetApp(App[None], inherit_bindings=False):
             self._changed.set()
 
     def _polled(self) -> None:
+        accent = self.options.accent
         with suppress(MeshError):
             self.options = self._read_options()
+        if accent != self.options.accent:
+            self.sidebar.refresh()
 
     async def _fetch_recent(self, key: str, mark: object, session: str) -> None:
         await asyncio.sleep(RECENT_WAIT_S)

@@ -16,7 +16,17 @@ from textual.content import Content
 from textual.screen import ModalScreen
 
 from mesh.base.printable import escaped
-from node.cli.tui.lines import Line, LinesView, Span, clipped, folded, spread, width_of_line
+from node.cli.tui.lines import (
+    Line,
+    LinesView,
+    Span,
+    accent_of,
+    border_colour,
+    clipped,
+    folded,
+    spread,
+    width_of_line,
+)
 
 COLUMNS = 80
 """Width of a dialog on a screen that is wide enough."""
@@ -40,7 +50,7 @@ class Dialog(ModalScreen[None], inherit_bindings=False):
     Dialog {{ align: center middle; }}
     Dialog > LinesView {{
         width: {COLUMNS}; max-width: 100%; height: auto; max-height: 100%; padding: 0 1; background: $background;
-        border: round ansi_blue; border-title-color: ansi_default; border-title-style: bold; border-subtitle-color: ansi_default;
+        border-title-color: ansi_default; border-title-style: bold; border-subtitle-color: ansi_default;
     }}
     """
 
@@ -53,6 +63,7 @@ class Dialog(ModalScreen[None], inherit_bindings=False):
 
     def compose(self) -> ComposeResult:
         """Show the box."""
+        self.view.styles.border = "round", border_colour(accent_of(self), "blue")
         self.draw()
         yield self.view
 
@@ -216,7 +227,7 @@ class Form(Dialog):
         """Show a line for each field that applies."""
         lines = [*_paragraph(self._about, columns), ()] if self._about else []
         for field in self._shown():
-            label = f"{field.label:<{LABEL_COLUMNS}}", "bold blue" if field is self._at else "dim"
+            label = f"{field.label:<{LABEL_COLUMNS}}", "bold accent" if field is self._at else "dim"
             lines.append(clipped([label, *field.spans(columns - LABEL_COLUMNS, focused=field is self._at)], columns))
         return lines
 

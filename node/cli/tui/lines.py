@@ -11,11 +11,12 @@ from rich.style import Style
 from textual.geometry import Region, Size
 from textual.scroll_view import ScrollView
 from textual.strip import Strip
+from textual.widget import Widget
 
 from mesh.base.printable import escaped
 
 Span = tuple[str, str]
-"""A text and its style, in Rich's words."""
+"""A text and its style, in Rich's words; ``accent`` is the colour of that setting."""
 Line = tuple[Span, ...]
 
 
@@ -60,8 +61,19 @@ def folded(text: str, columns: int) -> list[str]:
 
 
 @lru_cache(64)
-def _style(words: str) -> Style:
-    return Style.parse(words)
+def _style(words: str, accent: str) -> Style:
+    return Style.parse(words.replace("accent", accent or "blue"))
+
+
+def accent_of(widget: Widget) -> str:
+    """Return the setting ``tui.accent``; empty if the user has chosen none."""
+    options = getattr(widget.app, "options", None)
+    return options.accent if options else ""
+
+
+def border_colour(accent: str, default: str) -> str:
+    """Return the accent, or else a colour of the terminal, in Textual's words."""
+    return accent if accent.startswith("#") else f"ansi_{accent or default}"
 
 
 class LinesView(ScrollView, can_focus=False, inherit_bindings=False):
@@ -73,7 +85,7 @@ class LinesView(ScrollView, can_focus=False, inherit_bindings=False):
     def __init__(self, *, id: str | None = None) -> None:
         super().__init__(id=id)
         self.lines: Sequence[Line] = ()
-        self._base = Style.null()
+        self._base, self._accent = Style.null(), ""
 
     def show(self, lines: Sequence[Line]) -> None:
         """Replace the lines."""
@@ -89,11 +101,11 @@ class LinesView(ScrollView, can_focus=False, inherit_bindings=False):
 
     def render_lines(self, crop: Region) -> list[Strip]:
         """Draw a part; the widget's style is looked up once, which takes longer than a line does."""
-        self._base = self.rich_style
+        self._base, self._accent = self.rich_style, accent_of(self)
         return super().render_lines(crop)
 
     def render_line(self, y: int) -> Strip:
         """Draw one visible line."""
         at, base = y + self.scroll_offset.y, self._base
         line = self.lines[at] if at < len(self.lines) else ()
-        return Strip([Segment(escaped(text), base + _style(style)) for text, style in line]).adjust_cell_length(self.size.width, base)
+        return Strip([Segment(escaped(text), base + _style(style, self._accent)) for text, style in line]).adjust_cell_length(self.size.width, base)

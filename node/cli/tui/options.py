@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from node.cli.terminals.prefix_key import Prefix, parse_prefix
-from node.config.file import read_keys
+from node.config.file import read_colour, read_keys
 
-DEFAULTS: Mapping[str, Any] = {"terminals.prefix": "", "terminals.agent": "shell", "bell.attention": True, "bell.done": False, "tui.keep_finished_s": 300, "tui.list_width": 0}
+DEFAULTS: Mapping[str, Any] = {"terminals.prefix": "", "terminals.agent": "shell", "bell.attention": True, "bell.done": False, "tui.keep_finished_s": 300, "tui.list_width": 0, "tui.accent": ""}
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +23,7 @@ class Options:
     bell_done: bool
     keep_finished_s: int
     list_width: int = 0
+    accent: str = ""
 
 
 def read_options(path: Path, environ: Mapping[str, str]) -> Options:
@@ -33,6 +34,6 @@ def read_options(path: Path, environ: Mapping[str, str]) -> Options:
         Damaged: The file cannot be read.
     """
     stated = read_keys(path)
-    prefix, *others = (stated[key] if type(stated.get(key)) is type(default) else default for key, default in DEFAULTS.items())
-    values: list[Any] = [parse_prefix(str(prefix), environ), *others]
+    prefix, *others, accent = (stated[key] if type(stated.get(key)) is type(default) else default for key, default in DEFAULTS.items())
+    values: list[Any] = [parse_prefix(str(prefix), environ), *others, read_colour(accent) or ""]
     return Options(*values)

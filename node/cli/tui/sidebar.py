@@ -10,7 +10,7 @@ from textual.geometry import Region
 from textual.message import Message
 
 from node.cli.console import age
-from node.cli.tui.lines import Line, LinesView, Span, clipped, folded, spread, width_of_line
+from node.cli.tui.lines import Line, LinesView, Span, accent_of, clipped, folded, spread, width_of_line
 from node.cli.tui.tree import NEEDS_YOU, Entry, View, seconds
 
 WIDTH_MIN, WIDTH_MAX = 24, 60
@@ -108,9 +108,9 @@ class Sidebar(LinesView):
                 if entry.key != self.cursor:
                     lines.append(((" ", ""), *line))
                 elif self.active:
-                    lines.append(tuple((text, "reverse") for text, _ in ((" ", ""), *line, (" ", ""))))
+                    lines.append(tuple((text, "accent reverse" if accent_of(self) else "reverse") for text, _ in ((" ", ""), *line, (" ", ""))))
                 else:
-                    lines.append((("▌", "blue"), *((text, style or "bold") for text, style in line)))
+                    lines.append((("▌", "accent"), *((text, style or "bold") for text, style in line)))
                 self._keys.append(entry.key)
         self.show([*lines, ()])  # The line of hints covers the last one.
         at = self._keys.index(self.cursor) if self.cursor and self.cursor in self._keys else None

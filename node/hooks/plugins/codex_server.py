@@ -87,15 +87,15 @@ async def ask_background_server(folder: Path, method: str, params: Json) -> Json
     raise Refused(why)
 
 
-async def ask_new_server(folder: Path, environ: Mapping[str, str], method: str, params: Json) -> Json:
-    """Start a server on a Codex folder for one request.
+async def ask_new_server(folder: Path, environ: Mapping[str, str], method: str, params: Json, name: str = "codex") -> Json:
+    """Start a server on a Codex folder for one request; ``name`` is the name or path of its program.
 
     Raises:
         Refused: Codex is not installed, does not reply, or refuses.
     """
-    program = shutil.which("codex", path=environ.get("PATH"))
+    program = shutil.which(name, path=environ.get("PATH"))
     if program is None:
-        raise Refused("codex is not on PATH")
+        raise Refused("codex is not on PATH" if name == "codex" else "the setting agents.codex names no program")
     try:
         process = await trio.lowlevel.open_process(
             [program, "app-server"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,

@@ -53,10 +53,10 @@ def check_files(plugin: Plugin) -> Problem | None:
     return Problem(f"{changes[0].path} {state}" + (f", and {len(changes) - 1} more" if changes[1:] else ""), UPGRADE)
 
 
-def check_consent(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
+def check_consent(plugin: Plugin, environ: Mapping[str, str], program: str = "") -> Problem | None:
     """Check that the agent runs the plugin's hooks: both skip them without a word if they are switched off, not trusted or unknown."""
     try:
-        return _check_trust(plugin, environ) if plugin.agent == CODEX else _check_switches(plugin) or _check_version(environ)
+        return _check_trust(plugin, environ, program or CODEX) if plugin.agent == CODEX else _check_switches(plugin) or _check_version(environ, program or plugin.agent)
     except MeshError as error:
         return Problem(f"it is unknown whether {TITLES[plugin.agent]} runs the hooks: {error.message}", error.hint or "look at /hooks there")
 
@@ -71,11 +71,11 @@ def _check_switches(plugin: Plugin) -> Problem | None:
     return None
 
 
-def _check_version(environ: Mapping[str, str]) -> Problem | None:
-    """Check the Claude Code on PATH, if there is one, by ``--version``, which writes nothing into its folder."""
+def _check_version(environ: Mapping[str, str], program: str) -> Problem | None:
+    """Check Claude Code's program, if there is one, by ``--version``, which writes nothing into its folder."""
     try:
         done = subprocess.run(
-            ["claude", "--version"], stdin=subprocess.DEVNULL, env=environ, cwd="/", capture_output=True, timeout=PROBE_S, check=False
+            [program, "--version"], stdin=subprocess.DEVNULL, env=environ, cwd="/", capture_output=True, timeout=PROBE_S, check=False
         )
     except (OSError, subprocess.SubprocessError):
         return None
@@ -85,7 +85,7 @@ def _check_version(environ: Mapping[str, str]) -> Problem | None:
     return None
 
 
-def _check_trust(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
+def _check_trust(plugin: Plugin, environ: Mapping[str, str], program: str) -> Problem | None:
     # Codex fills its folder at every start, so it is asked only where it has run.
     if not has_trust(read_file(plugin.config_file) or b""):
         return Problem(f"the hooks in {plugin.folder} are not trusted yet, so Codex skips them", TRUST)
@@ -93,7 +93,7 @@ def _check_trust(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
 
     from node.hooks.plugins.codex_server import ask_new_server
 
-    listed = _at(trio.run(ask_new_server, plugin.folder, environ, "hooks/list", {"cwds": [str(plugin.folder)]}), "data", 0, "hooks")
+    listed = _at(trio.run(ask_new_server, plugin.folder, environ, "hooks/list", {"cwds": [str(plugin.folder)]}, program), "data", 0, "hooks")
     ours = [hook for hook in listed if _at(hook, "pluginId") == PLUGIN_ID] if isinstance(listed, list) else []
     if not ours:
         return Problem("Codex does not load the hooks", f"switch on `hooks` and `plugins` under [features] in {plugin.config_file}")

@@ -84,10 +84,10 @@ async def _ask_claude(program: str, environ: Mapping[str, str]) -> bytes:
 async def _ask_codex(program: str, environ: Mapping[str, str], folder: Path) -> bytes:
     with tempfile.TemporaryDirectory() as empty:
         on_path = {**environ, "PATH": f"{os.path.dirname(program)}:{environ.get('PATH', '')}"}
-        return json.dumps(await ask_new_server(folder if await trio.Path(folder).is_dir() else Path(empty), on_path, "model/list", {})).encode()
+        return json.dumps(await ask_new_server(folder if await trio.Path(folder).is_dir() else Path(empty), on_path, "model/list", {}, program)).encode()
 
 
-async def ask_agents(environ: Mapping[str, str], codex_folder: Path) -> Choices:
+async def ask_agents(environ: Mapping[str, str], codex_folder: Path, programs: Mapping[str, str] | None = None) -> Choices:
     """Return the choices of the agents that are installed; one that does not answer has only its default."""
     found: dict[str, Choices] = {}
 
@@ -99,6 +99,6 @@ async def ask_agents(environ: Mapping[str, str], codex_folder: Path) -> Choices:
 
     async with trio.open_nursery() as nursery:
         for agent in (CLAUDE, CODEX):
-            if program := find_executable(agent, environ):
+            if program := find_executable((programs or {}).get(agent, agent), environ):
                 nursery.start_soon(ask, agent, program)
     return {name: efforts for agent in sorted(found) for name, efforts in found[agent].items()}

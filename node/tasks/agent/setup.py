@@ -112,7 +112,7 @@ def find_program(name: str, own: Mapping[str, str]) -> AgentProgram | None:
     """Find a program in PATH or where installers usually put it; returns None if it is not installed.
 
     Args:
-        name: Name of the program.
+        name: Name of the program, or its absolute path.
         own: Environment of the node.
     """
     return next(filter(None, (_inspect_program(path, own) for path in _executables(name, _folders(own)))), None)
@@ -123,8 +123,26 @@ def find_executable(name: str, own: Mapping[str, str]) -> str | None:
     return next(_executables(name, _folders(own)), None)
 
 
+def program_name(context: TaskContext, agent: str) -> str:
+    """Return the name or path of the program that this machine starts for an agent."""
+    return context.settings.programs.get(agent, agent)
+
+
+def program_of(context: TaskContext, agent: str) -> AgentProgram | None:
+    """Find the program of an agent. One that a setting names may be a wrapper, so it needs the usual one's files too."""
+    name = program_name(context, agent)
+    found = find_program(name, context.environment)
+    usual = find_program(agent, context.environment) if name != agent else None
+    return AgentProgram(found.words, tuple(dict.fromkeys((*found.needs, *usual.needs)))) if found and usual else found
+
+
+def lack_of(context: TaskContext, agent: str, machine: str = "") -> tuple[str, str] | None:
+    """Call :func:`why_unavailable` for this machine and its settings; ``machine`` replaces its name in the sentence."""
+    return why_unavailable(agent, context.environment, context.now_ms(), machine or context.directory.me.name, program_name(context, agent))
+
+
 def _executables(name: str, folders: Iterable[str]) -> Iterator[str]:
-    paths = (os.path.join(folder, name) for folder in folders)
+    paths = [name] if os.path.isabs(name) else (os.path.join(folder, name) for folder in folders)
     return (path for path in paths if os.path.isfile(path) and os.access(path, os.X_OK))
 
 
@@ -217,12 +235,14 @@ def _read(folder: str, name: str) -> bytes:
     return data if len(data) <= LOGIN_BYTES_MAX else b""
 
 
-def why_unavailable(agent: str, own: Mapping[str, str], now_ms: int, machine: str) -> tuple[str, str] | None:
+def why_unavailable(agent: str, own: Mapping[str, str], now_ms: int, machine: str, program: str = "") -> tuple[str, str] | None:
     """Return why an agent cannot work on this machine, as a reason code and a sentence with a remedy; None if it can."""
     if agent not in AGENTS:
         return "no_agent", f"{machine} does not know the agent {agent}; update hivemesh there"
     known = KNOWN[agent]
-    if find_program(agent, own) is None:
+    if find_program(program or agent, own) is None:
+        if program not in ("", agent):  # The path stays on this machine.
+            return "no_agent", f"{known.title} cannot start on {machine}: its setting agents.{agent} names no program that can run; there: hivemesh doctor"
         if any(_executables(agent, _folders(own))):
             why = "only a shim of a version manager was found, or a script without its interpreter"
             return "no_agent", f"{known.title} cannot start on {machine}: {why}; start its node with the real programs in PATH"
@@ -254,7 +274,7 @@ async def renew_login(context: TaskContext, task: Task) -> None:
 async def renew_login_of(context: TaskContext, name: str) -> None:
     """Renew the login of an agent if it has expired."""
     own = context.environment
-    lack, program = why_unavailable(name, own, context.now_ms(), ""), find_program(name, own)
+    lack, program = lack_of(context, name), program_of(context, name)
     if lack is None or lack[0] != "login_over" or program is None:
         return
     with trio.move_on_after(RENEW_S), suppress(OSError):
@@ -270,7 +290,7 @@ async def check_agent(context: TaskContext, task: Task) -> tuple[str, str] | Non
         return "no_conversation", f"{context.directory.me.name} did not keep that conversation; start a new one with hivemesh delegate"
     await renew_login(context, task)
     name, me = task.spec.agent.agent, context.directory.me.name
-    lack = why_unavailable(name, context.environment, context.now_ms(), me)
+    lack = lack_of(context, name)
     if lack is None and not context.is_mine(task.key.requester) and not works_with_placeholders(login_of(name, context.environment, context.now_ms()), name):
         return "no_login", f"{KNOWN[name].title} on {me} uses a login that cannot be used for other people's tasks; start its node with an API key in the environment"
     return lack
@@ -286,7 +306,7 @@ def installed(context: TaskContext) -> dict[str, str]:
 
     An expired login counts as usable, since it can be renewed.
     """
-    lacks = {name: why_unavailable(name, context.environment, context.now_ms(), "this machine") or ("", "") for name in AGENTS}
+    lacks = {name: lack_of(context, name, "this machine") or ("", "") for name in AGENTS}
     return {name: "" if reason == "login_over" else sentence for name, (reason, sentence) in lacks.items() if reason != "no_agent"}
 
 
@@ -308,9 +328,9 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
     if task.spec.agent is None:
         return AgentSetup(task.spec.argv)
     spec, own = limit_budget(task.spec.agent, task.caps), context.environment
-    program, login = find_program(spec.agent, own), login_of(spec.agent, own, context.now_ms())
+    program, login = program_of(context, spec.agent), login_of(spec.agent, own, context.now_ms())
     if program is None or login.why_not:
-        reason, sentence = why_unavailable(spec.agent, own, context.now_ms(), context.directory.me.name) or ("no_agent", "the agent is no longer installed")
+        reason, sentence = lack_of(context, spec.agent) or ("no_agent", "the agent is no longer installed")
         raise Refused(sentence, reason=reason)
     secrets = tuple(secret.encode() for secret in login.secrets(spec.agent))
     credentials = b""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 
 from mesh.base.names import NodeId
 from node.tasks.policy.rules import PolicyRule
@@ -42,6 +43,7 @@ class RunSettings:
         danger: ``ask`` or ``deny``: verdict for the calls of the danger table.
         terminals: ``ask``, ``mine`` or ``off``: handling of terminals that the owner's other machines open.
         tools: Delegated agents get HiveMesh's tools and their mail.
+        programs: Name or path of the program of an agent; without an entry it is the agent's name.
     """
 
     runs: str = "ask"
@@ -73,3 +75,4 @@ class RunSettings:
     danger: str = "ask"
     terminals: str = "ask"
     tools: bool = True
+    programs: Mapping[str, str] = field(default_factory=dict)

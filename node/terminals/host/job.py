@@ -14,7 +14,7 @@ from node.home.paths import Home
 from node.hooks.command import hooks_config
 from node.hooks.plugins.receipts import installed_agents
 from node.messages.terminals import SHELL
-from node.tasks.agent.setup import AgentSetup, find_executable, why_unavailable
+from node.tasks.agent.setup import AgentSetup, find_executable, lack_of, program_name
 from node.tasks.executor.job import JobSpec
 from node.tasks.launcher.bwrap import SYSTEM_FOLDERS, is_below
 from node.tasks.state.context import TaskContext
@@ -51,9 +51,9 @@ class TerminalJobs:
     def check_agent(self, agent: str, *, sandboxed: bool) -> None:
         """Refuse an agent that cannot start here; outside a sandbox its user can log it in."""
         context = self.context
-        if agent == SHELL or (not sandboxed and find_executable(agent, context.environment)):
+        if agent == SHELL or (not sandboxed and find_executable(program_name(context, agent), context.environment)):
             return
-        lack = why_unavailable(agent, context.environment, context.now_ms(), context.directory.me.name)
+        lack = lack_of(context, agent)
         if lack is not None and lack[0] != "login_over":
             raise Refused(lack[1], reason=lack[0])
 
@@ -124,8 +124,9 @@ class TerminalJobs:
             hooks = None if spec.agent in installed_agents(self.home) else hooks_config(self.home, spec.agent)
             resume = self.session_to_resume(task)
             arguments = agent_arguments(spec, resume, hooks, resume_options(spec.agent, resume) if resume else (), first=state.attempt == 1)
-            folder = os.path.dirname(find_executable(spec.agent, context.environment) or "/")
-            words, more = under_login_shell(env["SHELL"], [spec.agent, *arguments], f"{folder}:{env.get('PATH', os.defpath)}")
+            program = program_name(context, spec.agent)
+            folder = os.path.dirname(find_executable(program, context.environment) or "/")
+            words, more = under_login_shell(env["SHELL"], [program, *arguments], f"{folder}:{env.get('PATH', os.defpath)}")
             env |= more
         before = None
         if setup is not None and not setup.ready:

@@ -23,11 +23,11 @@ from node.hooks.command import hooks_of
 from node.system.files import inner_place, opened_folder
 from node.tasks.agent.setup import (
     AgentSetup,
-    find_program,
     has_credential_proxy,
     instruction_files,
+    lack_of,
     login_of,
-    why_unavailable,
+    program_of,
 )
 from node.tasks.agent.task_gate import HOOK_MODULES, PYTHON, hook_start, python_binds, task_lines
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
@@ -61,9 +61,9 @@ def prepare_sandboxed_agent(context: TaskContext, task: Task, resume: str, cwd: 
     spec, state, own, folder = task.spec.terminal, task.terminal, context.environment, context.folder_of(task.key)
     assert spec is not None
     assert state is not None
-    program, login, known = find_program(spec.agent, own), login_of(spec.agent, own, context.now_ms()), KNOWN[spec.agent]
+    program, login, known = program_of(context, spec.agent), login_of(spec.agent, own, context.now_ms()), KNOWN[spec.agent]
     if program is None or login.why_not:
-        reason, sentence = why_unavailable(spec.agent, own, context.now_ms(), context.directory.me.name) or ("no_agent", "the agent is no longer installed")
+        reason, sentence = lack_of(context, spec.agent) or ("no_agent", "the agent is no longer installed")
         raise Refused(sentence, reason=reason)
     credentials = b""
     if known.address in login.env and has_credential_proxy(context, task):

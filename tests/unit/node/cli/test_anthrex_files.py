@@ -23,12 +23,13 @@ def test_terminals_a20_settings_are_shown_then_written_and_the_rest_is_named(tmp
     home, environ = tmp_path / "home", {"HOME": str(tmp_path)}
     shown = call_here(home, "import", "anthrex", "--dry-run", environ=environ).out
     assert not home.exists()
-    for words in ("terminals.prefix = C-a", "terminal's colours", "git.poll_secs", "tasks.sandbox", "need the node"):
+    for words in ("terminals.prefix = C-a", "tui.accent = #89b4fa", "agents.codex = /opt/bin/codex-at-work", "git.poll_secs", "tasks.sandbox", "need the node"):
         assert words in " ".join(shown.split())
     assert "hivemesh up -d" in call_here(home, "import", "anthrex", "--yes", environ=environ).err.replace(f" --home {home}", "")
     keys = read_keys(home / "config.toml")
     assert keys.items() >= {"terminals.prefix": "C-a", "bell.done": True, "tui.list_width": 40, "hive.distil": False, "models.writer.small.effort": "low"}.items()
-    assert keys.keys().isdisjoint({"tasks.sandbox", "git.poll_s"})
+    assert keys.keys().isdisjoint({"tasks.sandbox", "git.poll_s", "agents.claude", "agents.codex"}), "a program needs a yes of its own"
+    assert keys["tui.accent"] == "#89b4fa"
     assert "added" not in call_here(home, "import", "anthrex", "--yes", environ=environ).out
 
 

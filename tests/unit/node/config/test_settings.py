@@ -18,6 +18,7 @@ from node.config.settings import (
     Settings,
     add_to_setting,
     load_settings,
+    parse_setting,
     remove_from_setting,
     set_setting,
     setting_of,
@@ -185,3 +186,14 @@ def test_an_agent_may_have_several_folders_and_one_stays_as_it_was(home):
     assert set_setting(home, "sessions.claude_dir", "") == ""
     with pytest.raises(Usage, match="an absolute path, or a list"):
         set_setting(home, "sessions.claude_dir", "/data/a,/data/\0")
+
+
+@pytest.mark.parametrize(
+    ("key", "good", "bad"),
+    [("agents.claude", ["", "claude-work", "~/my bin/c", "/opt/c"], ["claude --x", "./c", "bin/c", "-c", "/opt/", "a\nb"]), ("tui.accent", ["", "#89b4fa", "green"], ["#89b", "on red", "#89b4fg"])],
+)
+def test_a_program_is_one_name_or_path_and_a_colour_one_word(key, good, bad):
+    assert [parse_setting(key, text) for text in good] == good
+    for text in bad:
+        with pytest.raises(Usage, match="must be"):
+            parse_setting(key, text)

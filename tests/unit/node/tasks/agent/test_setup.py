@@ -234,3 +234,11 @@ def test_a_login_of_codex_in_the_keyring_is_named_as_the_cause(tmp_path: Path, o
     put(Path(own["HOME"], ".codex/config.toml"), b"cli_auth_credentials_store = " + store)
     reason, sentence = why_unavailable("codex", own, NOW_MS, "mini") or ("", "")
     assert (reason, "keyring" in sentence, 'cli_auth_credentials_store = "file"' in sentence) == ("no_login", named, named)
+
+
+def test_a_program_that_a_setting_names_is_never_replaced_by_the_usual_one(tmp_path: Path, own: dict[str, str]):
+    put(tmp_path / "bin/claude")
+    wrapper, keyed = tmp_path / "elsewhere/at-work", {**own, "ANTHROPIC_API_KEY": "sk-1"}
+    reason, sentence = why_unavailable("claude", keyed, NOW_MS, "mini", str(wrapper)) or ("", "")
+    assert (reason, "agents.claude" in sentence, "at-work" in sentence) == ("no_agent", True, False)
+    assert why_unavailable("claude", keyed, NOW_MS, "mini", str(put(wrapper))) is None
