@@ -42,23 +42,8 @@ READ_S = 0.5
 RECENT_WAIT_S = 0.15
 """Time for which the cursor rests on a session before its last events are fetched."""
 NOTICE_LINES_MAX = 4
-_CONTROL_NAMES = {
-    "]": "right_square_bracket",
-    "\\": "backslash",
-    "^": "circumflex_accent",
-    "_": "underscore",
-    "space": "@",
-}
-_PREFIX_HINTS = (
-    ("tree", "list"),
-    ("next", "next"),
-    ("waiting", "who waits"),
-    ("new", "new"),
-    ("page:inbox", "inbox"),
-    ("quit", "leave"),
-    ("menu", "actions"),
-    ("help", "help"),
-)
+_CONTROL_NAMES = {"]": "right_square_bracket", "\\": "backslash", "^": "circumflex_accent", "_": "underscore", "space": "@"}
+_PREFIX_HINTS = (("tree", "list"), ("next", "next"), ("waiting", "who waits"), ("new", "new"), ("page:inbox", "inbox"), ("quit", "leave"), ("menu", "actions"), ("help", "help"))
 _ROW_HINTS = {"allow": "allow", "deny": "deny", "say": "say"}
 
 
@@ -92,34 +77,17 @@ class FleetApp(App[None], inherit_bindings=False):
     #notice { layer: above; dock: bottom; height: 1; margin-bottom: 1; background: $background; }
     """
 
-    def __init__(
-        self,
-        client: NodeClient,
-        state: FleetState,
-        read_options: Callable[[], Options],
-        folder: str,
-        now: Callable[[], float] = time.time,
-    ) -> None:
+    def __init__(self, client: NodeClient, state: FleetState, read_options: Callable[[], Options], folder: str, now: Callable[[], float] = time.time) -> None:
         super().__init__()
         self.theme, self.animation_level = "ansi-dark", "none"
-        self.client, self.state, self.folder, self.options, self.view = (
-            client,
-            state,
-            folder,
-            read_options(),
-            View(),
-        )
+        self.client, self.state, self.folder, self.options, self.view = client, state, folder, read_options(), View()
         self.sidebar, self.inspector = Sidebar(), LinesView(id="inspector")
         self.pane: Widget | None = None
         self.inputs = 0
         self.key_table = keys.KEYS
         self.first: tuple[str, Row] | None = None
         self._read_options, self._now, self._alerts = read_options, now, Alerts(state)
-        self._main, self._bar, self._notice_view = (
-            Container(self.inspector, id="main"),
-            LinesView(id="bar"),
-            LinesView(id="notice"),
-        )
+        self._main, self._bar, self._notice_view = Container(self.inspector, id="main"), LinesView(id="bar"), LinesView(id="notice")
         self._navigation = Navigation(self.sidebar, self.view)
         self._opened: tuple[str, Entry | None] | None = None
         self._dialog: tuple[Dialog, Callable[[Any], object] | None] | None = None
@@ -215,16 +183,8 @@ class FleetApp(App[None], inherit_bindings=False):
     @property
     def _columns(self) -> int:
         """Width of the list with its border; 0 while it is hidden, which it is only behind a pane."""
-        wanted = max(
-            WIDTH_MIN,
-            min(
-                WIDTH_MAX,
-                self._list_width or self.options.list_width or max(32, min(52, self.size.width // 4)),
-            ),
-        )
-        return (
-            0 if self.pane and self._list_hidden else min(wanted, max(WIDTH_MIN, self.size.width - WIDTH_MIN))
-        )
+        wanted = max(WIDTH_MIN, min(WIDTH_MAX, self._list_width or self.options.list_width or max(32, min(52, self.size.width // 4))))
+        return 0 if self.pane and self._list_hidden else min(wanted, max(WIDTH_MIN, self.size.width - WIDTH_MIN))
 
     @property
     def pane_size(self) -> tuple[int, int]:
@@ -233,13 +193,8 @@ class FleetApp(App[None], inherit_bindings=False):
 
     def draw(self) -> None:
         """Draw everything but the pane; only lines that have changed reach the terminal."""
-        now_s, columns = (
-            self._now(),
-            self.size.width if self._inspector_hidden and self.pane is None else self._columns,
-        )
-        self.sidebar.take(
-            entries(self.state, self.view, now_s, self.options.keep_finished_s), active=self.pane is None
-        )
+        now_s, columns = self._now(), self.size.width if self._inspector_hidden and self.pane is None else self._columns
+        self.sidebar.take(entries(self.state, self.view, now_s, self.options.keep_finished_s), active=self.pane is None)
         self.sidebar.display, self.sidebar.styles.width = bool(columns), columns
         self.sidebar.draw(self.view, max(8, columns - 1), now_s)
         self._draw_inspector()
@@ -255,16 +210,10 @@ class FleetApp(App[None], inherit_bindings=False):
 
     def _draw_inspector(self) -> None:
         entry, size = self.sidebar.chosen, (self.pane_size[0] - 2, self.pane_size[1] - 1)
-        items = (
-            self.state.items_of(entry.row)
-            if entry and entry.kind in ("session", "task") and self.pane is None
-            else []
-        )
+        items = self.state.items_of(entry.row) if entry and entry.kind in ("session", "task") and self.pane is None else []
         if not items or self._inspector_hidden or not fits(items[0], *size):
             self._request = None
-        elif self._request is None or any(
-            self._request[0][name] != items[0][name] for name in ("id", "digest")
-        ):
+        elif self._request is None or any(self._request[0][name] != items[0][name] for name in ("id", "digest")):
             # One that appears behind a dialog has not been seen.
             self._request = None if self._dialog else (items[0], time.monotonic())
             self._inspected = None
@@ -277,17 +226,11 @@ class FleetApp(App[None], inherit_bindings=False):
             self.inspector.show(overview_lines(entry, self.sidebar.entries, self.view, size[0]))
             return
         row, (key, mark, recent) = entry.row, self._recent
-        if (
-            entry.kind == "session"
-            and row["session"]
-            and (key, mark) != (entry.key, mark := (row.get("last_active"), row["status"], row["stale"]))
-        ):
+        if entry.kind == "session" and row["session"] and (key, mark) != (entry.key, mark := (row.get("last_active"), row["status"], row["stale"])):
             self._recent = key, mark, recent = entry.key, mark, recent if key == entry.key else []
             self.workers.cancel_group(self, "recent")
             self.start(partial(self._fetch_recent, key, mark, row["session"]), "recent")
-        self.inspector.show(
-            inspector_lines(entry, self.state, recent if key == entry.key else [], size, self._now())
-        )
+        self.inspector.show(inspector_lines(entry, self.state, recent if key == entry.key else [], size, self._now()))
 
     def _draw_bottom(self) -> None:
         entry, columns = self.sidebar.chosen, self.size.width
@@ -296,18 +239,7 @@ class FleetApp(App[None], inherit_bindings=False):
             kind, opened = self._opened
             entry = None if opened is None else entry or opened
             title = entry.name if entry and kind != "inbox" else kind
-        self._bar.show(
-            [
-                bar_line(
-                    self.state,
-                    title,
-                    entry.row if entry else {},
-                    self.options.prefix.name,
-                    columns,
-                    self._now(),
-                )
-            ]
-        )
+        self._bar.show([bar_line(self.state, title, entry.row if entry else {}, self.options.prefix.name, columns, self._now())])
         lines = self._notice_lines(entry, columns)
         self._notice_view.display, self._notice_view.styles.height = bool(lines), len(lines)
         self._notice_view.show(lines)
@@ -316,43 +248,15 @@ class FleetApp(App[None], inherit_bindings=False):
         if self._after_prefix:
             return [keys.hint_line(_PREFIX_HINTS, columns, prefixed=True)]
         if self._notice is not None:
-            parts = folded(self._notice.text.replace("\n", " ")[: NOTICE_LINES_MAX * columns], columns - 2)[
-                :NOTICE_LINES_MAX
-            ]
+            parts = folded(self._notice.text.replace("\n", " ")[: NOTICE_LINES_MAX * columns], columns - 2)[:NOTICE_LINES_MAX]
             return [((f" {part}", "bold red" if self._notice.error else "yellow"),) for part in parts]
         if self.pane is not None or self._dialog is not None:
             return []
         if self._navigation.searching:
-            return [
-                clipped(
-                    [
-                        (" /", "bold"),
-                        (self.view.search, ""),
-                        (" ", "reverse"),
-                        ("  Enter keeps it, Esc clears it", "dim"),
-                    ],
-                    columns,
-                )
-            ]
+            return [clipped([(" /", "bold"), (self.view.search, ""), (" ", "reverse"), ("  Enter keeps it, Esc clears it", "dim")], columns)]
         allowed = [one["do"] for one in actions_of(entry, self.state) if not one["refused"]] if entry else []
-        of_row = [
-            ("enter", "go there"),
-            *((f"do:{do}", word) for do, word in _ROW_HINTS.items() if do in allowed),
-            ("menu", "actions"),
-        ]
-        return [
-            keys.hint_line(
-                [
-                    *of_row * bool(allowed),
-                    ("new", "new"),
-                    ("page:inbox", "inbox"),
-                    ("search", "search"),
-                    ("quit", "leave"),
-                ],
-                columns,
-                self.key_table,
-            )
-        ]
+        of_row = [("enter", "go there"), *((f"do:{do}", word) for do, word in _ROW_HINTS.items() if do in allowed), ("menu", "actions")]
+        return [keys.hint_line([*of_row * bool(allowed), ("new", "new"), ("page:inbox", "inbox"), ("search", "search"), ("quit", "leave")], columns, self.key_table)]
 
     def tell(self, text: str, *, error: bool = False) -> None:
         """Show a notice until the next key."""
@@ -367,37 +271,24 @@ class FleetApp(App[None], inherit_bindings=False):
 
     async def open_pane(self, kind: str, entry: Entry | None = None) -> None:
         """Fill the main pane with the widget of a module of ``panes``, and give it the keys."""
-        subject: Mapping[str, Any] | None = (
-            {**entry.row, **({"subagent": entry.subagent["id"]} if entry.subagent else {})} if entry else None
-        )
+        subject: Mapping[str, Any] | None = {**entry.row, **({"subagent": entry.subagent["id"]} if entry.subagent else {})} if entry else None
         if entry and kind == "inbox":
             subject = next(iter(self.state.items_of(entry.row)), None)
         await self._fill(kind, subject, (kind, entry))
 
     async def on_show_pane(self, wish: ShowPane) -> None:
         """Go from one pane of jobs to the next."""
-        await self._fill(
-            wish.kind,
-            wish.subject,
-            (wish.kind if wish.kind in ("inbox", "profile", "lessons") else "jobs", None),
-        )
+        await self._fill(wish.kind, wish.subject, (wish.kind if wish.kind in ("inbox", "profile", "lessons") else "jobs", None))
 
-    async def _fill(
-        self, kind: str, subject: Mapping[str, Any] | None, opened: tuple[str, Entry | None]
-    ) -> None:
-        create, entry = (
-            getattr(importlib.import_module(f"node.cli.tui.panes.{kind}"), f"{kind.capitalize()}Pane"),
-            opened[1],
-        )
+    async def _fill(self, kind: str, subject: Mapping[str, Any] | None, opened: tuple[str, Entry | None]) -> None:
+        create, entry = getattr(importlib.import_module(f"node.cli.tui.panes.{kind}"), f"{kind.capitalize()}Pane"), opened[1]
         await self._remove_pane()
         pane = self.pane = create(self.client, *([subject] if subject else []))
         self._opened, self.inspector.display = opened, False
         self.sidebar.cursor = entry.key if entry else self.sidebar.cursor
         self.draw()
         await self._main.mount(pane)
-        self._main.screen.set_focus(
-            next((one for one in pane.walk_children(Widget, with_self=True) if one.focusable), None)
-        )
+        self._main.screen.set_focus(next((one for one in pane.walk_children(Widget, with_self=True) if one.focusable), None))
 
     async def _remove_pane(self) -> None:
         pane, self.pane = self.pane, None
@@ -483,11 +374,7 @@ class FleetApp(App[None], inherit_bindings=False):
         if self._notice is not None:
             self._notice = None
             self._draw_bottom()
-        name = (
-            ((event.is_printable and event.key != "space" and event.character) or event.key)
-            if isinstance(event, events.Key)
-            else ""
-        )
+        name = ((event.is_printable and event.key != "space" and event.character) or event.key) if isinstance(event, events.Key) else ""
         if self._dialog is not None:
             await self._give_to_dialog(event, name)
         elif isinstance(event, events.Paste) and self._navigation.searching:
@@ -504,20 +391,13 @@ class FleetApp(App[None], inherit_bindings=False):
         if dialog.closed:
             self._dialog = None
             await self.pop_screen()
-            if (
-                dialog.result is not None
-                and then is not None
-                and inspect.isawaitable(outcome := then(dialog.result))
-            ):
+            if dialog.result is not None and then is not None and inspect.isawaitable(outcome := then(dialog.result)):
                 await outcome
 
     async def _take_key(self, event: events.Key, name: str) -> bool:
         prefix = self.options.prefix
         letter = prefix.name.partition("-")[2]
-        is_prefix = event.character == chr(prefix.code) or event.key in (
-            f"ctrl+{letter}",
-            f"ctrl+{_CONTROL_NAMES.get(letter)}",
-        )
+        is_prefix = event.character == chr(prefix.code) or event.key in (f"ctrl+{letter}", f"ctrl+{_CONTROL_NAMES.get(letter)}")
         after_prefix, self._after_prefix = self._after_prefix, is_prefix and not self._after_prefix
         if self._after_prefix:
             self._navigation.searching = False
@@ -553,12 +433,7 @@ class FleetApp(App[None], inherit_bindings=False):
         if target is None and kind == "waiting" and self.state.inbox:
             await self.open_pane("inbox")
         elif target is None:
-            self.tell(
-                {
-                    "waiting": "nobody in the list needs you",
-                    "number": "no session in the list has that number",
-                }.get(kind, "no session is listed")
-            )
+            self.tell({"waiting": "nobody in the list needs you", "number": "no session in the list has that number"}.get(kind, "no session is listed"))
         else:
             await self.enter(target)
 
@@ -568,16 +443,7 @@ class FleetApp(App[None], inherit_bindings=False):
             self.workers.cancel_group(self, "focus")
             self.view.focused = frozenset()
         if kind == "focus" and self.view.focus:
-            self.start(
-                partial(
-                    run_watch,
-                    self.client,
-                    "fleet",
-                    {"all": True, "focus": self.view.focus},
-                    self._take_focused,
-                ),
-                "focus",
-            )
+            self.start(partial(run_watch, self.client, "fleet", {"all": True, "focus": self.view.focus}, self._take_focused), "focus")
 
     async def _press_enter(self, key: str) -> None:
         entry = self.sidebar.chosen
@@ -634,21 +500,13 @@ class FleetApp(App[None], inherit_bindings=False):
         self._connect()
         self._recent = None, None, []
         if self.pane is not None and self._opened is not None:
-            await self.open_pane(
-                self._opened[0], self._opened[1] and (self.sidebar.chosen or self._opened[1])
-            )
+            await self.open_pane(self._opened[0], self._opened[1] and (self.sidebar.chosen or self._opened[1]))
 
     async def _press_help(self, _: str) -> None:
         from node.cli.tui.dialogs import Help
 
-        pane = (
-            (f"In the {self._opened[0]} pane", getattr(self.pane, "HELP", ()))
-            if self.pane and self._opened
-            else None
-        )
-        await self.ask(
-            Help(lambda columns: keys.help_lines(self.options.prefix.name, pane, columns, self.key_table))
-        )
+        pane = (f"In the {self._opened[0]} pane", getattr(self.pane, "HELP", ())) if self.pane and self._opened else None
+        await self.ask(Help(lambda columns: keys.help_lines(self.options.prefix.name, pane, columns, self.key_table)))
 
     async def _press_quit(self, _: str) -> None:
         if not self.state.under_way:

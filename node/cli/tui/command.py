@@ -26,34 +26,13 @@ _SAVE_TITLE, _RESTORE_TITLE = b"\x1b[22;2t", b"\x1b[23;2t"
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``tui``."""
-    parser.add_argument(
-        "id", metavar="ID", nargs="?", help="begin in this terminal, or on the page of this JOB[/STEP]"
-    )
-    parser.add_argument(
-        "--keys",
-        metavar="anthrex",
-        choices=("hivemesh", "anthrex"),
-        default="hivemesh",
-        help="in the list, h goes to the parent and i hides the inspector",
-    )
-    parser.add_argument(
-        "--status",
-        metavar="S",
-        choices=STATUSES,
-        help="begin with only the sessions of this status, as in fleet",
-    )
-    parser.add_argument(
-        "--focus", metavar="F", choices=FOCUSES, help="begin with only those that stand out, as in fleet"
-    )
-    parser.add_argument(
-        "--search", metavar="TEXT", default="", help="begin with only those that contain these words"
-    )
-    parser.add_argument(
-        "--record", metavar="OUT", help="record the screen until you leave it, as .gif, .svg or .cast"
-    )
-    parser.add_argument(
-        "--duration", metavar="TIME", help="with --record: leave after this time, such as 30s"
-    )
+    parser.add_argument("id", metavar="ID", nargs="?", help="begin in this terminal, or on the page of this JOB[/STEP]")
+    parser.add_argument("--keys", metavar="anthrex", choices=("hivemesh", "anthrex"), default="hivemesh", help="in the list, h goes to the parent and i hides the inspector")
+    parser.add_argument("--status", metavar="S", choices=STATUSES, help="begin with only the sessions of this status, as in fleet")
+    parser.add_argument("--focus", metavar="F", choices=FOCUSES, help="begin with only those that stand out, as in fleet")
+    parser.add_argument("--search", metavar="TEXT", default="", help="begin with only those that contain these words")
+    parser.add_argument("--record", metavar="OUT", help="record the screen until you leave it, as .gif, .svg or .cast")
+    parser.add_argument("--duration", metavar="TIME", help="with --record: leave after this time, such as 30s")
     parser.set_defaults(act=_tui)
 
 
@@ -66,19 +45,13 @@ def _tui(arguments: argparse.Namespace, console: Console) -> int:
     from node.cli.record.output import confirm_target, film_encoder, write_file
     from node.cli.tui.recorder import FRAMES_MAX, Recorder
 
-    encode_film, recorder = (
-        film_encoder(arguments.record),
-        Recorder(None if arguments.duration is None else parse_duration_s(arguments.duration)),
-    )
+    encode_film, recorder = film_encoder(arguments.record), Recorder(None if arguments.duration is None else parse_duration_s(arguments.duration))
     confirm_target(console, arguments.record)
     code = run_tui(console, arguments.id, arguments.keys, recorder, filters)
     if (film := recorder.film()) is None:
         raise Usage("nothing was recorded: the screen was left before its first picture")
     written = write_file(arguments.record, encode_film(film))
-    console.text(
-        f"wrote {shown(arguments.record)}: {age(film.length_ms / 1000)}, {size(written)}B"
-        + f", only the first {FRAMES_MAX} pictures" * recorder.is_full
-    )
+    console.text(f"wrote {shown(arguments.record)}: {age(film.length_ms / 1000)}, {size(written)}B" + f", only the first {FRAMES_MAX} pictures" * recorder.is_full)
     console.flush()
     console.note("recognised secrets are blanked; look at it before you share it")
     return code
@@ -110,26 +83,15 @@ def _first_pane(console: Console, named: str) -> tuple[str, dict[str, Any]]:
     return "terminal", {"terminal": found["terminal"]}
 
 
-def run_tui(
-    console: Console,
-    named: str | None = None,
-    key_table: str = "hivemesh",
-    recorder: Recorder | None = None,
-    filters: tuple[str | None, str | None, str] = (None, None, ""),
-) -> int:
+def run_tui(console: Console, named: str | None = None, key_table: str = "hivemesh", recorder: Recorder | None = None, filters: tuple[str | None, str | None, str] = (None, None, "")) -> int:
     """Show the screen until the user leaves it, at first with a named terminal or job, and filtered by status, focus and search.
 
     Raises:
         Usage: There is no terminal, or the settings are invalid.
         NotRunning: No node runs on this home.
     """
-    if (
-        not (console.on_terminal and sys.stdin.isatty() and sys.stderr.isatty())
-        or console.environ.get("TERM") == "dumb"
-    ):
-        raise Usage(
-            "the full-screen view needs a terminal", hint="for scripts: hivemesh fleet --watch --json"
-        )
+    if not (console.on_terminal and sys.stdin.isatty() and sys.stderr.isatty()) or console.environ.get("TERM") == "dumb":
+        raise Usage("the full-screen view needs a terminal", hint="for scripts: hivemesh fleet --watch --json")
     from node.cli.tui.options import read_options
     from node.cli.tui.state import read_state
 

@@ -80,17 +80,12 @@ def impact(decisions: Iterable[Decision]) -> dict[str, Any]:
     halves = {"now_pct": wrong[half:], "before_pct": wrong[:half]}
     answer_ms = median(answers_ms) if enough and answers_ms else None
     return counts.json() | {
-        "coverage": {
-            "all_pct": percent(covered, counts.decisions),
-            "rules_pct": percent(ruled, counts.decisions),
-        },
+        "coverage": {"all_pct": percent(covered, counts.decisions), "rules_pct": percent(ruled, counts.decisions)},
         "stopped": {name: stopped[name] for name in ("critical", "high")},
         "prompts_answered": spared,
         "median_answer_ms": answer_ms,
         "saved_s": None if answer_ms is None else round(spared * answer_ms / 1000),
-        "corrections": {
-            name: percent(sum(part), len(part)) if enough else None for name, part in halves.items()
-        },
+        "corrections": {name: percent(sum(part), len(part)) if enough else None for name, part in halves.items()},
     }
 
 
@@ -118,10 +113,7 @@ def accuracy(decisions: Iterable[Decision], fields: Iterable[str] = ("tool", "so
             value = _tenth(one[field]) if field == "confidence" else one[field]
             group[value if value in group or len(group) < GROUPS_MAX else None].add(one)
     return counts.json() | {
-        plural(field): [
-            {field: name, **part.json()}
-            for name, part in sorted(group.items(), key=lambda item: -item[1].decisions)
-        ]
+        plural(field): [{field: name, **part.json()} for name, part in sorted(group.items(), key=lambda item: -item[1].decisions)]
         for field, group in groups.items()
     }
 
@@ -147,7 +139,4 @@ def times(decisions: Iterable[Decision]) -> dict[str, Any]:
 
 def _percentiles(values: list[float]) -> dict[str, float | None]:
     ranks = {"p50": 50, "p95": 95, "p99": 99, "max": 100}
-    return {
-        "count": len(values),
-        **{name: values[(len(values) * pct - 1) // 100] if values else None for name, pct in ranks.items()},
-    }
+    return {"count": len(values), **{name: values[(len(values) * pct - 1) // 100] if values else None for name, pct in ranks.items()}}

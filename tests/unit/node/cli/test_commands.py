@@ -33,34 +33,9 @@ ASKING = [
     "lessons reject les", "lessons forget les", "gate lines", "gate remove a", "gate review a deny", "gate insights", "gate drill",
 ]  # fmt: skip
 """A call of every command that needs a node."""
-COMPUTING = [
-    "hive export",
-    "hive promote",
-    "gate starter",
-    "gate decisions",
-    "gate review",
-    "stats --since 7d",
-    "stats impact",
-    "stats learning",
-    "stats times",
-    "stats accuracy",
-    "stats coordination",
-]
+COMPUTING = ["hive export", "hive promote", "gate starter", "gate decisions", "gate review", "stats --since 7d", "stats impact", "stats learning", "stats times", "stats accuracy", "stats coordination"]
 """Commands that need a node, but print more than its answer."""
-OF_TERMINALS = [
-    "new",
-    "new mini --agent claude",
-    "rename a b",
-    "restart a",
-    "kill a",
-    "rm a b",
-    "type a x",
-    "screen a",
-    "open a",
-    "put a /dev/null",
-    "worktrees",
-    "move a mini",
-]
+OF_TERMINALS = ["new", "new mini --agent claude", "rename a b", "restart a", "kill a", "rm a b", "type a x", "screen a", "open a", "put a /dev/null", "worktrees", "move a mini"]
 """Commands that need a node, and whose answers are tested with real terminals."""
 OF_LIMITS = ["spend --by day", "hold status", "drain", "undrain", "report --since 8h", "cluster list"]
 """Commands that need a node, and whose answers are tested with real nodes."""
@@ -83,14 +58,8 @@ def ctrl_c_heard():
 def homes(tmp_path_factory):
     """Three nodes for the whole module: much to tell, nothing to tell, failing."""
     folder = tmp_path_factory.mktemp("homes")
-    scripts = {
-        "many": MANY,
-        "empty": EMPTY,
-        "failing": dict.fromkeys(MANY, Unreachable("mini does not answer", hint="look at it")),
-    }
-    daemons = {
-        name: FakeDaemon(find_home(str(folder / name), {}), script) for name, script in scripts.items()
-    }
+    scripts = {"many": MANY, "empty": EMPTY, "failing": dict.fromkeys(MANY, Unreachable("mini does not answer", hint="look at it"))}
+    daemons = {name: FakeDaemon(find_home(str(folder / name), {}), script) for name, script in scripts.items()}
     for daemon in daemons.values():
         daemon.__enter__()
     yield {name: folder / name for name in daemons}
@@ -106,13 +75,8 @@ def as_json(ran: Ran) -> list[object]:
 
 def sampled(lines: list[str]) -> list[object]:
     """Leave two of three commands of the hive and the gate to ``--soak``; they share the code for errors."""
-    is_rare = [
-        words.split()[0] in ("hive", "lessons", "gate", "stats") and at % 3 for at, words in enumerate(lines)
-    ]
-    return [
-        pytest.param(words, marks=pytest.mark.soak) if rare else words
-        for words, rare in zip(lines, is_rare, strict=True)
-    ]
+    is_rare = [words.split()[0] in ("hive", "lessons", "gate", "stats") and at % 3 for at, words in enumerate(lines)]
+    return [pytest.param(words, marks=pytest.mark.soak) if rare else words for words, rare in zip(lines, is_rare, strict=True)]
 
 
 def is_remote(words: str) -> bool:
@@ -121,22 +85,15 @@ def is_remote(words: str) -> bool:
 
 def test_every_command_is_called_here():
     with_their_own_tests = "record skills claim role send mail mcp slash job jobs goal goals profile models idle up down dashboard phone update backup restore debug metrics join pair doctor query demo diff init hook events rules notify import claudectl anthrex attach tui"
-    assert {words.split()[0] for words in ASKING + COMPUTING + OF_TERMINALS + OF_LIMITS + ALONE} | set(
-        with_their_own_tests.split()
-    ) >= set(COMMANDS)
+    assert {words.split()[0] for words in ASKING + COMPUTING + OF_TERMINALS + OF_LIMITS + ALONE} | set(with_their_own_tests.split()) >= set(COMMANDS)
     for name in ("hive", "lessons", "gate", "stats"):
-        subcommands = {
-            (name, word) for action in command_parser(name)._actions for word in action.choices or ()
-        }
+        subcommands = {(name, word) for action in command_parser(name)._actions for word in action.choices or ()}
         assert subcommands <= {tuple(words.split()[:2]) for words in ASKING + COMPUTING + ALONE}
 
 
 def test_an_export_of_lessons_replaces_only_an_earlier_one(homes, tmp_path):
     (memory := tmp_path / "CLAUDE.md").write_text(text := "<hivemesh-lessons>\n</hivemesh-lessons>\nmine\n")
-    codes = [
-        call_here(homes["many"], "hive", "export", str(tmp_path / name)).code
-        for name in ("a.json", "a.json", "CLAUDE.md")
-    ]
+    codes = [call_here(homes["many"], "hive", "export", str(tmp_path / name)).code for name in ("a.json", "a.json", "CLAUDE.md")]
     assert (codes, memory.read_text()) == ([0, 0, 2], text)
 
 
@@ -144,9 +101,7 @@ def test_an_export_of_lessons_replaces_only_an_earlier_one(homes, tmp_path):
 def test_with_the_node_down_every_command_says_so(tmp_path, words):
     """O-C1, O-C3: exit 3 (125 where the remote command owns it), one error on stdout, and the hint starts a node."""
     for plain in (False, True):
-        ran = call_here(
-            tmp_path, *shlex.split(words), *([] if plain or "--" in words.split() else ["--json"])
-        )
+        ran = call_here(tmp_path, *shlex.split(words), *([] if plain or "--" in words.split() else ["--json"]))
         assert ran.code == (125 if is_remote(words) else 3), ran
         assert "Traceback" not in ran.err
     ran = call_here(tmp_path, "--json", *shlex.split(words))
@@ -155,9 +110,7 @@ def test_with_the_node_down_every_command_says_so(tmp_path, words):
     assert found["error"]["hint"] == "hivemesh up -d"
     assert ran.err == ""
     (found,) = as_json(call_here("/elsewhere", "--home", str(tmp_path), "--json", *shlex.split(words)))
-    assert found["error"]["hint"] == f"hivemesh --home {tmp_path} up -d", (
-        "the hint speaks of the home the command spoke of"
-    )
+    assert found["error"]["hint"] == f"hivemesh --home {tmp_path} up -d", "the hint speaks of the home the command spoke of"
 
 
 @pytest.mark.parametrize("words", ASKING)
@@ -176,9 +129,7 @@ def test_with_much_to_tell_json_is_the_node_s_own_answer(homes, words):
         assert "\\x1b[31mb\\u202ec\\nd" in plain.out + plain.err
 
 
-@pytest.mark.parametrize(
-    "words", sampled([w for w in ASKING if "answer" not in w and "allow" not in w and "deny" not in w])
-)
+@pytest.mark.parametrize("words", sampled([w for w in ASKING if "answer" not in w and "allow" not in w and "deny" not in w]))
 def test_with_nothing_to_tell_json_is_still_one_value_and_plain_says_so_on_stderr(homes, words):
     """O-C1: empty."""
     ran = call_here(homes["empty"], *shlex.split(words), *([] if "--" in words.split() else ["--json"]))
@@ -194,9 +145,7 @@ def test_with_nothing_to_tell_json_is_still_one_value_and_plain_says_so_on_stder
 def test_with_a_failing_node_the_error_is_passed_on(homes, words):
     """O-C1: errors are JSON too, and the exit code is the contract's."""
     ran = call_here(homes["failing"], "--json", *shlex.split(words))
-    assert as_json(ran) == [
-        {"error": {"kind": "unreachable", "message": "mini does not answer", "hint": "look at it"}}
-    ]
+    assert as_json(ran) == [{"error": {"kind": "unreachable", "message": "mini does not answer", "hint": "look at it"}}]
     assert ran.code == (125 if is_remote(words) else 4)
     plain = call_here(homes["failing"], *shlex.split(words))
     assert plain.out == ""
@@ -217,17 +166,8 @@ def test_no_command_waits_for_input_without_a_terminal(homes, stdin):
     """O-C2: stdin at /dev/null, closed, or endless; whatever they do, they end at once."""
     for words in ("join -", "answer wait allow", "run mini -- true", "status"):
         command = shlex.join([*PROGRAM, *shlex.split(words)])
-        shell = {"null": f"{command} </dev/null", "closed": f"{command} <&-", "endless": f"yes | {command}"}[
-            stdin
-        ]
-        done = subprocess.run(
-            ["sh", "-c", shell],
-            env=environ_of(homes["many"]),
-            capture_output=True,
-            text=True,
-            timeout=10,
-            check=False,
-        )
+        shell = {"null": f"{command} </dev/null", "closed": f"{command} <&-", "endless": f"yes | {command}"}[stdin]
+        done = subprocess.run(["sh", "-c", shell], env=environ_of(homes["many"]), capture_output=True, text=True, timeout=10, check=False)
         assert "Traceback" not in done.stderr
         if words == "join -":
             assert done.returncode in (2, 5)
@@ -241,19 +181,14 @@ def test_what_needs_a_yes_is_refused_without_a_terminal_and_names_the_flag(tmp_p
     async def run(call):
         asked.append(call.flag("yes"))
         if not call.flag("yes"):
-            raise Refused(
-                "60 untracked files (12 MB) would travel", reason="untracked", hint="add --yes if they may"
-            )
+            raise Refused("60 untracked files (12 MB) would travel", reason="untracked", hint="add --yes if they may")
         return MANY["run"]
 
     with FakeDaemon(home, {"run": run}):
         ran = call_here(tmp_path, "run", "mini", "--", "true")
         assert ran.code == 125
         assert "--yes" in ran.err
-        assert (
-            as_json(call_here(tmp_path, "--json", "run", "mini", "--", "true"))[0]["error"]["reason"]
-            == "untracked"
-        )
+        assert as_json(call_here(tmp_path, "--json", "run", "mini", "--", "true"))[0]["error"]["reason"] == "untracked"
         assert call_here(tmp_path, "run", "mini", "--yes", "--", "true").code == 0
     assert asked == [False, False, True]
 
@@ -261,9 +196,7 @@ def test_what_needs_a_yes_is_refused_without_a_terminal_and_names_the_flag(tmp_p
 def test_a_person_at_a_terminal_is_asked_what_wants_a_yes(tmp_path):
     async def run(call):
         if not call.flag("may_send"):
-            raise Refused(
-                "60 untracked files would travel.", reason="untracked", hint="add --yes if they may"
-            )
+            raise Refused("60 untracked files would travel.", reason="untracked", hint="add --yes if they may")
         if not call.flag("may_set_up"):
             raise Refused("a set-up would run", reason="setup", hint="add --yes if it may")
         return MANY["run"]
@@ -271,13 +204,7 @@ def test_a_person_at_a_terminal_is_asked_what_wants_a_yes(tmp_path):
     with FakeDaemon(find_home(str(tmp_path), {}), {"run": run}):
         for answers, code in (((b"y\n", b"y\n"), 0), ((b"y\n", b"\n"), 125), ((b"\n",), 125)):
             ours, theirs = pty.openpty()
-            process = subprocess.Popen(
-                [*PROGRAM, "run", "mini", "--", "true"],
-                env=environ_of(tmp_path),
-                stdin=theirs,
-                stdout=theirs,
-                stderr=theirs,
-            )
+            process = subprocess.Popen([*PROGRAM, "run", "mini", "--", "true"], env=environ_of(tmp_path), stdin=theirs, stdout=theirs, stderr=theirs)
             os.close(theirs)
             for typed in answers:
                 asked = b""
@@ -302,13 +229,9 @@ def test_a_bare_call_shows_the_fleet_or_where_to_start(homes, tmp_path):
     assert (ran.code, len(ran.out.splitlines())) == (0, 3)
     assert "hivemesh up -d" in ran.out
     (found,) = as_json(call_here("/elsewhere", "--home", str(tmp_path), "--json"))
-    assert found["start_here"][0].startswith(f"hivemesh --home {tmp_path} up -d "), (
-        "the advice speaks of the home the command spoke of"
-    )
+    assert found["start_here"][0].startswith(f"hivemesh --home {tmp_path} up -d "), "the advice speaks of the home the command spoke of"
     assert found["start_here"][1].startswith(f"hivemesh --home {tmp_path} invite ")
-    assert found["start_here"][1].endswith("there: hivemesh join -"), (
-        "the other machine has a home of its own"
-    )
+    assert found["start_here"][1].endswith("there: hivemesh join -"), "the other machine has a home of its own"
 
 
 def test_watching_without_a_terminal_is_json_lines_until_the_node_ends(tmp_path):
@@ -331,13 +254,7 @@ def test_watching_on_a_terminal_draws_anew_and_ctrl_c_ends_it(tmp_path, ctrl_c_h
 
     with FakeDaemon(find_home(str(tmp_path), {}), {"fleet": fleet}) as daemon:
         ours, theirs = pty.openpty()
-        process = subprocess.Popen(
-            [*PROGRAM, "fleet", "--watch"],
-            env={**environ_of(tmp_path), "TERM": "xterm"},
-            stdin=theirs,
-            stdout=theirs,
-            stderr=theirs,
-        )
+        process = subprocess.Popen([*PROGRAM, "fleet", "--watch"], env={**environ_of(tmp_path), "TERM": "xterm"}, stdin=theirs, stdout=theirs, stderr=theirs)
         os.close(theirs)
         drawn = b""
         while b"working" not in drawn:
@@ -386,19 +303,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
 
 def test_a_variable_goes_along_with_the_value_it_has_here_and_stands_on_no_command_line(tmp_path):
     with FakeDaemon(find_home(str(tmp_path), {}), MANY) as daemon:
-        ran = call_here(
-            tmp_path,
-            "run",
-            "mini",
-            "--env",
-            "A_TOKEN",
-            "--env",
-            "A_TOKEN",
-            "--no-tree",
-            "--",
-            "true",
-            environ={"A_TOKEN": "x=y z"},
-        )
+        ran = call_here(tmp_path, "run", "mini", "--env", "A_TOKEN", "--env", "A_TOKEN", "--no-tree", "--", "true", environ={"A_TOKEN": "x=y z"})
         assert (ran.code, daemon.asked[-1][1]["env"]) == (0, ["A_TOKEN=x=y z"])
         for words in (("--env", "A_TOKEN=secret"), ("--env", "NOT_SET_HERE")):
             ran = call_here(tmp_path, "run", "mini", *words, "--", "true")
@@ -427,22 +332,7 @@ def test_a_user_s_mistake_is_one_line_and_exit_2_also_as_json(tmp_path, words):
     assert os.listdir(tmp_path) == []
 
 
-@pytest.mark.parametrize(
-    "words",
-    [
-        "run",
-        "run mini",
-        "run mini --",
-        "run mini ls",
-        "run mini --timeout x -- ls",
-        "run --bad mini -- ls",
-        "delegate mini",
-        "delegate mini fix it",
-        "wait",
-        "logs -f",
-        "logs a -f --since x",
-    ],
-)
+@pytest.mark.parametrize("words", ["run", "run mini", "run mini --", "run mini ls", "run mini --timeout x -- ls", "run --bad mini -- ls", "delegate mini", "delegate mini fix it", "wait", "logs -f", "logs a -f --since x"])
 def test_where_the_remote_command_owns_the_codes_a_mistake_is_125(tmp_path, words):
     ran = call_here(tmp_path, *shlex.split(words))
     assert ran.code == 125
@@ -473,14 +363,9 @@ def test_one_limit_has_one_answer(tmp_path, length):
     """A request to the node has a limit of its own, which was reported for the longest commands and values."""
     with FakeDaemon(find_home(str(tmp_path), {}), MANY):
         ran = call_here(tmp_path, "run", "mini", "--", "x" * length)
-        assert (ran.code, ran.err.splitlines()[-1].strip()) == (
-            125,
-            "put it into a script in the tree and run that",
-        )
+        assert (ran.code, ran.err.splitlines()[-1].strip()) == (125, "put it into a script in the tree and run that")
         assert "at most 1024 arguments and 49152 bytes" in ran.err
-        ran = call_here(
-            tmp_path, "run", "mini", "--env", "A_LIST", "--", "true", environ={"A_LIST": "x" * length}
-        )
+        ran = call_here(tmp_path, "run", "mini", "--env", "A_LIST", "--", "true", environ={"A_LIST": "x" * length})
         assert ran.code == 125
         assert f"at most 49152 bytes, and A_LIST has {length}" in ran.err
 
@@ -504,14 +389,7 @@ def test_the_pages_for_users_are_part_of_the_program(tmp_path):
     ],
 )
 def test_a_missing_program_is_named_with_the_way_to_get_it(tmp_path, argv, detail, hint):
-    task = {
-        **TASK,
-        "state": "failed",
-        "reason": "not_found",
-        "exit_code": 127,
-        "argv": argv,
-        "detail": detail,
-    }
+    task = {**TASK, "state": "failed", "reason": "not_found", "exit_code": 127, "argv": argv, "detail": detail}
     with FakeDaemon(find_home(str(tmp_path), {}), {"run": task}):
         ran = call_here(tmp_path, "run", "mini", "--", *argv)
     assert ran.code == 127
@@ -536,9 +414,7 @@ def test_the_version_and_the_short_help(tmp_path):
     assert re.match(r"hivemesh \d+\.\d+", call_here(tmp_path, "--version").out)
     text = call_here(tmp_path, "--help").out
     shown = [line.split()[0] for line in text.splitlines() if re.match(r"  [a-z]", line)]
-    assert shown == ["up", "join", "invite", "fleet", "run", "delegate", "inbox", "doctor"], (
-        "the commands people use"
-    )
+    assert shown == ["up", "join", "invite", "fleet", "run", "delegate", "inbox", "doctor"], "the commands people use"
 
 
 @pytest.mark.parametrize("command", sorted(COMMANDS))
@@ -551,14 +427,7 @@ def test_every_command_has_help(tmp_path, command):
 
 def test_a_reader_that_has_seen_enough_ends_the_command_quietly(homes):
     command = shlex.join([*PROGRAM, "config", "show"])
-    done = subprocess.run(
-        ["sh", "-c", f"{command} | true"],
-        env=environ_of(homes["many"]),
-        capture_output=True,
-        text=True,
-        timeout=10,
-        check=False,
-    )
+    done = subprocess.run(["sh", "-c", f"{command} | true"], env=environ_of(homes["many"]), capture_output=True, text=True, timeout=10, check=False)
     assert "Traceback" not in done.stderr
     assert "Broken" not in done.stderr
 
@@ -566,22 +435,12 @@ def test_a_reader_that_has_seen_enough_ends_the_command_quietly(homes):
 def redirected(home, words: str, where: str) -> tuple[int, str]:
     """Call a command with its standard files moved by a shell."""
     shell = f"{shlex.join([*PROGRAM, *shlex.split(words)])} {where}"
-    done = subprocess.run(
-        ["sh", "-c", shell],
-        env=environ_of(home),
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=10,
-        check=False,
-    )
+    done = subprocess.run(["sh", "-c", shell], env=environ_of(home), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=10, check=False)
     return done.returncode, done.stderr
 
 
 @pytest.mark.parametrize("words", ["status", "fleet --json", "config show", "status --help", "--version"])
-@pytest.mark.parametrize(
-    ("where", "why"), [(">/dev/full", "No space left on device"), (">&-", "Bad file descriptor")]
-)
+@pytest.mark.parametrize(("where", "why"), [(">/dev/full", "No space left on device"), (">&-", "Bad file descriptor")])
 def test_an_answer_that_cannot_be_written_is_one_line_and_exit_1(homes, words, where, why):
     """O-C1: a full disk, a closed stdout; an answer is never lost in silence."""
     code, err = redirected(homes["many"], words, where)
@@ -590,15 +449,10 @@ def test_an_answer_that_cannot_be_written_is_one_line_and_exit_1(homes, words, w
 
 
 def test_an_error_that_cannot_be_written_is_no_traceback(homes):
-    assert redirected(homes["failing"], "status --json", ">/dev/full") == (
-        1,
-        "hivemesh: the output cannot be written: No space left on device\n",
-    )
+    assert redirected(homes["failing"], "status --json", ">/dev/full") == (1, "hivemesh: the output cannot be written: No space left on device\n")
     assert redirected(homes["many"], "status", ">&- 2>&-") == (1, "")
     assert redirected(homes["failing"], "status", "2>/dev/full") == (4, "")
-    assert redirected(homes["many"], "run mini --no-tree -- x", ">&-") == (0, ""), (
-        "nothing was written, so nothing was lost"
-    )
+    assert redirected(homes["many"], "run mini --no-tree -- x", ">&-") == (0, ""), "nothing was written, so nothing was lost"
     assert redirected(homes["many"], "wait a --json", ">/dev/full")[0] == 125
 
 
@@ -606,10 +460,7 @@ def test_short_options_may_be_one_word(homes):
     assert call_here(homes["empty"], "-vq", "fleet") == (0, "", "")
     assert call_here(homes["many"], "logs", "a", "-fq").code == 0
     assert call_here(homes["many"], "-vx", "fleet").code == 2
-    assert (
-        call_here(homes["many"], "run").err.splitlines()[0]
-        == "hivemesh: run: the following arguments are required: NODE"
-    )
+    assert call_here(homes["many"], "run").err.splitlines()[0] == "hivemesh: run: the following arguments are required: NODE"
 
 
 def test_no_sessions_is_said_as_it_was_asked(homes):
@@ -624,10 +475,7 @@ def test_no_sessions_is_said_as_it_was_asked(homes):
 def test_the_inbox_says_whole_who_wants_what_and_what_would_run(tmp_path):
     what = "laptop wants to run a command here with the tree aaaabbbbcccc of proj, WITHOUT A SANDBOX"
     command = "sh -c '" + "x" * 200 + " && hivemesh up'"
-    items = [
-        {**WAITING, "what": what, "command": command, "complete": False},
-        {**WAITING, "id": "wait-2", "complete": True},
-    ]
+    items = [{**WAITING, "what": what, "command": command, "complete": False}, {**WAITING, "id": "wait-2", "complete": True}]
     with FakeDaemon(find_home(str(tmp_path), {}), {"inbox": items, "answer": {}}):
         lines = call_here(tmp_path, "inbox").out.splitlines()
         assert lines[0].split() == ["ID", "KIND", "MACHINE", "SINCE"]
@@ -639,13 +487,7 @@ def test_the_inbox_says_whole_who_wants_what_and_what_would_run(tmp_path):
         ran = call_here("/elsewhere", "--home", str(tmp_path), "allow", "wait-1")
         assert command in ran.err, "what would run is shown as it is, commands in it too"
         ours, theirs = pty.openpty()
-        process = subprocess.Popen(
-            [*PROGRAM, "inbox"],
-            env={**environ_of(tmp_path), "COLUMNS": "40"},
-            stdin=theirs,
-            stdout=theirs,
-            stderr=theirs,
-        )
+        process = subprocess.Popen([*PROGRAM, "inbox"], env={**environ_of(tmp_path), "COLUMNS": "40"}, stdin=theirs, stdout=theirs, stderr=theirs)
         os.close(theirs)
         drawn = b""
         while b"wait-2" not in drawn:
@@ -656,10 +498,7 @@ def test_the_inbox_says_whole_who_wants_what_and_what_would_run(tmp_path):
 
 
 def test_lists_of_objects_are_small_tables(tmp_path):
-    lesson = {
-        **MANY["hive.show"],
-        "files": [{"path": "/p/a", "bytes": 12}, {"path": "/p/longer", "bytes": 3}],
-    }
+    lesson = {**MANY["hive.show"], "files": [{"path": "/p/a", "bytes": 12}, {"path": "/p/longer", "bytes": 3}]}
     with FakeDaemon(find_home(str(tmp_path), {}), {"hive.show": lesson}):
         lines = call_here(tmp_path, "hive", "show", "1").out.splitlines()
     at = next(at for at, line in enumerate(lines) if line == "files")
@@ -670,9 +509,7 @@ def test_lists_of_objects_are_small_tables(tmp_path):
 def test_what_is_counted_is_said_in_its_number(tmp_path):
     status = {**MANY["status"], "mesh": {"id": "mesh", "members": 1, "roles": ["admin"]}}
     peer = {**MANY["peers"][0], "version": "hivemesh 0.1.0"}
-    with FakeDaemon(
-        find_home(str(tmp_path), {}), {"status": status, "peers": [peer, {**peer, "version": None}]}
-    ):
+    with FakeDaemon(find_home(str(tmp_path), {}), {"status": status, "peers": [peer, {**peer, "version": None}]}):
         assert "1 machine, this one" in call_here(tmp_path, "status").out
         lines = call_here(tmp_path, "peers").out.splitlines()
         at = lines[0].index("VERSION")
@@ -698,26 +535,11 @@ def test_an_internal_fault_of_the_node_is_exit_1(tmp_path):
 
 def test_what_people_wait_for_brings_in_little(tmp_path):
     """These are what takes a small command longest; a run has no table, and no bounds to check, before it is asked for."""
-    heavy = {
-        "asyncio",
-        "dataclasses",
-        "datetime",
-        "inspect",
-        "logging",
-        "shutil",
-        "subprocess",
-        "tempfile",
-        "trio",
-        "typing",
-    }
+    heavy = {"asyncio", "dataclasses", "datetime", "inspect", "logging", "shutil", "subprocess", "tempfile", "trio", "typing"}
     for words in (["status"], ["run", "mini", "--no-tree", "--", "true"]):
         command = [PROGRAM[0], "-X", "importtime", *PROGRAM[1:], *words]
         done = subprocess.run(command, env=environ_of(tmp_path), capture_output=True, text=True, check=False)
         assert "no node runs" in done.stderr
-        loaded = {
-            line.rpartition("|")[2].strip()
-            for line in done.stderr.splitlines()
-            if line.startswith("import time:")
-        }
+        loaded = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines() if line.startswith("import time:")}
         assert "node.cli.client" in loaded
         assert loaded & heavy == set()
