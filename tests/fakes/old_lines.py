@@ -213,10 +213,29 @@ TRANSLATED = {
     "claudectl --init -s user": "init",
     "claudectl completions zsh": "completion zsh",
     "claudectl query index": "query index",
-    "claudectl relay pair": "pair",
+    "claudectl relay pair": "invite --code",
+    "claudectl relay accept CODE mini": "join CODE",
     "claudectl hive on": "config set hive.lessons on",
     "claudectl hive off": "config set hive.lessons off",
-    "claudectl hive explore --scope project:shop": "hive lessons --project shop",
+    "claudectl hive explore --scope project:shop": "hive lessons --scope project:shop",
+    "claudectl hive effectiveness --category workflow --state live --peer ann --min-decided 2 --limit 5": "hive lessons --class workflow_pattern --state accepted --from ann --limit 5",
+    "claudectl hive knowledge --scope universal": "hive lessons --scope global",
+    "claudectl hive dead-weight --min-injected 3": "hive lessons --all --state stale",
+    "claudectl hive clusters --problem Bash:cargo": "hive lessons --state contested '--search=Bash cargo'",
+    "claudectl hive cluster 'Bash:cargo test'": "hive lessons '--search=Bash cargo test'",
+    "claudectl hive experts technique --limit 3": "hive trust",
+    "claudectl hive review --unfreeze ann": "hive trust ann normal",
+    "claudectl hive consent ID --allow-peer ann": "hive share ID --with ann",
+    "claudectl hive consent ID --exclude-peer ann": "hive hide ID --from ann",
+    "claudectl hive pending --type skill": "skills list",
+    "claudectl hive install deploy": "skills install deploy",
+    "claudectl --init --dry-run": "init --check",
+    "claudectl --focus HighContext": "fleet --focus high-context",
+    "claudectl --brain-stats tier": "stats accuracy --by severity",
+    "claudectl --brain-stats latency --since 7d": "stats times --since 7d",
+    "claudectl --brain-stats incidents": "gate decisions --corrected",
+    "claudectl --brain-baseline --tool Bash --top 3": "hive lessons --category permission --search 'Bash(' --limit 3",
+    "claudectl --brain-lite conservative": "config set danger deny",
     "claudectl hive archive": "hive lessons --all",
     "claudectl hive welcome": "hive preview",
     "claudectl hive expose ID": "hive share ID",
@@ -252,10 +271,15 @@ ANSWERED = {
     "anthrex run refresh ID t1": "nothing to do",
     "claudectl man": "hivemesh claudectl",
     "claudectl init --reset": "nothing to reset",
+    "claudectl relay disconnect mini": "hivemesh expel",
+    "claudectl hive accept-mode": "manual",
+    "claudectl --brain-prompts": "You review one tool call",
     "claudectl ingest --hook Stop": "by themselves",
     "claudectl help coord claim": "--session",
 }
 """Lines that need no node and change nothing, with a part of what each prints."""
+IN_THE_WALK = ("claudectl --brain-mark-canonical ID", "claudectl --clean")
+"""Lines that ``tests/process/test_claudectl_readme.py`` runs besides those of the README."""
 WITH_THE_DRILL = ("claudectl coord eval",)
 WITH_THE_DEMO = ("claudectl demo", "claudectl --demo")
 README_RULES = """\

@@ -16,68 +16,17 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from node.cli.agents.old_anthrex import ANTHREX_ROWS, SCREEN, VARIABLES, with_daemon
-from node.cli.agents.old_claudectl import CLAUDECTL_MORE, needs_node, split_line
+from node.cli.agents.old_brain import CLAUDECTL_BRAIN
+from node.cli.agents.old_claudectl import CLAUDECTL_MORE, CLAUDECTL_STANDING, FLEET
 from node.cli.agents.old_coordination import CLAUDECTL_COORDINATION
+from node.cli.agents.old_hive import CLAUDECTL_HIVE
 from node.cli.agents.old_jobs import ANTHREX_JOBS, CLAUDECTL_JOBS
-from node.cli.agents.old_row import HELP_FLAGS, Option, Row, with_node
+from node.cli.agents.old_row import HELP_FLAGS, NewLine, Option, Row, with_node
+from node.cli.agents.old_split import needs_node, split_line
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.gate.rules.claudectl_import import status_of, webhook_lines
-from node.gate.rules.grammar import format_rule, masked
+from node.gate.rules.grammar import masked
 from node.home.lock import lock_holder
-
-
-def _status(value: str) -> list[str]:
-    return ["--all"] if value.lower() == "all" else ["--status", status_of(value)]
-
-
-def _format(value: str) -> list[str]:
-    """Rename the fields; the start of a session's id stands for the process id, which means nothing on another machine."""
-    return ["--format=" + value.replace("{cost}", "{cost_usd:.2f}").replace("{context}", "{context_pct}").replace("{pid}", "{session:.8}")]
-
-
-def _query(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    if "--tool" not in values:
-        raise Usage("--brain-query needs --tool", hint='hivemesh gate ask Bash "COMMAND"')
-    return [*rest, "--", values["--tool"], values.get("--tool-input", "")]
-
-
-def _webhook(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    if not rest:
-        raise Usage("--webhook needs a URL")
-    return [*webhook_lines(rest[0], values["--webhook-on"].split(",") if "--webhook-on" in values else []), *rest[1:]]
-
-
-def _budget(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    """Write the line of a session's budget; without ``--kill-on-budget`` claudectl only warns, and the line asks."""
-    if not rest or rest[0].startswith("--"):
-        raise Usage("--budget needs an amount", hint="hivemesh claudectl --budget 5 --kill-on-budget")
-    line = format_rule("limit", {"usd": rest[0], "per": "session", "then": "end" if _KILL in rest else "ask"})
-    return [line, *(word for word in rest[1:] if word != _KILL)]
-
-
-def _with_mode(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    """Start the node if none runs, and set the gate's mode that the flags name."""
-    if HELP_FLAGS.intersection(rest):
-        return ["--help"]
-    with_node(rest, values, console)
-    if mode := next((mode for flag, mode in _MODE_FLAGS.items() if flag in rest), None):
-        console.note(f"runs: hivemesh gate {mode}")
-        call(console.home, "gate.mode", {"mode": mode})
-    console.note(f"sessions are compacted and stopped only by your lines: hivemesh rules add {_INTERRUPTS}", quotes=True)
-    return [word for word in rest if word not in _MODE_FLAGS]
-
-
-def _word(option: str, forms: Mapping[str, str]) -> Callable[[list[str], dict[str, str], Console], list[str]]:
-    """Make the function that translates an option's optional value."""
-
-    def finish(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-        has_value = bool(rest) and not rest[0].startswith("-")
-        if (form := forms.get(rest[0].lower() if has_value else "")) is None:
-            raise Usage(f"{option} has a counterpart only for {', '.join(filter(None, forms))}", hint=_HELP.format("claudectl"))
-        return [*form.split(), *rest[has_value:]]
-
-    return finish
 
 
 def _in_folder(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
@@ -151,28 +100,7 @@ _OWN_TOO = ("ls", "tree")
 """Commands of anthrex that also work directly behind ``hivemesh``."""
 _GROUPS = ("relay", "supervisor", "run", "profile", "coord", "bus", "bus role", "hive", "daemon", "lessons", "hold")
 """Words that need a further one; alone they show the help."""
-_WITHOUT_COMMAND = {"relay interrupt": "cancel, or say", "man": "help cli", "hive import": "hive import, or import claudectl", "-V": "--version"}
-_KILL = "--kill-on-budget"
-_INTERRUPTS = "'when context_pct=80 then=compact' 'when health=loop for=3m then=stop'"
-_NOTIFY = "'when status=needs_you then=notify'"
-_FLEET: Mapping[str, Option] = {
-    "-l": "",
-    "--list": "",
-    "-w": "--watch",
-    "--filter-status": _status,
-    "--focus": lambda value: ["--focus", value.lower().removesuffix("-telemetry")],
-    "--format": _format,
-}
-_BRAIN = {"--brain": ""}
-_MODE_FLAGS = {"--auto-run": "auto", "--brain": "advise"}
-_MODES = {"": "status", "status": "status", "on": "advise", "off": "off", "auto": "auto"}
-_EXPORTS = {"": "--export md", "md": "--export md", "markdown": "--export md", "json": "--export json"}
-_STATS = {
-    **dict.fromkeys(("", "impact", "scorecard", "card", "summary", "baseline", "rules"), "impact"),
-    **dict.fromkeys(("learning", "learning-curve", "curve", "evolution", "evo"), "learning"),
-    **dict.fromkeys(("accuracy", "acc", "false-approve", "fa", "false-deny", "fd"), "accuracy"),
-    "help": "--help",
-}
+_WITHOUT_COMMAND = {"relay interrupt": "cancel, or say", "man": "help cli", "hive import": "hive import, or import claudectl", "-V": "--version", "--brain-stats": "stats, or gate decisions", "hive consent": "hive share, or hive hide", "hive accept-mode": "(always manual)", "--clean": "(names a setting of Claude Code)"}
 _GRANT: Mapping[str, Option] = {"--project": "{}", "--scopes": lambda value: ["--scope", value.replace("project.", "")]}
 TABLE: Mapping[str, Mapping[str, Row]] = {
     "claudectl": {
@@ -181,6 +109,7 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         **CLAUDECTL_MORE,
         **CLAUDECTL_COORDINATION,
         **CLAUDECTL_JOBS,
+        **CLAUDECTL_HIVE,
         "supervisor metrics": Row("metrics --serve"),
         "supervisor drain": Row("hold on"),
         "supervisor undrain": Row("hold off"),
@@ -189,15 +118,12 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "relay discover": Row("discover"),
         "relay connect": Row("connect", finish=_with_machine),
         "relay peers": Row("peers"),
-        "relay fleet": Row("fleet", _FLEET),
+        "relay fleet": Row("fleet", FLEET),
         "relay delegate": Row("delegate", {"--git-ref": "--ref {}", "--cwd": None}, _in_folder),
         "relay status": Row("tasks"),
         "relay interrupt": Row("", {"--peer": None}, _interrupt),
         "relay identity": Row("mesh identity"),
         "relay forget": Row("peers forget"),
-        "hive status": Row("hive status"),
-        "hive distill": Row("hive distill"),
-        "hive curriculum": Row("hive curriculum"),
         "access grant": Row("access grant", _GRANT),
         "access list": Row("access list"),
         "access audit": Row("access audit"),
@@ -212,21 +138,9 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "--hooks": Row("rules"),
         "--policy init": Row("rules init"),
         "--policy": Row("rules"),
-        "--brain-query": Row("gate ask --json", {"--tool": None, "--tool-input": None, **_BRAIN}, _query),
-        "--headless": Row("events --follow", {flag: flag for flag in _MODE_FLAGS}, _with_mode),
-        "--brain-review": Row("gate review", _BRAIN, _word("--brain-review", dict.fromkeys(("", "list", "queue"), ""))),
-        "--brain-export": Row("gate decisions", _BRAIN, _word("--brain-export", _EXPORTS)),
-        "--brain-stats": Row("stats", {"--project": "--project {}", "--since": "--since {}", **_BRAIN}, _word("--brain-stats", _STATS)),
-        **{f"--insights {word}": Row(f"config set gate.insights {word}", _BRAIN) for word in ("on", "off")},
-        "--insights status": Row("config get gate.insights", _BRAIN),
-        "--insights": Row("gate insights", _BRAIN),
-        "--mode": Row("gate", {"--project": "--project {}", **_BRAIN}, _word("--mode", _MODES)),
-        "--auto-run": Row("gate auto", _BRAIN),
-        "--brain": Row("gate advise"),
-        "--budget": Row("rules add", {_KILL: _KILL}, _budget),
-        "--webhook": Row("rules add", {"--webhook-on": None}, _webhook),
-        "--notify": Row(f"rules add {_NOTIFY}"),
-        "": Row("fleet", _FLEET, bare="tui"),
+        **CLAUDECTL_BRAIN,
+        **CLAUDECTL_STANDING,
+        "": Row("fleet", FLEET, bare="tui"),
     },
     "anthrex": {
         **ANTHREX_ROWS,
@@ -274,16 +188,17 @@ def translate(words: list[str], console: Console, parser_of: Callable[[str], arg
         return [program, "--help"]
     old = _common_to_anthrex(old, console) if words[0] == "anthrex" else old
     lines = split_line(old, lambda line, option: option in _find(program, line)[0].options, console) if words[0] == "claudectl" else [old]
-    *before, new = (_new_line(program, line, console, parser_of) for line in lines)
-    if before:
+    *before, new = (line if isinstance(line, NewLine) else _new_line(program, line, console, parser_of) for line in lines)
+    starts = words[0] == "claudectl" and any(map(needs_node, (*before, new))) and lock_holder(console.home) is None
+    parsed = [(line, _parsed(line, parser_of)) for line in before]
+    if before or starts:
         _parsed(new, parser_of)
-    for line, arguments in [(line, _parsed(line, parser_of)) for line in before]:
+    if starts:
+        with_node(new, {}, console)
+    for line, arguments in parsed:
         _announce(line, console)
         with redirect_stdout(sys.stderr):
             arguments.act(arguments, console)
-    if words[0] == "claudectl" and needs_node(new) and lock_holder(console.home) is None:
-        _parsed(new, parser_of)
-        with_node(new, {}, console)
     _announce(new, console)
     console.as_json |= "--json" in new
     console.yes |= "--yes" in new
@@ -309,8 +224,8 @@ def _new_line(program: str, old: list[str], console: Console, parser_of: Callabl
     if row.needless:
         console.note(row.needless)
         raise SystemExit(0)
-    if not old and console.on_terminal and console.may_ask():
-        row = Row(row.bare, finish=with_daemon if program == "anthrex" else with_node)
+    if program == "anthrex" and not old and console.on_terminal and console.may_ask():
+        row = Row(row.bare, finish=with_daemon)
     new = shlex.split(row.new)
     rest, values = _options(program, row, rest, _own_options(parser_of(new[0]), new[1:]) if new else set(), console)
     return new + (row.finish(rest, values, console) if row.finish else rest)

@@ -11,7 +11,12 @@ from node.home.lock import lock_holder
 
 Option = str | Callable[[str], list[str]] | None
 """New form of an option: words in which ``{}`` is its value, a function of the value, or None if ``finish`` gets the value."""
+Finish = Callable[[list[str], dict[str, str], Console], list[str]]
 HELP_FLAGS = frozenset({"-h", "--help"})
+
+
+class NewLine(list[str]):
+    """A command line of HiveMesh among old ones, which needs no row."""
 
 
 class Row(NamedTuple):
@@ -28,10 +33,21 @@ class Row(NamedTuple):
 
     new: str
     options: Mapping[str, Option] = {}
-    finish: Callable[[list[str], dict[str, str], Console], list[str]] | None = None
+    finish: Finish | None = None
     bare: str = ""
     instead: tuple[str, str] | None = None
     needless: str = ""
+
+
+def ignoring(reasons: Mapping[str, str]) -> Finish:
+    """Make the function that warns of options whose values have no effect, each with its reason."""
+
+    def finish(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+        for name in filter(values.__contains__, reasons):
+            console.warn(f"warning: {name} has no effect; {reasons[name]}")
+        return rest
+
+    return finish
 
 
 def with_node(rest: list[str], values: dict[str, str], console: Console, options: Sequence[str] = ()) -> list[str]:

@@ -60,6 +60,7 @@ def _list_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--project", metavar="PROJECT", help="only those of this project")
     parser.add_argument("--scope", metavar="SCOPE", help="only global, language:NAME or project:NAME")
     parser.add_argument("--state", metavar="STATE", choices=STATES, help=f"only {', '.join(STATES)}")
+    parser.add_argument("--class", dest="class_", metavar="CLASS", help="only best_practice, technique, workflow_pattern or personal")
     parser.add_argument("--from", dest="person", metavar="PERSON", help="only those that this person has seen")
     parser.add_argument("--limit", metavar="N", type=int, help="only the strongest N")
     parser.add_argument("--all", action="store_true", help="archived ones too")
@@ -114,7 +115,8 @@ def _lessons(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("--limit must be a number above 0")
     found: Any = call(console.home, "hive.lessons", args)
     listed = len(found)
-    found = [row for row in found if arguments.scope in (None, row["scope"]) and arguments.state in (None, row["state"]) and arguments.person in (None, *row["owners"])]
+    wanted = {"scope": arguments.scope, "state": arguments.state, "class": arguments.class_}
+    found = [row for row in found if all(value in (None, row.get(name)) for name, value in wanted.items()) and arguments.person in (None, *row["owners"])]
     found = [row for row in found if all(word in f"{_summary(row)} {row['text']}".casefold() for word in arguments.search.casefold().split())][: arguments.limit]
     empty = "no lesson matches" if args.keys() - {"all"} or arguments.search or listed else "no lessons yet; they come from what you allow and deny in agent sessions"
     _answer(console, found, lambda: _print_lessons(console, found, empty))

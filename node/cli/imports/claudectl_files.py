@@ -59,6 +59,11 @@ def lessons_untrusted(data: bytes, project: str = "") -> list[OldLesson]:
     return [_lesson(number, _table(unit)) for number, unit in enumerate(units, 1)]
 
 
+def text_of(data: bytes) -> str:
+    """Decode a file, also one that Windows' shell wrote as UTF-16; other bytes become U+FFFD."""
+    return data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig", "replace")
+
+
 def _json(data: bytes) -> object:
     try:
         return json.loads(data.decode("utf-8-sig"))

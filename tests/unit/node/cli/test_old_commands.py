@@ -5,9 +5,11 @@ import shlex
 
 import pytest
 
+from node.cli.agents.old_brain import lite_lines
 from node.cli.agents.old_commands import TABLE, _find, translate
 from node.cli.console import Console
 from node.cli.entry import command_parser
+from node.config.file import read_keys
 from node.home.paths import find_home
 from tests.fakes.answers import MANY
 from tests.fakes.commands import call_here
@@ -15,6 +17,7 @@ from tests.fakes.daemon import FakeDaemon
 from tests.fakes.old_lines import (
     ANSWERED,
     ASKING,
+    IN_THE_WALK,
     TRANSLATED,
     WITH_DECISIONS,
     WITH_JOBS,
@@ -34,7 +37,7 @@ def served(tmp_path_factory):
 
 
 def test_every_row_has_a_line_that_is_run():
-    lines = map(shlex.split, [*ANSWERED, *ASKING, *TRANSLATED, *WITH_DECISIONS, *WITH_JOBS, *WITH_NODES, *WITH_TERMINALS, *WITH_SESSIONS, *WITH_THE_DEMO, *WITH_THE_DRILL])
+    lines = map(shlex.split, [*ANSWERED, *ASKING, *IN_THE_WALK, *TRANSLATED, *WITH_DECISIONS, *WITH_JOBS, *WITH_NODES, *WITH_TERMINALS, *WITH_SESSIONS, *WITH_THE_DEMO, *WITH_THE_DRILL])
     found = {id(_find(program, old)[0]) for program, *old in lines if program in TABLE and old[:1] != ["help"]}
     assert not [key for rows in TABLE.values() for key, row in rows.items() if id(row) not in found and not row.instead]
 
@@ -72,7 +75,12 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
         ("claudectl --notify --filter-status Bored", "not a status"),
         ("claudectl --brain --url ftp://SECRET", "URL cannot be used"),
         ("claudectl --init -s project", "for the user"),
-        ("claudectl --clean", "never deleted"),
+        ("claudectl --clean --older-than 36h --finished", '"cleanupPeriodDays": 2'),
+        ("claudectl --kill-on-budget", "needs --budget"),
+        ("claudectl --brain-lite wild", "takes status, off"),
+        ("claudectl hive accept-mode all", "without your yes"),
+        ("claudectl hive share hook SECRET", "hooks never are"),
+        ("claudectl hive consent a --allow-peer b --allow-peer c", "at a time"),
         ("claudectl --mode fast", "only for status, on, off, auto"),
         ("claudectl --mode off --auto-run", "--auto-run"),
         ("claudectl --brain-export csv", "only for md"),
@@ -132,3 +140,16 @@ def test_terminals_f5_a_variable_of_anthrex_names_its_counterpart_and_hivemesh_h
     ran = call_here(served[0], "anthrex", "daemon", "status", environ={name: "debug"})
     assert ran.code == 0
     assert f"{name} has no effect; its counterpart is HIVEMESH_HOME" in ran.err
+
+
+def test_a_budget_replaces_the_one_that_would_hold_instead_and_a_level_of_brain_lite_undoes_a_higher_one(tmp_path):
+    def rules_after(line):
+        assert call_here(tmp_path, "claudectl", *line.split(), environ={"HOME": str(tmp_path)}).code == 0
+        return read_keys(tmp_path / "config.toml")["rules"]
+
+    rules_after("--budget 5 --kill-on-budget")
+    assert rules_after("--kill-on-budget --budget 20") == ["limit usd=20 per=session then=end"]
+    assert rules_after("--budget 8") == ["limit usd=20 per=session then=end", "limit usd=8 per=session then=ask"]
+    assert rules_after("--budget 30") == ["limit usd=30 per=session then=ask"]
+    call_here(tmp_path, *lite_lines("aggressive", Console(str(tmp_path), {}))[0])
+    assert (len(rules_after("--brain-lite off")), read_keys(tmp_path / "config.toml")["danger"]) == (1, "ask")
