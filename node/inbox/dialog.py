@@ -92,8 +92,9 @@ def _surroundings(pid: int) -> tuple[dict[str, str], str]:
             return {}, ""
     import psutil
 
+    from node.system.process_terminal import tty_of
+
     try:
-        process = psutil.Process(pid)
-        return process.environ(), process.terminal() or ""
+        return psutil.Process(pid).environ(), tty_of(pid)
     except psutil.Error:
         return {}, ""

@@ -1,7 +1,8 @@
 """Processes and the id of the boot on macOS, read by ``sysctl``; Linux has them in ``/proc``.
 
 Unlike libproc, ``sysctl`` also shows root's processes, such as the ``login`` above every shell of Terminal. Unlike psutil, it
-gives a start time that no change of the clock moves, and it needs no package, which an executor could not import.
+gives a start time that no change of the clock moves, knows terminals that are newer than this process, and needs no package,
+which an executor could not import.
 
 Source: ``struct kinfo_proc`` in sys/sysctl.h, the same on arm64 and x86-64.
 """
@@ -14,8 +15,8 @@ from functools import cache
 from typing import Any, NamedTuple
 
 _ALL, _ONE, _ARGUMENTS = (1, 14, 0), (1, 14, 1), (1, 49)
-_KINFO_PROC = struct.Struct("<qi24xb3xi199x17s300xi84x")
-"""Start in seconds and microseconds, state, process id, name, parent."""
+_KINFO_PROC = struct.Struct("<qi24xb3xi199x17s300xi8xi72x")
+"""Start in seconds and microseconds, state, process id, name, parent, terminal."""
 _STATES = {4: b"T", 5: b"Z"}
 ARGUMENTS_BYTES_MAX = 1 << 20
 """Bytes of a process's arguments and environment that are read; macOS starts no program with more."""
@@ -30,6 +31,7 @@ class Entry(NamedTuple):
         start_ticks: Start time in hundredths of a second since 1970.
         state: ``T`` if it is stopped, ``Z`` if it has ended, else ``R``.
         name: File name of its program with links resolved, at most 16 bytes.
+        terminal: Path of its controlling terminal, or empty.
     """
 
     pid: int
@@ -37,6 +39,7 @@ class Entry(NamedTuple):
     start_ticks: int
     state: bytes
     name: str
+    terminal: str
 
 
 @cache
@@ -60,9 +63,14 @@ def _parse(raw: bytes) -> list[Entry]:
     if len(raw) % _KINFO_PROC.size:
         return []
     return [
-        Entry(pid, parent, seconds * 100 + micros // 10_000, _STATES.get(state, b"R"), os.fsdecode(name.partition(b"\0")[0]))
-        for seconds, micros, state, pid, name, parent in _KINFO_PROC.iter_unpack(raw)
+        Entry(pid, parent, seconds * 100 + micros // 10_000, _STATES.get(state, b"R"), os.fsdecode(name.partition(b"\0")[0]), _terminal(device))
+        for seconds, micros, state, pid, name, parent, device in _KINFO_PROC.iter_unpack(raw)
     ]
+
+
+def _terminal(device: int) -> str:
+    """Name a pseudo-terminal by its minor number; the console has the major number 0, and no terminal is -1."""
+    return f"/dev/ttys{device & 0xFF_FFFF:03}" if device >> 24 > 0 else ""
 
 
 def entries() -> list[Entry]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import plistlib
 import re
-import shutil
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from xml.parsers.expat import ExpatError
@@ -38,8 +37,9 @@ class LaunchdService:
         self.file = Path(environ.get("HOME") or Path.home(), "Library", "LaunchAgents", f"{name}.plist")
 
     def available(self) -> Answer:
-        """Check that there is a launchd."""
-        return Answer(True, "") if shutil.which("launchctl") else Answer(False, "launchctl is not installed")
+        """Check that launchd runs agents of this user, as it does from a login at the screen on."""
+        answer = call_manager("launchctl", "print", self.domain)
+        return Answer(True, "") if answer.works else Answer(False, f"it seems that you are not logged in at this Mac's screen ({answer.text})")
 
     def register(self, command: Sequence[str], environ: Mapping[str, str]) -> bool:
         """Have a program started at login, without starting it now.

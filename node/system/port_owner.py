@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
+from typing import Any
 
 from mesh.base.errors import PortTaken
 from mesh.base.printable import one_line
@@ -21,6 +24,21 @@ class PortOwner:
     program: str
 
 
+def shows_sockets(proc: str = "/proc") -> bool:
+    """Return whether this platform shows processes and their sockets as files."""
+    return os.path.exists(f"{proc}/self/stat")
+
+
+def sockets_of(uid: int) -> Iterator[tuple[int, str, Any]]:
+    """Yield the id and name of a process with each TCP socket of a user, as psutil describes it; macOS lists all at once only for root."""
+    import psutil
+
+    for pid in psutil.pids():
+        with suppress(psutil.Error, OSError):
+            if (process := psutil.Process(pid)).uids().real == uid:
+                yield from [(pid, process.name(), one) for one in process.net_connections("tcp") if one.laddr]
+
+
 def port_holder(port: int, *, proc: str = "/proc") -> PortOwner | None:
     """Find the process that listens on a TCP port, with IPv4 or IPv6.
 
@@ -29,8 +47,11 @@ def port_holder(port: int, *, proc: str = "/proc") -> PortOwner | None:
         proc: Path of the proc file system.
 
     Returns:
-        The process; None if there is none, if it belongs to another user, or on systems without ``/proc``.
+        The process; None if there is none, or if it belongs to another user.
     """
+    if not shows_sockets(proc):
+        found = (PortOwner(pid, one_line(name, 64) or "a program") for pid, name, one in sockets_of(os.getuid()) if one.status == "LISTEN" and one.laddr[1] == port)
+        return next(found, None)
     inodes = _listening_inodes(port, proc)
     if not inodes:
         return None

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Protocol
 
+from node.system import processes
 from node.system.processes import LINUX, parents, stat_fields
 
 CHILDREN_MAX = 200
@@ -153,11 +154,15 @@ class OtherProcesses:
             process = self._psutil.Process(pid)
             if process.status() == self._psutil.STATUS_ZOMBIE:
                 return None
-            used = process.cpu_times()
-            start = time.strftime("%a %b %e %H:%M:%S %Y", time.gmtime(process.create_time()))
-            return ProcessFacts(start, used.user + used.system, process.terminal() is not None, int(process.create_time() * 1000))
+            used, start_s, terminal = process.cpu_times(), process.create_time(), process.terminal()
         except self._psutil.Error:
             return None
+        if processes.DARWIN:
+            from node.system.darwin import entry
+
+            if found := entry(pid):
+                start_s, terminal = found.start_ticks / 100, found.terminal
+        return ProcessFacts(time.strftime("%a %b %e %H:%M:%S %Y", time.gmtime(start_s)), used.user + used.system, bool(terminal), int(start_s * 1000))
 
     def name(self, pid: int) -> str:
         """Read the name of a process's program; empty if the process has ended."""

@@ -1,10 +1,11 @@
-"""The terminal of a process, its ancestors and their sockets: from ``/proc`` on Linux, through psutil elsewhere."""
+"""The terminal of a process, its ancestors and their sockets: from ``/proc`` on Linux, through the kernel or psutil on macOS."""
 
 from __future__ import annotations
 
 import os
 from contextlib import suppress
 
+from node.system import processes
 from node.system.process_table import HANDLES_MAX
 from node.system.processes import LINUX, stat_fields
 
@@ -16,12 +17,10 @@ _ACCEPTS = b"00010000"
 
 def tty_of(pid: int) -> str:
     """Return the path of the pseudo-terminal that controls a process; empty if there is none."""
-    if not LINUX:
-        import psutil
+    if processes.DARWIN:
+        from node.system.darwin import entry
 
-        with suppress(psutil.Error):
-            return psutil.Process(pid).terminal() or ""
-        return ""
+        return found.terminal if (found := entry(pid)) else ""
     fields = stat_fields(pid)
     device = int(fields[4]) & 0xFFFF_FFFF if len(fields) > 4 else 0
     return f"/dev/pts/{os.minor(device)}" if os.major(device) == _PTS_MAJOR else ""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import time
 
+from node.system.process_terminal import tty_of
 from node.system.processes import LINUX
 
 TYPING_S = 12.0
@@ -14,16 +15,7 @@ TYPING_S = 12.0
 def is_typing(pid: int) -> bool:
     """Return True if a process has just read input from its terminal; False if it has none, or has ended."""
     try:
-        path = os.readlink(f"/proc/{pid}/fd/0") if LINUX else _terminal_of(pid)
+        path = os.readlink(f"/proc/{pid}/fd/0") if LINUX else tty_of(pid)
         return path.startswith(("/dev/pts/", "/dev/tty")) and abs(time.time() - os.stat(path).st_atime) < TYPING_S
     except OSError:
         return False
-
-
-def _terminal_of(pid: int) -> str:
-    import psutil
-
-    try:
-        return psutil.Process(pid).terminal() or ""
-    except psutil.Error:
-        return ""

@@ -17,6 +17,7 @@ from hypercorn.trio.tcp_server import TCPServer
 from hypercorn.trio.worker_context import WorkerContext
 from hypercorn.typing import ConnectionState
 
+from node.system.processes import state_and_start
 from node.web.entrance import Entrance
 from node.web.peer import Peer, find_peer
 from node.web.request_filter import BODY_BYTES_MAX, Head, Invalid, read_head_untrusted
@@ -170,7 +171,7 @@ class Connection:
 
 def _running(peer: Peer) -> Peer:
     """Leave out processes that have ended, such as a child that had the socket until its ``exec``."""
-    pids = tuple(pid for pid in peer.pids if not pid or os.path.exists(f"/proc/{pid}"))
+    pids = tuple(pid for pid in peer.pids if state_and_start(pid)[0])
     return Peer(peer.place, pids) if pids or not peer.pids else Peer("unknown")
 
 

@@ -1,4 +1,4 @@
-"""Finds the user and the processes behind a TCP socket of this machine, as Linux shows them in ``/proc``.
+"""Finds the user and the processes behind a TCP socket of this machine, as Linux shows them in ``/proc``, or psutil on macOS.
 
 TCP has no ``SO_PEERCRED``. The table of sockets gives the owner and inode of the other end, and the processes are those
 that have this inode open. All functions block.
@@ -14,7 +14,7 @@ import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from node.system.port_owner import has_open
+from node.system.port_owner import has_open, shows_sockets, sockets_of
 
 Address = tuple[str, int]
 READS_MAX = 3
@@ -29,7 +29,7 @@ class Peer:
 
     Attributes:
         place: ``remote`` on another machine, ``own`` for processes of this user, ``foreign`` for another user's socket, else ``unknown``.
-        pids: The processes that may hold it, if it is ``own``; process 0 on a platform without ``/proc``.
+        pids: The processes that may hold it, if it is ``own``.
     """
 
     place: str
@@ -71,13 +71,14 @@ def _rows(local: set[str], proc: str) -> Iterator[list[str]]:
 
 
 def listener_uid(address: Address, proc: str = "/proc") -> int | None:
-    """Return the user whose socket listens on exactly this address; None if there is none."""
+    """Return the user whose socket listens on exactly this address; None if there is none, and on macOS for another user's."""
+    if not shows_sockets(proc):
+        return next((os.getuid() for _, _, one in sockets_of(os.getuid()) if one.status == "LISTEN" and _is_same(one.laddr, address)), None)
     return next((int(row[7]) for row in _rows(_columns(address), proc) if row[3] == _LISTENING), None)
 
 
-def shows_sockets(proc: str = "/proc") -> bool:
-    """Return whether this platform shows processes and their sockets."""
-    return os.path.exists(f"{proc}/self/stat")
+def _is_same(one: Address, other: Address) -> bool:
+    return one[1] == other[1] and _ip(one[0]) == _ip(other[0])
 
 
 def find_peer(client: Address, server: Address, uid: int, proc: str = "/proc") -> Peer:
@@ -92,7 +93,8 @@ def find_peer(client: Address, server: Address, uid: int, proc: str = "/proc") -
     if not is_local(client[0]):
         return Peer("remote")
     if not shows_sockets(proc):
-        return Peer("own", (0,))
+        own = {pid for pid, _, one in sockets_of(uid) if one.raddr and _is_same(one.laddr, client) and _is_same(one.raddr, server)}
+        return Peer("own", tuple(sorted(own))) if own else Peer("unknown")
     remote = _columns(server)
     # A socket that its process has closed has no inode.
     row = next((row for row in _rows(_columns(client), proc) if row[2] in remote and row[9] != "0"), None)

@@ -15,7 +15,7 @@ from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import Column, local_time, print_table
 from node.home.lock import write_note
-from node.web.peer import listener_uid, shows_sockets
+from node.web.peer import listener_uid
 
 OPEN_S = 2.0
 """Longest wait for the program that opens a browser; one that runs longer counts as successful."""
@@ -43,8 +43,8 @@ def check_listener(host: str, port: int, proc: str = "/proc") -> None:
     Raises:
         Refused: Another user listens there, or nobody.
     """
-    if shows_sockets(proc) and (uid := listener_uid((host, port), proc)) != os.getuid():
-        who = "nobody" if uid is None else f"another user (uid {uid})"
+    if (uid := listener_uid((host, port), proc)) != os.getuid():
+        who = f"another user (uid {uid})" if uid is not None else "nobody" if sys.platform == "linux" else "no process of yours"
         raise Refused(f"{who} listens on port {port}, so the page's code is not sent there", reason="listener", hint="see hivemesh status")
 
 

@@ -1,25 +1,31 @@
 """Processes on macOS, against a stand-in for its C library.
 
-No answer here was recorded on a Mac. The bytes are constructed: ``kinfo_proc`` from its fields as golang.org/x/sys generates
-them from Apple's headers (unix/ztypes_darwin_arm64.go). The names ``2.1.233`` and ``claude.exe``, and the paths beside them,
-are as users report them in anthropics/claude-code, issues 87199, 74641 and 50662.
+The bytes are constructed: ``kinfo_proc`` from its fields as golang.org/x/sys generates them from Apple's headers
+(unix/ztypes_darwin_arm64.go). The values in them are from ``tests.fakes.mac``, which names the Macs' recordings. The names ``2.1.233``
+and ``claude.exe``, and the paths beside them, are as users report them in anthropics/claude-code, issues 87199, 74641 and 50662.
 """
 
 from __future__ import annotations
 
 import ctypes as c
+import json
 import os
 import sys
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from mesh.base import db
 from mesh.base.errors import Refused
+from mesh.discovery.interfaces import LocalAddress, choose_announced
 from node.control.caller import CallerGuard, ProcessKey, read_chain
 from node.home.paths import control_address, find_home
-from node.system import darwin, processes
+from node.sessions.processes.process_scan import AgentProcesses
+from node.system import darwin, process_terminal, processes
 from node.system.process_table import OtherProcesses
 from node.tasks.launcher import kill
+from tests.fakes import mac as recorded
 
 I, P, L = c.c_int32, c.c_void_p, c.c_int64  # noqa: E741
 
@@ -35,7 +41,7 @@ PROC = struct(
     c.c_int8 * 3, ("comm", c.c_char * 17), P, P, c.c_int16 * 2, P,
 )  # fmt: skip
 EPROC = struct(
-    P, P, struct(c.c_int8 * 72, P, I * 6), struct(I, I, c.c_int16, I * 16), struct(I, P, I * 5, P * 3), ("ppid", I), I, c.c_int16, I, I, P,
+    P, P, struct(c.c_int8 * 72, P, I * 6), struct(I, I, c.c_int16, I * 16), struct(I, P, I * 5, P * 3), ("ppid", I), I, c.c_int16, ("tdev", I), I, P,
     c.c_char * 8, I, c.c_int16 * 3, I, c.c_char * 12, I * 5,
 )  # fmt: skip
 KINFO = struct(("proc", PROC), ("eproc", EPROC))
@@ -59,13 +65,14 @@ class Mac:
         self.add(COMMAND, TOOL_SHELL, "python3.11", "python hivemesh", "TERM=xterm CLAUDECODE=1")
         self.add(TYPED, SHELL, "python3.11", "python hivemesh run --env CLAUDECODE=1", "TERM=xterm")
 
-    def add(self, pid: int, parent: int, name: str, words: str = "", variables: str = "", state: int = 2) -> None:
+    def add(self, pid: int, parent: int, name: str, words: str = "", variables: str = "", state: int = 2, tty: int = -1, start_s: int = 0) -> None:
         one = KINFO.from_buffer_copy(b"\xee" * c.sizeof(KINFO))
         one.proc.pid, one.proc.stat, one.proc.comm, one.eproc.ppid = pid, state, name.encode(), parent
-        one.proc.start.s, one.proc.start.us = START_S + pid, 250_000
+        one.proc.start.s, one.proc.start.us = start_s or START_S + pid, 250_000
+        one.eproc.tdev = tty if tty < 0 else 16 << 24 | tty
         self.table[pid] = bytes(one)
         if words:
-            strings = "\0".join([*words.split(), *variables.split(), "", "", "ptr_munge=", ""])
+            strings = "\0".join([*words.split(), *variables.split(), "", "", *recorded.KERNEL_STRINGS, ""])
             self.arguments[pid] = len(words.split()).to_bytes(4, "little") + f"/some/where/{name}\0\0\0\0{strings}".encode()
 
     def sysctl(self, name: list[int], count: int, buffer: c.Array[c.c_char], size: object, *_: object) -> int:
@@ -79,7 +86,7 @@ class Mac:
         return self._answer(found, buffer, size)
 
     def sysctlbyname(self, name: bytes, buffer: c.Array[c.c_char], size: object, *_: object) -> int:
-        return self._answer({b"kern.bootsessionuuid": b"6E2B0C54-1D0F-4B9A-8C33-0A5E7F1B9D42\0"}.get(name), buffer, size)
+        return self._answer({b"kern.bootsessionuuid": recorded.SYSCTL["kern.bootsessionuuid"].encode() + b"\0"}.get(name), buffer, size)
 
     def _answer(self, found: bytes | None, buffer: c.Array[c.c_char], size: object) -> int:
         room = c.cast(size, c.POINTER(c.c_size_t))
@@ -101,10 +108,46 @@ def mac(monkeypatch: pytest.MonkeyPatch) -> Mac:
 
 def test_a_process_is_read_from_the_kernels_structure(mac: Mac):
     assert c.sizeof(KINFO) == 0x288
-    assert darwin.entry(CLAUDE) == (CLAUDE, SHELL, (START_S + CLAUDE) * 100 + 25, b"R", "2.1.233")
+    assert darwin.entry(CLAUDE) == (CLAUDE, SHELL, (START_S + CLAUDE) * 100 + 25, b"R", "2.1.233", "")
     assert darwin.arguments(TYPED)[0][-1] == b"CLAUDECODE=1"
     assert (darwin.entry(TYPED + 1), processes.start_time(TYPED + 1), darwin.arguments(LOGIN)) == (None, 0, ([], []))
-    assert processes.boot_id() == "6E2B0C54-1D0F-4B9A-8C33-0A5E7F1B9D42"
+    assert processes.boot_id() == recorded.SYSCTL["kern.bootsessionuuid"]
+    assert int(recorded.SYSCTL["kern.argmax"]) <= darwin.ARGUMENTS_BYTES_MAX
+    assert int(recorded.SYSCTL["kern.maxproc"]) <= darwin.PROCESSES_MAX
+
+
+def test_a_command_in_terminal_is_a_persons_although_roots_login_stands_above_it(mac: Mac):
+    for pid, parent, user, tty, name in recorded.PROCESSES:
+        mac.add(pid, parent, name, name if user else "", tty=tty)
+    assert [process.key.pid for process in read_chain(609)] == [609, 606, 556, 1]
+    assert CallerGuard(frozenset()).admit("invite", {}, 609, tuple) is None
+    assert (process_terminal.tty_of(609), process_terminal.tty_of(556)) == ("/dev/ttys000", "")
+
+
+def test_a_recorded_session_stays_alive_after_the_clock_was_set_and_has_a_terminal_newer_than_the_node(mac: Mac, tmp_path: Path):
+    """psutil 7.1 shifts start times when the clock is set, and knows only the terminals that existed at its first call."""
+    note = recorded.CLAUDE_STATUS
+    start_s = note["startedAt"] // 1000 - 2
+    mac.add(note["pid"], SHELL, "2.1.257", "claude", tty=12, start_s=start_s)
+    used = SimpleNamespace(user=1.0, system=0.5)
+    process = SimpleNamespace(status=str, cpu_times=lambda: used, create_time=lambda: start_s + 3.0, terminal=lambda: None, children=list)
+    table = OtherProcesses()
+    table._psutil = SimpleNamespace(Process=lambda _: process, Error=OSError, STATUS_ZOMBIE="zombie")
+    (tmp_path / "sessions").mkdir()
+    (tmp_path / f"sessions/{note['pid']}.json").write_text(json.dumps(note))
+    scan = AgentProcesses([tmp_path], [], table)
+    scan._domain = ""
+    (found,) = scan._claude(tmp_path / "sessions", SimpleNamespace(steady_s=0.0, wall_ms=note["startedAt"]))
+    assert (found.life.state, found.life.word, found.terminal_pid) == ("alive", "busy", note["pid"])
+
+
+def test_the_address_of_the_wlan_is_announced_and_none_of_apples_own_or_of_virtual_machines():
+    addresses = [LocalAddress(name, 0, host, 24, True) for name, host in recorded.ADDRESSES]
+    assert choose_announced(addresses) == ("192.168.1.221",)
+
+
+def test_of_a_macs_file_systems_only_the_network_disk_is_refused():
+    assert [name for name in recorded.FILE_SYSTEMS if name in db._NETWORK_FILE_SYSTEMS] == ["afpfs"]
 
 
 def test_stopped_and_ended_processes_are_told_apart(mac: Mac):

@@ -9,6 +9,7 @@ import pytest
 from node.system import launchd
 from node.system.launchd import parse_agent, render_agent
 from node.system.user_service import Answer
+from tests.fakes.mac import NO_SCREEN
 
 
 def test_an_agent_is_a_property_list_with_the_words_as_they_are():
@@ -37,3 +38,11 @@ INNER = CRASHING.replace("\truns", "\tspawn = {\n\t\tpid = 99\n\t}\n\truns")
 def test_the_process_of_an_agent_is_read_from_what_launchctl_prints(tmp_path, monkeypatch, answer, pid):
     monkeypatch.setattr(launchd, "call_manager", lambda *_: answer)
     assert launchd.LaunchdService("hivemesh", {"HOME": str(tmp_path)}).state().pid == pid
+
+
+def test_a_mac_at_whose_screen_nobody_is_logged_in_says_so_before_anything_is_changed(tmp_path, monkeypatch):
+    (program := tmp_path / "launchctl").write_text(f"#!/bin/sh\necho '{NO_SCREEN}' >&2; exit 125\n")
+    program.chmod(0o700)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    found = launchd.LaunchdService("hivemesh", {"HOME": str(tmp_path)}).available()
+    assert (found.works, "not logged in at this Mac's screen" in found.text, NO_SCREEN in found.text) == (False, True, True)

@@ -10,7 +10,8 @@ import pytest
 
 from mesh.base.errors import Refused
 from node.cli.operate.dashboard import check_listener
-from node.web.peer import Peer, find_peer, shows_sockets
+from node.system.port_owner import port_holder, shows_sockets
+from node.web.peer import Peer, find_peer
 
 CLIENT, SERVER = ("127.0.0.1", 0x1111), ("127.0.0.1", 0x2222)
 
@@ -68,3 +69,15 @@ def test_security_14_the_code_is_not_sent_to_another_users_listener(tmp_path: Pa
     for port, who in ((SERVER[1], "another user"), (1, "nobody")):
         with pytest.raises(Refused, match=who):
             check_listener("127.0.0.1", port, proc)
+
+
+def test_next_2_without_proc_the_holder_is_found_or_the_connection_is_nobodys(tmp_path: Path):
+    """As on macOS: psutil lists the sockets of each process."""
+    with socket.create_server(("127.0.0.1", 0)) as listener, socket.create_connection(server := listener.getsockname()) as client:
+        addresses = client.getsockname(), server
+        assert find_peer(*addresses, os.getuid(), str(tmp_path)) == Peer("own", (os.getpid(),))
+        assert find_peer(*addresses, os.getuid() + 12345, str(tmp_path)) == Peer("unknown")
+        check_listener(*server, str(tmp_path))
+        assert port_holder(server[1], proc=str(tmp_path)).pid == os.getpid()
+    with pytest.raises(Refused, match="nobody"):
+        check_listener(*server, str(tmp_path))
