@@ -20,6 +20,7 @@ def test_pairing_by_multicast_and_a_run_across(tmp_path: Path) -> None:
         found = mini.ask("discover", "--timeout", "3s")
         assert [entry["known"] for entry in found] == ["ana"]
         assert found[0]["addresses"] == ["10.99.0.1"]
+        assert [entry["known"] for entry in ana.ask("claudectl", "relay", "discover")] == ["mini"]
         mini.ask("config", "set", "runs", "mine")
         code, out, err = ana.command("run", "mini", "--no-tree", "--", "sh", "-c", "echo across; exit 7")
         assert (code, out) == (7, "across\n"), err

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from mesh.base.errors import Usage
-from node.api.rules import own_lines
 from node.cli.agents.old_row import HELP_FLAGS, Finish, NewLine, Option, Row, ignoring, with_node
 from node.cli.client import call
 from node.cli.console import Console, shown
@@ -64,6 +63,8 @@ def has_starter(console: Console) -> bool:
 
 def removals(console: Console, unwanted: list[str]) -> list[NewLine]:
     """Write the lines that remove some of the user's rules, the last first so that the numbers hold."""
+    from node.api.rules import own_lines
+
     return [NewLine(["rules", "remove", str(number)]) for number, line in enumerate(own_lines(console.home), 1) if line in unwanted][::-1]
 
 

@@ -5,15 +5,12 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from pathlib import Path
 
 from mesh.base.errors import Damaged, Usage
-from node.api.rules import own_lines
 from node.cli.agents.old_brain import has_starter, lite_lines, model_lines, removals
 from node.cli.agents.old_claudectl import FLEET, budget_line
 from node.cli.agents.old_row import HELP_FLAGS, NewLine
 from node.cli.console import Console, counted
-from node.config.file import read_keys
 from node.gate.rules.claudectl_import import convert_untrusted
 from node.gate.rules.grammar import InvalidRule, parse_rule_untrusted
 
@@ -128,6 +125,8 @@ def _view(filters: list[str], console: Console) -> NewLine | None:
 
 def _other_budgets(taken: list[str], console: Console) -> list[NewLine]:
     """Remove the budgets of earlier lines, which would hold instead of this one; a higher one with another act stays as a second step."""
+    from node.api.rules import own_lines
+
     new = parse_rule_untrusted(budget_line(taken[taken.index("--budget") + 1 :], "--kill-on-budget" in taken)).pairs
     replaced = []
     for line in own_lines(console.home):
@@ -143,6 +142,11 @@ def _warn_of_rules(console: Console) -> None:
     """Name the denials and limits of claudectl's own file that do not hold here, because that file is read only by ``import``."""
     if not os.path.isfile(path := os.path.expanduser(_SETTINGS)):
         return
+    from pathlib import Path
+
+    from node.api.rules import own_lines
+    from node.config.file import read_keys
+
     with suppress(Usage, Damaged):
         wanted = [part.line for part in convert_untrusted(read_keys(Path(path))) if part.line and not part.needs_yes]
         if missing := set(wanted).difference(str(parse_rule_untrusted(line)) for line in own_lines(console.home)):
