@@ -28,11 +28,11 @@ from node.jobs.state.events import (
     Tick,
 )
 from node.jobs.state.job import ENDED, STEP_ACTIVE, STEP_ENDED, Job, JobState, Pending, Settings, Step
-from node.jobs.steps import budget, full_check, graph, ladder, orders, review, schedule, train, verify, write
+from node.jobs.steps import budget, documents, full_check, graph, ladder, orders, refresh, review, schedule, train, verify, write
 from node.jobs.steps.prompts import DONE
 from node.jobs.steps.turn import Turn, is_working, listed
 
-LEAD_VERBS: Final = ("approve", "reject", "changes", "edit", "back", "rethink", "more")
+LEAD_VERBS: Final = ("approve", "reject", "changes", "edit", "back", "rethink", "more", "promote")
 TASKS_MAX: Final = 12
 """Ids of its writers' tasks that a step keeps."""
 _PASSES_MAX: Final = 10_000
@@ -203,6 +203,10 @@ def _on_step_result(turn: Turn, step: Step, pending: Pending, event: _Outcome) -
             review.on_result(turn, step, pending, event)
         case "merge", Merged() | Failed():
             train.on_merged(turn, step, event)
+        case "refresh", Merged() | Failed():
+            refresh.on_merged(turn, step, event)
+        case "documents", Merged() | Failed():
+            documents.on_written(turn, step, event)
         case "train", Ended() | Failed():
             train.on_checked(turn, step, pending, event)
         case "move", Done() | Failed():
@@ -244,6 +248,8 @@ def _state_of(job: Job) -> tuple[JobState, str]:
     steps = job.steps.values()
     if job.halt:
         return "held", job.halt
+    if job.is_paused and (job.is_planning or job.lead.errands or any(one.state not in STEP_ENDED for one in steps)):
+        return "held", "it is paused; `job resume` lets it go on"
     is_active = any(one.state in STEP_ACTIVE for one in steps)
     if job.is_planned and not is_active and (found := lead.state_of(job)) is not None:
         return found
@@ -254,6 +260,8 @@ def _state_of(job: Job) -> tuple[JobState, str]:
         return "running", ""
     if awaited:
         return ("running", "") if is_working(job) else ("waiting", awaited[0].title)
+    if paused := [name for name, one in job.steps.items() if one.is_paused and one.state not in STEP_ENDED]:
+        return "held", f"paused: {listed(paused)}; `job say JOB/STEP` or `job resume` lets it go on"
     if any(one.reason == schedule.NO_MONEY for one in steps):
         return ("running", "") if is_working(job) else ("held", "a limit leaves too little money for its next step")
     if job.is_planning or any(one.stage == "lead" or not one.is_approved for one in steps if one.state not in STEP_ENDED):

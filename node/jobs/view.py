@@ -24,13 +24,24 @@ _JOB_ACTIONS: Final = (
     ("rethink", "Think again", "text"),
     ("say", "Tell the lead", "text"),
     ("more", "Ask for more", "text"),
+    ("promote", "Have a lead plan the rest", "confirm"),
     ("accept", "Accept", "confirm"),
     ("retry", "Retry the stopped steps", None),
+    ("pause", "Pause", None),
     ("resume", "Resume", None),
+    ("finish", "Finish with the steps that have begun", "confirm"),
     ("cancel", "Cancel", "confirm"),
     ("discard", "Discard", "confirm"),
 )
-_STEP_ACTIONS: Final = (("say", "Tell its agent", "text"), ("retry", "Retry", None), ("override", "Accept as it is", "confirm"), ("cancel", "Cancel", "confirm"))
+_STEP_ACTIONS: Final = (
+    ("say", "Tell its agent", "text"),
+    ("retry", "Retry", None),
+    ("override", "Accept as it is", "confirm"),
+    ("pause", "Pause", None),
+    ("resume", "Resume", None),
+    ("refresh", "Merge the newest work into it", None),
+    ("cancel", "Cancel", "confirm"),
+)
 
 
 def job_json(
@@ -66,6 +77,7 @@ def job_json(
         "state": job.state,
         "reason": job.reason or None,
         "needs_person": engine.needs_person(job),
+        "paused": job.is_paused,
         "round": job.round,
         "gate": None,
         "base": {"branch": job.branch or None, "commit": job.base},
@@ -93,6 +105,7 @@ def _step_json(job: Job, step: Step, lessons: Sequence[str], details: bool) -> _
         "title": plan.title or brief(plan.prompt or plan.run, 80),
         "state": step.state,
         "stage": (step.todo[0].kind if step.todo else step.stage) or None,
+        "paused": step.is_paused,
         "plan_stage": plan.stage,
         "brief": plan.prompt or plan.run if details else None,
         "done_when": list(plan.done_when) if details else [],
@@ -142,7 +155,8 @@ def _actions(job: Job, step: str, actions: Sequence[tuple[str, str, str | None]]
     rows = []
     for do, label, needs in actions:
         refused = engine.refusal(job, do, step)
-        is_idle = (do == "cancel" and is_over) or (do == "discard" and job.state == "discarded")
+        is_paused = job.steps[step].is_paused if step else job.is_paused
+        is_idle = {"cancel": is_over, "discard": job.state == "discarded", "pause": is_paused, "finish": job.is_finishing}.get(do, False)
         if refused is not None or not is_idle:
             rows.append({"do": do, "label": label, "needs": needs, "refused": refused})
     return rows

@@ -331,6 +331,10 @@ class World:
         commit = action.onto if tree == onto else self.commit(tree, action.onto)
         return e.Merged(id=action.id, commit=commit, conflicts=conflicts, steering=steering, control=control, steered=action.commands if control else ())
 
+    def _writefiles(self, action: a.WriteFiles) -> e.Merged:
+        tree = self.commits[action.onto][0] | action.files
+        return e.Merged(id=action.id, commit=action.onto if tree == self.commits[action.onto][0] else self.commit(tree, action.onto))
+
     def _moveline(self, action: a.MoveLine) -> e.Done:
         assert self.line == action.old, "the line is moved from a commit at which it is not"
         self.line = action.new
@@ -356,7 +360,7 @@ class World:
         needed = [one.text for one in step.plan.verify if one.kind == "run" and "verify" not in step.waived]
         needed += [self.job.profile.check] if self.job.is_planned and "check" not in step.waived else []
         assert all(any(one in command for command in passed) for one in needed if one), f"{step.plan.name} is merged unchecked"
-        if self.job.is_planned and "verify" not in step.waived:
+        if self.job.is_planned and "verify" not in step.waived and not step.is_documents:
             assert [one.passed for one in step.results if one.kind == "review"][-1], f"{step.plan.name} is merged without approval"
 
 

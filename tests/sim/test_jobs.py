@@ -124,7 +124,7 @@ def meddle(world, dice, is_planned):
     else:
         shown = world.json()
         row = dice.choice([shown, *shown["steps"] * 3])
-        action = dice.choice([one for one in row["actions"] if one["do"] not in ("discard", "accept", "more")])
+        action = dice.choice([one for one in row["actions"] if one["do"] not in ("discard", "accept", "more", "promote")])
         order, before = Order(verb=action["do"], step=row.get("step", ""), text="words"), msgspec.json.encode(world.job)
         if action["refused"] is None:
             world.send(order)
@@ -150,6 +150,8 @@ def test_whatever_agents_commands_and_people_do_a_job_ends_or_asks(seeds):
             world.run(until=lambda dice=dice: dice.random() < 0.12)
             meddle(world, dice, is_planned)
         world.send(Conditions())
+        if world.job.is_paused or any(one.is_paused for one in world.job.steps.values()):
+            world.order("resume")
         world.agents, world.commands, world.broken = {}, {}, lambda action: ""
         world.run()
         assert engine.is_idle(world.job) if world.job.state in ENDED else engine.needs_person(world.job), (seed, world.job.state, world.states)

@@ -22,7 +22,7 @@ from node.control.caller import RUN_IT_YOURSELF
 from node.control.protocol import PROMPT_BYTES_MAX
 from node.control.server import VerbHandler
 from node.daemon.machine_names import find_machine
-from node.jobs.lead.documents import document_of
+from node.jobs.lead import versions
 from node.jobs.lead.lead import predecessor_of
 from node.jobs.line.line import Line
 from node.jobs.plan.checks import check_graph
@@ -100,11 +100,10 @@ class JobHandlers:
     def _settings(self, call: Call) -> Settings:
         now, where = self.node.live.current, call.texts("where", count_max=32)
         read_requirements(where)
-        agent, _, model = _words(call, "lead").partition(":")
         stated = {
             "writers": now.jobs_parallel, "handoff_pct": now.jobs_handoff_pct, "handoff_tokens": now.jobs_handoff_tokens,
-            "where": where, "design": call.optional_text("design", bytes_max=8) or "auto",
-            "lead": msgspec.to_builtins(Choice(agent, "" if model == "default" else model)), "yes": call.flag("yes"), "plan_only": call.flag("plan_only"),
+            "where": where, "design": call.optional_text("design", bytes_max=8) or now.jobs_design, "docs_dir": now.jobs_docs_dir,
+            "lead": _lead(call), "yes": call.flag("yes"), "plan_only": call.flag("plan_only"),
         }  # fmt: skip
         return _converted(stated, Settings, "an option")
 
@@ -151,7 +150,7 @@ class JobHandlers:
         if name is None:
             return await self._whole(id_)
         with self.fleet.here.using(id_) as run:
-            return {"job": id_, "document": name, "text": document_of(run.job, name)}
+            return {"job": id_, "document": name, **versions.read(run.job, name, call.optional_integer("version", low=1, high=1 << 30))}
 
     async def _whole(self, id_: str) -> Json:
         here = self.fleet.here
@@ -185,7 +184,7 @@ class JobHandlers:
         verb = call.text("verb", bytes_max=16)
         if verb not in _ORDERS:
             raise Usage(f"verb must be one of {', '.join(sorted(_ORDERS))}")
-        stated = {"verb": verb, "step": _words(call, "step"), "text": _words(call, "text"), "digest": _words(call, "digest")}
+        stated = {"verb": verb, "step": _words(call, "step"), "text": _words(call, "text"), "digest": _words(call, "digest"), "lead": _lead(call)}
         order = msgspec.structs.replace(_converted(stated, Order, "the order"), plan=_plan(call))
         return await self.fleet.here.order(self.fleet.id_here(call), order)
 
@@ -206,6 +205,11 @@ def _words(call: Call, name: str) -> str:
     if any("\ud800" <= char <= "\udfff" for char in text):
         raise Usage(f"{name} is not valid UTF-8")
     return text
+
+
+def _lead(call: Call) -> Choice:
+    agent, _, model = _words(call, "lead").partition(":")
+    return Choice(agent, "" if model == "default" else model)
 
 
 def _converted(value: object, kind: type[_Value], name: str) -> _Value:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from functools import partial
 from pathlib import Path
 
@@ -63,6 +64,9 @@ async def _accept(parts: JobParts, call: Call) -> object:
     into = call.optional_text("into", bytes_max=256)
     if into == "":
         raise Usage("--into needs the name of a branch")
+    tip = call.optional_text("base", bytes_max=256)
+    if tip is not None and not re.fullmatch("[0-9a-fA-F]{4,64}", tip):
+        raise Usage("--base needs the id of a commit, or at least its first 4 characters")
     async with parts.node.runs.results.lock:
         job, line = await _load(parts, call)
         parts.jobs.check_repository(job.id)
@@ -70,7 +74,7 @@ async def _accept(parts: JobParts, call: Call) -> object:
         if order is not None:
             check_order(job, order)
         title, check = f"Merge job: {one_line(job.text, TITLE_CHARS_MAX)}", partial(check_delivery, job, line, call)
-        done = await accept(line, job.line, title, into=into or "", yes_executes=call.flag("yes_executes"), check=check)
+        done = await accept(line, job.line, title, into=into or "", tip=(tip or "").lower(), yes_executes=call.flag("yes_executes"), check=check)
         if order is not None:
             with trio.CancelScope(shield=True):
                 await parts.jobs.order(job.id, order)

@@ -1,4 +1,4 @@
-"""The rows for anthrex's screen, daemon, gates, profiles and lessons, and its environment variables."""
+"""The rows for anthrex's screen, daemon, gates, profiles and lessons."""
 
 from __future__ import annotations
 
@@ -9,44 +9,25 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
+from node.cli.agents.old_anthrex_environment import prepare_start
 from node.cli.agents.old_row import HELP_FLAGS, Row, with_node
 from node.cli.client import call
 from node.cli.console import Console
 from node.home.lock import lock_holder
 
 _Finish = Callable[[list[str], dict[str, str], Console], list[str]]
-VARIABLES = {
-    **dict.fromkeys(("ANTHREX_SOCKET", "ANTHREX_DATA_DIR", "ANTHREX_CONFIG"), "HIVEMESH_HOME"),
-    "ANTHREX_CHECK_ENV_PASS": "the setting tasks.carry, which gives checks a private file such as .env",
-}
-"""Variables without an effect, each with its counterpart."""
 SCREEN = "tui --keys anthrex"
-_LEVELS = {"trace": "debug", "debug": "debug", "info": "info", "warn": "warning", "error": "error"}
 _BY_POLICY = "each machine decides that by its settings tasks.*"
 
 
-def _for_this_run(console: Console) -> dict[str, Any]:
-    """Read the variables that anthrex's daemon reads at its start."""
-    found: dict[str, Any] = {"git.enabled": False} if console.environ.get("ANTHREX_GIT", "").lower() in ("off", "0") else {}
-    if level := console.environ.get("ANTHREX_LOG", "").lower():
-        if level in _LEVELS:
-            return found | {"log.level": _LEVELS[level]}
-        console.warn(f"warning: ANTHREX_LOG has no effect unless it is one of {', '.join(_LEVELS)}")
-    return found
-
-
-def _up_options(settings: Mapping[str, Any]) -> list[str]:
-    return ["--no-git"] * ("git.enabled" in settings) + (["--log-level", settings["log.level"]] if "log.level" in settings else [])
-
-
 def _daemon(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    return [*rest, *_up_options(_for_this_run(console))]
+    return rest + (prepare_start(console) if HELP_FLAGS.isdisjoint(rest) and lock_holder(console.home) is None else [])
 
 
 def with_daemon(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Start the node if none runs, with the settings of anthrex's variables, unless only the help is wanted."""
     if HELP_FLAGS.isdisjoint(rest) and lock_holder(console.home) is None:
-        with_node(rest, values, console, _up_options(_for_this_run(console)))
+        with_node(rest, values, console, prepare_start(console))
     return rest
 
 
@@ -85,13 +66,15 @@ def _edit(rest: list[str], values: dict[str, str], console: Console) -> list[str
 
 
 def _message(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    if values.get("--kind", "info") not in ("info", "change"):
-        raise Usage("a worker can be told a text, but not be made to wait", hint="to stop a step: hivemesh job cancel JOB/STEP; retry starts it again")
+    from node.cli.jobs.job_edits import MESSAGES
+
+    if (kind := MESSAGES.get(values.get("--kind", "info").replace("-", "_"))) is None:
+        raise Usage(f"--kind is one of {', '.join(MESSAGES)}")
     if not HELP_FLAGS.isdisjoint(rest):
-        return ["--help"]
+        return [kind[0], "--help"]
     if len(rest) < 3:
         raise Usage("anthrex run message takes RUN TO TEXT", hint='to tell the lead: hivemesh job say JOB "TEXT"')
-    return [f"{rest[0]}/{rest[1]}", "The plan or the code around your step has changed. " * (values.get("--kind") == "change") + " ".join(rest[2:])]
+    return [kind[0], f"{rest[0]}/{rest[1]}", *["--reason"] * (kind[0] == "pause"), kind[1] + " ".join(rest[2:])]
 
 
 def _iterate(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
@@ -142,14 +125,14 @@ ANTHREX_ROWS: Mapping[str, Row] = {
     "run approve": Row("job approve", {"--version": None}, _approve),
     "run changes": _without_effect("job changes", dict.fromkeys(("--review", "--no-review"), "a specification is always read again"), _NOTE, _values_last),
     **{f"run {word}": Row(f"job {word}", _NOTE, _values_last) for word in ("rethink", "back")},
-    "run show": _without_effect("job show", {"--findings": "they stand beside the document in `job show JOB`"}, {"--doc": "--document {}"}),
+    "run show": Row("job show", {"--doc": "--document {}"}),
     "run edit-doc": Row("job edit", {"--file": None, "--gate": None}, _values_last),
     "run edit": _without_effect("job change", {"--submit": "a plan comes to its gate by itself"}, {"--file": None}, _edit),
-    "run message": Row("job say", {"--kind": None}, _message),
+    "run message": Row("job", {"--kind": None}, _message),
     "run iterate": Row("job more", {"--design": None}, _iterate),
     "run resume": _without_effect("job resume", {"--rebaseline": "a branch that moved stops no job, and accept merges with it"}),
-    "run promote": Row("", needless='nothing to do: every job with a goal has its lead; give it more with: hivemesh job more JOB "TEXT"'),
-    "run refresh": Row("", needless="nothing to do: a step is merged with the newest work, and gets any conflict back"),
+    "run promote": Row("job promote", {"--orchestrator": "--lead {}"}),
+    "run refresh": Row("job refresh"),
     **{f"profile {word}": Row(f"profile {word}", finish=with_daemon) for word in ("status", "use", "confirm", "reject")},
     "profile show": Row("profile show", {"--proposed": ""}, with_daemon),
     "profile detect": _without_effect("profile detect", _POLICY, finish=with_daemon),

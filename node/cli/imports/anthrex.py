@@ -6,7 +6,6 @@ import argparse
 import json
 import os
 import shlex
-import stat
 import sys
 from collections.abc import Iterator, Mapping
 from functools import partial
@@ -24,9 +23,10 @@ from node.cli.imports.anthrex_files import (
     Entry,
     OldLesson,
     folder_name,
+    keys_in,
     models_of,
     profile_of,
-    read_keys_untrusted,
+    read_file,
     read_lessons_untrusted,
     settings_of,
 )
@@ -36,8 +36,6 @@ from node.config.settings import load_settings
 from node.home.lock import lock_holder
 from node.jobs.plan.profile_keys import KEYS, model_rows, value_text
 
-FILE_BYTES_MAX = 64 << 20
-"""Size of a file; a larger one is skipped."""
 REPOSITORIES_MAX = 200
 """Repositories that are read, in the order of their names."""
 _OF_REPOSITORY = ("profile.toml", "models.toml", "lessons.jsonl")
@@ -60,24 +58,6 @@ def _places(environ: Mapping[str, str]) -> tuple[str, str]:
     return environ.get("ANTHREX_CONFIG") or f"{config}/anthrex/config.toml", environ.get("ANTHREX_DATA_DIR") or f"{data}/anthrex"
 
 
-def _read(path: Path) -> bytes:
-    """Read a regular file; a missing one is empty."""
-    try:
-        with open(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
-            facts = os.fstat(file.fileno())
-            if not stat.S_ISREG(facts.st_mode) or facts.st_size > FILE_BYTES_MAX:
-                raise Usage(f"{path} is no regular file of at most {FILE_BYTES_MAX >> 20} MiB")
-            return file.read(FILE_BYTES_MAX)
-    except FileNotFoundError:
-        return b""
-    except OSError as error:
-        raise Usage(f"{path} cannot be read: {error.strerror}") from None
-
-
-def _keys(path: Path) -> dict[str, object]:
-    return read_keys_untrusted(data, str(path)) if (data := _read(path)) else {}
-
-
 def plan(arguments: argparse.Namespace, console: Console) -> Plan:
     """Read anthrex's files.
 
@@ -90,7 +70,7 @@ def plan(arguments: argparse.Namespace, console: Console) -> Plan:
     folders = sorted({path.parent for name in _OF_REPOSITORY for path in data.glob(f"repos/*/{name}")})
     if not folders and not os.path.exists(config):
         raise Usage(f"anthrex has left neither {config} nor anything in {data / 'repos'}", hint="name its places with --config FILE and --data DIR")
-    keys = _keys(config)
+    keys = keys_in(config)
     items = [_setting(console, one) if one.key else _skipped("setting", one) for one in settings_of(keys)]
     items += [item for entry in models_of(keys) for item in _general_models(console, entry)]
     is_running = lock_holder(console.home) is not None
@@ -105,6 +85,8 @@ def plan(arguments: argparse.Namespace, console: Console) -> Plan:
     if PROTECTED in keys and not folders:
         items.append(Item("setting", PROTECTED, note="in each repository: hivemesh profile edit protected PATTERNS"))
     advice = "for profiles and lessons: hivemesh up -d, then import again" if folders and not is_running else "to keep your words: alias anthrex='hivemesh anthrex'"
+    if console.environ.get("ANTHREX_DATA_DIR") or console.environ.get("ANTHREX_SOCKET"):
+        advice += "; unset ANTHREX_DATA_DIR and ANTHREX_SOCKET, or its lines go to a separate node"
     return Plan([*map(str, [config] * os.path.exists(config) + folders)], items, advice)
 
 
@@ -138,7 +120,7 @@ class _Repository:
     def __init__(self, console: Console, folder: Path) -> None:
         self._console, self._folder = console, folder
         here = Path(current_folder())
-        named = next((path for path in (here, *here.parents) if folder_name(str(path)) == folder.name), None) or _keys(folder / "profile.meta.json").get("project")
+        named = next((path for path in (here, *here.parents) if folder_name(str(path)) == folder.name), None) or keys_in(folder / "profile.meta.json").get("project")
         if not isinstance(named, (str, Path)) or not os.path.isabs(named) or not os.path.isdir(named):
             raise Usage("its checkout was not found; import again from inside it")
         self._top = str(named)
@@ -148,13 +130,13 @@ class _Repository:
 
     def items(self, protected: object, *, unapproved: bool) -> Iterator[Item]:
         """Plan the profile with the patterns that are protected everywhere, the models and the lessons."""
-        keys = _keys(self._folder / "profile.toml")
+        keys = keys_in(self._folder / "profile.toml")
         if isinstance(protected, list) and isinstance(own := keys.get("protected", []), list):
             keys["protected"] = [*own, *protected]
         yield from (self._profile(one) if one.key else _skipped("profile", one, f"{self._name} ") for one in profile_of(keys))
-        rows: Any = call(self._console.home, "models.show", {"cwd": self._top}) if (models := list(models_of(_keys(self._folder / "models.toml")))) else ()
+        rows: Any = call(self._console.home, "models.show", {"cwd": self._top}) if (models := list(models_of(keys_in(self._folder / "models.toml")))) else ()
         yield from (self._models(one, rows) if one.key else _skipped("model", one, f"{self._name} ") for one in models)
-        lessons, damaged = read_lessons_untrusted(_read(self._folder / "lessons.jsonl"))
+        lessons, damaged = read_lessons_untrusted(read_file(self._folder / "lessons.jsonl"))
         if damaged:
             yield Item("lesson", f"{counted(damaged, 'line')} of {self._name}'s lessons.jsonl", note="damaged")
         known: Any = call(self._console.home, "hive.lessons", {"category": "lesson", "project": self._name, "all": True}) if lessons else ()

@@ -6,7 +6,9 @@ import hashlib
 import json
 import os
 import re
+import stat
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from mesh.base.errors import Usage
@@ -16,6 +18,8 @@ from node.config.settings import parse_setting
 from node.jobs.plan.document import read_document_untrusted
 from node.jobs.plan.profile_keys import check_value, key_of
 
+FILE_BYTES_MAX = 64 << 20
+"""Size of a file; a larger one is skipped."""
 LESSONS_MAX = 1000
 """Lessons that are read of one repository; later ones are left out."""
 _SETTINGS = {
@@ -31,6 +35,8 @@ _SETTINGS = {
     "delivery.poll_secs": "forge.poll_s",
     **{f"delivery.{key}": f"forge.{key}" for key in ("ci_fix_max", "review_fix_max")},
     "orchestrator.max_writers": "jobs.parallel",
+    "orchestrator.design.default": "jobs.design",
+    "orchestrator.design.docs_dir": "jobs.docs_dir",
     "orchestrator.handoff_at_percent": "jobs.handoff_pct",
     "orchestrator.handoff_at_tokens": "jobs.handoff_tokens",
     **{f"orchestrator.brakes.{key}": f"limits.{key}" for key in ("quota_brake", "quota_pause_5h_percent", "quota_pause_7d_percent")},
@@ -39,12 +45,15 @@ _SETTINGS = {
     "lessons.distill": "hive.distil",
     "lessons.max_items": "hive.max_prompt_units",
 }
+_DESIGNS = {"full": "large", "off": "auto"}
+"""There `full` spares a small goal, and `off` still has a planner and a gate."""
 _WHY_NOT = {
     r"theme\..*": "the screen uses your terminal's colours, as many as COLORTERM says",
     r"orchestrator\.worker_sandbox": "each machine decides that by tasks.sandbox",
     r"orchestrator\.max_readers|testing\.test_slots": "reviews and checks take the slots of your machines, tasks.slots",
-    r"orchestrator\.design\.default": "choose it for each job: --design full",
-    r"orchestrator\.design\.docs_dir": "documents stay with the job: job show JOB --document spec",
+    r"orchestrator\.design\.max_questions": "a lead asks at most 5 questions; the planner decides the others, and lists them at the gate",
+    r"orchestrator\.context_window_tokens": "the size of a context is read from each conversation",
+    r"panes\..*": "anthrex ignores it too",
     r"orchestrator\.(models|routes|agent|builtin_models|default_runtime)\b.*": "an older form of [models]; save once in anthrex's Settings, which rewrites it",
     r"orchestrator\.profile\..*": "a profile belongs to one repository: hivemesh profile edit",
     r"lessons\..*": "the bounds of lessons are fixed",
@@ -71,6 +80,25 @@ class OldLesson(NamedTuple):
     is_approved: bool = False
 
 
+def read_file(path: Path) -> bytes:
+    """Read a regular file; a missing one is empty."""
+    try:
+        with open(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
+            facts = os.fstat(file.fileno())
+            if not stat.S_ISREG(facts.st_mode) or facts.st_size > FILE_BYTES_MAX:
+                raise Usage(f"{path} is no regular file of at most {FILE_BYTES_MAX >> 20} MiB")
+            return file.read(FILE_BYTES_MAX)
+    except FileNotFoundError:
+        return b""
+    except OSError as error:
+        raise Usage(f"{path} cannot be read: {error.strerror}") from None
+
+
+def keys_in(path: Path) -> dict[str, object]:
+    """Read a file as dotted keys; a missing one has none."""
+    return read_keys_untrusted(data, str(path)) if (data := read_file(path)) else {}
+
+
 def read_keys_untrusted(data: bytes, source: str = "config.toml") -> dict[str, object]:
     """Read a TOML or JSON file as dotted keys.
 
@@ -90,6 +118,7 @@ def settings_of(keys: Mapping[str, object]) -> Iterator[Entry]:
             yield Entry(origin, why_not="the default here too")
         elif origin in _SETTINGS:
             text = ("off", "on")[raw] if isinstance(raw, bool) else str(raw)
+            text = _DESIGNS.get(text, text) if origin == "orchestrator.design.default" else text
             try:
                 parse_prefix(text, {}) if origin == "prefix" else parse_setting(_SETTINGS[origin], text)
             except Usage as error:

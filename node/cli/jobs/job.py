@@ -24,10 +24,13 @@ _AT_GATE = {
     "rethink": ("have the approach thought through again (--design full)", "what was wrong with it"),
 }
 _GATE = "only if a gate of this kind is open, such as spec or plan"
+_REASONS = {"retry": "words for the next attempt", "pause": "why; a step gets these words at its next turn"}
 _ON_STEPS = {
     "retry": "give a step, or all that failed, another attempt",
     "override": "merge a step although its check or review objects",
-    "resume": "let a job go on that has stopped for you",
+    "pause": "let running turns end and begin no other, in a job or one step",
+    "resume": "let a job or a step go on that is paused or halted",
+    "refresh": "merge the job's newest work into a step, once its turn has ended",
     "cancel": "end a job, or one step and those that need it",
 }
 
@@ -46,7 +49,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     _add_id(show)
     show.add_argument("--log", action="store_true", help="print every transition and verdict")
     show.add_argument("--document", metavar="plan|spec|brainstorm|report", choices=("plan", "spec", "brainstorm", "report"), help="print this document instead")
-    show.add_argument("--diff", action="store_true", help="print the change instead")
+    show.add_argument("--diff", action="store_true", help="print the change instead; with --document, its change since the version before")
+    show.add_argument("--version", metavar="N", type=int, help="the document as it stood at its gate for the Nth time")
+    show.add_argument("--findings", action="store_true", help="also print what another agent found in the document")
     _add_orders(commands)
     results.register_diff(commands.add_parser("diff", help="show what a job or one step changed"))
     results.register_accept(commands.add_parser("accept", help="commit a job's work to your branch, or to a new one"))
@@ -111,7 +116,7 @@ def _add_starts(commands: Any) -> None:
     start = _command(commands, "start", "have an agent plan a goal, and others carry it out", "job_start.start")
     start.add_argument("text", metavar="TEXT", nargs="*", help="the goal, in quotes; - reads it from stdin")
     start.add_argument("--plan", metavar="FILE", help="take this plan instead of a goal")
-    start.add_argument("--design", metavar="auto|full|off", choices=("auto", "full", "off"), help="full: approaches and a specification before the plan; off: no planner")
+    start.add_argument("--design", metavar="auto|large|full|off", choices=("auto", "large", "full", "off"), help="full: approaches and a specification before the plan; large: the same unless the goal is small; off: no planner")
     start.add_argument("--lead", metavar="AGENT[:MODEL]", help="the agent that plans and leads")
     start.add_argument("--plan-only", action="store_true", help="print the plan as a file, and run none of its steps")
     add = _command(commands, "add", "run one prompt as a job, with checks and retries", "job_start.add")
@@ -179,4 +184,11 @@ def _add_orders(commands: Any) -> None:
         parser = _command(commands, verb, about, "job_orders.on_step")
         _add_id(parser, "JOB[/STEP]")
         parser.add_argument("step", metavar="STEP", nargs="?", default="", help=argparse.SUPPRESS)
-        parser.add_argument("--reason", metavar="TEXT", default="", help="words for the next attempt" if verb == "retry" else "why; it stands in the job's log")
+        parser.add_argument("--reason", metavar="TEXT", default="", help=_REASONS.get(verb, "why; it stands in the job's log"))
+    finish = _command(commands, "finish", "end a job with the steps that have begun, and drop the others", "job_orders.on_step")
+    _add_id(finish)
+    finish.set_defaults(step="", reason="")
+    promote = _command(commands, "promote", "have a lead plan the rest of a job that began as one step", "job_orders.promote")
+    _add_id(promote)
+    promote.add_argument("text", metavar="TEXT", nargs="*", help="what is to be planned; default: what the goal still needs")
+    promote.add_argument("--lead", metavar="AGENT[:MODEL]", help="the agent that plans and leads")

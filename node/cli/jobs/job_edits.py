@@ -9,8 +9,10 @@ from node.jobs.plan.errors import PlanError, Problem, quoted
 
 Table = dict[str, Any]
 _AMENDED = {"brief": "prompt", "acceptance": "done_when", "test_mode": "test", "deps": "after", "size": "size", "stage": "stage", "pair": "pair"}
+MESSAGES = {"info": ("say", ""), "change": ("say", "The plan or the code around your step has changed. "), "stop_and_wait": ("pause", "Your step was paused, and goes on now. The reason was: ")}
+"""Kinds of a message to a step, each with its order and the start of its text."""
 _WITHOUT_EFFECT = ("test_mode_reason", "priority", "race")
-_OPERATIONS = "add_task, split_task, cancel_task, amend_task, add_dep, answer and resume"
+_OPERATIONS = "add_task, split_task, cancel_task, amend_task, add_dep, answer, message, refresh, pause, resume and finish"
 
 
 class Edited(NamedTuple):
@@ -70,10 +72,13 @@ def _apply(edit: object, steps: list[Table], is_approved: bool) -> list[tuple[st
         case {"op": "answer", "task_id": str(name), "text": str(text)}:
             _step(steps, name)
             return [("say", name, text)]
-        case {"op": "resume"}:
-            return [("resume", "", "")]
-        case {"op": "pause"}:
-            raise _EditError("a job is paused by a hold: hivemesh hold on --project PROJECT")
+        case {"op": "message", "to": str() | [str(), *_] as to, "text": str(text), **rest} if to and (kind := rest.get("kind", "info")) in tuple(MESSAGES):
+            return [(MESSAGES[kind][0], to if isinstance(to, str) else ",".join(map(str, to)), MESSAGES[kind][1] + text)]
+        case {"op": "refresh", "task_id": str(name)}:
+            _step(steps, name)
+            return [("refresh", name, "")]
+        case {"op": "pause" | "resume" | "finish" as verb}:
+            return [(verb, "", "")]
         case _:
             raise _EditError(f"this edit is unknown, or lacks a key; 'op' is one of {_OPERATIONS}")
     return []

@@ -11,7 +11,7 @@ from typing import Any
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.cli.jobs.job_text import ENDED, read_text, short, standing
+from node.cli.jobs.job_text import ENDED, check_lead, read_text, short, standing
 
 ORDER_S = 180.0
 _DONE = {
@@ -27,6 +27,10 @@ _DONE = {
     "override": "overridden",
     "resume": "resumed",
     "more": "a new round",
+    "pause": "paused",
+    "finish": "steps that had not begun are dropped",
+    "refresh": "the newest work is merged into it before it goes on",
+    "promote": "a lead plans the rest",
 }
 
 
@@ -77,10 +81,24 @@ def _plan_of(console: Console, job: Any) -> dict[str, Any]:
 def with_text(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job say`` or ``job more``."""
     job, _, step = arguments.id.partition("/")
-    args = {"job": job, "verb": arguments.verb, "text": read_text(arguments.text, arguments, console)}
-    if arguments.verb != "say" or not (step == "running" or step.startswith("stage:") or "," in step):
+    return _to_steps(console, {"job": job, "verb": arguments.verb, "text": read_text(arguments.text, arguments, console)}, step)
+
+
+def promote(arguments: argparse.Namespace, console: Console) -> int:
+    """Run ``job promote``."""
+    check_lead(arguments.lead)
+    text = read_text(arguments.text, arguments, console) if arguments.text else ""
+    return _order(console, {"job": arguments.id, "verb": "promote", "text": text, "lead": arguments.lead})
+
+
+def _are_several(verb: str, step: str) -> bool:
+    return verb in ("say", "pause", "refresh") and (step == "running" or step.startswith("stage:") or "," in step)
+
+
+def _to_steps(console: Console, args: dict[str, Any], step: str) -> int:
+    if not _are_several(args["verb"], step):
         return _order(console, args | {"step": step})
-    found = _job(console, job)
+    found = _job(console, args["job"])
     names = _receivers(console, found, step)
     for at, name in enumerate(names):
         try:
@@ -88,17 +106,17 @@ def with_text(arguments: argparse.Namespace, console: Console) -> int:
         except MeshError as error:
             error.hint = f"it was sent only to {', '.join(names[:at])}" if at else error.hint
             raise
-    return _report(console, found, f"sent to {shown(', '.join(names))}")
+    return _report(console, found, f"{'sent to' if args['verb'] != 'pause' else 'paused'} {shown(', '.join(names))}")
 
 
 def on_step(arguments: argparse.Namespace, console: Console) -> int:
-    """Run ``job retry``, ``override``, ``resume`` or ``cancel``."""
+    """Run ``job retry``, ``override``, ``pause``, ``resume``, ``refresh``, ``finish`` or ``cancel``."""
     job, slash, step = arguments.id.partition("/")
     if slash and (arguments.step or not step):
         raise Usage(f"job {arguments.verb} takes one step", hint=f'hivemesh job {arguments.verb} JOB/STEP --reason "TEXT"')
     args = {"job": job, "step": step or arguments.step, "text": arguments.reason}
     if arguments.verb != "cancel":
-        return _order(console, args | {"verb": arguments.verb})
+        return _to_steps(console, args | {"verb": arguments.verb}, args["step"])
     return _report(console, call(console.home, "job.cancel", _stated(args), timeout_s=ORDER_S), "", args["step"])
 
 
@@ -120,9 +138,15 @@ def change(arguments: argparse.Namespace, console: Console) -> int:
     if edited.plan is not None:
         args = {"job": job["job"], "plan": "data"} | ({"verb": "edit", "digest": gate["digest"]} if gate else {"verb": "change"})
         job = call(console.home, "job.order", args, timeout_s=ORDER_S, data=_checked(job, json.dumps(edited.plan, default=str).encode(), "the edited plan"))
-    for verb, step, text in edited.orders:
-        order = _stated({"job": job["job"], "step": step, "text": text})
-        job = call(console.home, *(("job.cancel", order) if verb == "cancel" else ("job.order", order | {"verb": verb})), timeout_s=ORDER_S)
+    for at, (verb, named, text) in enumerate(edited.orders):
+        try:
+            for step in _receivers(console, job, named) if _are_several(verb, named) else [named]:
+                order = _stated({"job": job["job"], "step": step, "text": text})
+                job = call(console.home, *(("job.cancel", order) if verb == "cancel" else ("job.order", order | {"verb": verb})), timeout_s=ORDER_S)
+        except MeshError as error:
+            applied = ["the change of the plan"] * (edited.plan is not None) + [" ".join(one[:2]).strip() for one in edited.orders[:at]]
+            error.hint = f"only this was applied: {', '.join(applied)}" if applied else error.hint
+            raise
     return _report(console, job, "the edits are applied")
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from datetime import datetime
 
-from mesh.base.errors import Usage
+from mesh.base.errors import Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
 from node.cli.jobs.job_text import money, next_steps, notable, print_document, short, summary, waiting_lines
@@ -48,19 +48,19 @@ def _row(job: Any) -> tuple[object, ...]:
 def show(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job show``."""
     named, _, step = arguments.id.partition("/")
-    if arguments.diff and arguments.document:
-        raise Usage("--diff and --document do not go together")
+    if arguments.document:
+        return _show_document(named, arguments, console)
+    if arguments.version is not None or arguments.findings:
+        raise Usage("--version and --findings need --document")
     if arguments.diff:
         from node.cli.jobs.results import show_diff
 
         return show_diff(console, named, step)
-    found: Any = call(console.home, "job.show", {"job": named} | ({"document": arguments.document} if arguments.document else {}))
-    if step and not arguments.document and all(one["step"] != step for one in found["steps"]):
+    found: Any = call(console.home, "job.show", {"job": named})
+    if step and all(one["step"] != step for one in found["steps"]):
         raise Usage(f"job {short(found)} has no step {step[:64]!r}", hint=f"see hivemesh job show {short(found)}")
     if console.as_json:
         console.json(found)
-    elif arguments.document:
-        print_document(found["text"], console)
     else:
         _print_head(found, console)
         _print_steps(found, console, is_whole=arguments.log)
@@ -71,6 +71,34 @@ def show(arguments: argparse.Namespace, console: Console) -> int:
         if ways := next_steps(found, console):
             for line in ("", *ways):
                 console.note(line, quotes=True)
+    return 0
+
+
+def _show_document(job: str, arguments: argparse.Namespace, console: Console) -> int:
+    def read(version: int | None) -> Any:
+        found: Any = call(console.home, "job.show", {"job": job, "document": arguments.document} | ({} if version is None else {"version": version}))
+        if "version" not in found and (version is not None or arguments.diff or arguments.findings):
+            raise Refused("the job's machine has an older version, which keeps no versions of documents", reason="version", hint="hivemesh update --all")
+        return found
+
+    found = read(arguments.version)
+    if arguments.diff:
+        from difflib import unified_diff
+
+        number = found["version"] or 1
+        found = read(number)
+        old, new = (text.splitlines() for text in (read(number - 1)["text"] if number > 1 else "", found["text"]))
+        lines = unified_diff(old, new, f"version {number - 1}" if number > 1 else "nothing", f"version {number}", n=len(old), lineterm="")
+        found["diff"] = "".join(f"{line}\n" for line in lines)
+    if console.as_json:
+        console.json(found)
+        return 0
+    print_document(found.get("diff") or found["text"], console)
+    if found.get("diff") == "":
+        console.note("the text is that of the version before")
+    if arguments.findings:
+        for line in ("", f"Findings:{'' if found['findings'] else ' none'}", *(f"- {one}" for one in found["findings"])):
+            console.text(shown(line), indent=2)
     return 0
 
 

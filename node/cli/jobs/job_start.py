@@ -18,7 +18,7 @@ from node.cli.console import Console, shown
 from node.cli.entry import GlobalOptions
 from node.cli.jobs.job_file import PlanFile, load_plan, read_file, show_dry_run, working_folder
 from node.cli.jobs.job_follow import follow, report_end
-from node.cli.jobs.job_text import lacks_profile, print_document, read_text, short
+from node.cli.jobs.job_text import check_lead, lacks_profile, print_document, read_text, short
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.grammar import PARALLEL_MAX
 
@@ -53,8 +53,7 @@ def start(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("job start takes either a goal or --plan", hint='hivemesh job start "TEXT"')
     if arguments.plan_only and (arguments.plan is not None or arguments.design == "off"):
         raise Usage("--plan-only has an agent write a plan, so it goes with neither --plan nor --design off")
-    if arguments.lead is not None and arguments.lead.partition(":")[0] not in ("claude", "codex"):
-        raise Usage("--lead is claude or codex, or with a model, as in claude:opus")
+    check_lead(arguments.lead)
     args: dict[str, object] = {"design": arguments.design, "lead": arguments.lead, "plan_only": arguments.plan_only}
     if arguments.plan is not None:
         return _start_plan(load_plan(read_file(arguments.plan), arguments.plan, console), args, arguments, console)

@@ -119,6 +119,12 @@ def next_steps(job: Any, console: Console) -> list[str]:
     return [console.advice(f"  {label:<{width}} hivemesh {command}") for label, command in shown_ways]
 
 
+def check_lead(lead: str | None) -> None:
+    """Check the value of ``--lead``."""
+    if lead is not None and lead.partition(":")[0] not in ("claude", "codex"):
+        raise Usage("--lead is claude or codex, or with a model, as in claude:opus")
+
+
 def read_text(words: Sequence[str], arguments: argparse.Namespace, console: Console) -> str:
     """Return a text that was given as words, or on stdin for ``-``.
 

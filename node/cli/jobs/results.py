@@ -32,6 +32,7 @@ def register_accept(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``job accept``."""
     parser.add_argument("id", metavar="JOB", help="id of the job, or the start of the id")
     parser.add_argument("--into", metavar="BRANCH", help="this branch, which is made if it is new; default: the one on which the job started")
+    parser.add_argument("--base", metavar="COMMIT", help="only if that branch is still at this commit")
     parser.add_argument("--yes-executes", action="store_true", help=_EXECUTES)
     parser.add_argument("--ignore-claims", action="store_true", help="also change files that another has claimed exclusively")
     parser.set_defaults(act=_accept)
@@ -72,7 +73,8 @@ def _here() -> dict[str, object]:
 
 
 def _accept(arguments: argparse.Namespace, console: Console) -> int:
-    args = {"job": arguments.id, "yes_executes": arguments.yes_executes, "ignore_claims": arguments.ignore_claims, **({} if arguments.into is None else {"into": arguments.into}), **_here()}
+    args = {"job": arguments.id, "yes_executes": arguments.yes_executes, "ignore_claims": arguments.ignore_claims, **_here()}
+    args |= {name: value for name in ("into", "base") if (value := getattr(arguments, name)) is not None}
     found: Any = call(console.home, "job.accept", args, timeout_s=GIT_S)
     if console.as_json:
         console.json(found)

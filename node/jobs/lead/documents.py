@@ -39,7 +39,7 @@ class Facts(NamedTuple):
     estimate: str = ""
 
 
-def document_of(job: Job, name: str) -> str:
+def document_of(job: Job, name: str, *, has_head: bool = True) -> str:
     """Write a job's ``plan`` (a file that ``job edit``, ``job change`` and ``job run`` take), ``spec``, ``brainstorm`` or ``report``.
 
     Raises:
@@ -61,7 +61,7 @@ def document_of(job: Job, name: str) -> str:
             head += [*_first(job, plan_at(job, gate), Facts()), *_remarks(job, "plan")]
     if not plan.steps and not plan.parts:
         raise Usage("the job has no plan yet", hint=f"hivemesh job show {job.id[:8]}")
-    return "".join(f"# {line}".rstrip() + "\n" for line in head) + to_toml(plan)
+    return "".join(f"# {line}".rstrip() + "\n" for line in head * has_head) + to_toml(plan)
 
 
 def title_of(job: Job, gate: Gate) -> str:

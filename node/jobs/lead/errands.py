@@ -43,7 +43,7 @@ def start(turn: Turn, errand: Errand) -> None:
         errand.words, lead.said = "\n\n".join(filter(None, (errand.words, *lead.said))), []
         errand.problems, errand.task = (), ""
     continues = errand.task or (_conversation(turn) if errand.kind in OF_LEAD else "")
-    role = "brainstorm" if errand.kind == "draft" else "reviewer" if errand.kind in READERS else "lead"
+    role = "brainstorm" if errand.kind == "draft" else "reviewer" if errand.kind in READERS else "helper" if errand.kind == "size" else "lead"
     row, files, free = models.row_of(job, role), _files(job, errand), budget.free_usd(job)
     choice = job.settings.lead if role == "lead" and job.settings.lead != Choice() else row.choice
     if errand.kind in OF_LEAD and continues and lead.conversation.choice.agent != choice.agent:
@@ -124,6 +124,8 @@ def _files(job: Job, errand: Errand) -> dict[str, str]:
 
 def _prompt(job: Job, errand: Errand, files: list[str]) -> str:
     match errand.kind:
+        case "size":
+            return prompts.size(job)
         case "draft":
             return prompts.draft(job, errand.words)
         case "brainstorm":

@@ -11,11 +11,12 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from node.jobs.lead import change, documents, rights
+from node.jobs.lead import change, documents, rights, versions
 from node.jobs.plan.plan import Plan
 from node.jobs.state.actions import Ask
 from node.jobs.state.job import Job
 from node.jobs.state.lead import Errand, Gate
+from node.jobs.steps import documents as documents_step
 from node.jobs.steps import graph
 from node.jobs.steps.turn import Turn, listed
 
@@ -39,6 +40,7 @@ def show(turn: Turn, gate: Gate) -> None:
         key = f"{gate.kind} {gate.name}" if gate.kind == "part" else gate.kind
         gate.digest, gate.since, gate.version = digest, turn.now, job.lead.versions.get(key, 0) + 1
         job.lead.versions[key] = gate.version
+        versions.keep(job, gate)
     gate.action = turn.new_id("", "gate")
     kind = gate.kind if gate.kind in ("proposal", "question", "problem") else "gate"
     options = _OPTIONS.get(gate.kind) or ("approve", "changes", *(verb for verb in ("back", "rethink") if may_go_back(job, gate, verb)), "reject")
@@ -89,7 +91,9 @@ def approve(turn: Turn, gate: Gate, how: str = "approved by a person") -> None:
     names = tuple(one.name for one in plan.steps)
     graph.approve(turn, names)
     withdraw_steps(turn, gate)
-    if gate.name:
+    if not gate.name:
+        documents_step.add(turn, min((one.stage for one in plan.steps), default=1))
+    else:
         others = (one for one in job.plan.parts if one.name != gate.name)
         heirs = (replace(one, after=tuple(name for old in one.after for name in (names if old == gate.name else (old,)))) for one in others)
         job.plan = replace(job.plan, parts=tuple(heirs))

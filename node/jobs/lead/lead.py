@@ -30,6 +30,7 @@ TURNS_MAX: Final = 20
 """Turns of the lead in one round that no person asked for; after them, stopped steps go to the inbox."""
 PLANNERS_MAX: Final = 3
 _DOING: Final = {
+    "size": "an agent sizes the goal",
     "draft": "an agent explores the goal",
     "brainstorm": "the planner compares the drafts",
     "spec": "the planner writes the specification",
@@ -133,7 +134,11 @@ def _begin(turn: Turn) -> None:
         step = StepPlan("work", literal(job.text), title=brief(job.text, 72), size="M", test="check")
         graph.set_plan(turn, replace(job.plan, steps=(step,)))
     else:
-        lead.errands.append(Errand("draft" if job.settings.design == "full" else "plan"))
+        lead.errands.append(_first_errand(job))
+
+
+def _first_errand(job: Job) -> Errand:
+    return Errand("draft" if job.settings.design == "full" else "size" if job.settings.design == "large" else "plan")
 
 
 def _forget_cancelled(job: Job) -> None:
@@ -203,7 +208,7 @@ def _start(turn: Turn, errand: Errand) -> None:
     """Start an errand unless the job is held or has no money; money that others hold may come back."""
     job, free = turn.job, budget.free_usd(turn.job)
     left = budget.own_left_usd(job)
-    if job.held and not errand.task:
+    if (job.held or job.is_paused) and not errand.task:
         return
     if free is None or free >= budget.CENT:
         errands.start(turn, errand)

@@ -11,9 +11,10 @@ from mesh.base.errors import Refused, Usage
 from node.jobs.lead import change, decisions, gates
 from node.jobs.plan.checks import STEPS_MAX, check_plan
 from node.jobs.plan.errors import PlanError
+from node.jobs.plan.profile import Choice
 from node.jobs.state.events import Answered, Order
 from node.jobs.state.job import Job
-from node.jobs.state.lead import Errand, Gate
+from node.jobs.state.lead import Conversation, Errand, Gate
 from node.jobs.steps import graph
 from node.jobs.steps.turn import Turn, brief, listed
 
@@ -35,6 +36,8 @@ def refusal(job: Job, verb: str, step: str = "") -> str | None:
     """Return why an order cannot be carried out now, or None; ``step`` names one of several gates."""
     if verb == "more":
         return _more_refusal(job)
+    if verb == "promote":
+        return _promote_refusal(job)
     if job.ended:
         return f"the job is {job.state}" + ("; `job more` plans a further round" if verb == "say" and _more_refusal(job) is None else "")
     if verb == "say":
@@ -68,6 +71,8 @@ def on_order(turn: Turn, order: Order) -> None:
         turn.log("", f"a person says: {words}")
     elif order.verb == "more":
         _next_round(turn, words)
+    elif order.verb == "promote":
+        _promote(turn, order.lead, words)
     elif order.verb == "edit":
         _edit(turn, _gate_of(job, order), order)
     else:
@@ -158,6 +163,28 @@ def _more_refusal(job: Job) -> str | None:
     if job.round >= ROUNDS_MAX or len(job.steps) >= STEPS_MAX:
         return f"a job has at most {ROUNDS_MAX} rounds and {STEPS_MAX} steps; start a new one with --after"
     return None
+
+
+def _promote_refusal(job: Job) -> str | None:
+    """Return why a job is none that began as one step, or without a lead."""
+    if job.ended and (why := _more_refusal(job)):
+        return why
+    if job.is_planning or job.lead.errands or job.lead.gates:
+        return "the job is being planned, or waits at a gate"
+    if job.is_finishing:
+        return "the job is finishing"
+    if job.lead.is_led and (job.lead.versions.get("plan") or sum(not one.is_fix for one in job.steps.values()) > 1):
+        return f"the job has a plan and a lead already; `job {'more' if job.ended else 'say'}` gives it more to do"
+    return f"a job has at most {ROUNDS_MAX} rounds" if job.round >= ROUNDS_MAX else None
+
+
+def _promote(turn: Turn, choice: Choice, words: str) -> None:
+    """Begin a round beside the steps so far, whose planner then leads the job."""
+    job = turn.job
+    if choice != Choice():
+        job.settings = replace(job.settings, lead=choice)
+        job.lead.conversation = job.lead.conversation if choice.agent == job.lead.conversation.choice.agent else Conversation()
+    _next_round(turn, words or f"Plan what this goal needs besides the steps so far: {job.text}")
 
 
 def _next_round(turn: Turn, words: str) -> None:

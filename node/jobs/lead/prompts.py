@@ -110,6 +110,15 @@ def part_planner(job: Job, part: Part, words: str, files: Sequence[str]) -> str:
     return _whole(job, task, section("The plan", _write_plan()), _goal(job), section(f"Your part: {part.name}", part.brief, *limits), _again(words, PREVIOUS, files))
 
 
+def size(job: Job) -> str:
+    """Ask whether a goal needs a design."""
+    task = (
+        f"You size a goal. Look briefly at the code that it touches, and write one word to $HOME/{DOCUMENT}: "
+        "`small` if it is one clear change of one source file and its test, else `large`."
+    )
+    return _whole(job, task, _goal(job))
+
+
 def draft(job: Job, words: str) -> str:
     """Ask one of two agents for its own view of a goal."""
     task = (

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from node.jobs.lead import change, decisions, errands, gates
 from node.jobs.plan.checks import with_sizes
 from node.jobs.plan.errors import PlanError
@@ -52,7 +54,10 @@ def give_up(turn: Turn, errand: Errand, reason: str) -> None:
     """Go on without an errand: a helper is left out, and the work of planner and lead goes to a person."""
     lead = turn.job.lead
     lead.errands.remove(errand)
-    if errand.kind == "draft":
+    if errand.kind == "size":
+        turn.log("", f"the goal was not sized: {reason}")
+        _after_size(turn, is_small=False)
+    elif errand.kind == "draft":
         turn.log("", f"a draft is missing: {reason}")
         _after_draft(turn, errand, "")
     elif errand.kind in errands.READERS:
@@ -95,7 +100,9 @@ def _take(turn: Turn, errand: Errand, pending: Pending, ended: Ended) -> None:
         _after_plan(turn, errand, letter)
     else:
         text = change.parse_document_untrusted(letter, is_spec=errand.kind == "spec")
-        if errand.kind == "draft":
+        if errand.kind == "size":
+            _after_size(turn, is_small=text.strip("`*. ").lower() == "small")
+        elif errand.kind == "draft":
             lead.author = pending.choice
             _after_draft(turn, errand, text)
         elif errand.kind == "brainstorm":
@@ -107,6 +114,13 @@ def _take(turn: Turn, errand: Errand, pending: Pending, ended: Ended) -> None:
                 lead.gates.append(Gate("spec"))
             else:
                 lead.errands.append(Errand("read_spec"))
+
+
+def _after_size(turn: Turn, *, is_small: bool) -> None:
+    job = turn.job
+    turn.log("", "the goal is small, so it needs no design" if is_small else "the goal gets a design")
+    job.settings = replace(job.settings, design="auto" if is_small else "full")
+    job.lead.errands.append(Errand("plan" if is_small else "draft"))
 
 
 def _after_draft(turn: Turn, errand: Errand, text: str) -> None:

@@ -52,8 +52,8 @@ def grants_of(job: Job, plan: Plan) -> list[Grant]:
 
 
 def approved_patterns(job: Job) -> list[str]:
-    """List the patterns that a person has approved; the engine's own fix steps add none."""
-    steps = (one.plan for one in job.steps.values() if one.is_approved and not one.is_fix)
+    """List the patterns that a person has approved; the engine's own steps add none."""
+    steps = (one.plan for one in job.steps.values() if one.is_approved and not (one.is_fix or one.is_documents))
     return list(dict.fromkeys([*job.lead.owned, *(entry for one in steps for entry in (("**",) if one.owns is None else one.owns))]))
 
 

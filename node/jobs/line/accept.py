@@ -68,7 +68,7 @@ async def relocated(line: Line, cwd: Path | None) -> Line:
     return line
 
 
-async def accept(line: Line, end: str, title: str, *, into: str = "", yes_executes: bool = False, check: PathCheck | None = None) -> Accepted:
+async def accept(line: Line, end: str, title: str, *, into: str = "", tip: str = "", yes_executes: bool = False, check: PathCheck | None = None) -> Accepted:
     """Merge a line into a branch, and into its work tree if it is checked out.
 
     Args:
@@ -76,6 +76,7 @@ async def accept(line: Line, end: str, title: str, *, into: str = "", yes_execut
         end: Its last commit.
         title: The first line of the merge's message.
         into: The branch, which is made if it does not exist; by default the one on which the job started.
+        tip: The start of the id of the commit at which the branch must be, or empty.
         yes_executes: The user agrees although programs run changed files later.
         check: Gets the files that will change, and raises if they must not.
 
@@ -87,7 +88,7 @@ async def accept(line: Line, end: str, title: str, *, into: str = "", yes_execut
     If cancelled: the change is completed all the same, or did not start.
     """
     async with _opened(line, end) as session:
-        return await session.accept(title, into, check, yes_executes=yes_executes)
+        return await session.accept(title, into, tip, check, yes_executes=yes_executes)
 
 
 async def apply(line: Line, end: str, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]], *, yes_executes: bool = False) -> tuple[str, MergePlan]:
@@ -148,8 +149,10 @@ class _Session:
             await checkout.write(change, self._end, f"hivemesh job apply {self._job}")
         return str(repository.top), change.plan
 
-    async def accept(self, title: str, into: str, check: PathCheck | None, *, yes_executes: bool) -> Accepted:
+    async def accept(self, title: str, into: str, tip: str, check: PathCheck | None, *, yes_executes: bool) -> Accepted:
         target = await find_target(self._git, self._repository, self._line.base, into)
+        if not target.tip.startswith(tip):
+            raise Refused(f"{target.name} is at {target.tip[:12] or 'no commit'}, not at {tip[:12]}; nothing was changed", reason="moved", hint="read its new commits, then name the newest")
         repository = target.checkout or self._repository
         commits = Commits(self._git, self._objects, repository)
         delivery, trees = await self._merged(target, commits)

@@ -12,9 +12,9 @@ from mesh.base.errors import MeshError, Refused
 from node.jobs.line.base import HEADS, Base, as_text
 from node.jobs.line.control import Control, make_control
 from node.jobs.line.inspection import inspect_result, listed
-from node.jobs.line.objects import Objects, Signature, open_scratch
+from node.jobs.line.objects import Entry, Objects, Signature, open_scratch
 from node.jobs.line.refs import JobRefs
-from node.jobs.state.actions import Inspect, Merge, MoveLine
+from node.jobs.state.actions import Inspect, Merge, MoveLine, WriteFiles
 from node.jobs.state.events import Done, Failed, Inspected, Merged
 from node.tasks.state.context import TaskContext
 
@@ -43,7 +43,7 @@ class Line:
         self.base = base
         self.refs = JobRefs(context.own_git, Path(base.top), job)
 
-    async def perform(self, action: Inspect | Merge | MoveLine) -> Inspected | Merged | Done | Failed:
+    async def perform(self, action: Inspect | Merge | WriteFiles | MoveLine) -> Inspected | Merged | Done | Failed:
         """Carry out an action of the engine; repeating it gives the same result."""
         try:
             if isinstance(action, MoveLine):
@@ -53,6 +53,8 @@ class Line:
             async with self.open_objects() as objects:
                 if isinstance(action, Merge):
                     return await self._merge(objects, action)
+                if isinstance(action, WriteFiles):
+                    return await self._write(objects, action)
                 await self.keep(action.new)
                 return await inspect_result(objects, action, self.base.commit)
         except (MeshError, OSError) as fault:
@@ -111,6 +113,14 @@ class Line:
         async with open_scratch(self.context) as scratch:
             yield Objects(self.context, scratch, Path(self.base.objects), sha256=len(self.base.commit) == 64)
 
+    async def _write(self, objects: Objects, action: WriteFiles) -> Merged:
+        onto = await objects.read_commit(action.onto)
+        files = {path: Entry("100644", await objects.write_blob(text.encode("utf-8", "replace"))) for path, text in action.files.items()}
+        tree, signature = await objects.with_files(onto.tree, files), Signature(self.base.user_name, self.base.user_email, max(self.base.at_s, onto.signature.at_s))
+        commit = action.onto if tree == onto.tree else await objects.write_commit(tree, [action.onto], "Add the documents", signature)
+        await self.keep(commit)
+        return Merged(id=action.id, commit=commit)
+
     async def _merge(self, objects: Objects, action: Merge) -> Merged:
         commits = {commit: await objects.read_commit(commit) for commit in {action.onto, action.old, action.new}}
         onto, new = commits[action.onto], commits[action.new]
@@ -118,7 +128,8 @@ class Line:
         # The date depends on nothing but the action, and a worker's wrong clock stays out of the user's history.
         at_s = max(self.base.at_s, onto.signature.at_s, new.signature.at_s if new.signature.at_s < self.base.at_s + DATED_S_MAX else 0)
         signature = Signature(self.base.user_name, self.base.user_email, at_s)
-        commit = action.onto if tree == onto.tree else await objects.write_commit(tree, [action.onto], action.message, signature)
+        parents = [action.new, action.onto] if action.keeps_commits else [action.onto]
+        commit = action.onto if tree == onto.tree else await objects.write_commit(tree, parents, action.message, signature)
         if commit == action.onto:
             return Merged(id=action.id, commit=commit, conflicts=listed(conflicts))
         found = Control() if conflicts else await make_control(objects, action, tree)

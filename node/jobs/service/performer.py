@@ -23,7 +23,7 @@ from node.jobs.service.gate_facts import facts_of
 from node.jobs.service.runner import JobRun
 from node.jobs.service.start import within_agent_limits
 from node.jobs.service.store import Origin
-from node.jobs.state.actions import Action, Ask, Inspect, Merge, MoveLine, Record, RunAgent, RunCommand
+from node.jobs.state.actions import Action, Ask, Inspect, Merge, MoveLine, Record, RunAgent, RunCommand, WriteFiles
 from node.jobs.state.events import Answered, Done, Ended, Event, Started
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job
 from node.jobs.work.ports import JobSite
@@ -71,9 +71,9 @@ class Performer:
         if isinstance(action, RunAgent | RunCommand):
             return await self._run_task(run, action, begin)
         begin()
-        if isinstance(action, Inspect | Merge | MoveLine):
+        if isinstance(action, Inspect | Merge | WriteFiles | MoveLine):
             line = Line(self.context, run.id, run.origin.base)
-            if isinstance(action, Merge):
+            if isinstance(action, Merge) and not action.keeps_commits:
                 await check_step(run.job, run.origin, line, action)
             return await line.perform(action)
         if isinstance(action, Record):

@@ -168,6 +168,7 @@ class Merge(_Action, frozen=True, kw_only=True):
     Attributes:
         commands: The checks, for which the files that steer them are found.
         cwd: The folder in which the step's own commands among them run.
+        keeps_commits: The result has ``new`` and ``onto`` as its parents, and not ``onto`` alone.
     """
 
     onto: str
@@ -176,6 +177,14 @@ class Merge(_Action, frozen=True, kw_only=True):
     message: str
     commands: tuple[str, ...] = ()
     cwd: str = ""
+    keeps_commits: bool = False
+
+
+class WriteFiles(_Action, frozen=True, kw_only=True):
+    """Commit texts by their paths on top of a commit, as objects only; ``Merged``."""
+
+    onto: str
+    files: dict[str, str]
 
 
 class MoveLine(_Action, frozen=True, kw_only=True):
@@ -231,4 +240,4 @@ class Record(_Action, frozen=True, kw_only=True):
     notes: tuple[str, ...] = ()
 
 
-Action = RunAgent | RunCommand | AskModel | Inspect | Merge | MoveLine | Ask | Cancel | Record
+Action = RunAgent | RunCommand | AskModel | Inspect | Merge | WriteFiles | MoveLine | Ask | Cancel | Record

@@ -143,13 +143,18 @@ class Order(Struct, frozen=True, kw_only=True):
 
     Attributes:
         digest: The version of the plan that the person saw, if known.
+        lead: The agent that ``promote`` names.
     """
 
-    verb: Literal["approve", "reject", "changes", "edit", "back", "rethink", "say", "change", "retry", "override", "resume", "cancel", "accept", "discard", "more"]
+    verb: Literal[
+        "approve", "reject", "changes", "edit", "back", "rethink", "say", "change", "retry", "override", "resume", "cancel", "accept", "discard", "more",
+        "pause", "finish", "refresh", "promote",
+    ]  # fmt: skip
     step: str = ""
     text: str = ""
     plan: Plan | None = None
     digest: str = ""
+    lead: Choice = Choice()
 
 
 class Conditions(Struct, frozen=True, kw_only=True):

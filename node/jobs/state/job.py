@@ -40,6 +40,8 @@ class Settings(Struct, frozen=True):
         plan_only: The job ends with its plan, and runs no step.
         cluster: The cluster that takes all steps that name no machine, or empty.
         is_stacked: Each stage becomes a pull request, so the stages run one after another.
+        design: ``large`` becomes ``auto`` or ``full`` once an agent has sized the goal.
+        docs_dir: The folder of the repository that gets the approved documents, or empty.
     """
 
     parallel: int = 32
@@ -48,13 +50,14 @@ class Settings(Struct, frozen=True):
     handoff_pct: int = 80
     handoff_tokens: int = 300_000
     where: tuple[str, ...] = ()
-    design: Literal["auto", "full", "off"] = "auto"
+    design: Literal["auto", "large", "full", "off"] = "auto"
     lead: Choice = Choice()
     after: Predecessor = Predecessor()
     yes: bool = False
     plan_only: bool = False
     cluster: str = ""
     is_stacked: bool = False
+    docs_dir: str = ""
 
 
 class Entry(Struct, frozen=True, array_like=True):
@@ -163,6 +166,9 @@ class Step(Struct, omit_defaults=True):
             ``lead`` (it waits for the lead) while it is checked.
         is_approved: It may start.
         is_fix: The engine added it for a red full check.
+        is_documents: The engine added it to commit the approved documents.
+        is_paused: It begins no turn and no check until a person lets it go on.
+        wants_line: The line is to be merged into its work before its next turn or check; ``onto`` is the commit of that merge.
         is_replaced: A change of the plan took it out, so its end does not fail the job.
         attempt: The ladder's one counter; a lost task, a letter asked for again and a conflict do not count.
         attempts_max: Set when the lead or a person grants another attempt.
@@ -195,6 +201,10 @@ class Step(Struct, omit_defaults=True):
     reason: str = ""
     is_approved: bool = True
     is_fix: bool = False
+    is_documents: bool = False
+    is_paused: bool = False
+    wants_line: bool = False
+    onto: str = ""
     is_replaced: bool = False
     attempt: int = 0
     attempts_max: int = 0
@@ -322,6 +332,8 @@ class Job(Struct, omit_defaults=True):
         profile: The profile with which it began; a planned job waits for it.
         reason: One sentence about its state.
         halt: The reason why it starts nothing until a person resumes it.
+        is_paused: A person has said that no turn of an agent or command is to begin.
+        is_finishing: Steps that have not begun, or that stop, are dropped.
         held: With ``left_usd`` and ``machines``, the last ``Conditions``.
         queue: Steps that wait for a place in the train.
         checked: Number of merges up to which the full check has passed, or -1.
@@ -347,6 +359,8 @@ class Job(Struct, omit_defaults=True):
     reason: str = ""
     round: int = 1
     halt: str = ""
+    is_paused: bool = False
+    is_finishing: bool = False
     held: str = ""
     left_usd: float | None = None
     machines: int = 1

@@ -9,7 +9,7 @@ from msgspec import Struct, field
 from node.jobs.plan.plan import Plan
 from node.jobs.plan.profile import Choice
 
-ErrandKind = Literal["draft", "brainstorm", "spec", "read_spec", "plan", "read_plan", "part", "lead"]
+ErrandKind = Literal["size", "draft", "brainstorm", "spec", "read_spec", "plan", "read_plan", "part", "lead"]
 Verb = Literal["retry", "cancel", "override", "ask", "person", "plan"]
 GateKind = Literal["brainstorm", "spec", "plan", "part", "proposal", "question", "problem"]
 
@@ -88,6 +88,15 @@ class Gate(Struct, omit_defaults=True):
     since: float = 0
 
 
+class Version(Struct, frozen=True, array_like=True):
+    """A document as it stood at its gate, compressed, with the findings of its reader."""
+
+    document: str
+    number: int
+    data: bytes
+    findings: tuple[str, ...]
+
+
 class Handled(Struct, frozen=True):
     """A matter that the lead settled without a person."""
 
@@ -128,6 +137,7 @@ class Lead(Struct, omit_defaults=True):
         noted: Steps whose findings about their brief the lead has had.
         turns: Turns of the lead in this round that no person asked for.
         versions: Times that each kind of gate has opened.
+        shown: The newest versions of its documents.
     """
 
     is_begun: bool = False
@@ -152,3 +162,4 @@ class Lead(Struct, omit_defaults=True):
     turns: int = 0
     questions: int = 0
     versions: dict[str, int] = {}
+    shown: list[Version] = []

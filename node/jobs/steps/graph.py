@@ -20,7 +20,7 @@ def set_plan(turn: Turn, plan: Plan, *, is_approved: bool = True) -> None:
     """Adopt a whole plan that has been checked.
 
     New steps are added, changed ones begin again, and those that are missing or that another ``replaces`` are cancelled.
-    Merged steps and the engine's fix steps stay.
+    Merged steps and the engine's own stay.
     """
     job = turn.job
     if job.is_planned and job.profile is not None:
@@ -29,7 +29,7 @@ def set_plan(turn: Turn, plan: Plan, *, is_approved: bool = True) -> None:
     replaced = {one.replaces for one in plan.steps if one.replaces != one.name}
     kept = {one.name for one in plan.steps} - replaced
     for name, step in list(job.steps.items()):
-        if name in kept or is_landed(job, step) or (step.is_fix and name not in replaced):
+        if name in kept or is_landed(job, step) or ((step.is_fix or step.is_documents) and name not in replaced):
             continue
         if not step.is_approved and not step.began:
             del job.steps[name]
@@ -114,7 +114,8 @@ def cancel_step(turn: Turn, step: Step, reason: str, *, is_replaced: bool = Fals
     """Cancel a step that is not merged; again is no error."""
     if is_landed(turn.job, step):
         return
-    step.is_replaced |= is_replaced
+    step.is_replaced |= is_replaced or step.is_documents
+    step.is_paused = False
     if step.state == "cancelled":
         return
     stop(turn, step)
@@ -142,11 +143,14 @@ def end_job(turn: Turn, state: Literal["ready", "accepted", "discarded", "failed
         if pending.kind != "MoveLine":
             turn.cancel(action)
     job.state, job.reason, job.ended, job.halt, job.bisect = state, reason[:1000], turn.now, "", None
+    job.is_paused = job.is_finishing = False
     turn.log("", f"{state}: {reason}" if reason else state)
 
 
 def record(turn: Turn, step: Step, outcome: Outcome) -> None:
     """Add a step's row to the history."""
+    if step.is_documents:
+        return
     serious = [one.text for one in step.findings if one.weight != "minor"]
     recovered = [step.failure.output] if outcome == "merged" and step.failure and step.failure.output else []
     turn.emit(
@@ -183,7 +187,7 @@ def _set_step(turn: Turn, plan: StepPlan, is_approved: bool) -> None:
         old.plan, old.failure = plan, None
         turn.move(old, "checking", "inspect", "its `owns` has changed")
         return
-    step = job.steps[plan.name] = Step(plan, is_approved=is_approved)
+    step = job.steps[plan.name] = Step(plan, is_approved=is_approved, is_paused=old is not None and old.is_paused)
     # The count passes to the successor, or a lead could rewrite a hopeless step for ever.
     if (before := old or job.steps.get(plan.replaces)) is not None:
         step.lead_calls, step.lead_retries, step.is_fix = before.lead_calls, before.lead_retries, before.is_fix

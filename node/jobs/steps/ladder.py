@@ -204,7 +204,7 @@ def retry(turn: Turn, step: Step, words: str = "", *, by_lead: bool = False) -> 
     job, obstacle = turn.job, step.obstacle
     was_ended = step.state in ("cancelled", "failed")
     graph.stop(turn, step)
-    step.obstacle, step.losses, step.ended = None, 0, 0
+    step.obstacle, step.losses, step.ended, step.is_paused = None, 0, 0, step.is_paused and by_lead
     step.lead_retries += by_lead
     if obstacle is not None and obstacle.lacks_usd and not was_ended:
         words = _raise_budget(turn, obstacle, words)
@@ -233,7 +233,7 @@ def override(turn: Turn, step: Step) -> None:
         graph.cancel_step(turn, step, "a person accepts the line without a green full check", is_replaced=True)
         return
     graph.stop(turn, step)
-    step.obstacle = None
+    step.obstacle, step.is_paused = None, False
     step.waived = sorted({*step.waived, kind or "verify", kind if kind in _GRANTS else "verify"})
     turn.move(step, "checking", "queue" if kind == "control" else "inspect", "accepted by a person")
     if kind == "control":

@@ -15,7 +15,7 @@ from node.jobs.steps import full_check, graph, ladder, write
 from node.jobs.steps.turn import Turn, brief, listed
 
 _CLOSED: Final = ("accepted", "discarded")
-_OF_JOB: Final = ("accept", "discard", "change")
+_OF_JOB: Final = ("accept", "discard", "change", "finish")
 
 
 def refusal(job: Job, verb: str, step: Step | None) -> str | None:
@@ -27,7 +27,9 @@ def refusal(job: Job, verb: str, step: Step | None) -> str | None:
     if verb in ("accept", "discard"):
         return _accept_refusal(job) if verb == "accept" else None
     if verb == "resume":
-        return None if job.halt else "the job is held; `hivemesh hold status` tells why" if job.held else "the job is not halted"
+        return _resume_refusal(job, step)
+    if verb in ("pause", "finish", "refresh"):
+        return f"the job is {job.state}" if job.ended else _pace_refusal(job, verb, step)
     if verb == "change":
         is_early = job.is_planned and not any(one.is_approved for one in job.steps.values())
         return "the job has no approved plan yet" if is_early else "the job was cancelled" if job.state == "cancelled" else None
@@ -85,14 +87,81 @@ def carry_out(turn: Turn, order: Order) -> None:
     elif order.verb == "say":
         assert step is not None
         _say(turn, step, order.text)
+    elif order.verb == "pause":
+        _pause(turn, step, order.text)
+    elif order.verb == "finish":
+        job.is_finishing, job.is_paused, job.plan = True, False, replace(job.plan, parts=())
+        turn.log("", "a person finishes the job with the steps that have begun")
+    elif order.verb == "refresh":
+        assert step is not None
+        step.wants_line = True
+        turn.log(order.step, "a person asks that the newest work be merged into it")
+        if step.stage == "verify":
+            _check_again(turn, step)
+    elif order.verb == "resume" and step is not None and step.is_paused:
+        _go_on(turn, step)
+        if order.text.strip():
+            _say(turn, step, order.text)
     elif order.verb == "override":
         ladder.override(turn, target := step or _targets(job, "override")[0])
         if order.text:
             turn.log(target.plan.name, f"the reason: {order.text}")
     else:
         graph.reopen(turn)
+        if order.verb == "resume" and step is None:
+            job.is_paused = False
+            for one in job.steps.values():
+                _go_on(turn, one)
         for one in [step] if step and order.verb == "retry" else _targets(job, order.verb):
             ladder.retry(turn, one, order.text)
+
+
+def _pause(turn: Turn, step: Step | None, words: str) -> None:
+    """Let running turns end, and begin no other. A step's result is held back too, and the words wait for its next turn."""
+    turn.log(step.plan.name if step else "", f"a person pauses it: {brief(words, 200)}" if words else "a person pauses it")
+    if step is None:
+        turn.job.is_paused = True
+        return
+    step.is_paused = True
+    ladder.add_words(step, words)
+    if step.state == "checking" and step.words:
+        write.continue_with_words(turn, step)
+    elif step.state == "checking":
+        _check_again(turn, step)
+
+
+def _go_on(turn: Turn, step: Step) -> None:
+    if step.is_paused:
+        step.is_paused, step.reason = False, step.reason if _has_stopped(step) else ""
+        turn.log(step.plan.name, "a person lets it go on")
+
+
+def _check_again(turn: Turn, step: Step) -> None:
+    graph.stop(turn, step)
+    turn.move(step, "checking", "inspect")
+
+
+def _resume_refusal(job: Job, step: Step | None) -> str | None:
+    if job.halt or (step.is_paused if step else job.is_paused or any(one.is_paused for one in job.steps.values())):
+        return None
+    if step is not None:
+        return f"{step.plan.name} is not paused" + ("; resume the whole job" if job.is_paused else "")
+    return "the job is held; `hivemesh hold status` tells why" if job.held else "the job is neither paused nor halted"
+
+
+def _pace_refusal(job: Job, verb: str, step: Step | None) -> str | None:
+    """Return why a job that runs cannot be paused or finished, or a step not be paused or refreshed."""
+    if verb == "finish":
+        is_early = any(not one.part and one.kind != "lead" for one in job.lead.errands) or any(not one.name for one in job.lead.gates)
+        return "its plan is not approved yet; reject or cancel it" if is_early or not job.steps else None
+    if step is None:
+        return "name a step, as in JOB/STEP" if verb == "refresh" else None
+    name = step.plan.name
+    if step.state in STEP_ENDED or graph.is_landed(job, step):
+        return f"{name} is {step.state if step.state in STEP_ENDED else 'done'}"
+    if verb == "refresh":
+        return f"{name} is a command, and runs on the newest work each time" if step.plan.run else None
+    return f"{name} has stopped already" if _has_stopped(step) else None
 
 
 def _change_budget(turn: Turn, budget_usd: float | None) -> None:
@@ -116,6 +185,7 @@ def _cancel(turn: Turn, step: Step | None, reason: str) -> None:
 
 def _say(turn: Turn, step: Step, words: str) -> None:
     turn.log(step.plan.name, f"a person says: {brief(words, 200)}")
+    _go_on(turn, step)
     if _has_stopped(step):
         ladder.retry(turn, step, words)
         return

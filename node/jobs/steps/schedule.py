@@ -6,17 +6,20 @@ from typing import Final
 
 from node.jobs.plan.patterns import owns_overlap
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job, Obstacle, Step
-from node.jobs.steps import budget, full_check, graph, ladder, stages, train, verify, write
+from node.jobs.steps import budget, full_check, graph, ladder, refresh, stages, train, verify, write
 from node.jobs.steps.turn import Turn, is_working
 
 RUNNING_MAX: Final = 32
 WRITERS_MAX: Final = 8
 NO_MONEY: Final = "waits for money"
+PAUSED: Final = "paused"
 
 
 def advance(turn: Turn) -> None:
     """Start whatever can start now."""
     job, changes = turn.job, turn.changes
+    if job.is_finishing:
+        _drop_the_rest(turn)
     graph.propagate(turn)
     starved = verify.advance(turn)
     train.advance(turn)
@@ -26,6 +29,9 @@ def advance(turn: Turn) -> None:
     starved += _start_steps(turn)
     for step, _ in starved:
         step.reason = NO_MONEY
+    for step in job.steps.values():
+        if step.is_paused and step.state != "needs_human":
+            step.reason = "pauses after this turn" if step.state == "running" else PAUSED
     if starved and changes == turn.changes and not is_working(job):
         _ask_for_money(turn, starved)
 
@@ -34,6 +40,14 @@ def parallel_of(job: Job) -> int:
     """Count the steps that may be under way at one time."""
     default, most = (job.settings.writers, WRITERS_MAX) if job.is_planned else (job.settings.parallel, RUNNING_MAX)
     return max(1, min(job.parallel or job.plan.parallel or default, most))
+
+
+def _drop_the_rest(turn: Turn) -> None:
+    """Drop the steps that have not begun or have stopped; a fix step stays, since the line is red without it."""
+    for step in turn.job.steps.values():
+        is_out = not step.began or step.is_paused or step.state in ("needs_human", "cancelled", "failed") or step.stage == "lead"
+        if is_out and not (step.is_fix or step.is_replaced or step.is_documents):
+            graph.cancel_step(turn, step, "a person finishes the job without it", is_replaced=True)
 
 
 def _start_steps(turn: Turn) -> list[tuple[Step, float]]:
@@ -47,6 +61,9 @@ def _start_steps(turn: Turn) -> list[tuple[Step, float]]:
     for step in ready:
         places = parallel - len(active)
         if step.not_before:
+            continue
+        if step.is_paused or job.is_paused:
+            step.reason = PAUSED
             continue
         if stages.must_wait(job, step, is_checked=full_check.is_checked(job)):
             step.reason = "waits for the stage before"
@@ -62,6 +79,8 @@ def _start_steps(turn: Turn) -> list[tuple[Step, float]]:
         if rival is not None:
             step.reason = f"waits for {rival.plan.name}, which may change the same files"
             hub = hub or (step if step.plan.size == "hub" else None)
+        elif refresh.begin(turn, step):
+            active.append(step)
         elif budget.set_aside(job, step, _sharers(job, step, places)):
             write.start(turn, step)
             active.append(step)

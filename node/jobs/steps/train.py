@@ -44,11 +44,15 @@ def on_merged(turn: Turn, step: Step, event: Merged | Failed) -> None:
     candidate = _candidate(turn.job, step)
     candidate.commit, candidate.steering = event.commit, event.steering[:20]
     if event.conflicts:
-        reason = f"The result is in conflict with the merged steps in {listed(event.conflicts)}."
-        candidate.state, candidate.failure = "red", Failure("conflict", reason, paths=event.conflicts[:40])
+        candidate.state, candidate.failure = "red", conflict_of(event)
         return
     candidate.todo = commands.merge_checks(turn.job, step, candidate.onto, event)
     _check(turn, candidate)
+
+
+def conflict_of(event: Merged) -> Failure:
+    """Describe the conflicts of a merge."""
+    return Failure("conflict", f"The result is in conflict with the merged steps in {listed(event.conflicts)}.", paths=event.conflicts[:40])
 
 
 def on_checked(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) -> None:

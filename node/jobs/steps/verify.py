@@ -8,7 +8,7 @@ from __future__ import annotations
 from node.jobs.state.actions import Inspect
 from node.jobs.state.events import Ended, Failed, Inspected
 from node.jobs.state.job import Failure, Obstacle, Pending, Step
-from node.jobs.steps import budget, checks, commands, graph, ladder, review
+from node.jobs.steps import budget, checks, commands, graph, ladder, refresh, review
 from node.jobs.steps.turn import Turn, brief, listed
 
 
@@ -17,9 +17,9 @@ def advance(turn: Turn) -> list[tuple[Step, float]]:
     job, starved = turn.job, []
     busy = {one.step for one in job.pending.values() if not one.is_lead and not one.is_dropped}
     for name, step in job.steps.items():
-        if step.state != "checking" or name in busy:
+        if step.state != "checking" or name in busy or step.is_paused:
             continue
-        if step.stage == "inspect":
+        if step.stage == "inspect" and not refresh.begin(turn, step):
             _begin(turn, step)
         elif step.stage == "verify" and (lack := _next(turn, step)):
             starved.append((step, lack))

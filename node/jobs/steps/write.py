@@ -12,7 +12,7 @@ from node.jobs.plan.placeholders import Kind, Placeholder, split_prompt
 from node.jobs.state.actions import Offer, Quote, RunAgent, RunCommand
 from node.jobs.state.events import Ended, Failed
 from node.jobs.state.job import Failure, Job, Obstacle, Pending, Step
-from node.jobs.steps import budget, commands, graph, ladder, models, prompts
+from node.jobs.steps import budget, commands, documents, graph, ladder, models, prompts
 from node.jobs.steps.turn import Turn, brief
 
 LETTERS_MAX: Final = 3
@@ -46,7 +46,9 @@ def start(turn: Turn, step: Step) -> None:
         step.seen = len(job.landings)
         step.test, step.red, step.report, step.is_proved, step.pair_files, step.changed = "", "", "", False, (), ()
     step.attempt = max(step.attempt, 1)
-    if step.plan.run:
+    if step.is_documents:
+        documents.write(turn, step)
+    elif step.plan.run:
         _run_command(turn, step)
     elif commands.is_paired(job, step) and not step.red:
         _run_agent(turn, step, "test", (*prompts.pair_writer(assignment(job, step)), *_words(step)))
