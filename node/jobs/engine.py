@@ -28,7 +28,20 @@ from node.jobs.state.events import (
     Tick,
 )
 from node.jobs.state.job import ENDED, STEP_ACTIVE, STEP_ENDED, Job, JobState, Pending, Settings, Step
-from node.jobs.steps import budget, documents, full_check, graph, ladder, orders, refresh, review, schedule, train, verify, write
+from node.jobs.steps import (
+    budget,
+    documents,
+    full_check,
+    graph,
+    ladder,
+    orders,
+    refresh,
+    review,
+    schedule,
+    train,
+    verify,
+    write,
+)
 from node.jobs.steps.prompts import DONE
 from node.jobs.steps.turn import Turn, is_working, listed
 
@@ -36,6 +49,7 @@ LEAD_VERBS: Final = ("approve", "reject", "changes", "edit", "back", "rethink", 
 TASKS_MAX: Final = 12
 """Ids of its writers' tasks that a step keeps."""
 _PASSES_MAX: Final = 10_000
+_ON_COMMIT: Final = {"merge": train.on_merged, "refresh": refresh.on_merged, "documents": documents.on_written}
 
 _Outcome = Ended | Judged | Inspected | Merged | Answered | Done | Failed
 
@@ -201,12 +215,8 @@ def _on_step_result(turn: Turn, step: Step, pending: Pending, event: _Outcome) -
             verify.on_command(turn, step, pending, event)
         case "model" | "agent" | "review", Ended() | Judged() | Failed():
             review.on_result(turn, step, pending, event)
-        case "merge", Merged() | Failed():
-            train.on_merged(turn, step, event)
-        case "refresh", Merged() | Failed():
-            refresh.on_merged(turn, step, event)
-        case "documents", Merged() | Failed():
-            documents.on_written(turn, step, event)
+        case "merge" | "refresh" | "documents", Merged() | Failed():
+            _ON_COMMIT[pending.stage](turn, step, event)
         case "train", Ended() | Failed():
             train.on_checked(turn, step, pending, event)
         case "move", Done() | Failed():
@@ -260,6 +270,12 @@ def _state_of(job: Job) -> tuple[JobState, str]:
         return "running", ""
     if awaited:
         return ("running", "") if is_working(job) else ("waiting", awaited[0].title)
+    return _state_at_rest(job)
+
+
+def _state_at_rest(job: Job) -> tuple[JobState, str]:
+    """Return the state of a job that awaits no result."""
+    steps = job.steps.values()
     if paused := [name for name, one in job.steps.items() if one.is_paused and one.state not in STEP_ENDED]:
         return "held", f"paused: {listed(paused)}; `job say JOB/STEP` or `job resume` lets it go on"
     if any(one.reason == schedule.NO_MONEY for one in steps):

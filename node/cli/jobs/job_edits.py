@@ -69,19 +69,25 @@ def _apply(edit: object, steps: list[Table], is_approved: bool) -> list[tuple[st
             _amend(_step(steps, name), fields)
         case {"op": "add_dep", "task_id": str(name), "dep": str(other)}:
             _set(step := _step(steps, name), "after", [*_after(step), other])
+        case _:
+            return [_order(edit, steps)]
+    return []
+
+
+def _order(edit: object, steps: list[Table]) -> tuple[str, str, str]:
+    match edit:
         case {"op": "answer", "task_id": str(name), "text": str(text)}:
             _step(steps, name)
-            return [("say", name, text)]
+            return "say", name, text
         case {"op": "message", "to": str() | [str(), *_] as to, "text": str(text), **rest} if to and (kind := rest.get("kind", "info")) in tuple(MESSAGES):
-            return [(MESSAGES[kind][0], to if isinstance(to, str) else ",".join(map(str, to)), MESSAGES[kind][1] + text)]
+            return MESSAGES[kind][0], to if isinstance(to, str) else ",".join(map(str, to)), MESSAGES[kind][1] + text
         case {"op": "refresh", "task_id": str(name)}:
             _step(steps, name)
-            return [("refresh", name, "")]
+            return "refresh", name, ""
         case {"op": "pause" | "resume" | "finish" as verb}:
-            return [(verb, "", "")]
+            return verb, "", ""
         case _:
             raise _EditError(f"this edit is unknown, or lacks a key; 'op' is one of {_OPERATIONS}")
-    return []
 
 
 def _split(steps: list[Table], name: str, parts: list[Table]) -> None:

@@ -23,7 +23,17 @@ from node.jobs.service.gate_facts import facts_of
 from node.jobs.service.runner import JobRun
 from node.jobs.service.start import within_agent_limits
 from node.jobs.service.store import Origin
-from node.jobs.state.actions import Action, Ask, Inspect, Merge, MoveLine, Record, RunAgent, RunCommand, WriteFiles
+from node.jobs.state.actions import (
+    Action,
+    Ask,
+    Inspect,
+    Merge,
+    MoveLine,
+    Record,
+    RunAgent,
+    RunCommand,
+    WriteFiles,
+)
 from node.jobs.state.events import Answered, Done, Ended, Event, Started
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job
 from node.jobs.work.ports import JobSite

@@ -15,6 +15,7 @@ from node.jobs.steps import full_check, graph, ladder, write
 from node.jobs.steps.turn import Turn, brief, listed
 
 _CLOSED: Final = ("accepted", "discarded")
+_PACE: Final = ("pause", "resume", "finish", "refresh")
 _OF_JOB: Final = ("accept", "discard", "change", "finish")
 
 
@@ -26,10 +27,8 @@ def refusal(job: Job, verb: str, step: Step | None) -> str | None:
         return f"the job has been {job.state}"
     if verb in ("accept", "discard"):
         return _accept_refusal(job) if verb == "accept" else None
-    if verb == "resume":
-        return _resume_refusal(job, step)
-    if verb in ("pause", "finish", "refresh"):
-        return f"the job is {job.state}" if job.ended else _pace_refusal(job, verb, step)
+    if verb in _PACE:
+        return _resume_refusal(job, step) if verb == "resume" else f"the job is {job.state}" if job.ended else _pace_refusal(job, verb, step)
     if verb == "change":
         is_early = job.is_planned and not any(one.is_approved for one in job.steps.values())
         return "the job has no approved plan yet" if is_early else "the job was cancelled" if job.state == "cancelled" else None
@@ -87,7 +86,21 @@ def carry_out(turn: Turn, order: Order) -> None:
     elif order.verb == "say":
         assert step is not None
         _say(turn, step, order.text)
-    elif order.verb == "pause":
+    elif order.verb in _PACE:
+        _set_pace(turn, step, order)
+    elif order.verb == "override":
+        ladder.override(turn, target := step or _targets(job, "override")[0])
+        if order.text:
+            turn.log(target.plan.name, f"the reason: {order.text}")
+    else:
+        graph.reopen(turn)
+        for one in [step] if step else _targets(job, "retry"):
+            ladder.retry(turn, one, order.text)
+
+
+def _set_pace(turn: Turn, step: Step | None, order: Order) -> None:
+    job = turn.job
+    if order.verb == "pause":
         _pause(turn, step, order.text)
     elif order.verb == "finish":
         job.is_finishing, job.is_paused, job.plan = True, False, replace(job.plan, parts=())
@@ -98,21 +111,13 @@ def carry_out(turn: Turn, order: Order) -> None:
         turn.log(order.step, "a person asks that the newest work be merged into it")
         if step.stage == "verify":
             _check_again(turn, step)
-    elif order.verb == "resume" and step is not None and step.is_paused:
-        _go_on(turn, step)
-        if order.text.strip():
-            _say(turn, step, order.text)
-    elif order.verb == "override":
-        ladder.override(turn, target := step or _targets(job, "override")[0])
-        if order.text:
-            turn.log(target.plan.name, f"the reason: {order.text}")
+    elif step is not None and step.is_paused:
+        _say(turn, step, order.text) if order.text.strip() and not step.plan.run else _go_on(turn, step)
     else:
-        graph.reopen(turn)
-        if order.verb == "resume" and step is None:
-            job.is_paused = False
-            for one in job.steps.values():
-                _go_on(turn, one)
-        for one in [step] if step and order.verb == "retry" else _targets(job, order.verb):
+        job.is_paused &= step is not None
+        for one in () if step else job.steps.values():
+            _go_on(turn, one)
+        for one in _targets(job, "resume"):
             ladder.retry(turn, one, order.text)
 
 

@@ -62,11 +62,9 @@ def _start_steps(turn: Turn) -> list[tuple[Step, float]]:
         places = parallel - len(active)
         if step.not_before:
             continue
-        if step.is_paused or job.is_paused:
-            step.reason = PAUSED
-            continue
-        if stages.must_wait(job, step, is_checked=full_check.is_checked(job)):
-            step.reason = "waits for the stage before"
+        is_paused = step.is_paused or job.is_paused
+        if is_paused or stages.must_wait(job, step, is_checked=full_check.is_checked(job)):
+            step.reason = PAUSED if is_paused else "waits for the stage before"
             continue
         if places <= 0:
             step.reason = "waits for a free place"
