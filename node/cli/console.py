@@ -127,6 +127,13 @@ class Console:
         self._stated_home = home
         self._filters: dict[str, TerminalFilter] = {}
 
+    def use_home(self, folder: str) -> bool:
+        """Act as if ``--home`` named a folder, unless it was given; return whether the folder is used."""
+        if self._stated_home:
+            return False
+        self.home, self._stated_home = find_home(folder, self.environ), folder
+        return True
+
     @property
     def on_terminal(self) -> bool:
         """True if stdout is a terminal, where colour and redrawing are possible."""

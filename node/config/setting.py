@@ -32,7 +32,7 @@ PATHS_MAX = 32
 
 Kind = Literal[
     "text", "line", "switch", "number", "choice", "addresses", "address or off", "folders", "paths", "places", "policy", "rules",
-    "variables", "machines", "names", "words", "url", "file", "model", "program", "colour",
+    "variables", "machines", "names", "words", "url", "file", "model", "folder of a tree", "program", "colour",
 ]  # fmt: skip
 
 
@@ -100,6 +100,7 @@ _EXPECTED = {
     "line": f"one line of at most {PATH_BYTES_MAX} bytes",
     "program": "one program without arguments: its name, or a path that begins with / or ~/",
     "colour": "#RRGGBB, or one of red, green, yellow, blue, magenta, cyan, white",
+    "folder of a tree": "a path from the top of a repository, without blanks, such as docs/design",
     "words": f"a list of at most {PATHS_MAX} names without blanks",
     "text": f"text of at most {NAME_BYTES_MAX} bytes",
     "addresses": f"HOST:PORT, or a list of at most {ADDRESSES_MAX} of them; :PORT is every interface",
@@ -227,6 +228,13 @@ def _check_names(setting: Setting, raw: object) -> Value | None:
     return list(texts) if all(isinstance(text, str) and _NAME.fullmatch(text) for text in texts) else None
 
 
+def _check_tree_folder(setting: Setting, raw: object) -> Value | None:
+    if not isinstance(raw, str):
+        return None
+    path = raw.strip().removeprefix("./").removesuffix("/")
+    return path if not raw.strip() or (_NAME.fullmatch(path) and not path.startswith("~")) else None
+
+
 def _check_words(setting: Setting, raw: object) -> Value | None:
     texts = [raw] if isinstance(raw, str) else raw
     if not isinstance(texts, list) or len(texts) > PATHS_MAX or not all(isinstance(text, str) and _WORD.fullmatch(text) for text in texts):
@@ -288,6 +296,7 @@ _CHECKS = {
     "variables": _check_variables,
     "machines": _check_machines,
     "names": _check_names,
+    "folder of a tree": _check_tree_folder,
     "words": _check_words,
     "line": _check_line,
     "url": _check_url,

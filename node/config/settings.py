@@ -104,7 +104,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("tasks.files_max", "number", 65_536, "Open files of each process of a task.", 64, 1_048_576),
     Setting("tasks.disk_bytes_max", "number", 20 * _GIB, "Bytes that one task may write; also the largest size of one file.", 16 << 20, 16 << 40),
     Setting("tasks.sandbox_read", "paths", [], "Additional files and folders that tasks may read in the sandbox."),
-    Setting("tasks.env", "variables", [], "Environment variables whose values other machines may send with their tasks.", stops=True),
+    Setting("tasks.env", "variables", [], "Environment variables whose values other machines may send with their tasks, and which the checks of your jobs get from this node's own environment.", stops=True),
     Setting(
         "tasks.kept_bytes_max",
         "number",
@@ -165,6 +165,8 @@ SETTINGS: tuple[Setting, ...] = (
         choices=("ask", "auto", "off"),
     ),
     Setting("jobs.parallel", "number", 4, "Steps of a planned job that are written at the same time, unless its plan or --parallel says otherwise.", 1, 32),
+    Setting("jobs.design", "choice", "auto", "Depth of design for a goal without --design.", choices=("auto", "large", "full")),
+    Setting("jobs.docs_dir", "folder of a tree", "", "Folder of the repository to which a job commits its approved specification and plan; empty for none."),
     Setting("jobs.alone_s", "number", 0, "Seconds without any other own machine after which jobs start nothing, as a hold could go unheard; 0 never.", 0, 604_800),
     Setting("jobs.stall_s", "number", 600, "Seconds without output, child process and processor time after which the agent of a step is ended; 0 never.", 0, 86_400),
     Setting("jobs.handoff_pct", "number", 80, "Used percentage of its context from which a job's lead is replaced by a fresh one; 0 never.", 0, 100),
@@ -271,6 +273,8 @@ class Settings:
     limits_quota_fresh_s: int
     limits_resume: str
     jobs_parallel: int
+    jobs_design: str
+    jobs_docs_dir: str
     jobs_alone_s: int
     jobs_stall_s: int
     jobs_handoff_pct: int

@@ -66,6 +66,9 @@ def up_options(overrides: Mapping[str, Value]) -> list[str]:
     for key, option in _OPTIONS.items():
         value = overrides.get(key, [])
         words += [f"{option}={one}" for one in (value if isinstance(value, list) else [value])]
+    for key, value in overrides.items():
+        if key not in _OPTIONS and (key, value) not in (("discovery", False), ("git.enabled", False)):
+            words.append(f"--set={key}={','.join(value) if isinstance(value, list) else value}")
     return words
 
 

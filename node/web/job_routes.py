@@ -16,7 +16,11 @@ _ORDERS = {
     "more": ("Begin another round.", ("text",)),
     "retry": ("Give stopped steps another attempt.", ()),
     "override": ("Take a step's result as it is.", ("step",)),
-    "resume": ("Let a halted job go on.", ()),
+    "pause": ("Let running turns end and begin no other, in a job or a step.", ()),
+    "resume": ("Let a job or a step go on that is paused or halted.", ()),
+    "refresh": ("Merge the job's newest work into a step.", ("step",)),
+    "finish": ("End a job with the steps that have begun.", ()),
+    "promote": ("Have a lead plan the rest of a job that began as one step.", ()),
 }
 """Summary and required fields of each order."""
 

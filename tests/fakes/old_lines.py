@@ -148,13 +148,17 @@ WITH_JOBS = {
     "anthrex profile show --proposed": "profile show",
     "anthrex profile edit hub --unset": "profile edit hub ''",
     """anthrex profile edit check '"make test"'""": "profile edit check 'make test'",
+    "anthrex run start --goal G": "job start --detach --design large G",
+    "anthrex run promote ID --orchestrator claude": "job promote ID --lead claude",
+    "anthrex run show ID --doc spec --version 1 --diff --findings": "job show ID --document spec --version 1 --diff --findings",
+    "anthrex run message ID --kind stop_and_wait t1 why": "job pause ID/t1 --reason 'Your step was paused, and goes on now. The reason was: why'",
     "anthrex run iterate ID more": "job more ID more",
     "anthrex run reject ID --confirm ID": "job reject ID",
     **{
         f"anthrex run {words}": f"job {words}"
         for words in (
             *("approve ID --gate plan --hold H", "changes ID less", "rethink ID", "back ID", "retry ID t1", "override ID t1 --reason fine"),
-            *("cancel ID", "resume ID", "accept ID", "discard ID --reason wrong", "stats"),
+            *("cancel ID", "resume ID", "refresh ID t1", "accept ID --base abcd", "discard ID --reason wrong", "stats"),
         )
     },
     **{f"anthrex profile {words}": f"profile {words}" for words in ("status", "detect", "show", "use", "confirm", "reject", "edit check make --anyway")},
@@ -267,8 +271,6 @@ TRANSLATED = {
 ANSWERED = {
     "claudectl --version": "hivemesh ",
     "anthrex --version": "hivemesh ",
-    "anthrex run promote ID --orchestrator claude": "job more",
-    "anthrex run refresh ID t1": "nothing to do",
     "claudectl man": "hivemesh claudectl",
     "claudectl init --reset": "nothing to reset",
     "claudectl relay disconnect mini": "hivemesh expel",

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import shlex
+import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,10 +15,12 @@ from typing import Any
 
 import pytest
 
+from node.cli.client import call
+from node.home.paths import find_home
 from tests.fakes.agents import needs
 from tests.fakes.anthrex_files import EDITS, write_files
 from tests.fakes.screens import Terminal
-from tests.process.jobs import PLANNER, WRITER, Fleet, letter, open_fleet
+from tests.process.jobs import PLANNER, REVIEWER, WRITER, Fleet, done, letter, open_fleet, verdict
 from tests.process.nodes import NEAR_S, git, until
 from tests.process.terminals import picture, power_off, row_of
 from tests.process.tui import Window, open_window
@@ -189,7 +192,9 @@ def test_the_orchestrator_from_the_first_goal_to_the_next(user: User) -> None:
     fleet.on("You read a design").play(letter("verdict.json", {"verdict": "approve"}))
     required = 'requirement = [{ id = "R1", text = "the 6th try is refused" }]\n'
     fleet.on(PLANNER).play(plan := letter("plan.toml", HEAD + required + task("one", more=covers) + task("two", more=covers)))
-    assert user.run('run start --goal "add rate limiting" --design full', code=3).out == ""
+    fleet.on("You size a goal").play(letter("document.md", "large"))
+    fleet.home.run("config", "set", "jobs.docs_dir", "docs/anthrex")
+    assert user.run('run start --goal "add rate limiting"', code=3).out == ""
     job = user.ask("run status")[0]["job"]
     until("a profile is proposed", lambda: user.ask("profile status")["state"] == "proposed", AGENTS_S)
     assert "./check.sh" in user.run("profile show --proposed").out
@@ -209,7 +214,10 @@ def test_the_orchestrator_from_the_first_goal_to_the_next(user: User) -> None:
     user.gate(job, "spec", first["version"])
     (file := fleet.home.user / "spec.md").write_text("- R1: the 6th try is refused\n\nWithin a minute.\n")
     user.run(f"run edit-doc {job} --gate spec --file {file}")
-    assert "Within a minute." in user.run(f"run show {job} --doc spec --findings").out
+    assert user.run(f"run show {job} --doc spec --findings").out.endswith("Within a minute.\n\nFindings: none\n")
+    assert user.run(f"run show {job} --doc spec --version 1").out == "- R1: the 6th try is refused\n"
+    assert user.run(f"run show {job} --doc spec --diff").out.endswith(" - R1: the 6th try is refused\n+\n+Within a minute.\n")
+    assert "these are kept: 1, 2" in user.run(f"run show {job} --doc spec --version 9", code=2).err
     user.run(f"run approve {job} --gate spec")
     user.gate(job, "plan")
     fleet.on(PLANNER, "once more").play(letter("document.md", "- R1: the 6th try is refused"), plan)
@@ -228,13 +236,16 @@ def test_the_orchestrator_from_the_first_goal_to_the_next(user: User) -> None:
     amended = letter("document.md", "- R1: the 6th try is refused\n- R2: there is a fourth")
     required = 'requirement = [{ id = "R2", text = "there is a fourth" }]\n'
     fleet.on(PLANNER, "and a fourth").play(amended, letter("plan.toml", HEAD + required + task("four", more='covers = ["R2"]')))
-    assert "job more" in user.run(f"run promote {job}").err
+    assert "job more" in user.run(f"run promote {job}", code=5).err
     user.run(f"run iterate {job} 'and a fourth'")
     for kind in ("spec", "plan"):
         user.gate(job, kind)
         user.run(f"run approve {job} --gate {kind}")
     fleet.wait(job, "ready")
-    user.run(f"run accept {job} --yes")
+    user.run(f"run accept {job} --yes --base {git(fleet.home, user.top, 'rev-parse', 'HEAD^').strip()}", code=5)
+    user.run(f"run accept {job} --yes --base {git(fleet.home, user.top, 'rev-parse', '--short', 'HEAD').strip()}")
+    planned, specified = (git(fleet.home, user.top, "show", f"HEAD:{path}") for path in git(fleet.home, user.top, "ls-files", "docs/anthrex").split())
+    assert ("R2: there is a fourth" in specified, "WRITE four.txt" in planned) == (True, True)
     assert [git(fleet.home, user.top, "show", f"HEAD:{name}.txt").strip() for name in ("one", "three", "four")] == ["amended", "hello", "hello"]
     assert "claude" in user.run("run stats --by agent").out
 
@@ -259,7 +270,6 @@ def test_a_run_is_held_told_edited_and_cancelled(user: User) -> None:
     assert "sent to one, two" in user.run(f"run message {job} running mind the cache").out
     assert "sent to one, two, late" in user.run(f"run message {job} --kind change stage:1 look again").out
     assert "no step 'x'" in user.run(f"run message {job} one,x unsent", code=2).err
-    assert "nothing to do" in user.run(f"run refresh {job} one").err
     file.write_text('[[edit]]\nop = "split_task"\ntask_id = "late"\n' + (task("x") + task("y")).replace("[[task]]", "[[edit.into]]") + '[[edit]]\nop = "cancel_task"\ntask_id = "two"\n')
     user.run(f"run edit {job} --file {file}")
     fleet.release("one")
@@ -267,6 +277,81 @@ def test_a_run_is_held_told_edited_and_cancelled(user: User) -> None:
     told = "".join(turn.text for turn in fleet.prompts("Your step: one"))
     assert ("mind the cache" in told, "look again" in told, "unsent" in told) == (True, True, False)
     fleet.release("two")
+    user.run(f"run discard {job}")
+
+
+def test_a_worker_is_made_to_wait_and_gets_the_newest_work(user: User) -> None:
+    fleet, file = user.fleet, user.fleet.home.user / "wait.toml"
+    file.write_text(f'goal = "g"\n{HEAD}[profile]\ncheck = "true"\n' + task("slow", "HOLD slow\\n") + task("fast", "HOLD fast\\n"))
+    job = user.run(f"run start --plan {file} --yes").out.strip()
+    until("both work", lambda: {"slow", "fast"} <= fleet.holding, AGENTS_S)
+    user.run(f"run message {job} --kind stop_and_wait slow the other goes first")
+    fleet.release("slow")
+    fleet.release("fast")
+    assert "paused: slow" in fleet.wait(job, "held")["reason"]
+    assert (user.steps(job), len(fleet.prompts("Your step: slow"))) == ({"slow": "ready", "fast": "done"}, 1)
+    fleet.on(WRITER, "use the other").play("DO cat fast.txt >> slow.txt\n" + done())
+    user.run(f"run refresh {job} slow")
+    user.run(f"run message {job} --kind change slow use the other")
+    fleet.wait(job, "ready")
+    assert "the other goes first" in fleet.prompts(WRITER, "use the other")[0].text
+    user.run(f"run accept {job}")
+    assert (user.top / "slow.txt").read_text() == "hello\nhello\n"
+
+
+def test_a_run_is_rejected_retried_overridden_paused_finished_and_cancelled(user: User) -> None:
+    fleet, file, edits = user.fleet, user.fleet.home.user / "orders.toml", user.fleet.home.user / "edits.toml"
+
+    def edit(op: str) -> None:
+        edits.write_text(f'[[edit]]\nop = "{op}"\n')
+        user.run(f"run edit {job} --file {edits}")
+
+    later = task("held", "HOLD held\\n", 'deps = ["asks", "doubted"]') + task("last", more='deps = ["held"]')
+    file.write_text(f'goal = "g"\n{HEAD}[profile]\ncheck = "true"\n' + task("asks") + task("doubted") + later)
+    job = user.run(f"run start --plan {file}").out.strip()
+    user.gate(job, "plan")
+    assert (user.ask(f"run reject {job} --confirm {job}")["state"], fleet.prompts(WRITER)) == ("cancelled", [])
+
+    fleet.on(WRITER, "Your step: asks").play(letter("done.json", {"blocked": "question", "text": "which port?"}), "WRITE asks.txt hello\n" + done())
+    fleet.on(REVIEWER, "step doubted:").play(verdict("changes", "not like this"))
+    job = user.run(f"run start --plan {file} --yes").out.strip()
+    until("both have stopped", lambda: list(user.steps(job).values())[:2] == ["needs_human"] * 2, AGENTS_S)
+    user.run(f"run resume {job}", code=5)
+    user.run(f"run retry {job} asks")
+    until("it is merged", lambda: user.steps(job)["asks"] == "done", AGENTS_S)
+    edit("pause")
+    user.run(f"run override {job} doubted --reason 'it is fine'")
+    until("the next step could start", lambda: user.steps(job)["held"] == "ready", AGENTS_S)
+    assert (user.ask(f"run status {job}")["state"], fleet.prompts("Your step: held")) == ("held", [])
+    user.run(f"run resume {job}")
+    until("it works", lambda: "held" in fleet.holding, AGENTS_S)
+    edit("finish")
+    fleet.release("held")
+    fleet.wait(job, "ready")
+    assert user.steps(job) == {"asks": "done", "doubted": "done", "held": "done", "last": "cancelled"}
+    assert "it is fine" in user.run(f"run status {job} --log").out
+    user.run(f"run discard {job}")
+
+    file.write_text(f'goal = "g"\n{HEAD}[profile]\ncheck = "true"\n' + task("ever", "HOLD ever\\n"))
+    job = user.run(f"run start --plan {file} --yes").out.strip()
+    until("it works", lambda: "ever" in fleet.holding, AGENTS_S)
+    assert user.ask(f"run cancel {job}")["state"] == "cancelled"
+    until("its task has ended", lambda: [one["state"] for one in fleet.tasks(job)] == ["cancelled"], AGENTS_S)
+    fleet.release("ever")
+
+
+def test_a_small_goal_takes_the_fast_path_and_is_promoted(user: User) -> None:
+    fleet = user.fleet
+    user.run("profile edit check ./check.sh --yes")
+    fleet.on("You size a goal").play(letter("document.md", "small"))
+    fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("tiny", "HOLD tiny\\n", 'size = "S"')), letter("plan.toml", HEAD + task("rest", more='deps = ["tiny"]')))
+    job = user.run("run start --goal 'a small thing'").out.strip()
+    until("it works without a gate", lambda: "tiny" in fleet.holding, AGENTS_S)
+    user.run(f"run promote {job} --orchestrator codex")
+    user.gate(job, "plan")
+    user.run(f"run approve {job}")
+    fleet.release("tiny")
+    assert (fleet.wait(job, "ready")["lead"]["agent"], user.steps(job)) == ("codex", {"tiny": "done", "rest": "done"})
     user.run(f"run discard {job}")
 
 
@@ -340,7 +425,53 @@ def test_terminals_f5_the_daemon_starts_with_its_variables(user: User) -> None:
         assert "up -d --no-git --log-level debug" in started.err
         terminal = user.run("new --runtime shell").out.strip()
         assert until("it is listed", lambda: row_of(node, terminal))["git"] is None
-        assert "tasks.carry" in user.run("daemon status", ANTHREX_CHECK_ENV_PASS="NPM_TOKEN").err
     finally:
         user.run("daemon stop --yes")
         node.up()
+
+
+def test_terminals_b31_checks_see_the_named_variables_of_the_daemon_and_no_log_does(user: User) -> None:
+    node, value = user.fleet.home, "plain-words-of-the-registry"
+    for key, text in (("listen", "127.0.0.1:0"), ("discovery", "off"), ("api.listen", "off")):
+        node.run("config", "set", key, text)
+    node.end()
+    started = user.run("daemon start", ANTHREX_CHECK_ENV_PASS="NODE_AUTH_TOKEN,LD_BIND_NOW", NODE_AUTH_TOKEN=value, GH_TOKEN="other")
+    try:
+        assert "cannot pass LD_BIND_NOW" in started.err
+        check = 'echo "<$NODE_AUTH_TOKEN|$GH_TOKEN|${#NODE_AUTH_TOKEN}>"; false'
+        job = user.fleet.run(json.dumps({"tasks": [{"name": "a", "run": 'echo "<$NODE_AUTH_TOKEN>" > a.txt', "verify": check}]}), cwd=user.top)
+        assert f"<***||{len(value)}>" in user.run(f"run status {job['job']}").out
+        assert "+<>" in node.run("job", "diff", f"{job['job']}/a").out
+        user.run(f"run discard {job['job']}")
+    finally:
+        user.run("daemon stop --yes")
+        node.up()
+    assert [path for path in node.home.rglob("*") if path.is_file() and value.encode() in path.read_bytes()] == []
+
+
+def test_terminals_f5_the_variables_choose_a_daemon_and_its_settings(user: User, tmp_path: Path) -> None:
+    node = user.fleet.home
+    (config := tmp_path / "config.toml").write_text('prefix = "C-a"\nwrong = 1\n[models.reviewer]\nmodel = "codex:other"\n')
+    socket = {"ANTHREX_SOCKET": str(tmp_path / "run" / "daemon.sock")}
+    places = socket | {"ANTHREX_DATA_DIR": str(tmp_path / "data"), "ANTHREX_CONFIG": str(config)}
+    words = [word for word in node.words("anthrex") if word not in ("--home", str(node.home))]
+
+    def run(line: str, variables: dict[str, str], code: int = 0) -> Any:
+        ran = subprocess.run([*words, *line.split()], env=node.environ | {"HIVEMESH_HOME": str(node.home)} | variables, capture_output=True, text=True, timeout=AGENTS_S, check=False)
+        assert ran.returncode == code, ran.stderr
+        return ran
+
+    run("daemon stop --yes", socket, 3)
+    try:
+        assert "without effect in ANTHREX_CONFIG: wrong" in run("daemon start", places).stderr
+        found = json.loads(run("daemon status --json", socket).stdout)
+        assert found["node"]["id"] != user.ask("daemon status")["node"]["id"]
+        assert [one.partition(":")[0] for one in found["listen"]] == ["127.0.0.1"]
+        rows: Any = call(find_home(str(tmp_path / "data" / "hivemesh"), {}), "models.show", {"cwd": str(user.top)})
+        assert next(row["model"] for row in rows if row["role"] == "reviewer") == "codex:other"
+        with open_window(node, ["env", *(f"{name}={text}" for name, text in places.items()), *words], (100, 30), user.top) as window:
+            window.shows("Ctrl-a ?")
+    finally:
+        run("daemon stop --yes", places)
+    run("daemon status", socket, 3)
+    user.run("daemon status")

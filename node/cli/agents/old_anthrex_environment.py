@@ -69,21 +69,22 @@ def _link_socket(console: Console) -> None:
             console.warn(shown(f"warning: {socket} is left as it is: {error.strerror}"))
 
 
-def config_settings(console: Console) -> dict[str, str]:
+def config_settings(console: Console, *, is_silent: bool = False) -> dict[str, str]:
     """Convert the file ``ANTHREX_CONFIG`` into settings. As in anthrex, what is wrong in it is reported and stops nothing."""
     if not (path := console.environ.get("ANTHREX_CONFIG")):
         return {}
     from node.cli.imports.anthrex_files import PROTECTED, keys_in, models_of, settings_of
 
+    warn = (lambda _: None) if is_silent else console.warn
     try:
         keys = keys_in(Path(path))
     except Usage as error:
-        console.warn(shown(f"warning: ANTHREX_CONFIG is not used: {error.message}"))
+        warn(shown(f"warning: ANTHREX_CONFIG is not used: {error.message}"))
         return {}
     settings, models = list(settings_of(keys)), list(models_of(keys))
     if unused := [one.origin for one in (*settings, *models) if not one.key] + [PROTECTED] * (PROTECTED in keys):
         named = ", ".join(one[:60] for one in unused[:10]) + f" and {len(unused) - 10} more" * (len(unused) > 10)
-        console.warn(shown(f"warning: without effect in ANTHREX_CONFIG: {named}; to see why: hivemesh import anthrex --dry-run"))
+        warn(shown(f"warning: without effect in ANTHREX_CONFIG: {named}; to see why: hivemesh import anthrex --dry-run"))
     rows = {f"models.{one.key}.{field}": value for one in models if one.key for field, value in one.value.items()}
     return {one.key: one.value for one in settings if one.key} | rows
 

@@ -15,7 +15,8 @@ from contextlib import redirect_stdout
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.cli.agents.old_anthrex import ANTHREX_ROWS, SCREEN, VARIABLES, with_daemon
+from node.cli.agents.old_anthrex import ANTHREX_ROWS, SCREEN, with_daemon
+from node.cli.agents.old_anthrex_environment import choose_home
 from node.cli.agents.old_brain import CLAUDECTL_BRAIN
 from node.cli.agents.old_claudectl import CLAUDECTL_MORE, CLAUDECTL_STANDING, FLEET
 from node.cli.agents.old_coordination import CLAUDECTL_COORDINATION
@@ -53,10 +54,8 @@ def _project(value: str) -> list[str]:
 
 
 def _common_to_anthrex(old: list[str], console: Console) -> list[str]:
-    """Carry out ``--dir``, which each of its commands takes at any place, and name its variables that are set in vain."""
-    for name, here in VARIABLES.items():
-        if console.environ.get(name):
-            console.warn(f"warning: {name} has no effect; its counterpart is {here}")
+    """Carry out ``--dir``, which each of its commands takes at any place, and choose the node that its variables name."""
+    choose_home(console)
     if "--dir" not in old:
         return old
     at = old.index("--dir")
@@ -100,7 +99,7 @@ _OWN_TOO = ("ls", "tree")
 """Commands of anthrex that also work directly behind ``hivemesh``."""
 _GROUPS = ("relay", "supervisor", "run", "profile", "coord", "bus", "bus role", "hive", "daemon", "lessons", "hold")
 """Words that need a further one; alone they show the help."""
-_WITHOUT_COMMAND = {"relay interrupt": "cancel, or say", "man": "help cli", "hive import": "hive import, or import claudectl", "-V": "--version", "--brain-stats": "stats, or gate decisions", "hive consent": "hive share, or hive hide", "hive accept-mode": "(always manual)", "--clean": "(names a setting of Claude Code)"}
+_WITHOUT_COMMAND = {"run message": "job say, or job pause", "relay interrupt": "cancel, or say", "man": "help cli", "hive import": "hive import, or import claudectl", "-V": "--version", "--brain-stats": "stats, or gate decisions", "hive consent": "hive share, or hive hide", "hive accept-mode": "(always manual)", "--clean": "(names a setting of Claude Code)"}
 _GRANT: Mapping[str, Option] = {"--project": "{}", "--scopes": lambda value: ["--scope", value.replace("project.", "")]}
 TABLE: Mapping[str, Mapping[str, Row]] = {
     "claudectl": {
@@ -160,7 +159,7 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare ``claudectl`` or ``anthrex`` for its help; the entry point translates its arguments before any are parsed."""
-    pairs = [(old or "--watch, --search, filters", row.new or _WITHOUT_COMMAND.get(old, old)) for old, row in TABLE[name].items() if (old or row.options) and not (row.instead or row.needless)]
+    pairs = [(old or "--watch, --search, filters", _WITHOUT_COMMAND.get(old) or row.new or old) for old, row in TABLE[name].items() if (old or row.options) and not (row.instead or row.needless)]
     lines = [f"  {old:<28}{new}" for old, new in (*pairs, ("without arguments", TABLE[name][""].bare))]
     parser.usage = "\n".join([f"hivemesh {name} ARGUMENTS", "", f"  {name.upper():<28}HIVEMESH", *lines])
 

@@ -6,8 +6,10 @@ from collections.abc import Mapping
 
 from mesh.base.errors import Usage
 from node.cli.agents.old_anthrex import with_daemon
+from node.cli.agents.old_anthrex_environment import config_settings
 from node.cli.agents.old_row import Option, Row, with_node
 from node.cli.console import Console
+from node.config.file import read_keys
 
 _STATES = {
     **dict.fromkeys(("pending", "ready", "assigned", "running", "verifying", "retrying", "resuming"), "running"),
@@ -50,6 +52,9 @@ def _start(rest: list[str], values: dict[str, str], console: Console) -> list[st
             console.warn(f"warning: {option} has no effect; each machine decides that by its settings tasks.*")
     words = [word for word in rest if word not in _POLICY]
     goal = values.get("--goal")
+    is_open = goal is not None and "--design" not in words and "jobs.design" not in read_keys(console.home.config_file)
+    if is_open and "jobs.design" not in config_settings(console, is_silent=True):
+        words += ["--design", "large"]
     return (words if "--dry-run" in words else with_daemon(words, values, console)) + ([] if goal is None else ["--", goal] if goal.startswith("-") else [goal])
 
 

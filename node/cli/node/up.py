@@ -7,7 +7,7 @@ import re
 from functools import partial
 from typing import Any
 
-from mesh.base.errors import NotRunning, Refused
+from mesh.base.errors import NotRunning, Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, OutputLost, shown
 from node.cli.node.api_token import offered_token
@@ -15,6 +15,7 @@ from node.cli.node.daemonize import check_overrides, run_in_foreground, stop_nod
 from node.cli.node.service import find_service, offer_service, start_in_background
 from node.cli.terminals.orders import confirm_terminals
 from node.config.file import Value
+from node.config.settings import parse_setting
 from node.control.caller import refuse_agents_here
 from node.home.lock import lock_holder
 
@@ -33,6 +34,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--runs", metavar="mine|ask|off", help="tasks of your other machines: run them, ask you first, or refuse them")
     parser.add_argument("--no-git", action="store_true", help="do not read the branch and uncommitted work of checkouts")
     parser.add_argument("--log-level", metavar="LEVEL", help="debug, info, warning or error")
+    parser.add_argument("--set", metavar="KEY=VALUE", action="append", default=[], help="any other setting, for this run only; repeatable")
     parser.add_argument("--api", metavar="HOST:PORT|off", help="address of the page and the HTTP interface")
     parser.add_argument("--api-token-file", metavar="FILE", help="take the token for scripts from a file instead of making one")
     parser.set_defaults(act=_up)
@@ -49,7 +51,7 @@ def _up(arguments: argparse.Namespace, console: Console) -> int:
         "git.enabled": False if arguments.no_git else None,
         "log.level": arguments.log_level,
     }
-    overrides: dict[str, Value] = {key: value for key, value in options.items() if value is not None}
+    overrides: dict[str, Value] = _settings(arguments.set, console) | {key: value for key, value in options.items() if value is not None}
     check_overrides(console, overrides)
     if not re.fullmatch(r"off|(127(\.\d+){3}|localhost|\[::1\]):\d+", arguments.api or "off"):
         refuse_agents_here("up --api beyond this machine", console.home, creates=False)
@@ -61,6 +63,18 @@ def _up(arguments: argparse.Namespace, console: Console) -> int:
         else:
             run_in_foreground(console, overrides, partial(_show_ready_if_possible, console))
     return 0
+
+
+def _settings(pairs: list[str], console: Console) -> dict[str, Value]:
+    """Parse the values of ``--set``, which is closed to agents, as ``config set`` is."""
+    found: dict[str, Value] = {}
+    for key, equals, text in (pair.partition("=") for pair in pairs):
+        if not equals or key in ("rules", "policy"):
+            raise Usage("--set takes KEY=VALUE, of any setting but rules and policy", hint="the settings: hivemesh config show")
+        found[key] = parse_setting(key, text)
+    if found:
+        refuse_agents_here("up --set", console.home, creates=False)
+    return found
 
 
 def _show_ready_if_possible(console: Console, facts: dict[str, Any]) -> None:

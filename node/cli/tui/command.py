@@ -95,7 +95,7 @@ def run_tui(console: Console, named: str | None = None, key_table: str = "hiveme
     from node.cli.tui.options import read_options
     from node.cli.tui.state import read_state
 
-    options = partial(read_options, console.home.config_file, console.environ)
+    options = partial(read_options, console.home.config_file, console.environ, _of_anthrex(console) if key_table == "anthrex" else None)
     options()
     first = None if named is None else _first_pane(console, named)
     if show_on_return(console):
@@ -123,6 +123,16 @@ def run_tui(console: Console, named: str | None = None, key_table: str = "hiveme
         with suppress(OSError):
             os.write(2, _RESTORE_TITLE)
     return app.return_code or 0
+
+
+def _of_anthrex(console: Console) -> dict[str, object]:
+    """Read the settings of the file that ``ANTHREX_CONFIG`` names."""
+    if not console.environ.get("ANTHREX_CONFIG"):
+        return {}
+    from node.cli.agents.old_anthrex_environment import config_settings
+    from node.config.settings import parse_setting
+
+    return {key: parse_setting(key, text) for key, text in config_settings(console, is_silent=True).items()}
 
 
 def _current_folder() -> str:

@@ -26,14 +26,14 @@ class Options:
     accent: str = ""
 
 
-def read_options(path: Path, environ: Mapping[str, str]) -> Options:
+def read_options(path: Path, environ: Mapping[str, str], overrides: Mapping[str, object] | None = None) -> Options:
     """Read the settings; a value of the wrong type keeps its default.
 
     Raises:
         Usage: The file is no valid TOML, or the prefix is no usable key.
         Damaged: The file cannot be read.
     """
-    stated = read_keys(path)
+    stated = {**read_keys(path), **(overrides or {})}
     prefix, *others, accent = (stated[key] if type(stated.get(key)) is type(default) else default for key, default in DEFAULTS.items())
     values: list[Any] = [parse_prefix(str(prefix), environ), *others, read_colour(accent) or ""]
     return Options(*values)

@@ -77,6 +77,8 @@ def why_never_sent(name: str) -> str:
     if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]{0,63}", name):
         return "it is not a valid variable name"
     upper = name.upper()
+    if name == "NODE_AUTH_TOKEN":  # The login of npm, which node itself does not read.
+        return ""
     if upper.endswith("_PROXY"):
         return "the worker controls access to the network"
     return next((why for why, (heads, names) in _NEVER_SENT.items() if upper in names or upper.startswith(tuple(heads.split()))), "")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from mesh.base.errors import Refused
 from node.agents.catalog import GATE, KNOWN, QUESTIONS
-from node.messages.tasks import KIND_INPUT, KIND_TTY, has_result
+from node.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, has_result
 from node.system.files import inner_place, opened_folder
 from node.tasks.agent.setup import AgentSetup, prepare_agent
 from node.tasks.executor.job import EgressRoute, JobSpec, JobStep, SandboxLaunch
@@ -69,7 +69,7 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
     memory_bytes_max = settings.memory_bytes_max or os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") * 3 // 4
     egress = EgressRoute(settings.network_allow, settings.closed_ports)
     after = build_collect_step(context, task, env, str(cwd)) if has_result(task.spec) else None
-    variables = take_sent_variables(context, task)
+    variables = {**_own_variables(context, task), **take_sent_variables(context, task)}
     tree, home = (folder / "tree", env["HOME"]) if context.sandbox == "none" else (Path(_stable_tree(task)), INSIDE_HOME)
     agent_setup = prepare(context, task, env, cwd, tree, home)
     # Sent variables and an agent's login are for the command alone, not for the setup script or the collect step.
@@ -118,6 +118,15 @@ def known_term(term: str) -> str:
     """Return the type of the requester's terminal if this machine has its description, and else one that every machine has."""
     places = (f"{top}/terminfo/{first}/{term}" for top in ("/usr/share", "/lib") for first in (term[:1], term[:1].encode().hex()))
     return term if re.fullmatch(r"\w[\w.+-]*", term) and any(map(os.path.isfile, places)) else "xterm-256color"
+
+
+def _own_variables(context: TaskContext, task: Task) -> dict[str, bytes]:
+    """Return the node's own values of ``tasks.env`` for a check of its owner's job. A check has no result, and its output is masked, so they stay here."""
+    step, requester = task.spec.step, context.directory.member(task.key.requester)
+    is_check = step is not None and step.drops_changes and not step.is_unproved and task.spec.kind == KIND_RUN
+    if not is_check or requester is None or not requester.mine:
+        return {}
+    return {name: os.fsencode(context.environment[name]) for name in context.settings.env if name in context.environment}
 
 
 def take_sent_variables(context: TaskContext, task: Task) -> Mapping[str, bytes]:

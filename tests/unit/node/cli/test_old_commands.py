@@ -97,7 +97,7 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
         ("claudectl --webhook http://127.0.0.1/SECRET --webhook-on Never", "not a status"),
         ("claudectl --policy drop", "invalid choice"),
         ("anthrex", "needs a terminal"),
-        ("anthrex run message a --kind stop_and_wait t1 SECRET", "job cancel"),
+        ("anthrex run message a --kind shout t1 SECRET", "info, change, stop_and_wait"),
         ("anthrex run edit a --submit", "needs --file"),
         ("anthrex run discard a --confirm SECRET", "another run"),
         ("anthrex new --runtime", "needs a value"),
@@ -135,11 +135,11 @@ def test_own_lines_are_not_translated_and_old_ones_are_not_in_the_help(served):
     assert "relay invite" in call_here(served[0], "claudectl", "--help").out
 
 
-@pytest.mark.parametrize("name", ["ANTHREX_SOCKET", "ANTHREX_DATA_DIR", "ANTHREX_CONFIG"])
-def test_terminals_f5_a_variable_of_anthrex_names_its_counterpart_and_hivemesh_home_finds_the_node(served, name):
+@pytest.mark.parametrize("name", ["ANTHREX_SOCKET", "ANTHREX_DATA_DIR"])
+def test_home_wins_over_the_variables_of_anthrex(served, name):
     ran = call_here(served[0], "anthrex", "daemon", "status", environ={name: "debug"})
     assert ran.code == 0
-    assert f"{name} has no effect; its counterpart is HIVEMESH_HOME" in ran.err
+    assert "with --home, ANTHREX_SOCKET and ANTHREX_DATA_DIR have no effect" in ran.err
 
 
 def test_a_budget_replaces_the_one_that_would_hold_instead_and_a_level_of_brain_lite_undoes_a_higher_one(tmp_path):
