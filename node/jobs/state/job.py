@@ -40,6 +40,7 @@ class Settings(Struct, frozen=True):
         plan_only: The job ends with its plan, and runs no step.
         cluster: The cluster that takes all steps that name no machine, or empty.
         is_stacked: Each stage becomes a pull request, so the stages run one after another.
+        is_reviewed: Another agent reviews each change, although the job has no goal.
         design: ``large`` becomes ``auto`` or ``full`` once an agent has sized the goal.
         docs_dir: The folder of the repository that gets the approved documents, or empty.
     """
@@ -57,6 +58,7 @@ class Settings(Struct, frozen=True):
     plan_only: bool = False
     cluster: str = ""
     is_stacked: bool = False
+    is_reviewed: bool = False
     docs_dir: str = ""
 
 
@@ -337,6 +339,7 @@ class Job(Struct, omit_defaults=True):
         held: With ``left_usd`` and ``machines``, the last ``Conditions``.
         queue: Steps that wait for a place in the train.
         checked: Number of merges up to which the full check has passed, or -1.
+        green: The last commits on which the full check itself ran and passed; ``checked`` also counts a person's word.
         moved: The time of the last merge.
         fixes: Fix steps since the full check last passed.
         serial: Number of its last action.
@@ -374,6 +377,7 @@ class Job(Struct, omit_defaults=True):
     train: list[Candidate] = []
     landings: list[Landing] = []
     checked: int = -1
+    green: list[str] = []
     moved: float = 0
     bisect: Bisect | None = None
     fixes: int = 0

@@ -138,5 +138,5 @@ def book(job: Job, pending: Pending, ended: Ended) -> None:
 def _checkers(job: Job, step: Step) -> tuple[float, int]:
     """Add up the budgets of a step's checking agents, and count those that have none."""
     budgets = [one.budget_usd for one in step.plan.verify if one.kind == "agent"]
-    is_reviewed = job.is_planned and step.plan.owns != ()
+    is_reviewed = (job.is_planned or job.settings.is_reviewed) and step.plan.owns != ()
     return sum(one or 0 for one in budgets), budgets.count(None) + is_reviewed

@@ -74,7 +74,7 @@ def checks_of(job: Job, step: Step) -> list[Check]:
     if mode != "none":
         todo += _affected(job, step, step.commit)
     todo += [one for kind in ("model", "agent") for one in own if one.kind == kind]
-    if job.is_planned and step.commit != step.start and not step.is_documents:
+    if (job.is_planned or job.settings.is_reviewed) and step.commit != step.start and not step.is_documents:
         todo.append(Check("review", "", step.commit))
     return todo
 

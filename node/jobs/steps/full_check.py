@@ -14,6 +14,7 @@ from node.jobs.steps.turn import Turn, awaited, brief
 
 FIXES_MAX: Final = 2
 PROBES_MAX: Final = 8
+GREEN_MAX: Final = 64
 
 
 def is_checked(job: Job) -> bool:
@@ -66,6 +67,7 @@ def on_checked(turn: Turn, pending: Pending, event: Ended | Failed) -> None:
             bisect.good, bisect.bad = (position, bisect.bad) if result.passed or is_other else (bisect.good, position)
     elif result.passed:
         job.checked, job.fixes = max(job.checked, position), 0
+        job.green = [*job.green, pending.check.commit][-GREEN_MAX:]
     elif job.checked < position:
         job.bisect = Bisect(job.checked, position, event.tests[:40], event.tail[-4096:])
 

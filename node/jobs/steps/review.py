@@ -38,7 +38,7 @@ def ask_agent(turn: Turn, step: Step, amount: float | None, *, again: tuple[str,
         prompt = prompts.letter_again(prompts.VERDICT, again[1])
     elif check.kind == "review":
         before = [_line(one) for one in step.findings if one.weight != "minor" and one.about == "code"]
-        is_trusted = not step.is_fix and job.lead.outside is None
+        is_trusted = job.is_planned and not step.is_fix and job.lead.outside is None
         prompt = prompts.reviewer(work, result, summary=step.message, results=results, weakened=step.weakened, before=before, is_trusted=is_trusted)
     else:
         prompt = prompts.verifier(work, check.text, result, results=results)
