@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import json
+import os
 import sqlite3
-from contextlib import chdir, closing
+from contextlib import ExitStack, chdir, closing
 from pathlib import Path
 
 import pytest
 
 from node.agents.pricing import PRICES, parse_prices_untrusted
 from node.cli.imports.claudectl_files import UNITS_MAX, lessons_untrusted
-from node.config.file import read_keys
+from node.config.file import read_keys, write_key
 from tests.fakes.commands import call_here
 from tests.fakes.old_lines import README_RULES
 from tests.fakes.screens import Terminal
@@ -96,14 +97,73 @@ def test_damaged_data_is_named_and_keeps_no_other_from_being_offered(tmp_path: P
     assert found == {"ku_1": "ask", **dict.fromkeys(("gate-mode", "bus.db", "preferences.json", "big.json", "entry 2"), "skipped")}
 
 
-def test_a_preference_is_never_made_wider():
-    patterns = [pattern("approve", "git push", {"type": "cost_below", "value": 5}), pattern("approve", None), pattern("approve", "cargo test")]
-    assert [one.statement and one.statement.subject for one in lessons_untrusted(json.dumps({"patterns": patterns}).encode())] == [None, None, "cargo test"]
+def planned(user: Path, *words: str) -> list[tuple[str, str]]:
+    return [(row["state"], row["text"] or row["note"]) for row in json.loads(run(user, *words, "--dry-run", "--json").out)["items"]]
+
+
+def roles(user: Path, script: str) -> None:
+    (user / ".claudectl/bus").mkdir(parents=True, exist_ok=True)
+    with closing(sqlite3.connect(user / ".claudectl/bus/bus.db")) as database:
+        database.executescript(script)
+
+
+def test_a_conditional_preference_becomes_a_rule_that_needs_a_yes_and_is_never_wider(tmp_path: Path):
+    wanted = {
+        'allow command="git push" plain=yes project=my.app cost_usd_below=5': pattern("approve", "git push", {"type": "cost_below", "value": 5.0}),
+        'ask command="git push" project=my.app cost_usd=2.5 hours=18-8': pattern("deny", "git push", {"type": "cost_above", "value": 2.5}, "18:00-8:00"),
+        'allow command="ls *" plain=yes project=my.app recent_errors_below=1 conflict=no': pattern("approve", "ls", "no errors", {"type": "no_file_conflict"}),
+        'ask command=make project=my.app recent_errors=1 context_pct=80': pattern("deny", "make", {"type": "has_errors"}, "ctx>80%"),
+    }
+    unclear = ({"type": "has_errors"}, "ctx<50%", {"type": "cost_below", "value": float("nan")}, {"type": "cost_below", "value": "1 danger=yes"}, {"type": []}, 7)
+    skipped = [*(pattern("approve", "make", one) for one in unclear), pattern("approve", "make", "cost<$1", "cost<$9"), pattern("approve", "python -c", "cost<$1"), pattern("approve", None)]
+    files = {"preferences/my_app.json": json.dumps({"patterns": [*wanted.values(), *skipped]}), "decisions.jsonl": '{"ts":"1","project":"My.App","tool":"Bash"}\n'}
+    write(tmp_path / ".claudectl/brain", files)
+    found = planned(tmp_path)
+    assert (found[:4], [state for state, _ in found[4:]]) == ([("ask", line) for line in wanted], ["skipped"] * len(skipped))
+
+
+def test_a_unit_of_an_unclear_scope_does_not_become_global():
+    scopes = ({"type": "universal"}, {"type": "project", "value": ""}, {"type": "Project", "value": "shop"}, "project:shop")
+    units = [unit("ku", "", {"type": "pattern"} | pattern("approve", "make")) | {"scope": scope} for scope in scopes]
+    assert [bool(one.statement) for one in lessons_untrusted(json.dumps(units).encode())] == [True, False, False, False]
+
+
+def test_of_items_that_contradict_each_other_the_first_counts(tmp_path: Path):
+    other = json.dumps(unit("ku_1", "mini", {"type": "pattern"} | pattern("approve", "make deploy")) | {"scope": {"type": "universal"}})
+    write(tmp_path / ".claudectl", {"brain/preferences.json": json.dumps({"patterns": [pattern("deny", "make deploy")]}), "hive/knowledge.jsonl": other})
+    roles(tmp_path, f"CREATE TABLE roles (role, cwd_selector, pid); INSERT INTO roles VALUES ('a', '{tmp_path}', 77), ('b', '{tmp_path}', NULL), ('c', '{tmp_path}', NULL)")
+    assert [state for state, _ in planned(tmp_path)] == ["skipped", "new", "skipped", "new", "skipped"]
+
+
+def test_a_pipe_a_device_a_broken_link_or_an_endless_table_is_named_and_not_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("node.cli.imports.claudectl.ROLES_MS", 20)
+    write(tmp_path, {".config/claudectl/keep": "", ".claudectl/brain/keep": ""})
+    os.mkfifo(tmp_path / ".config/claudectl/config.toml")
+    (tmp_path / ".claudectl/policy.toml").symlink_to("/dev/zero")
+    (tmp_path / ".claudectl/brain/preferences.json").symlink_to("preferences.json")
+    roles(tmp_path, "CREATE VIEW roles AS WITH RECURSIVE n(role) AS (SELECT 1 UNION ALL SELECT role + 1 FROM n) SELECT role, '/' AS cwd_selector FROM n")
+    assert [state for state, _ in planned(tmp_path)] == ["skipped"] * 4
+    assert run(tmp_path, str(tmp_path / ".config/claudectl/config.toml")).code == 2
+
+
+def test_neither_secrets_nor_escape_sequences_are_printed(tmp_path: Path):
+    token, escape = "ghp_" + "a1B2" * 9, "\\u001b]0;x\\u0007"
+    settings = f'"{escape}" = 1\n{token} = 1\n[hooks.on_finished]\nrun = "tell --token {token}"\n[[rules]]\nname = "{escape}"\naction = "deny"\nmatch_command = "{token}"\n'
+    units = [unit("\x1b[2J", "\x1b[2J", {"type": "insight", "summary": f"use {token} \x1b[2J"}), unit(token, token, {"type": "pattern"} | pattern("deny", f"curl {token}", "errors"))]
+    write(tmp_path, {".config/claudectl/config.toml": settings, ".claudectl/hive/knowledge.jsonl": "\n".join(map(json.dumps, units))})
+    for words in (["--dry-run"], ["--yes"], ["--yes", "--json"]):
+        ran = run(tmp_path, *words)
+        assert (ran.code, token[:12] in ran.out + ran.err, "\x1b" in ran.out + ran.err) == (0, False, False), ran
+
+
+def test_an_export_that_a_windows_shell_wrote_is_read():
+    text = json.dumps([unit("ku_1", "mini", {"type": "insight", "summary": "caf\xe9"})], ensure_ascii=False, indent=2)
+    assert lessons_untrusted(text.encode("utf-16")) == lessons_untrusted(text.encode())
 
 
 @pytest.mark.soak
 def test_next_37_roles_and_lessons_are_taken_over_and_each_approval_has_its_own_yes(tmp_path: Path):
-    with open_network(tmp_path) as network:
+    with open_network(tmp_path) as network, ExitStack() as stack:
         node = network.node("laptop").up()
         shop = repository(node)
         units = [
@@ -136,6 +196,14 @@ def test_next_37_roles_and_lessons_are_taken_over_and_each_approval_has_its_own_
         assert lessons == {("project:shop", "approve", "cargo test"), ("language:rust", "deny", "cargo publish"), ("language:rust", "note", "Run cargo check first")}
         again = states(node.ask("import", "claudectl", "--dry-run"))
         assert again == {**dict.fromkeys(("role impl", "ku_own", *asked), "present"), "shop preference 2": "ask", **skipped}
+        node.run("role", "bind", "tester", "--cwd", str(shop))
+        node.run("hive", "learn", "--approve", "Bash", "cargo publish", "--language", "rust")
+        node.end()
+        write_key(node.home / "config.toml", "listen", "127.0.0.1:0")
+        write_key(node.home / "config.toml", "discovery", False)
+        stack.callback(node.run, "down", code=None)
+        changed = states(node.ask("import", "claudectl", "--yes"))
+        assert (changed["role impl"], changed["ku_own"], changed["ku_text"]) == ("off", "off", "present"), "a node that is down hides nothing"
         (node.user / "units.json").write_text(json.dumps(units, indent=2))
         assert states(node.ask("claudectl", "hive", "import", str(node.user / "units.json"), "--yes"))["ku_text"] == "present"
         node.run("claudectl", "hive", "export", str(node.user / "own.json"))

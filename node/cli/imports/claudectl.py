@@ -4,27 +4,40 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import shlex
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
 from hive.knowledge.by_hand import Statement, evidence_of
+from hive.redaction.redact import redact_secrets
+from hive.unit import Topic
+from mesh.base.db import Connection
 from mesh.base.errors import Damaged, OurFault, Refused, Usage
-from mesh.base.readonly_db import read_once
+from mesh.base.readonly_db import WholeFile
 from node.agents.pricing import FILE_BYTES_MAX as PRICES_BYTES_MAX
 from node.agents.pricing import PRICES
 from node.cli.agents.old_row import with_node
 from node.cli.agents.rules import OWN_FILES
 from node.cli.client import call
 from node.cli.console import Console
-from node.cli.imports.claudectl_files import FILE_BYTES_MAX, OldLesson, lessons_untrusted, price_lines
+from node.cli.imports.claudectl_files import (
+    FILE_BYTES_MAX,
+    OldLesson,
+    lessons_untrusted,
+    price_lines,
+    project_names,
+)
 from node.cli.imports.plan import Item, Plan, rule_item, setting_item
 from node.cli.node.offline_change import open_change
 from node.config.file import read_keys
+from node.gate.learned import lesson_lines
 from node.gate.rules.claudectl_import import Part, convert_untrusted
+from node.gate.rules.grammar import InvalidRule, format_rule
 from node.home.lock import lock_holder
 from node.roles.address import check_not_reserved, parse_role_untrusted
 from node.system.files import read_plain
@@ -35,7 +48,17 @@ ROLES_MAX = 200
 """Roles that are read; further ones are named as skipped."""
 PROJECTS_MAX = 200
 """Projects whose preferences are read; further ones are named as skipped."""
-_MODES = {"gate-mode": ("gate.mode", {"on": "advise", "off": "off", "auto": "auto"}), "insights-mode": ("gate.insights", {"on": "on", "off": "off"})}
+ROLES_MS = 5_000
+"""Milliseconds for reading the roles; then they are skipped."""
+LESSONS_MAX = 5_000
+"""Entries of all files together; the files after the one that reaches this are skipped."""
+_MODES = {
+    "gate-mode": ("gate.mode", {"on": "advise", "off": "off", "auto": "auto"}),
+    "insights-mode": ("gate.insights", {"on": "on", "off": "off"}),
+    "heuristic-mode": ("danger", {"off": "ask", **dict.fromkeys(("conservative", "balanced", "aggressive"), "deny")}),
+}
+_SUBJECTS = {"setting": r"(\S+) = ", "role": r"(.+) are \S+\Z", "lesson": r"(?:approve|deny) (.+)"}
+"""By kind, the part of an item's text that says what it decides about."""
 _ADVICE = 'rules match words, where claudectl matched any text; try a call: hivemesh rules test Bash "COMMAND"'
 
 Listing = Callable[[str], Any]
@@ -53,11 +76,11 @@ def plan(arguments: argparse.Namespace, console: Console) -> Plan:
     Raises:
         Usage: There is none, or a settings file is invalid.
     """
-    listed: Listing = cache(partial(_listed, console))
+    listed: Listing = cache(partial(_listed, console, not arguments.dry_run))
     folder = Path(os.path.expanduser(FOLDER))
     readers: dict[Path, Callable[[Path], list[Item]]] = {}
     if arguments.file is not None:
-        is_toml = arguments.file.endswith(".toml")
+        is_toml = arguments.file.lower().endswith(".toml")
         readers[Path(os.path.expanduser(arguments.file))] = partial(_settings, console) if is_toml else partial(_lessons, console, listed, None, "")
     else:
         # The mode that was switched last wins over the settings, so it comes first.
@@ -66,31 +89,57 @@ def plan(arguments: argparse.Namespace, console: Console) -> Plan:
         readers[folder / "bus/bus.db"] = partial(_roles, console, listed)
         own = (read_plain(folder / "relay/identity", 256, follow=True) or os.uname().nodename.encode()).decode(errors="replace").strip()
         readers[folder / "brain/preferences.json"] = partial(_lessons, console, listed, own, "")
-        for number, path in enumerate(sorted(folder.glob("brain/preferences/*.json"))):
-            readers[path] = partial(_lessons, console, listed, own, path.stem) if number < PROJECTS_MAX else _one_too_many
+        paths = sorted(folder.glob("brain/preferences/*.json"))
+        names = project_names(read_plain(folder / "brain/decisions.jsonl", FILE_BYTES_MAX, follow=True) or b"") if paths else {}
+        readers |= {path: partial(_lessons, console, listed, own, names.get(path.stem, path.stem)) for path in paths[:PROJECTS_MAX]}
+        readers |= dict.fromkeys(paths[PROJECTS_MAX:][:1], _one_too_many)
         readers[folder / "hive/knowledge.jsonl"] = partial(_lessons, console, listed, own, "")
-    files = [path for path in readers if os.path.exists(path)]
+    files = [path for path in readers if os.path.lexists(path) and (arguments.file is None or os.path.isfile(path))]
     if not files:
         missing = f"there is no file {arguments.file}" if arguments.file is not None else f"neither {OWN_FILES[0]} nor {FOLDER} has anything of claudectl"
         raise Usage(missing, hint="name a file: hivemesh import claudectl FILE")
-    items = _one_for_each_setting([item for path in files for item in readers[path](path)])
+    items: list[Item] = []
+    for path in files:
+        if not os.path.isfile(path):
+            items.append(Item("file", path.name, note="it is no ordinary file, or a link to none"))
+        elif len(items) >= LESSONS_MAX:
+            items.append(Item("file", path.name, note=f"{LESSONS_MAX} entries were read before it; to read it alone, name it"))
+        else:
+            items += readers[path](path)
+    items = list(map(_without_secrets, _first_of_each(items)))
     return Plan(list(map(str, files)), items, _ADVICE if any(item.kind == "rule" and item.write for item in items) else "")
 
 
-def _listed(console: Console, verb: str) -> Any:
+def _listed(console: Console, may_start: bool, verb: str) -> Any:
+    """Start a node that has run before, since what it keeps must not be replaced unasked."""
+    if lock_holder(console.home) is None and console.home.identity_dir.exists():
+        if may_start:
+            with_node([], {}, console)
+        else:
+            console.note(f"the node is down, so its {'roles' if verb == 'role.list' else 'lessons'} are not compared")
     return [] if lock_holder(console.home) is None else call(console.home, verb, timeout_s=60)
 
 
 def _one_too_many(path: Path) -> list[Item]:
-    return [Item("lesson", path.name, note=f"only {PROJECTS_MAX} projects are read")]
+    return [Item("lesson", f"{path.name} and further files", note=f"only {PROJECTS_MAX} projects are read")]
 
 
-def _one_for_each_setting(items: list[Item]) -> list[Item]:
-    first: dict[str, Item] = {}
+def _first_of_each(items: list[Item]) -> list[Item]:
+    """Skip the items that would overwrite an earlier one, which a second import would then offer again."""
+    first: dict[tuple[str, str], Item] = {}
     for at, item in enumerate(items):
-        if item.kind == "setting" and item.text and (winner := first.setdefault(item.text.partition(" = ")[0], item)) is not item:
-            items[at] = Item("setting", item.origin, note=f"{winner.origin} sets the same")
+        found = item.kind in _SUBJECTS and re.match(_SUBJECTS[item.kind], item.text)
+        if found and (winner := first.setdefault((item.kind, found[1]), item)) is not item and (item.kind == "setting" or winner.text != item.text):
+            items[at] = Item(item.kind, item.origin, note=f"{winner.origin} sets the same" if item.kind == "setting" else f"{winner.origin} says otherwise")
     return items
+
+
+def _without_secrets(item: Item) -> Item:
+    """Hide secrets in what is listed. The question before a yes keeps the whole line, because nothing that runs may be hidden there."""
+    item = item._replace(origin=redact_secrets(item.origin), note=redact_secrets(item.note))
+    if item.kind != "rule" or (text := redact_secrets(item.text)) == item.text:
+        return item
+    return item._replace(text=text, command=item.command.partition(" rules add ")[0] + " rules add -" if item.command else "", question=item.question or item.text)
 
 
 def _mode(console: Console, path: Path) -> list[Item]:
@@ -146,13 +195,19 @@ def _price(console: Console, name: str, lines: list[str]) -> Item:
 
 
 def _roles(console: Console, listed: Listing, path: Path) -> list[Item]:
-    select = "SELECT substr(role, 1, 200), substr(cwd_selector, 1, 4096) FROM roles ORDER BY role LIMIT ?"
+    def select(database: Connection) -> list[Any]:
+        has_pid = any(re.search(r"\bpid\b", str(sql)) for (sql,) in database.execute("SELECT sql FROM sqlite_schema WHERE name = 'roles'"))
+        columns = f"substr(role, 1, 200), substr(cwd_selector, 1, 4096), {'pid IS NOT NULL' if has_pid else 0}"
+        return list(database.execute(f"SELECT {columns} FROM roles ORDER BY role LIMIT ?", (ROLES_MAX + 1,)))
+
     try:
-        rows = read_once(path, lambda database: list(database.execute(select, (ROLES_MAX + 1,))))
-    except (Damaged, OurFault, UnicodeError):
+        with closing(WholeFile(path, changing=True)) as file:
+            rows = file.read(select, time_ms_max=ROLES_MS)
+    except (Damaged, OurFault, Refused, UnicodeError):
         return [Item("role", path.name, note="its table of roles cannot be read")]
     more = [Item("role", "further roles", note=f"only {ROLES_MAX} are read")] if rows[ROLES_MAX:] else []
-    return [*(_role(console, listed, str(name), str(selector)) for name, selector in rows[:ROLES_MAX]), *more]
+    of_one = "it is one session's; type /role NAME there"
+    return [*(Item("role", f"role {str(name)[:40]}", note=of_one) if pid else _role(console, listed, str(name), str(selector)) for name, selector, pid in rows[:ROLES_MAX]), *more]
 
 
 def _role(console: Console, listed: Listing, name: str, selector: str) -> Item:
@@ -202,6 +257,9 @@ def _planned(console: Console, listed: Listing, own: str | None, found: list[Old
             yield Item("lesson", old.origin, note=error.message)
             continue
         topic = piece.topic
+        if old.conditions:
+            yield _conditional(console, old, statement, topic)
+            continue
         text = f"{statement.verdict} {topic.tool}({topic.pattern}) in {topic.scope}" if statement.verdict else f"tell agents in {topic.scope}: {piece.text}"
         stance = stances.get((topic.scope, topic.tool, topic.pattern))
         if stance and (stance == statement.verdict or not statement.verdict):
@@ -213,6 +271,20 @@ def _planned(console: Console, listed: Listing, own: str | None, found: list[Old
         words = [f"--{statement.verdict}", topic.tool, topic.pattern] if statement.verdict else ["--", piece.text]
         scope = [f"--{name}={value}" for name in ("project", "language") if (value := getattr(statement, name))]
         yield Item("lesson", old.origin, text, note, partial(_teach, console, statement), needs_yes, console.advice("hivemesh hive learn ") + shlex.join([*scope, *words]))
+
+
+def _conditional(console: Console, old: OldLesson, statement: Statement, topic: Topic) -> Item:
+    """Plan a rule, because a lesson has no conditions. A learned no asks, as the gate's own proposals with a condition do."""
+    lines = lesson_lines(topic, statement.verdict)
+    if lines and statement.verdict == "deny" and topic.tool == "Bash":
+        lines = [format_rule("ask", {"command": topic.pattern.removesuffix(" *")} | ({"project": topic.project} if topic.project else {}))]
+    if not lines:
+        return Item("lesson", old.origin, note="it has a condition, and no rule may cover such calls in its scope")
+    note = "a rule, which holds in every mode of the gate" + f"; from {old.peer}" * bool(old.peer)
+    try:
+        return rule_item(console, old.origin, " ".join([re.sub("^deny", "ask", lines[0]), *old.conditions]), note)
+    except InvalidRule as error:
+        return Item("lesson", old.origin, note=error.why)
 
 
 def _teach(console: Console, statement: Statement) -> None:
