@@ -109,7 +109,7 @@ def _sum_up(items: list[Item], states: list[str], console: Console) -> None:
         elif state == "off" and item.command:
             console.line(shown(f"{state:<8} {item.origin}; to switch it on: {item.command}"))
             if item.command.endswith(" -"):
-                console.line(f"{'':9}and paste the line, with its URL in place of ***")
+                console.line(f"{'':9}and paste the line, with its URL or secret in place of what is hidden")
     counts = Counter(states)
     console.line(", ".join(f"{counts[state]} {'to ask about' if state == 'ask' else state}" for state in _STATES if counts[state]) or "there is nothing to take over")
     console.flush()
