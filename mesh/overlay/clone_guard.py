@@ -238,17 +238,16 @@ class CloneGuard:
             nursery.start_soon(self._run_responses)
 
     async def _run_presences(self) -> None:
-        async for record in self._replica.presences:
-            me = self._replica.me
-            if record.author == me.node:
-                presence = read_untrusted(record)
-                foreign = presence is not None and presence.boot != self._boot
-                if foreign and version_ms(record.version) >= boot_start_ms(self._boot) + OVERLAP_MS_MIN:
-                    self._note(me.node)
-                continue
-            certified = self._replica.members_now.certificates.get(record.author)
-            if certified is not None:
-                self._take(record.author, self._witness.see(certified.public_key, record))
+        me = self._replica.me.node
+        async for records in self._replica.presences:
+            for record in records:
+                if record.author == me:
+                    presence = read_untrusted(record)
+                    foreign = presence is not None and presence.boot != self._boot
+                    if foreign and version_ms(record.version) >= boot_start_ms(self._boot) + OVERLAP_MS_MIN:
+                        self._note(me)
+                elif (certified := self._replica.members_now.certificates.get(record.author)) is not None:
+                    self._take(record.author, self._witness.see(certified.public_key, record))
 
     async def _run_responses(self) -> None:
         """When a clone of this machine was reported, publish a new presence record, once both have run long enough in parallel for it to prove the clone."""

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 from typing import Protocol
 
 import trio
@@ -39,6 +40,7 @@ from mesh.overlay.peer_selection import (
     choose,
     full_reason,
     named_untrusted,
+    shortlist,
     spread,
     surplus,
     with_room,
@@ -150,6 +152,7 @@ class DialScheduler:
         keep: Callable[[Link], Awaitable[None]],
     ) -> None:
         self._replica = replica
+        self._me = replica.me.node
         self._database = database
         self._initiators = initiators
         self._read_clock = read_clock
@@ -170,7 +173,7 @@ class DialScheduler:
         self._wanted_until_s: dict[NodeId, float] = {}
         self._proved: dict[NodeId, list[str]] = {}
         self._seed = int(draw() * 2**32) << 96 | int(draw() * 2**32) << 64 | int(draw() * 2**32) << 32 | int(draw() * 2**32)
-        self._order: tuple[frozenset[NodeId], list[NodeId]] = (frozenset(), [])
+        self._order: tuple[Sequence[NodeId], dict[NodeId, None]] = ((), {})
         self._connecting: set[object] = set()
         self._sighted: dict[str, tuple[str, ...]] = {}
         self.failures: dict[NodeId, MeshError] = {}
@@ -313,11 +316,30 @@ class DialScheduler:
             with trio.move_on_at(float("inf") if settled else next_tick(LOOK_S)):
                 await self._look_now.wait()
 
-    def _current(self) -> list[Member]:
-        """List the members that may be linked to; one with an expired certificate may still sync control records."""
-        here = [m for m in self._replica.members() if m.is_in]
+    def _current(self) -> Sequence[NodeId]:
+        """List the members that may be linked to, ascending; one with an expired certificate may still sync control records."""
+        ids = self._replica.member_ids()
         # Leave out old keys of a machine that has already connected with a newer one, even if the rotation record is still missing.
-        return [m for m in here if self._became.get(m.node) not in self._links]
+        old = {node for node, became in self._became.items() if became in self._links}
+        return [node for node in ids if node not in old] if old else ids
+
+    def _member(self, node: NodeId) -> Member:
+        member = self._replica.member(node)
+        assert member is not None, "a current member has a certificate"
+        return member
+
+    def _in_order(self, members: Sequence[NodeId]) -> Collection[NodeId]:
+        """Return the members in the random order in which this machine tries them."""
+        if self._order[0] is not members and self._order[0] != members:
+            self._order = (members, dict.fromkeys(spread(members, self._seed)))
+        return self._order[1].keys()
+
+    def _shortlist(self, members: Sequence[NodeId], facts: Callable[[NodeId], OtherMember]) -> list[OtherMember]:
+        """List the members that matter for the selection; those that a machine without room has named come first."""
+        order = self._in_order(members)
+        dialling = sorted(NodeId(what) for what in self._connecting if isinstance(what, bytes))
+        involved = [node for node in dict.fromkeys((*self._links, *self._wanted_until_s, *dialling)) if node in order]
+        return shortlist(self._me, members, chain((node for node in self._named if node in order), order), involved, facts)
 
     def _neighbours(self, now_s: float) -> dict[NodeId, Neighbour]:
         return {
@@ -331,33 +353,29 @@ class DialScheduler:
             if held.is_direct
         }
 
-    def _let_go(self, members: Collection[Member], links: Mapping[NodeId, Neighbour]) -> None:
-        for node in surplus(self._replica.me.node, [m.node for m in members], links):
+    def _let_go(self, members: Sequence[NodeId], links: Mapping[NodeId, Neighbour]) -> None:
+        for node in surplus(self._me, members, links):
             self._links[node].let_go(self.refusal(node))
 
     def refusal(self, asking: NodeId) -> str:
         """Make the reason for refusing a link for lack of room, with the ids of machines that have room."""
         now_s = self._read_clock().steady_s
-        members = self._current()
-        return full_reason(with_room(self._others(members, now_s), asking, self._links))
+        others = self._shortlist(self._current(), lambda node: self._facts(node, now_s))
+        return full_reason(with_room(others, asking, self._links))
 
-    def _others(self, members: Collection[Member], now_s: float) -> list[OtherMember]:
-        """List the members in the order in which this machine tries them, with the facts that the selection needs."""
-        by_node = {member.node: member for member in members}
-        if self._order[0] != by_node.keys():
-            self._order = (frozenset(by_node), spread(by_node, self._seed))
+    def _facts(self, node: NodeId, now_s: float) -> OtherMember:
+        """Gather what the selection needs to know of a member that is due."""
+        reachable = bool(self._addresses_of(node, now_s))
+        return OtherMember(node, reachable, True, reachable and self._member(node).state == "live", links_stated(self._replica.heard, node))
+
+    def _others(self, members: Sequence[NodeId], now_s: float) -> list[OtherMember]:
+        """List members in the order in which this machine tries them; of one that is not due, nothing else matters."""
         crowded = sum(held.is_direct for held in self._links.values()) >= CHOSEN_LINKS_MIN and not self._full.may_dial(None, now_s)
-        first = [node for node in self._named if node in by_node]
-        return [
-            OtherMember(
-                node,
-                bool(self._addresses_of(by_node[node], now_s)),
-                self._is_due(node, now_s, crowded=crowded),
-                by_node[node].state == "live",
-                links_stated(self._replica.heard, node),
-            )
-            for node in dict.fromkeys((*first, *self._order[1]))
-        ]
+
+        def facts(node: NodeId) -> OtherMember:
+            return self._facts(node, now_s) if self._is_due(node, now_s, crowded=crowded) else OtherMember(node, False, False, False, 0)
+
+        return self._shortlist(members, facts)
 
     def _is_due(self, node: NodeId, now_s: float, *, crowded: bool) -> bool:
         if not self._members.may_dial(node, now_s):
@@ -365,49 +383,48 @@ class DialScheduler:
         return node in self._wanted_until_s or (not crowded and self._full.may_dial(node, now_s))
 
     def _candidates(
-        self, members: Collection[Member], links: Mapping[NodeId, Neighbour], now_s: float
+        self, members: Sequence[NodeId], links: Mapping[NodeId, Neighbour], now_s: float
     ) -> list[tuple[object, tuple[str, ...], NodeId | None]]:
         """List what to connect to now: selected members first, then announcements on the local network without a known machine."""
-        by_node = {member.node: member for member in members}
         wanted = {node for node, until_s in self._wanted_until_s.items() if until_s > now_s}
-        chosen = choose(self._replica.me.node, self._others(members, now_s), links, self._connecting, wanted)
+        chosen = choose(self._me, self._others(members, now_s), links, self._connecting, wanted)
         found: list[tuple[object, tuple[str, ...], NodeId | None]] = [
-            (node, self._addresses_of(by_node[node], now_s), node) for node in chosen
+            (node, self._addresses_of(node, now_s), node) for node in chosen
         ]
         for addresses in self._unknown_sightings(members, links):
             if addresses not in self._connecting and self._sightings.may_dial(addresses, now_s):
                 found.append((addresses, addresses, None))
         return found
 
-    def _unknown_sightings(self, members: Collection[Member], links: Mapping[NodeId, Neighbour]) -> list[tuple[str, ...]]:
+    def _unknown_sightings(self, members: Sequence[NodeId], links: Mapping[NodeId, Neighbour]) -> list[tuple[str, ...]]:
         """List the announcements on the local network that do not belong to a linked machine."""
-        proved = {held.address for held in self._links.values()} | {
-            address for member in members if member.node in links for address in member.addresses
-        }
+        linked = [self._member(node) for node in links if self._sighted and node in self._in_order(members)]
+        proved = {held.address for held in self._links.values()} | {address for member in linked for address in member.addresses}
         return [addresses for addresses in self._sighted.values() if proved.isdisjoint(addresses)]
 
-    def _is_settled(self, members: Collection[Member], links: Mapping[NodeId, Neighbour]) -> bool:
+    def _is_settled(self, members: Sequence[NodeId], links: Mapping[NodeId, Neighbour]) -> bool:
         """Return whether no link is missing, even if every machine could be reached now; then only a change calls for another look."""
-        reachable = [OtherMember(member.node, dialable=True, due=True, live=True, links=0) for member in members]
-        missing = choose(self._replica.me.node, reachable, links, (), ())
+        reachable = self._shortlist(members, lambda node: OtherMember(node, dialable=True, due=True, live=True, links=0))
+        missing = choose(self._me, reachable, links, (), ())
         return not (missing or self._unknown_sightings(members, links))
 
-    def _addresses_of(self, member: Member, now_s: float) -> tuple[str, ...]:
-        proved, published = self._known_of(member)
+    def _addresses_of(self, node: NodeId, now_s: float) -> tuple[str, ...]:
+        proved, published = self._known_of(node)
+        public = bool(published) and self._member(node).mine
         stated = [
             address
             for address in published
             if address in proved
-            or (dialable(address, loopback=self._loopback, public=member.mine) and self._unproved.may_dial(address, now_s))
+            or (dialable(address, loopback=self._loopback, public=public) and self._unproved.may_dial(address, now_s))
         ]
         return tuple(dict.fromkeys((*proved[:2], *stated, *proved[2:])))[:ADDRESSES_MAX]
 
-    def _known_of(self, member: Member) -> tuple[list[str], list[str]]:
+    def _known_of(self, node: NodeId) -> tuple[list[str], list[str]]:
         """Return the addresses where a machine proved its key, and those it published, its earlier keys included."""
-        proved, stated = list(self._proved_of(member.node)), list(member.addresses)
-        for earlier in self._replica.members_now.lineage_of(member.node)[1:]:
-            heard = self._replica.heard.get(earlier)
-            proved += self._proved_of(earlier)
+        proved, stated = list[str](), list[str]()
+        for key in self._replica.members_now.lineage_of(node):
+            heard = self._replica.heard.get(key)
+            proved += self._proved_of(key)
             stated += [] if heard is None else heard.presence.addresses
         return proved, stated
 
@@ -443,7 +460,7 @@ class DialScheduler:
         Announced addresses were already checked when the announcement arrived.
         """
         member = None if expected is None else self._replica.member(expected)
-        proved = frozenset() if member is None else frozenset(self._known_of(member)[0])
+        proved = frozenset() if member is None else frozenset(self._known_of(member.node)[0])
         public = member is not None and member.mine
         return _MachinePolicy(self._unproved, self._allowance, self._read_clock, self._draw, proved, self._loopback, public, expected is None)
 

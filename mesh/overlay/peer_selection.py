@@ -15,7 +15,7 @@ from __future__ import annotations
 import re
 from base64 import b32decode
 from bisect import bisect_right
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from mesh.base.names import NodeId, base32
@@ -97,6 +97,34 @@ def successor(me: NodeId, nodes: Sequence[NodeId]) -> NodeId | None:
         nodes: The others, in ascending order.
     """
     return nodes[bisect_right(nodes, me) % len(nodes)] if nodes else None
+
+
+def shortlist(
+    me: NodeId, ring: Sequence[NodeId], order: Iterable[NodeId], involved: Collection[NodeId], facts: Callable[[NodeId], OtherMember]
+) -> list[OtherMember]:
+    """Gather the facts of only those members that can affect :func:`choose` and :func:`with_room`, which give the same for all members.
+
+    Args:
+        me: This machine.
+        ring: All other members that may be linked to, ascending.
+        order: The same, in the order of :func:`spread`; one may stand there twice.
+        involved: Those of them that are linked, being connected to, or needed by a command.
+        facts: Returns the facts of one.
+    """
+    found: dict[NodeId, OtherMember] = {}
+    good = 0
+    for node in (node for node in order if node not in found):
+        other = found[node] = facts(node)
+        good += node not in involved and other.dialable and other.due and other.live and other.links < DEGREE_MAX
+        if good > max(DIALLED_RANDOM, NAMED_MAX) and len(found) >= FULL_MESH_MAX:
+            break
+    at = bisect_right(ring, me)
+    for step in range(len(ring)):
+        node = ring[(at + step) % len(ring)]
+        other = found[node] = found.get(node) or facts(node)
+        if other.dialable and other.due:
+            break
+    return [*found.values(), *(facts(node) for node in involved if node not in found)]
 
 
 def choose(

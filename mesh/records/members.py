@@ -117,6 +117,7 @@ class Members:
         self._settle_owners()
         epochs = ((record, read_epoch(record.body)) for record in held if record.kind in (EPOCH, FLEET_EPOCH))
         self._epochs = [(record, commitment) for record, commitment in epochs if commitment is not None]
+        self._authors: dict[NodeId, Author] = {}
 
     def _take_certificate(self, record: Record) -> None:
         """Add one certificate.
@@ -428,11 +429,10 @@ class Members:
         """Look up the facts about a record's author that the admission check needs."""
         if node == self.root:
             return Author(self.genesis.root_key, Role(0), OwnerId(bytes(16)), root=True, expelled=False)
-        certified = self.certificates.get(node)
-        if certified is None:
-            return None
-        owner = nobody(node) if node in self.frozen else certified.owner
-        return Author(certified.public_key, certified.roles, owner, root=False, expelled=self.is_out(certified), until=self._until.get(node))
+        if node not in self._authors and (certified := self.certificates.get(node)) is not None:
+            owner = nobody(node) if node in self.frozen else certified.owner
+            self._authors[node] = Author(certified.public_key, certified.roles, owner, root=False, expelled=self.is_out(certified), until=self._until.get(node))
+        return self._authors.get(node)
 
     def chain_of(self, node: NodeId) -> tuple[bytes, ...]:
         """Return the certificates that a machine presents: its own, and its issuer's unless that is the root."""

@@ -5,8 +5,9 @@ It is informative only; rights are decided by certificates (``mesh.records.membe
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
-from dataclasses import replace
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import lru_cache
 
 from mesh.base.clock import Now
 from mesh.base.names import NodeId, OwnerId, clean_name
@@ -20,7 +21,22 @@ from mesh.records.presence import SeenPresence
 from mesh.records.record import Record
 
 CACHED_S = 0.25
+LARGE_MESH = 64
+CACHED_S_A_MEMBER = 0.004
+"""Beyond LARGE_MESH members, who is live is computed once in this time for each member, whatever presences arrive: 4 s
+at 1,000 members. The computation grows with the members, so its share of the processor stays the same."""
 JUST_JOINED_S = 300
+
+
+@dataclass(frozen=True, slots=True)
+class _Liveness:
+    """The states of the machines, and what they were computed from."""
+
+    members: Members
+    linked: frozenset[NodeId]
+    presences: int
+    until_s: float
+    states: dict[NodeId, str]
 
 
 class MemberDirectory:
@@ -47,14 +63,16 @@ class MemberDirectory:
         self._read_clock = read_clock
         self._linked = linked
         self._my_name = my_name
-        self._cached: tuple[frozenset[NodeId], float, dict[NodeId, str]] | None = None
+        self._cached: _Liveness | None = None
+        self._ids: tuple[Members | None, list[Certified], tuple[int, tuple[NodeId, ...]]] = (None, [], (0, ()))
         self.outage = presence.OutageDetector()
         self._newest: dict[NodeId, SeenPresence] = {}
         self._seen_ms: dict[NodeId, int] = {}
 
-    def forget_states(self) -> None:
-        """Drop the cached states, because records have changed."""
-        self._cached = None
+    def records_changed(self) -> None:
+        """Drop the cached states, unless the mesh is so large that they are computed by the clock."""
+        if len(self._current_members().certificates) <= LARGE_MESH:
+            self._cached = None
 
     def record_presence(self, record: Record, received_ms: int, at_s: float) -> None:
         """Apply an admitted presence record, with its time of arrival on the wall clock and on the steady clock."""
@@ -77,7 +95,7 @@ class MemberDirectory:
         if certified is None:
             return None
         now = self._read_clock()
-        return self._member(certified, self._states(now).get(node, "live"), now)
+        return self._member(certified, "live" if node in self._linked() else self._states(now).get(node, "live"), now)
 
     def is_expired(self, node: NodeId) -> bool:
         """Return whether a machine's state is ``expired``, without computing who is live, which takes long in a large mesh."""
@@ -96,16 +114,32 @@ class MemberDirectory:
         there = (c for c in others if not is_over(c, now.wall_ms // 1000))
         return sorted((self._member(c, states.get(c.node, "gone"), now) for c in there), key=lambda m: (m.name, m.node))
 
+    def member_ids(self) -> Sequence[NodeId]:
+        """List the ids of the other machines that still belong to the mesh, ascending; the same object until they change."""
+        members, now_s = self._current_members(), self._read_clock().wall_ms // 1000
+        known_for, ephemeral, (over, ids) = self._ids
+        if known_for is not members or over != sum(is_over(c, now_s) for c in ephemeral):
+            unseen = members.hidden | members.left | {self._own().node}
+            others = [c for node, c in members.certificates.items() if node not in unseen and not members.is_out(c)]
+            ephemeral, ids = [c for c in others if _is_ephemeral(c)], tuple(sorted(c.node for c in others if not is_over(c, now_s)))
+            self._ids = (members, ephemeral, (len(others) - len(ids), ids))
+        return ids
+
     def _states(self, now: Now) -> dict[NodeId, str]:
         """Compute every machine's state. The result is cached briefly, since one command asks for every member."""
-        linked = frozenset(self._linked())
-        if self._cached is None or self._cached[0] != linked or now.steady_s >= self._cached[1]:
-            members = self._current_members()
+        linked, members, cached = frozenset(self._linked()), self._current_members(), self._cached
+        if cached is None or cached.members is not members or now.steady_s >= cached.until_s or not self._is_close(cached, linked):
             # Ignore presences of machines that are out: they do not show that another machine is reachable.
             counted = [node for node, c in members.certificates.items() if not members.is_out(c) and node not in members.left]
             found = self.outage.judge(self._own().node, counted, linked, self._newest, now.steady_s)
-            self._cached = (linked, now.steady_s + CACHED_S, found)
-        return self._cached[2]
+            cached = self._cached = _Liveness(members, linked, len(self._newest), now.steady_s + max(CACHED_S, CACHED_S_A_MEMBER * len(counted)), found)
+        return cached.states
+
+    def _is_close(self, cached: _Liveness, linked: frozenset[NodeId]) -> bool:
+        """Return whether cached states still serve; in a large mesh they do unless this machine is just finding or losing the others."""
+        if len(cached.members.certificates) <= LARGE_MESH:
+            return cached.linked == linked
+        return bool(cached.linked) == bool(linked) and len(self._newest) <= 2 * cached.presences
 
     def _owner_of(self, certified: Certified) -> OwnerId:
         author = self._current_members().author(certified.node)
@@ -113,12 +147,14 @@ class MemberDirectory:
 
     def _member(self, certified: Certified, state: str, now: Now) -> Member:
         node, heard = certified.node, self._newest.get(certified.node)
-        linked = node in self._linked()
-        if state == "gone" and node not in self._seen_ms and now.wall_ms // 1000 - certified.not_before_s < JUST_JOINED_S:
+        linked, members = node in self._linked(), self._current_members()
+        if linked:
+            state = "live"
+        elif state == "gone" and node not in self._seen_ms and now.wall_ms // 1000 - certified.not_before_s < JUST_JOINED_S:
             state = "stale"  # It joined moments ago, and its first presence has not arrived yet.
-        if self._current_members().is_out(certified):
+        if members.is_out(certified):
             state = "expelled"
-        elif node in self._current_members().left:
+        elif node in members.left:
             state = "gone"
         elif certified.not_after_s is not None and now.wall_ms // 1000 > certified.not_after_s:
             state = "expired"
@@ -126,17 +162,17 @@ class MemberDirectory:
         return Member(
             node=node,
             public_key=certified.public_key,
-            name=certified.name if heard is None else clean_name(heard.presence.name, fallback=certified.name),
+            name=certified.name if heard is None else _clean_name(heard.presence.name, fallback=certified.name),
             owner=owner,
             owner_name=certified.owner_name,
             mine=owner == self._owner_of(self._own()),
-            roles=frozenset(role_names(certified.roles)),
+            roles=_roles(certified.roles),
             state=state,
             last_seen_ms=now.wall_ms if linked else self._seen_ms.get(node),
             linked=linked,
             addresses=() if heard is None else heard.presence.addresses,
             version=None if heard is None else heard.presence.software,
-            left=node in self._current_members().left,
+            left=node in members.left,
             clusters=() if heard is None else heard.presence.clusters,
         )
 
@@ -151,7 +187,18 @@ class MemberDirectory:
         return None if heard is None else heard.presence.boot
 
 
+_clean_name = lru_cache(maxsize=8192)(clean_name)
+
+
+@lru_cache(maxsize=256)
+def _roles(roles: int) -> frozenset[str]:
+    return frozenset(role_names(roles))
+
+
+def _is_ephemeral(certified: Certified) -> bool:
+    return certified.not_after_s is not None and certified.not_after_s - certified.not_before_s <= LIFE_S_MAX
+
+
 def is_over(certified: Certified, now_s: int) -> bool:
     """Return whether a machine was invited for a limited time only, and that time is over."""
-    end_s = certified.not_after_s
-    return end_s is not None and now_s > end_s and end_s - certified.not_before_s <= LIFE_S_MAX
+    return certified.not_after_s is not None and now_s > certified.not_after_s and _is_ephemeral(certified)

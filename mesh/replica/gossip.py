@@ -5,7 +5,7 @@ All classes are pure. A node has one of each, shared by its links; a link is rep
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 
@@ -31,7 +31,11 @@ PATIENCE_S = 5.0
 STATUS_S_MIN = 0.25
 """The shortest time between two updates of one session record that are sent to peers."""
 REPEATS_S = 1.0
-"""Time for which the names of repeated presence records are collected before they are sent together."""
+"""Time for which the names of presence records are collected before they are sent together."""
+PRESENCES_AT_ONCE_MAX = 16
+"""Maximum number of changed presences of other machines within FLOOD_S that are forwarded at once; while more arrive,
+only their names are collected."""
+FLOOD_S = 2 * REPEATS_S
 HELD_BACK_MAX = 4096
 """Maximum number of records that may wait to be sent; beyond that the oldest is sent at once."""
 INDEX_S = 40.0
@@ -212,15 +216,18 @@ class Outbox:
 
     Large records are only named, except control records, which must not be delayed by a round trip. A presence of
     another machine that repeats its last one is only named too: in a large mesh most records are of this kind. It is
-    then sent once per machine, not once per link, and the names of one second are sent together.
+    then sent once per machine, not once per link, and the names of one second are sent together. So are changed presences
+    when very many arrive, as after a power cut; otherwise each would cross every link in a message of its own.
     """
 
     def __init__(self) -> None:
         self._sent_s: dict[tuple[bytes, int, bytes], float] = {}
         self._held: dict[tuple[bytes, int, bytes], tuple[Record, NodeId | None]] = {}
         self._last_bodies: dict[bytes, bytes] = {}
-        self._repeats: list[tuple[Record, NodeId | None]] = []
-        self._repeats_since_s = 0.0
+        self._collected: dict[bytes, tuple[Record, NodeId]] = {}
+        self._collected_since_s: float | None = None
+        self._collected_can_wait = True
+        self._changed_s: deque[float] = deque(maxlen=PRESENCES_AT_ONCE_MAX)
 
     def take(self, records: Sequence[Record], source: NodeId | None, now_s: float) -> NewRecords:
         """Divide new records into those that peers get at once and those of which they get only the names; an update that follows another too soon is held back."""
@@ -230,9 +237,7 @@ class Outbox:
             if rule_of(record.kind).category is Category.INVENTORY and self._holds_back(record, source, now_s):
                 continue
             repeats = self._only_repeats(record)
-            if repeats and source is not None and len(self._repeats) < HELD_BACK_MAX:
-                self._repeats_since_s = self._repeats_since_s if self._repeats else now_s
-                self._repeats.append((record, source))
+            if record.kind == PRESENCE and source is not None and self._collects(record, source, now_s, repeats=repeats):
                 continue
             now.append(record)
             can_wait = can_wait and repeats
@@ -246,17 +251,34 @@ class Outbox:
             record, source = self._held.pop(register)
             self._sent_s[register] = now_s
             out.append(self._sorted([record], source))
-        if self._repeats and now_s - self._repeats_since_s >= REPEATS_S:
-            out += [NewRecords((), (record,), source, can_wait=True) for record, source in self._repeats]
-            self._repeats = []
+        if self._collected_since_s is not None and now_s - self._collected_since_s >= REPEATS_S:
+            by_source: dict[NodeId, list[Record]] = {}
+            for record, sender in self._collected.values():
+                by_source.setdefault(sender, []).append(record)
+            out += [NewRecords((), tuple(named), sender, self._collected_can_wait) for sender, named in by_source.items()]
+            self._collected, self._collected_since_s = {}, None
         return out
 
     def wait_s(self, now_s: float) -> float:
         """Return in how many seconds to call :meth:`due`; infinite if no new record is held back."""
         due_s = [self._sent_s.get(register, 0.0) + STATUS_S_MIN for register in self._held]
-        if self._repeats:
-            due_s.append(self._repeats_since_s + REPEATS_S)
+        if self._collected_since_s is not None:
+            due_s.append(self._collected_since_s + REPEATS_S)
         return max(0.0, min(due_s, default=float("inf")) - now_s)
+
+    def _collects(self, presence: Record, source: NodeId, now_s: float, *, repeats: bool) -> bool:
+        """Keep the name of another machine's presence for later, unless it is to be forwarded now. Only a machine's newest is named."""
+        self._collected.pop(presence.author, None)
+        flooded = len(self._changed_s) == PRESENCES_AT_ONCE_MAX and now_s - self._changed_s[0] < FLOOD_S
+        if not repeats:
+            self._changed_s.append(now_s)
+        if not (repeats or flooded) or len(self._collected) >= HELD_BACK_MAX:
+            return False
+        if self._collected_since_s is None:
+            self._collected_since_s, self._collected_can_wait = now_s, True
+        self._collected[presence.author] = (presence, source)
+        self._collected_can_wait = self._collected_can_wait and repeats
+        return True
 
     def _holds_back(self, record: Record, source: NodeId | None, now_s: float) -> bool:
         register = record.register

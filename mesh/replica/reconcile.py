@@ -475,12 +475,12 @@ class Reconciler:
         if (progress := self._progress.get(category)) and len(progress.awaited) < OFFERED_MAX:
             progress.awaited.update(names)
 
-    def on_arrived(self, name: bytes) -> None:
-        """Note that a missing record has arrived, from this peer or another one."""
-        self._awaited.discard(name)
+    def on_arrived(self, *names: bytes) -> None:
+        """Note that missing records have arrived, from this peer or another one."""
+        self._awaited.difference_update(names)
         for progress in self._progress.values():
-            progress.awaited.discard(name)
-            progress.overdue.discard(name)
+            progress.awaited.difference_update(names)
+            progress.overdue.difference_update(names)
 
     def on_wanted(self, names: Iterable[bytes]) -> None:
         """Forget refusals of records that the peer requests: it no longer has them, so they must not count as present."""

@@ -41,7 +41,7 @@ PUSHES_WAITING_MAX = 1024
 """Maximum number of batches of new records that may wait to be sent to peers; beyond
 that, storing another one waits."""
 PRESENCES_WAITING_MAX = 256
-"""Maximum number of presence records that may wait to be checked for clones; a further one is not checked."""
+"""Maximum number of batches of presence records that may wait to be checked for clones; a further one is not checked."""
 SWEEP_S = 60.0
 """Interval at which expired records are deleted."""
 JUDGED_AT_ONCE = 32
@@ -127,7 +127,7 @@ class Replica:
         self._watchers = KindWatchers()
         self._revisions: Counter[tuple[int, NodeId]] = Counter()
         self._common_revision = 0
-        self._presence_in, self.presences = trio.open_memory_channel[Record](PRESENCES_WAITING_MAX)
+        self._presence_in, self.presences = trio.open_memory_channel[list[Record]](PRESENCES_WAITING_MAX)
         self._push_in, self.pushed = trio.open_memory_channel[Push](PUSHES_WAITING_MAX)
         self.members_now = self._compute_members()
         self._own_held = self.members_now.certificates.get(identity.node_id)
@@ -160,6 +160,10 @@ class Replica:
     def members(self) -> list[Member]:
         """List every other machine, by name; without ephemeral machines whose time is over."""
         return self._directory.members()
+
+    def member_ids(self) -> Sequence[NodeId]:
+        """List the ids of the other machines that still belong to the mesh, ascending; the same object until they change."""
+        return self._directory.member_ids()
 
     @property
     def heard(self) -> Mapping[NodeId, SeenPresence]:
@@ -194,12 +198,8 @@ class Replica:
 
     def _peers_ms(self, now: Now) -> int | None:
         """Return the median of the linked machines' clocks; None without a link."""
-        linked = self._linked()
-        peers_ms = [
-            version_ms(heard.version) + int(1000 * (now.steady_s - heard.at_s))
-            for node, heard in self.heard.items()
-            if node in linked
-        ]
+        heard = [self.heard[node] for node in self._linked() if node in self.heard]
+        peers_ms = [version_ms(one.version) + int(1000 * (now.steady_s - one.at_s)) for one in heard]
         return int(statistics.median(peers_ms)) if peers_ms else None
 
     def presence_lead_ms(self, node: NodeId, since_s: float) -> int | None:
@@ -412,7 +412,7 @@ class Replica:
 
     def _changed(self, records: Sequence[Record]) -> None:
         """Apply changed records: update the members and presences, and notify watchers."""
-        self._directory.forget_states()
+        self._directory.records_changed()
         now = self._read_clock()
         if any(rule_of(r.kind).category is Category.CONTROL for r in records):
             self.members_now = self._compute_members()
@@ -423,9 +423,9 @@ class Replica:
             self._revisions[quota_group(record.kind), record.author] += 1
             if record.kind == PRESENCE and record.author != self._identity.node_id:
                 self._directory.record_presence(record, now.wall_ms, now.steady_s)
-            if record.kind == PRESENCE:
-                with suppress(trio.WouldBlock):
-                    self._presence_in.send_nowait(record)
+        if presences := [record for record in records if record.kind == PRESENCE]:
+            with suppress(trio.WouldBlock):
+                self._presence_in.send_nowait(presences)
         self.wake({record.kind for record in records})
 
     def wake(self, changed: Collection[int]) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Any
+from typing import Any, Literal
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.db import Connection
@@ -87,20 +87,21 @@ def put_records(connection: Connection, records: Iterable[Record], now_ms: int) 
         Those that changed the store, in order. Left out are records of which the store had this or a greater version, and
         those whose author's quota is full of greater versions.
     """
-    merged = [record for record in records if _merge(connection, record, now_ms)]
-    groups = dict.fromkeys((record.author, quota_group(record.kind)) for record in merged)
+    outcomes = [(record, _merge(connection, record, now_ms)) for record in records]
+    merged = [record for record, outcome in outcomes if outcome != "ignored"]
+    groups = dict.fromkeys((record.author, quota_group(record.kind)) for record, outcome in outcomes if outcome == "added")
     # The quotas are applied once at the end: a record beyond its quota stays beyond it, whatever is merged later.
     over = {group for group in groups if _drop_over_quota(connection, *group)}
     return [record for record in merged if (record.author, quota_group(record.kind)) not in over or _is_stored(connection, record)]
 
 
-def _merge(connection: Connection, record: Record, now_ms: int) -> bool:
-    """Store a record in place of a lesser version of it; False if the store has this or a greater one."""
+def _merge(connection: Connection, record: Record, now_ms: int) -> Literal["added", "replaced", "ignored"]:
+    """Store a record in place of a lesser version of it; it is ignored if the store has this or a greater one."""
     register = (record.author, record.kind, record.key)
     row = connection.execute("SELECT version, id FROM record WHERE author=? AND kind=? AND key=?", register).fetchone()
     if row is not None:
         if (row[0], row[1]) >= record.order:
-            return False
+            return "ignored"
         connection.execute("DELETE FROM record WHERE author=? AND kind=? AND key=?", register)
     rule = rule_of(record.kind)
     connection.execute(
@@ -118,16 +119,18 @@ def _merge(connection: Connection, record: Record, now_ms: int) -> bool:
             record.wire,
         ),
     )
-    return True
+    return "added" if row is None else "replaced"
 
 
 def _drop_over_quota(connection: Connection, author: NodeId, group: int) -> bool:
     """Delete an author's records of one group beyond their quota, those with the least versions; returns whether there were any."""
-    connection.execute(
-        "DELETE FROM record WHERE id IN (SELECT id FROM record WHERE author=? AND quota_group=? ORDER BY version DESC, id DESC LIMIT -1 OFFSET ?)",
+    over = connection.execute(
+        "SELECT id FROM record WHERE author=? AND quota_group=? ORDER BY version DESC, id DESC LIMIT -1 OFFSET ?",
         (author, group, rule_of(group).quota),
-    )
-    return connection.changes() > 0
+    ).fetchall()
+    if over:
+        connection.executemany("DELETE FROM record WHERE id=?", over)
+    return bool(over)
 
 
 def _is_stored(connection: Connection, record: Record) -> bool:

@@ -162,12 +162,13 @@ class RecordSync:
         self._something_wanted.set()
         return self.wants.announced(exchange, names, self.read_clock().steady_s)
 
-    def arrived(self, name: bytes) -> object:
-        """Note that a missing record arrived over any link; returns the :class:`PeerSync` that had requested it, if any."""
-        asked = self.wants.asked(name)
+    def arrived(self, names: Sequence[bytes], over: PeerSync) -> set[bytes]:
+        """Note that records arrived over a link; returns the names of those that were requested from it."""
+        asked, now_s = {name for name in names if self.wants.asked(name) is over}, self.read_clock().steady_s
         for exchange in self.open:
-            exchange.note_arrived(name)
-        self.ask(self.wants.arrived(name, self.read_clock().steady_s))
+            exchange.note_arrived(names)
+        for name in names:
+            self.ask(self.wants.arrived(name, now_s))
         return asked
 
     def ask(self, asks: Iterable[tuple[object, Sequence[bytes]]]) -> None:
@@ -440,9 +441,9 @@ class PeerSync:
                 log.debug("new records were not sent to %s now; the next comparison of stores finds them", suffix(self.link.peer))
                 return
 
-    def note_arrived(self, name: bytes) -> None:
-        """Note that a missing record has arrived, over this link or another one."""
-        self._reconciler.on_arrived(name)
+    def note_arrived(self, names: Sequence[bytes]) -> None:
+        """Note that records have arrived, over this link or another one."""
+        self._reconciler.on_arrived(*names)
         self._note_settled()
 
     async def _take(self, records: Sequence[bytes]) -> None:
@@ -456,9 +457,9 @@ class PeerSync:
             # Keep the link, which runs and presence need too; a later comparison requests these records again.
             log.error("records from a link could not be stored: %s", fault.message)
             return
-        asked_here = {record.record_id for record in taken.arrived if self._shared.arrived(record.record_id[:NAME_BYTES]) is self}
+        asked_here = self._shared.arrived([record.record_id[:NAME_BYTES] for record in taken.arrived], self)
         for refusal in taken.refused:
-            if refusal.record.record_id in asked_here:
+            if refusal.record.record_id[:NAME_BYTES] in asked_here:
                 self._refuse(refusal.record, refusal.until_ms)
         self._forged += taken.forged
         if self._forged > FORGED_MAX:

@@ -13,12 +13,13 @@ import logging
 import os
 import random
 import statistics
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, TextIO
 
 import trio
 
@@ -51,6 +52,7 @@ from tests.sim.plan import Plan
 from tests.sim.world import World
 
 LOOK_S = 5.0
+TIDY_S = 60.0
 IDLE_S = 40.0
 """A presence period of 1,000 members."""
 CALM_S = 15.0
@@ -98,18 +100,27 @@ class BigWorld(World):
             await self._measure()
             self._nursery.cancel_scope.cancel()
 
+    def _presences(self) -> float:
+        return statistics.mean(len(machine.replica.heard) for machine in self.machines)
+
     async def _end_at_budget(self) -> None:
-        while time.process_time() - self._began_s < self._cpu_s_max:  # noqa: ASYNC110
+        tidied_s = time.process_time()
+        while time.process_time() - self._began_s < self._cpu_s_max:
             await trio.sleep(0.02)
-        heard = statistics.mean(len(machine.replica.heard) for machine in self.machines)
-        self._say(f"NOT FINISHED, a node has {heard:.0f} presences")
+            if time.process_time() - tidied_s > TIDY_S:
+                tidied_s = time.process_time()
+                gc.collect()
+                gc.freeze()  # Otherwise each collection reads the objects of all nodes.
+                self._say(f"running, a node has {self._presences():.0f} presences", file=sys.stderr)
+        self._say(f"NOT FINISHED, a node has {self._presences():.0f} presences")
         self._nursery.cancel_scope.cancel()
 
-    def _say(self, text: str) -> None:
+    def _say(self, text: str, file: TextIO = sys.stdout) -> None:
         sent = statistics.mean(machine.station.sent_bytes for machine in self.machines)
         print(
             f"  {len(self.machines):5} nodes at {trio.current_time():5.1f} s: {text} "
             f"[so far {sent / 1000:.0f} kB a node, {time.process_time() - self._began_s:.0f} s of processor, {resident_mb(os.getpid()):.0f} MB]",
+            file=file,
             flush=True,
         )
 

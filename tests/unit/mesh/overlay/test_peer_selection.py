@@ -24,6 +24,7 @@ from mesh.overlay.peer_selection import (
     full_reason,
     may_enter,
     named_untrusted,
+    shortlist,
     spread,
     successor,
     surplus,
@@ -53,6 +54,25 @@ def test_a_small_mesh_links_everybody_it_can():
     links = {OTHERS[0]: link(dialled=False)}
     assert set(choose(ME, others, links, {OTHERS[1]}, ())) == {o.node for o in others[2:] if o.dialable and o.due}
     assert surplus(ME, OTHERS[: FULL_MESH_MAX - 1], dict.fromkeys(OTHERS[: FULL_MESH_MAX - 1], link(dialled=False))) == []
+
+
+def test_the_shortlist_gives_the_same_choice_as_all_members():
+    for seed in range(400):
+        chance = random.Random(seed)
+        nodes, usable = OTHERS[: chance.choice((5, 11, 12, 20, 59))], chance.choice((0.1, 0.5, 0.95))
+        facts = {node: OtherMember(node, *(chance.random() < usable for _ in range(3)), chance.choice((4, DEGREE_MAX))) for node in nodes}
+        links = {node: link(dialled=chance.random() < 0.3) for node in chance.sample(nodes, chance.randrange(5))}
+        dialling, wanted, asking = chance.sample(nodes, chance.randrange(2)), chance.sample(nodes, chance.randrange(2)), chance.choice(nodes)
+        order = [*chance.sample(nodes, NAMED_MAX), *nodes]
+        everybody = [facts[node] for node in dict.fromkeys(order)]
+        few = shortlist(ME, sorted(nodes), order, {*links, *dialling, *wanted}, facts.__getitem__)
+        assert choose(ME, few, links, dialling, wanted) == choose(ME, everybody, links, dialling, wanted), seed
+        assert with_room(few, asking, links) == with_room(everybody, asking, links), seed
+
+
+def test_the_shortlist_does_not_grow_with_the_mesh():
+    me, *nodes = ids(1000)
+    assert len(shortlist(me, sorted(nodes), nodes, (), other)) <= FULL_MESH_MAX + 1
 
 
 def test_in_a_large_mesh_a_machine_connects_to_three_others_and_its_successor():

@@ -7,8 +7,8 @@ from mesh.base.names import NodeId
 from mesh.records import kinds
 from mesh.records.certificates import Expulsion, LeavingBody
 from mesh.records.kinds import DAY_MS, Role
-from mesh.replica.directory import JUST_JOINED_S
-from tests.fakes.meshes import NOW
+from mesh.replica.directory import CACHED_S_A_MEMBER, JUST_JOINED_S, LARGE_MESH
+from tests.fakes.meshes import NOW, Machine
 from tests.fakes.replicas import Cast
 
 
@@ -107,3 +107,40 @@ async def test_a_new_member_is_stale_until_its_presence_is_due(cast: Cast):
         node.pass_s(1)
         member = next(m for m in node.replica.members() if m.node == cast.viewer.node)
         assert member.state == state, age_s
+
+
+async def test_the_ids_of_the_members_follow_leaving_expulsion_and_the_end_of_a_short_stay(cast: Cast):
+    guest = cast.mesh.machine("guest", not_after_s=cast.mesh.now_s + 3600)
+    node = cast.node()
+    ids = node.replica.member_ids()
+    assert list(ids) == sorted(m.node for m in (cast.mini, cast.bens, cast.viewer, guest))
+    await node.take(cast.presence(cast.mini, []))
+    assert node.replica.member_ids() is ids
+    await node.take(
+        cast.mesh.sign(cast.mini, kinds.LEAVING, b"", encode(LeavingBody(5))),
+        cast.mesh.sign(cast.mesh.founder, kinds.EXPULSION, cast.viewer.node, encode(Expulsion(cast.viewer.node, ()))),
+    )
+    for jump_s, there in ((0, (cast.bens, guest)), (4000, (cast.bens,)), (-4000, (cast.bens, guest))):
+        node.jump_ms(1000 * jump_s)
+        assert list(node.replica.member_ids()) == sorted(m.node for m in there) == sorted(m.node for m in node.replica.members() if m.is_in)
+
+
+async def test_in_a_large_mesh_liveness_follows_the_clock_but_links_and_expulsions_count_at_once(cast: Cast):
+    far, *more = (cast.mesh.machine(f"m{n}") for n in range(LARGE_MESH))
+    node = cast.node()
+
+    def states(*machines: Machine) -> list[str]:
+        listed = {m.node: m.state for m in node.replica.members()}
+        return [listed[machine.node] for machine in machines]
+
+    node.linked = {cast.mini.node}
+    assert states(cast.mini, far) != ["live", "live"]
+    await node.take(cast.presence(cast.mini, [far.node]), cast.presence(far, [cast.mini.node]))
+    assert states(far) == ["live"], "the first presences after a start"
+    await node.take(cast.presence(cast.mini, []), cast.presence(far, []))
+    node.linked = {cast.mini.node, more[0].node}
+    assert states(far, more[0]) == ["live", "live"]
+    node.pass_s(2 * CACHED_S_A_MEMBER * LARGE_MESH)
+    assert states(far) == ["stale"]
+    await node.take(cast.mesh.sign(cast.mesh.founder, kinds.EXPULSION, cast.mini.node, encode(Expulsion(cast.mini.node, ()))))
+    assert states(cast.mini) == ["expelled"]

@@ -16,6 +16,7 @@ from mesh.replica.gossip import (
     ANNOUNCED_MAX,
     CUT_COST,
     EAGER_BYTES_MAX,
+    FLOOD_S,
     HELD_BACK_MAX,
     HOLDERS_MAX,
     INDEX_FREE_MAX,
@@ -24,6 +25,7 @@ from mesh.replica.gossip import (
     OUTSTANDING_MAX,
     PATIENCE_S,
     PEERS_COUNTED_MAX,
+    PRESENCES_AT_ONCE_MAX,
     REPEATS_S,
     RETRY_S,
     STATUS_S_MIN,
@@ -189,12 +191,22 @@ def test_a_repeated_presence_of_another_machine_is_only_named():
     assert [outbox.take([r], PEER, n / 10).eager != () for n, r in enumerate(said)] == [True, False, False, True]
     assert outbox.due(REPEATS_S) == []
     assert outbox.wait_s(REPEATS_S) == pytest.approx(0.1)
-    names = [NewRecords((), (r,), PEER, can_wait=True) for r in said[1:3]]
-    assert outbox.due(0.1 + REPEATS_S) == names, "the names of a second together"
+    assert outbox.due(0.1 + REPEATS_S) == [], "nobody could request what a newer presence has replaced"
+    again = [record(PRESENCE, version=n, body=b"new") for n in (5, 6)]
+    assert not any(outbox.take([r], PEER, 2.0).eager for r in again)
+    assert outbox.due(2.0 + REPEATS_S) == [NewRecords((), (again[1],), PEER, can_wait=True)]
     assert outbox.wait_s(REPEATS_S) == math.inf
     own = [outbox.take([record(PRESENCE, version=n, body=b"same")], None, n) for n in range(3)]
     assert all(spread.eager for spread in own), "of this machine it goes to every link"
     assert [spread.can_wait for spread in own] == [False, True, True]
+
+
+def test_a_flood_of_changed_presences_is_named_together_without_waiting_for_a_ping():
+    outbox, flood = Outbox(), [record(PRESENCE, author=n) for n in range(100)]
+    assert [r for one in flood for r in outbox.take([one], PEER, 0.0).eager] == flood[:PRESENCES_AT_ONCE_MAX]
+    assert outbox.take([record(PRESENCE, author=200)], None, 0.0).eager, "this machine's own never waits"
+    assert outbox.due(REPEATS_S) == [NewRecords((), tuple(flood[PRESENCES_AT_ONCE_MAX:]), PEER, can_wait=False)]
+    assert outbox.take([record(PRESENCE, author=201)], PEER, FLOOD_S).eager, "the flood is over"
 
 
 def test_a_constantly_changing_status_is_sent_four_times_a_second_with_its_newest_value():
@@ -234,7 +246,7 @@ def test_held_back_records_are_limited():
         outbox.take([Record(PRESENCE, NodeId(n.to_bytes(16, "big")), b"", 1, b"", bytes(32), b"")], PEER, 1)
         outbox.take([Record(PRESENCE, NodeId(n.to_bytes(16, "big")), b"", 2, b"", bytes(32), b"")], PEER, 1)
     assert len(outbox._last_bodies) <= HELD_BACK_MAX
-    assert len(outbox._repeats) <= HELD_BACK_MAX
+    assert len(outbox._collected) <= HELD_BACK_MAX
     assert len(outbox._sent_s) <= HELD_BACK_MAX
 
 
