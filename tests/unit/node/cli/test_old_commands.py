@@ -137,7 +137,7 @@ def test_own_lines_are_not_translated_and_old_ones_are_not_in_the_help(served):
 
 @pytest.mark.parametrize("name", ["ANTHREX_SOCKET", "ANTHREX_DATA_DIR"])
 def test_home_wins_over_the_variables_of_anthrex(served, name):
-    ran = call_here(served[0], "anthrex", "daemon", "status", environ={name: "debug"})
+    ran = call_here(served[0], "--home", str(served[0]), "anthrex", "daemon", "status", environ={name: "debug"})
     assert ran.code == 0
     assert "with --home, ANTHREX_SOCKET and ANTHREX_DATA_DIR have no effect" in ran.err
 
