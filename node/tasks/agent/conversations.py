@@ -130,7 +130,7 @@ def earlier_usage(context: TaskContext, task: Task) -> AgentReport:
 def link_earlier_trees(context: TaskContext, task: Task) -> list[str]:
     """Link the directories in which the agent worked earlier to the task's tree, since the conversation contains their paths.
 
-    Only needed without a sandbox: in a sandbox the tree has the same path in all tasks.
+    Only needed without mounts, with which the tree has the same path in all tasks.
 
     Returns:
         The paths that lead to the task's tree now.

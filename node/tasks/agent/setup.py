@@ -341,7 +341,7 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
         login = dataclasses.replace(login, env={**login.env, KNOWN[spec.agent].address: proxy.inside})
     before = earlier_task(context, task)
     resume = restore_conversation(context, before, Path(env["HOME"])) if before else ""
-    trees = link_earlier_trees(context, task) if context.sandbox == "none" else []
+    trees = [] if context.has_mounts else link_earlier_trees(context, task)
     if (step := task.spec.step) is not None:
         rules = STEP_RULES if context.sandbox != "none" or step.read_only else ()
         spec, trees = dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n$HOME is {inside_home}.", rules=rules), [*trees, inside_home]
@@ -352,7 +352,7 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
     files, gate = home_files(spec, memories, wait_s, trees), build_task_gate(context, task, spec.agent, inside_home, start, wait_s)
     if gate.tools and spec.caller:
         spec = dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n{CALLER_NOTE}")
-    found = build_agent_setup(spec, program, login, files, env, start, gate=gate, sandboxed=context.sandbox != "none", resume=resume)
+    found = build_agent_setup(spec, program, login, files, env, start, gate=gate, sandboxed=context.sandbox != "none", resume=resume, own_tmp=context.has_mounts)
     if step is not None and spec.agent == CODEX and context.sandbox == "none":
         # In its own sandbox Codex could write neither its letters nor a commit.
         at, more = found.argv.index(b"--cd"), (inside_home, str(context.folder_of(task.key) / "repo"))
@@ -367,7 +367,7 @@ def has_credential_proxy(context: TaskContext, task: Task) -> bool:
 
 def build_agent_setup(
     spec: AgentSpec, program: AgentProgram, login: Login, files: Mapping[str, bytes], env: Mapping[str, str], cwd: str,
-    *, gate: TaskGate, sandboxed: bool, resume: str = "",
+    *, gate: TaskGate, sandboxed: bool, resume: str = "", own_tmp: bool = False,
 ) -> AgentSetup:  # fmt: skip
     """Write the files into a task's home and build the agent's command.
 
@@ -381,6 +381,7 @@ def build_agent_setup(
         gate: The gate before the agent's tool calls.
         sandboxed: Whether the task runs in a sandbox.
         resume: Id of the conversation to continue, which is in the home already; empty starts a new one.
+        own_tmp: The task has a ``/tmp`` of its own.
 
     Returns:
         The agent's setup.
@@ -390,7 +391,7 @@ def build_agent_setup(
     """
     known = KNOWN[spec.agent]
     _write(Path(env["HOME"]), {**files, **gate.files, **({f"{known.folder}/{known.login}": login.file} if login.file else {})}, known.folder)
-    more = {**environment_of(spec.agent, "/tmp" if sandboxed else env["TMPDIR"]), **login.env}
+    more = {**environment_of(spec.agent, "/tmp" if own_tmp else env["TMPDIR"]), **login.env}
     return AgentSetup(
         argv=command_of(spec, program.words, {**env, **more}, cwd, gate=gate.hook, sandboxed=sandboxed, resume=resume, tools=gate.tools),
         stdin=spec.prompt.encode(),

@@ -84,7 +84,7 @@ def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: s
         files |= {TOOLS_FILE: hook_start("TaskServer", "folder", _TOOLS_ENTRY).encode(), "run/.keep": b""}
         tools = TaskTools((PYTHON, "-I", "-S", f"{inside_home}/{GATE}/{TOOLS_FILE}"), {"type": "command", "command": f"{hook} Stop", "timeout": int(2 * wait_s)})
     own = f"{folder}/home/{GATE}"
-    python = python_binds(() if task.spec.step and task.spec.step.read_only else settings.sandbox_read, f"{own}/empty") if context.sandbox != "none" else []
+    python = python_binds(() if task.spec.step and task.spec.step.read_only else settings.sandbox_read, f"{own}/empty") if context.has_mounts else []
     return TaskGate(
         {"type": "command", "command": command, "timeout": int(2 * wait_s)},
         {f"{GATE}/{name}": data for name, data in files.items()},

@@ -286,7 +286,9 @@ class ProcessTree:
 
     def _signal_all(self, number: int) -> int:
         """Send a signal to all descendants and the command's process group, and return the number of descendants."""
-        found = descendants(os.getpid()) if LINUX else []
+        found = descendants(os.getpid())
+        if not self._in_bwrap and self.status is None and number in (_SIGHUP, _SIGTERM):
+            found = [pid for pid in found if pid != self._proxy]
         if self._in_bwrap and number in (_SIGHUP, _SIGTERM):
             # Spare the two processes of bwrap, since their end kills the whole sandbox at once, and the egress proxy.
             holders = {self.pid, self._proxy, *(pid for pid, parent in parents().items() if parent == self.pid)}

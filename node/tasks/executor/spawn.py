@@ -63,19 +63,18 @@ def spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: 
 
 def _spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int, on_tty: bool) -> tuple[int, int, int]:
     files = search(command.argv[0], os.fsencode(command.env.get("PATH", "")))
-    argv, sandbox = list(command.argv), command.sandbox
-    if sandbox is not None and not sandbox.seccomp:
-        files = [os.fsencode(sandbox.program)]
-        argv, sandbox = [*files, *sandbox.arguments, *argv], None
-    worst = _look_inside(command, sandbox, files) if sandbox else 0
+    sandbox = command.sandbox
+    worst = _look_inside(command, sandbox, files) if sandbox and sandbox.seccomp else 0
     if worst:
         return 0, 0, worst
     filled = filled_pipe(command.stdin) if command.stdin else -1
     streams = {0: stdin if filled < 0 else filled, 1: out, 2: err}
     try:
+        if sandbox is not None and not sandbox.seccomp:
+            return _spawn_with_profile(command, sandbox, limits, streams, on_tty)
         if sandbox is not None:
             return _spawn_sandboxed(command, sandbox, limits, streams, _TAKE_TTY if on_tty else ())
-        pid, worst = _fork(limits, files, argv, command.env, streams, on_tty)
+        pid, worst = _fork(limits, files, list(command.argv), command.env, streams, on_tty)
         return pid, 0, worst
     finally:
         if filled >= 0:
@@ -126,6 +125,50 @@ def _spawn_sandboxed(
         os.waitpid(proxy, 0)
         proxy = 0
     return pid, proxy, worst
+
+
+def _spawn_with_profile(command: JobSpec | JobStep, sandbox: SandboxLaunch, limits: Mapping[str, int], fds: dict[int, int], on_tty: bool) -> tuple[int, int, int]:
+    """Start ``sandbox-exec``, whose last arguments are the profile and ``--``; both it and the variables get the proxy's real port."""
+    program, (*words, profile, last), env, proxy = os.fsencode(sandbox.program), sandbox.arguments, command.env, 0
+    if (route := sandbox.egress) is not None:
+        proxy, port = _fork_loopback_proxy(route)
+        profile = profile.replace(b'"localhost:%d"' % route.port, b'"localhost:%d"' % port)
+        env = {name: f"http://127.0.0.1:{port}" if value == f"http://127.0.0.1:{route.port}" else value for name, value in env.items()}
+    pid, worst = _fork(limits, [program], [program, *words, profile, last, *command.argv], env, fds, on_tty)
+    if worst and proxy:
+        os.kill(proxy, _SIGKILL)
+        os.waitpid(proxy, 0)
+    return pid, 0 if worst else proxy, worst
+
+
+def _fork_loopback_proxy(route: EgressRoute) -> tuple[int, int]:
+    """Fork an egress proxy on a free port of this machine's loopback, and return its pid and the port.
+
+    It ends with the executor, which alone holds the other end of its pipe. The executor keeps the socket, so that no other program
+    can take the port that the task may reach.
+    """
+    import _socket
+
+    listener = _socket.socket(_socket.AF_INET, _socket.SOCK_STREAM)
+    listener.bind(("127.0.0.1", 0))
+    listener.listen()
+    port, listening, (alive, _) = listener.getsockname()[1], listener.detach(), os.pipe()
+    if pid := os.fork():
+        os.close(alive)
+        return pid, port
+    try:
+        import _thread
+
+        os.setpgid(0, 0)
+        for place, fd in _apart({0: alive, 1: listening}).items():
+            os.dup2(fd, place)
+        os.closerange(3, _CLOSED_FDS)
+        _thread.start_new_thread(lambda: os._exit(len(os.read(0, 1))), ())
+        from node.tasks.executor.egress_proxy import run_egress_proxy
+
+        run_egress_proxy(1, route.allowed, route.closed_ports, route.credentials)
+    finally:
+        os._exit(1)
 
 
 def _fork_egress_proxy(route: EgressRoute, info: int, ready: int) -> int:

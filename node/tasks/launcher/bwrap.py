@@ -46,7 +46,10 @@ SYSTEM_FILES = (
 )
 NETWORK_FILES = ("/etc/resolv.conf",)
 _SHARED = (("tmp", "/tmp"), ("tmp", "/var/tmp"), ("run", "/run"), ("shm", "/dev/shm"))
-_CLOSED = ("/", "/boot", "/dev", "/etc", "/home", "/proc", "/root", "/run", "/sys", "/tmp", "/var", "/var/run", "/var/tmp", "/Users")
+_CLOSED = (
+    "/", "/boot", "/dev", "/etc", "/home", "/proc", "/root", "/run", "/sys", "/tmp", "/var", "/var/run", "/var/tmp", "/Users", "/Volumes",
+    "/private", "/private/etc", "/private/tmp", "/private/var", "/private/var/folders", "/private/var/tmp", "/System",
+)  # fmt: skip
 """Folders that cannot be shown to tasks as a whole, because they contain sockets, devices, homes or everything."""
 
 
@@ -81,7 +84,7 @@ class Sandbox:
         return self.program.endswith("/sandbox-exec")
 
     def is_used(self, setting: str) -> bool:
-        """Return whether tasks run in it, by ``tasks.sandbox``; that of macOS refuses many tasks, so ``auto`` does not choose it."""
+        """Return whether tasks run in it, by ``tasks.sandbox``; that of macOS refuses some tasks, so ``auto`` does not choose it."""
         return self.works and (setting == "require" if self.is_seatbelt else setting != "off")
 
 
@@ -172,7 +175,7 @@ def refused_path(path: str, kept: Iterable[str]) -> str:
     """
     if not path.startswith("/") or "\0" in path or os.path.normpath(path) != path:
         return "it is not a normalized absolute path"
-    if path in _CLOSED or path.startswith(("/proc/", "/sys/", "/dev/", "/run/", "/var/run/")):
+    if path in _CLOSED or any(is_below(path, top) for top in ("/proc", "/sys", "/dev", "/run", "/var/run", "/private/var/run", "/System/Volumes")):
         return "it contains files that no task may see; list the folders below it that tasks need"
     for folder in kept:
         if is_below(folder, path) or is_below(path, folder):
@@ -206,6 +209,11 @@ def roots_of(binds: Iterable[Bind]) -> tuple[str, ...]:
     return (*SYSTEM_FOLDERS, *SYSTEM_FILES, *(bind.source for bind in binds if bind.target == bind.source))
 
 
+def proxy_variables(port: int) -> dict[str, str]:
+    """Return the variables that send programs to the egress proxy."""
+    return {**dict.fromkeys(_PROXIED, f"http://127.0.0.1:{port}"), "NO_PROXY": _DIRECT, "no_proxy": _DIRECT, "NODE_USE_ENV_PROXY": "1"}
+
+
 def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
     """Build the ``bwrap`` call that runs a command in a sandbox.
 
@@ -221,8 +229,7 @@ def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
     if spec.network != NETWORK_HOST:
         words.append("--unshare-net")
     if spec.network == NETWORK_ON:
-        proxy = f"http://127.0.0.1:{spec.egress.port}"
-        env |= {**dict.fromkeys(_PROXIED, proxy), "NO_PROXY": _DIRECT, "no_proxy": _DIRECT, "NODE_USE_ENV_PROXY": "1"}
+        env |= proxy_variables(spec.egress.port)
     words += _system(spec.network, dict(sandbox.links))
     for bind in sorted(spec.binds, key=lambda bind: (bind.target.split("/"), bind.writable)):
         kind = ("" if bind.writable else "ro-") + "bind" + ("-try" if bind.optional else "")

@@ -150,6 +150,11 @@ class TaskContext:
         """Sandbox of a task that starts now, as the label that users see and digests include."""
         return self.sandbox_of(NO_CAPS)
 
+    @property
+    def has_mounts(self) -> bool:
+        """True if a task that starts now gets a sandbox that can show a folder at another path, which that of macOS cannot."""
+        return self.sandbox != "none" and not self.probe.found.is_seatbelt
+
     def sandbox_of(self, caps: TaskCaps) -> str:
         """Return the sandbox label of a task with further limits from the policy."""
         settings = self.settings

@@ -70,7 +70,7 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
     egress = EgressRoute(settings.network_allow, settings.closed_ports)
     after = build_collect_step(context, task, env, str(cwd)) if has_result(task.spec) else None
     variables = {**_own_variables(context, task), **take_sent_variables(context, task)}
-    tree, home = (folder / "tree", env["HOME"]) if context.sandbox == "none" else (Path(_stable_tree(task)), INSIDE_HOME)
+    tree, home = (Path(_stable_tree(task)), INSIDE_HOME) if context.has_mounts else (folder / "tree", env["HOME"])
     agent_setup = prepare(context, task, env, cwd, tree, home)
     # Sent variables and an agent's login are for the command alone, not for the setup script or the collect step.
     own = {**env, **{name: os.fsdecode(value) for name, value in variables.items()}, **agent_setup.env, **(_READER_ENV if _only_reads(task) else {})}
@@ -81,8 +81,9 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
         message = "another user's agent can use this machine's login only through the sandbox's proxy; set network=on in the policy line that allows the task"
         raise Refused(message, reason="network")
     sandbox_spec = SandboxSpec(binds, own, str(cwd), network, dataclasses.replace(egress, credentials=agent_setup.credentials))
-    sandbox_spec = _with_stable_paths(task, folder, sandbox_spec)
-    if _only_reads(task) and context.sandbox != "none":
+    if context.has_mounts or task.spec.setup or task.spec.terminal is not None or _only_reads(task):
+        sandbox_spec = _with_stable_paths(task, folder, sandbox_spec)  # The sandbox of macOS refuses these.
+    if _only_reads(task) and context.has_mounts:
         from node.tasks.step.read_only import restrict
 
         sandbox_spec = restrict(sandbox_spec, folder, [os.fsdecode(word) for word in agent_setup.argv[:2] if word.startswith(b"/")], _shown(context))
@@ -260,15 +261,16 @@ def build_sandbox_launch(context: TaskContext, task: Task, sandbox_spec: Sandbox
             raise Refused(f"the task may run only in a sandbox, and this machine has none: {detail}", reason="sandbox")
         return None
     shown, mirror, build = _shown(context), context.mirror_of(task), build_launch
+    packages: tuple[str, ...] = ()
     if found.is_seatbelt:
         from node.tasks.launcher import seatbelt
 
-        build = seatbelt.build_launch
+        build, packages = seatbelt.build_launch, seatbelt.PACKAGES
     if _only_reads(task):
         return build(found, dataclasses.replace(sandbox_spec, binds=(*read_binds([str(mirror.objects)] if mirror else []), *sandbox_spec.binds)))
     # A task's repository reads earlier objects from the mirror.
     binds = (*read_binds([*shown, *([str(mirror.objects)] if mirror else [])]), *sandbox_spec.binds)
-    path = inside_path(sandbox_spec.env["PATH"], roots_of(binds), os.path.isdir) or PATH_FALLBACK
+    path = inside_path(sandbox_spec.env["PATH"], (*roots_of(binds), *packages), os.path.isdir) or PATH_FALLBACK
     # A node that a service starts may lack the folders that a shell's startup files add to PATH.
     tools = inside_path(":".join(f"{folder}:{folder}/bin" for folder in shown), shown, os.path.isdir)
     path = ":".join(dict.fromkeys([*path.split(":"), *filter(None, tools.split(":"))]))

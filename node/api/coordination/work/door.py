@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import os
 import socket
-from contextlib import ExitStack, aclosing, suppress
+from contextlib import ExitStack, aclosing
 from dataclasses import dataclass, replace
 
 import trio
@@ -26,6 +26,7 @@ from node.mcp.tools import OPERATIONS, TOOLS
 from node.roles.party import Party
 from node.system.open_at import open_inner
 from node.system.processes import LINUX
+from node.system.unix_listener import listen_in
 from node.tasks.agent.task_gate import TOOLS_FILE, has_tools
 from node.tasks.state.task import Task
 
@@ -44,8 +45,9 @@ class _Server:
         self.door.questions = set(self.door.mark.get("questions", ()))
         self.parts.doors[self.door.task.text_id] = self.door
         try:
-            with trio.socket.socket(socket.AF_UNIX) as listener:
-                await self._listen(listener)
+            with socket.socket(socket.AF_UNIX) as plain:
+                self._listen(plain)
+                listener = trio.socket.from_stdlib_socket(plain)
                 if os.access(self.parts.operate.node.home.mail_db, os.F_OK):
                     self.parts.nursery.start_soon(_load_mail, self.parts)
                 await run_control(trio.SocketListener(listener), verbs, self._admit)
@@ -56,18 +58,13 @@ class _Server:
             if (task_mail := self.parts.task_mail.loaded) is not None:
                 await task_mail.close(self.door)
 
-    async def _listen(self, listener: trio.socket.SocketType) -> None:
-        """Listen under another name first, because the agent connects as soon as the socket exists."""
+    def _listen(self, listener: socket.socket) -> None:
         run, name = TASK_SOCKET.split("/")
-        early = f".{name[1:]}"
-        with self.parts.operate.node.runs.context.opened(self.door.task) as at, ExitStack() as stack:
+        context = self.parts.operate.node.runs.context
+        with context.opened(self.door.task) as at, ExitStack() as stack:
             for folder in ("home", GATE, run):
                 stack.callback(os.close, at := open_inner(at, folder))
-            with suppress(FileNotFoundError):
-                os.unlink(early, dir_fd=at)
-            await listener.bind(f"/proc/self/fd/{at}/{early}" if LINUX else f"{self.door.folder}/{run}/{early}")  # The folder's own path may be too long.
-            listener.listen(CONNECTIONS_MAX)
-            os.rename(early, name, src_dir_fd=at, dst_dir_fd=at)
+            listen_in(listener, at, name, context.folder, CONNECTIONS_MAX)
 
     def _admit(self, call: Call) -> CallingAgent:
         """Return the task as the caller. Without a sandbox other programs can reach the socket too, so the caller must descend from the task."""
