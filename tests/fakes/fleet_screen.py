@@ -121,7 +121,7 @@ class RecordingClient(NodeClient):
         self.calls: list[tuple[str, dict[str, Any]]] = []
         self.streams: list[tuple[str, asyncio.Queue[Any]]] = []
         self.endless = {"terminal.view", "logs", "move"}
-        self.answers: dict[str, Any] = {"tasks": lambda _: state.tasks, "peers": lambda _: state.peers, "hold.status": lambda _: {"holds": state.holds}}
+        self.answers: dict[str, Any] = {"job.list": {"jobs": []}, "tasks": lambda _: state.tasks, "peers": lambda _: state.peers, "hold.status": lambda _: {"holds": state.holds}}
 
     @asynccontextmanager
     async def open(self, verb: str, args: Mapping[str, object], *, data: bool = False) -> AsyncIterator[Any]:

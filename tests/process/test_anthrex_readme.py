@@ -139,7 +139,7 @@ def test_the_keys_of_the_tree_and_the_pages(user: User) -> None:
     terminal = user.run("new --runtime shell --name leaf").out.strip()
     with user.screen("attach leaf") as window:
         window.shows(" leaf ", "$" if node.user.stat().st_uid else "#")
-        after_prefix(window, "T")
+        after_prefix(window, "t")
         window.shows(" fleet ", "machine ")
         window.keys("h", "Space")
         window.shows("1 folded away")

@@ -26,6 +26,23 @@ class Window:
         """Press keys, by their names in tmux."""
         self.tmux("send-keys", *keys)
 
+    def mouse(self, *reports: tuple[int, int, int, str]) -> None:
+        """Send what a terminal reports of the mouse: button code, column and row from 0, and ``M`` for down or ``m`` for up."""
+        self.tmux("send-keys", "-l", "".join(f"\x1b[<{code};{x + 1};{y + 1}{end}" for code, x, y, end in reports))
+
+    def click(self, text: str, button: int = 0) -> None:
+        """Click on the first place of a text."""
+        self.shows(text)
+        x, y = next((line.index(text), y) for y, line in enumerate(self.text().splitlines()) if text in line)
+        self.mouse((button, x, y, "M"), (button, x, y, "m"))
+
+    def hides(self, text: str) -> None:
+        """Wait until a text has left the screen; a failure shows it."""
+        try:
+            until(f"{text!r} has left the screen", lambda: text not in self.text())
+        except AssertionError as there:
+            raise AssertionError(f"{there}\n{self.text()}") from None
+
     def fact(self, name: str) -> str:
         """Read a format variable of tmux."""
         return self.tmux("display-message", "-p", f"#{{{name}}}").strip()

@@ -157,7 +157,7 @@ CLAUDECTL_MORE: Mapping[str, Row] = {
     "relay pair": Row("invite --code"),
     "relay accept": Row("join", finish=_accept),
     "relay disconnect": Row("", needless="members stay linked while their nodes run; to stop this one: hivemesh down; to remove the other for good: hivemesh expel NODE"),
-    "--record": Row("tui --record", {"--duration": "--duration {}s"}, with_node),
+    "--record": Row("tui --keys claudectl --record", {"--duration": "--duration {}s"}, with_node),
     "--summary": Row("report", finish=_last_day),
     "--stats": Row("spend", finish=_last_day),
     "--history": Row("fleet --status ended", {"--since": None}, _history),

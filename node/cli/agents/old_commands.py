@@ -139,7 +139,7 @@ TABLE: Mapping[str, Mapping[str, Row]] = {
         "--policy": Row("rules"),
         **CLAUDECTL_BRAIN,
         **CLAUDECTL_STANDING,
-        "": Row("fleet", FLEET, bare="tui"),
+        "": Row("fleet", FLEET, bare="tui --keys claudectl"),
     },
     "anthrex": {
         **ANTHREX_ROWS,

@@ -115,7 +115,7 @@ def _view(filters: list[str], console: Console) -> NewLine | None:
     """Write the line of the full screen; None without a terminal for it."""
     if not (console.on_terminal and console.may_ask()) or console.environ.get("TERM") == "dumb":
         return None
-    line, left = NewLine(["tui"]), iter(filters)
+    line, left = NewLine(["tui", "--keys", "claudectl"]), iter(filters)
     for name in left:
         if (value := next(left, "--")).startswith("--"):
             raise Usage(f"{name} needs a value")

@@ -20,6 +20,7 @@ from node.cli.tui.state import FleetState, Row
 from node.cli.tui.tree import Entry, actions_of
 
 AGENTS = ("shell", "claude", "codex")
+GOAL_ROWS = 10
 _QUESTIONS = {"untracked": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
 """By the reason of a refusal: the argument that confirms it, and the question to the user."""
 _WITH_TEXT = ("say", "deny", "rename", "role")
@@ -36,7 +37,10 @@ class Host(Protocol):
     options: Options
     folder: str
     inputs: int
-    key_table: tuple[Key, ...]
+
+    @property
+    def list_keys(self) -> tuple[Key, ...]:
+        """The keys of the list or the overview."""
 
     @property
     def pane_size(self) -> tuple[int, int]:
@@ -57,7 +61,7 @@ class Host(Protocol):
     def expect(self, key: str, inputs: int) -> None:
         """Enter a terminal or session, unless the user has gone on."""
 
-    def show_job(self, job: str) -> None:
+    def show_job(self, job: str, step: str = "", *, menu: bool = False) -> None:
         """Open the page of a job."""
 
     def shown_request(self, entry: Entry) -> tuple[Row, bool] | None:
@@ -82,13 +86,16 @@ class Actions:
 
     def __init__(self, app: Host) -> None:
         self._app, self._state = app, app.state
-        self._goal = Field("text", "goal", needed=True)
+        self._goal = Field("text", "goal", needed=True, rows=GOAL_ROWS)
         """It outlives its form, so that a draft is kept until a job has it."""
 
     async def menu(self, entry: Entry) -> None:
         """Show the actions that the node lists for a row."""
+        if entry.kind == "job":
+            self._app.show_job(entry.row["job"], entry.row["step"], menu=True)
+            return
         known = (action for action in actions_of(entry, self._state) if hasattr(self, f"_do_{action['do']}"))
-        items = [MenuItem(one["do"], one["label"], first_key(f"do:{one['do']}", self._app.key_table), one["refused"]) for one in known]
+        items = [MenuItem(one["do"], one["label"], first_key(f"do:{one['do']}", self._app.list_keys), one["refused"]) for one in known]
         if items:
             await self._app.ask(Menu(self._named(entry), items), lambda do: self.perform(do, entry))
         else:
@@ -375,7 +382,7 @@ class Actions:
         ]
 
         def started(job: Row, inputs: int) -> None:
-            self._goal = Field("text", "goal", needed=True)
+            self._goal = Field("text", "goal", needed=True, rows=GOAL_ROWS)
             self._app.tell("; ".join([f"started job {job['job'][:12]}", *job.get("notes", ())]))
             if inputs == self._app.inputs:
                 self._app.show_job(job["job"])

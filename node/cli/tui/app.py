@@ -21,6 +21,7 @@ from node.cli.tui import keys
 from node.cli.tui.alerts import Alerts, window_title
 from node.cli.tui.bar import bar_line
 from node.cli.tui.client import NodeClient
+from node.cli.tui.graph_view import GraphView
 from node.cli.tui.inspector import fits, inspector_lines, overview_lines
 from node.cli.tui.lines import Line, LinesView, clipped, folded
 from node.cli.tui.messages import ClosePane, Notice, ShowPane
@@ -42,9 +43,9 @@ READ_S = 0.5
 RECENT_WAIT_S = 0.15
 """Time for which the cursor rests on a session before its last events are fetched."""
 NOTICE_LINES_MAX = 4
+LOW_ROWS = 10
+"""Least height of the inspector below the graph, with its border and the line of hints."""
 _CONTROL_NAMES = {"]": "right_square_bracket", "\\": "backslash", "^": "circumflex_accent", "_": "underscore", "space": "@"}
-_PREFIX_HINTS = (("tree", "list"), ("next", "next"), ("waiting", "who waits"), ("new", "new"), ("page:inbox", "inbox"), ("quit", "leave"), ("menu", "actions"), ("help", "help"))
-_ROW_HINTS = {"allow": "allow", "deny": "deny", "say": "say"}
 
 
 class FleetApp(App[None], inherit_bindings=False):
@@ -72,7 +73,11 @@ class FleetApp(App[None], inherit_bindings=False):
     #list { border-right: solid ansi_bright_black; height: 100%; }
     #main { width: 1fr; height: 100%; }
     #main > * { width: 100%; height: 100%; }
+    #main > #graph { height: 1fr; }
     #inspector { padding: 0 1 1 1; }
+    #graph { display: none; }
+    #main.overview > #graph { display: block; }
+    #main.overview > #inspector { border-top: solid ansi_bright_black; }
     #bar { dock: bottom; height: 1; }
     #notice { layer: above; dock: bottom; height: 1; margin-bottom: 1; background: $background; }
     """
@@ -81,19 +86,19 @@ class FleetApp(App[None], inherit_bindings=False):
         super().__init__()
         self.theme, self.animation_level = "ansi-dark", "none"
         self.client, self.state, self.folder, self.options, self.view = client, state, folder, read_options(), View()
-        self.sidebar, self.inspector = Sidebar(), LinesView(id="inspector")
+        self.sidebar, self.graph, self.inspector = Sidebar(), GraphView(), LinesView(id="inspector")
         self.pane: Widget | None = None
         self.inputs = 0
         self.key_table = keys.KEYS
         self.first: tuple[str, Row] | None = None
         self._read_options, self._now, self._alerts = read_options, now, Alerts(state)
-        self._main, self._bar, self._notice_view = Container(self.inspector, id="main"), LinesView(id="bar"), LinesView(id="notice")
+        self._main, self._bar, self._notice_view = Container(self.graph, self.inspector, id="main"), LinesView(id="bar"), LinesView(id="notice")
         self._navigation = Navigation(self.sidebar, self.view)
         self._opened: tuple[str, Entry | None] | None = None
         self._dialog: tuple[Dialog, Callable[[Any], object] | None] | None = None
         self._notice: Notice | None = None
         self._changed = asyncio.Event()
-        self._after_prefix = self._list_hidden = self._inspector_hidden = False
+        self._after_prefix = self._list_hidden = self._inspector_hidden = self._overview = False
         self._list_width: int | None = None
         self._title = ""
         self._inspected: str | None = None
@@ -191,12 +196,35 @@ class FleetApp(App[None], inherit_bindings=False):
         """Columns and rows of the main pane."""
         return max(1, self.size.width - self._columns), max(1, self.size.height - 1)
 
+    @property
+    def _shows_graph(self) -> bool:
+        return self._overview and self.pane is None
+
+    @property
+    def list_keys(self) -> tuple[keys.Key, ...]:
+        """The keys of the list, or of the overview while that stands in for it."""
+        return keys.OVERVIEW if self._shows_graph else self.key_table
+
+    @property
+    def _low_rows(self) -> int:
+        return min(max(LOW_ROWS, self.size.height // 3), self.size.height // 2)
+
     def draw(self) -> None:
         """Draw everything but the pane; only lines that have changed reach the terminal."""
         now_s, columns = self._now(), self.size.width if self._inspector_hidden and self.pane is None else self._columns
-        self.sidebar.take(entries(self.state, self.view, now_s, self.options.keep_finished_s), active=self.pane is None)
-        self.sidebar.display, self.sidebar.styles.width = bool(columns), columns
-        self.sidebar.draw(self.view, max(8, columns - 1), now_s)
+        listed = entries(self.state, self.view, now_s, self.options.keep_finished_s)
+        if self._shows_graph:
+            from node.cli.tui.overview import job_entries, nodes_of
+
+            self.sidebar.take(listed + job_entries(self.state.jobs, self.view), active=True)
+            self.graph.show(nodes_of(self.sidebar.entries), self.sidebar.cursor)
+        else:
+            self.sidebar.take(listed, active=self.pane is None)
+            self.sidebar.draw(self.view, max(8, columns - 1), now_s)
+        self.sidebar.display, self.sidebar.styles.width = bool(columns) and not self._shows_graph, columns
+        self._main.set_class(self._shows_graph, "overview")
+        self.inspector.display = self.pane is None and not (self._overview and self._inspector_hidden)
+        self.inspector.styles.height = self._low_rows if self._overview else "100%"
         self._draw_inspector()
         self._draw_bottom()
         if (title := window_title(self.state.waiting())) != self._title:
@@ -209,7 +237,8 @@ class FleetApp(App[None], inherit_bindings=False):
             self._driver.write(f"\x1b]2;{title}\x1b\\")
 
     def _draw_inspector(self) -> None:
-        entry, size = self.sidebar.chosen, (self.pane_size[0] - 2, self.pane_size[1] - 1)
+        entry = self.sidebar.chosen
+        size = (self.size.width - 2, self._low_rows - 2) if self._overview else (self.pane_size[0] - 2, self.pane_size[1] - 1)
         items = self.state.items_of(entry.row) if entry and entry.kind in ("session", "task") and self.pane is None else []
         if not items or self._inspector_hidden or not fits(items[0], *size):
             self._request = None
@@ -230,11 +259,11 @@ class FleetApp(App[None], inherit_bindings=False):
             self._recent = key, mark, recent = entry.key, mark, recent if key == entry.key else []
             self.workers.cancel_group(self, "recent")
             self.start(partial(self._fetch_recent, key, mark, row["session"]), "recent")
-        self.inspector.show(inspector_lines(entry, self.state, recent if key == entry.key else [], size, self._now()))
+        self.inspector.show(inspector_lines(entry, self.state, recent if key == entry.key else [], size, self._now(), low=self._overview))
 
     def _draw_bottom(self) -> None:
         entry, columns = self.sidebar.chosen, self.size.width
-        title = "fleet"
+        title = " ".join(filter(None, ("overview", self.view.described()))) if self._overview else "fleet"
         if self.pane is not None and self._opened is not None:
             kind, opened = self._opened
             entry = None if opened is None else entry or opened
@@ -246,7 +275,7 @@ class FleetApp(App[None], inherit_bindings=False):
 
     def _notice_lines(self, entry: Entry | None, columns: int) -> list[Line]:
         if self._after_prefix:
-            return [keys.hint_line(_PREFIX_HINTS, columns, prefixed=True)]
+            return [keys.hint_line(keys.PREFIX_HINTS, columns, prefixed=True)]
         if self._notice is not None:
             parts = folded(self._notice.text.replace("\n", " ")[: NOTICE_LINES_MAX * columns], columns - 2)[:NOTICE_LINES_MAX]
             return [((f" {part}", "bold red" if self._notice.error else "yellow"),) for part in parts]
@@ -255,8 +284,7 @@ class FleetApp(App[None], inherit_bindings=False):
         if self._navigation.searching:
             return [clipped([(" /", "bold"), (self.view.search, ""), (" ", "reverse"), ("  Enter keeps it, Esc clears it", "dim")], columns)]
         allowed = [one["do"] for one in actions_of(entry, self.state) if not one["refused"]] if entry else []
-        of_row = [("enter", "go there"), *((f"do:{do}", word) for do, word in _ROW_HINTS.items() if do in allowed), ("menu", "actions")]
-        return [keys.hint_line([*of_row * bool(allowed), ("new", "new"), ("page:inbox", "inbox"), ("search", "search"), ("quit", "leave")], columns, self.key_table)]
+        return [keys.list_hints(["show"] if entry and entry.kind == "job" else allowed, columns, self.list_keys)]
 
     def tell(self, text: str, *, error: bool = False) -> None:
         """Show a notice until the next key."""
@@ -278,13 +306,13 @@ class FleetApp(App[None], inherit_bindings=False):
 
     async def on_show_pane(self, wish: ShowPane) -> None:
         """Go from one pane of jobs to the next."""
-        await self._fill(wish.kind, wish.subject, (wish.kind if wish.kind in ("inbox", "profile", "lessons") else "jobs", None))
+        await self._fill(wish.kind, wish.subject, (wish.kind if wish.kind in ("inbox", "profile", "lessons", "knowledge") else "jobs", None))
 
     async def _fill(self, kind: str, subject: Mapping[str, Any] | None, opened: tuple[str, Entry | None]) -> None:
         create, entry = getattr(importlib.import_module(f"node.cli.tui.panes.{kind}"), f"{kind.capitalize()}Pane"), opened[1]
         await self._remove_pane()
         pane = self.pane = create(self.client, *([subject] if subject else []))
-        self._opened, self.inspector.display = opened, False
+        self._opened = opened
         self.sidebar.cursor = entry.key if entry else self.sidebar.cursor
         self.draw()
         await self._main.mount(pane)
@@ -298,7 +326,7 @@ class FleetApp(App[None], inherit_bindings=False):
     async def on_close_pane(self, _: ClosePane | None = None) -> None:
         """Give the keys to the list. The pane is removed, so that nothing is sent for a picture that nobody sees."""
         await self._remove_pane()
-        self.inspector.display = True
+        self._follow_jobs()
         self.draw()
 
     async def on_act(self, act: Act) -> None:
@@ -316,7 +344,9 @@ class FleetApp(App[None], inherit_bindings=False):
         if entry is None:
             return
         allowed = {one["do"] for one in actions_of(entry, self.state) if not one["refused"]}
-        if "open" in allowed and entry.row.get("terminal"):
+        if entry.kind == "job":
+            self.show_job(entry.row["job"], entry.row["step"])
+        elif "open" in allowed and entry.row.get("terminal"):
             await self.open_pane("terminal", entry)
         elif entry.status == "needs_you" and entry.kind != "subagent" and self.state.items_of(entry.row):
             await self.open_pane("inbox", entry)
@@ -410,7 +440,7 @@ class FleetApp(App[None], inherit_bindings=False):
         elif self._navigation.searching:
             self._navigation.edit_search(name)
         else:
-            await self._run(keys.in_list(name, self.key_table), name)
+            await self._run(keys.in_list(name, self.list_keys), name)
         return True
 
     async def _run(self, command: str | None, key: str) -> None:
@@ -455,14 +485,31 @@ class FleetApp(App[None], inherit_bindings=False):
     async def _press_back(self, key: str) -> None:
         if self.view.filtered:
             await self._run("clear", key)
-        elif self._opened is not None:
+            return
+        self._overview = False
+        if self._opened is not None:
             kind, entry = self._opened
             listed = entry and next((one for one in self.sidebar.entries if one.key == entry.key), None)
             if listed or entry is None:
                 await self.open_pane(kind, listed)
 
     async def _press_tree(self, _: str) -> None:
+        self._overview = False
         await self.on_close_pane()
+
+    async def _press_overview(self, _: str) -> None:
+        self._overview = True
+        await self.on_close_pane()
+
+    def _follow_jobs(self) -> None:
+        if self._overview:
+            from node.cli.tui.overview import run_jobs
+
+            self.workers.cancel_group(self, "jobs")
+            self.start(partial(run_jobs, self.client, self.state, lambda: self._shows_graph, self.draw), "jobs")
+
+    async def _press_pan(self, key: str) -> None:
+        self.graph.press(key.removeprefix("shift+"))
 
     async def _press_menu(self, _: str) -> None:
         assert self.sidebar.chosen is not None
@@ -474,12 +521,16 @@ class FleetApp(App[None], inherit_bindings=False):
     async def _press_goal(self, _: str) -> None:
         await self.actions.goal(self.sidebar.chosen, self.sidebar.entries)
 
-    def show_job(self, job: str) -> None:
-        """Open the page of a job."""
-        self.post_message(ShowPane("job", {"job": job}))
+    def show_job(self, job: str, step: str = "", *, menu: bool = False) -> None:
+        """Open the page of a job, at a step or at the list of actions."""
+        self.post_message(ShowPane("job", {"job": job, "step": step, "menu": menu}))
 
     async def _press_inspector(self, _: str) -> None:
         self._inspector_hidden = not self._inspector_hidden
+
+    async def _press_mode(self, _: str) -> None:
+        await self.open_pane("gate")
+        self.pane.ask_mode()  # type: ignore[union-attr]  # it is the gate's pane
 
     async def _press_close_all(self, _: str) -> None:
         await self.actions.close_all()
@@ -506,7 +557,7 @@ class FleetApp(App[None], inherit_bindings=False):
         from node.cli.tui.dialogs import Help
 
         pane = (f"In the {self._opened[0]} pane", getattr(self.pane, "HELP", ())) if self.pane and self._opened else None
-        await self.ask(Help(lambda columns: keys.help_lines(self.options.prefix.name, pane, columns, self.key_table)))
+        await self.ask(Help(lambda columns: keys.help_lines(self.options.prefix.name, pane, columns, self.list_keys)))
 
     async def _press_quit(self, _: str) -> None:
         if not self.state.under_way:
@@ -516,6 +567,14 @@ class FleetApp(App[None], inherit_bindings=False):
 
         text = f"The screen is still {' and '.join(sorted(set(self.state.under_way)))} a session; leaving interrupts that as Ctrl-C would. Leave?"
         await self.ask(Confirmation("Leave", text), lambda _: self.exit())
+
+    async def on_graph_view_clicked(self, click: GraphView.Clicked) -> None:
+        """Choose a box; a click on the chosen one enters it, and the right button shows its actions."""
+        again, self.sidebar.cursor, self._navigation.searching = self.sidebar.cursor == click.key, click.key, False
+        self.draw()
+        if again or click.menu:
+            await self._run("menu" if click.menu else "enter", "")
+            self.draw()
 
     async def on_sidebar_clicked(self, click: Sidebar.Clicked) -> None:
         """Enter what was clicked, or show its actions."""

@@ -27,7 +27,7 @@ _SAVE_TITLE, _RESTORE_TITLE = b"\x1b[22;2t", b"\x1b[23;2t"
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``tui``."""
     parser.add_argument("id", metavar="ID", nargs="?", help="begin in this terminal, or on the page of this JOB[/STEP]")
-    parser.add_argument("--keys", metavar="anthrex", choices=("hivemesh", "anthrex"), default="hivemesh", help="in the list, h goes to the parent and i hides the inspector")
+    parser.add_argument("--keys", metavar="TOOL", choices=("hivemesh", "anthrex", "claudectl"), default="hivemesh", help="the keys of anthrex or claudectl, where they differ")
     parser.add_argument("--status", metavar="S", choices=STATUSES, help="begin with only the sessions of this status, as in fleet")
     parser.add_argument("--focus", metavar="F", choices=FOCUSES, help="begin with only those that stand out, as in fleet")
     parser.add_argument("--search", metavar="TEXT", default="", help="begin with only those that contain these words")
@@ -95,7 +95,7 @@ def run_tui(console: Console, named: str | None = None, key_table: str = "hiveme
     from node.cli.tui.options import read_options
     from node.cli.tui.state import read_state
 
-    options = partial(read_options, console.home.config_file, console.environ, _of_anthrex(console) if key_table == "anthrex" else None)
+    options = partial(read_options, console.home.config_file, console.environ, _of_anthrex(console) if key_table == "anthrex" else None, "C-]" * (key_table == "claudectl"))
     options()
     first = None if named is None else _first_pane(console, named)
     if show_on_return(console):

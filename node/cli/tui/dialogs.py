@@ -154,6 +154,7 @@ class Field:
         needed: The form is not sent while the text is empty.
         shown_if: Name of another field, and the values with which this one applies.
         after: Characters of the text after the cursor.
+        rows: Its height; in a field of several rows Enter begins a new line.
     """
 
     name: str
@@ -164,6 +165,7 @@ class Field:
     needed: bool = False
     shown_if: tuple[str, Sequence[str]] | None = None
     after: int = 0
+    rows: int = 1
 
     def __post_init__(self) -> None:
         if self.choices and self.value not in self.choices:
@@ -188,13 +190,39 @@ class Field:
             self.value = by_key.get(key, self.value)
             return
         head, tail = self._halves()
+        above, below = "", ""
+        if self.rows > 1 and key not in ("left", "right", "backspace", "delete"):
+            above, below = "".join(head.rpartition("\n")[:2]), "".join(tail.partition("\n")[1:])
+            head, tail = head[len(above) :], tail[: len(tail) - len(below)]
         start, end = ("", head + tail), (head + tail, "")
         head, tail = {
             "left": (head[:-1], head[-1:] + tail), "right": (head + tail[:1], tail[1:]), "home": start, "ctrl+a": start, "end": end, "ctrl+e": end,
             "backspace": (head[:-1], tail), "delete": (head, tail[1:]), "ctrl+u": ("", tail), "ctrl+k": (head, ""),
             "ctrl+w": (head[: len(head) - re.match(r"[\s/]*[^\s/]*", head[::-1]).end()], tail),  # type: ignore[union-attr]  # it always matches
         }.get(key, (head, tail))  # fmt: skip
-        self.value, self.after = head + tail, len(tail)
+        self.value, self.after = above + head + tail + below, len(tail + below)
+
+    def move(self, by: int) -> bool:
+        """Put the cursor into the line above (-1) or below (1); False if there is none."""
+        *above, head = self._halves()[0].split("\n")
+        lines, at = self.value.split("\n"), len(above) + by
+        if moves := self.rows > 1 and 0 <= at < len(lines):
+            self.after = len("\n".join(lines[at:])) - min(len(head), len(lines[at]))
+        return moves
+
+    def lines(self, columns: int, rows: int, *, focused: bool) -> list[Sequence[Span]]:
+        """Format the value; of a text of several rows, those around the cursor."""
+        if self.rows == 1:
+            return [self.spans(columns, focused=focused)]
+        *above, head = self._halves()[0].split("\n")
+        parts = [folded(f"{line} ", columns) for line in self.value.split("\n")]
+        texts, at, column = [text for part in parts for text in part], sum(map(len, parts[: len(above)])), len(escaped(head.expandtabs(4)))
+        while column >= len(texts[at]) and at + 1 < len(texts):
+            at, column = at + 1, column - len(texts[at])
+        lines: list[Sequence[Span]] = [[(text, "")] for text in texts]
+        lines[at] = [(texts[at][:column], ""), (texts[at][column : column + 1], "reverse" if focused else ""), (texts[at][column + 1 :], "")]
+        top = max(0, min(at - rows // 2, len(lines) - rows))
+        return [*lines[top:], *[()] * rows][:rows]
 
     def spans(self, columns: int, *, focused: bool) -> Sequence[Span]:
         """Format the value: all choices where they fit, or the part of the text around the cursor."""
@@ -213,28 +241,36 @@ class Field:
 
 
 class Form(Dialog):
-    """Fields below an explanation; Enter closes it with the values by name, empty for a field that does not apply."""
+    """Fields below an explanation; Enter or Ctrl-s closes it with the values by name, empty for a field that does not apply."""
 
     def __init__(self, heading: str, verb: str, fields: Sequence[Field], about: str = "") -> None:
-        keys = [f"Enter {verb}", *["Tab next"] * (len(fields) > 1), *["← → choose"] * any(one.choices for one in fields), "Esc cancel"]
+        send = [f"Ctrl-s {verb}", "Enter new line"] if fields[0].rows > 1 else [f"Enter {verb}"]
+        keys = [*send, *["Tab next"] * (len(fields) > 1), *["← → choose"] * any(one.choices for one in fields), "Esc cancel"]
         super().__init__(heading, " · ".join(keys))
         self._fields, self._about, self._at = {field.name: field for field in fields}, about, fields[0]
+        self._by_line: dict[int, Field] = {}
 
     def _shown(self) -> list[Field]:
         return [one for one in self._fields.values() if one.shown_if is None or self._fields[one.shown_if[0]].value in one.shown_if[1]]
 
     def lines(self, columns: int) -> list[Line]:
-        """Show a line for each field that applies."""
+        """Show the fields that apply."""
         lines = [*_paragraph(self._about, columns), ()] if self._about else []
+        room, self._by_line = max(1, self.app.size.height - len(lines) - len(self._shown()) - 1), {}
         for field in self._shown():
-            label = f"{field.label:<{LABEL_COLUMNS}}", "bold accent" if field is self._at else "dim"
-            lines.append(clipped([label, *field.spans(columns - LABEL_COLUMNS, focused=field is self._at)], columns))
+            for at, spans in enumerate(field.lines(columns - LABEL_COLUMNS, min(field.rows, room), focused=field is self._at)):
+                self._by_line[len(lines)] = field
+                lines.append(clipped([(f"{'' if at else field.label:<{LABEL_COLUMNS}}", "bold accent" if field is self._at else "dim"), *spans], columns))
         return lines
 
     def press(self, key: str) -> None:
         """Go to another field, edit this one, or send the form."""
         shown = self._shown()
-        if key in ("enter", "ctrl+s"):
+        if key in ("down", "up") and self._at.move(_STEPS[key]):
+            return
+        if key in ("enter", "ctrl+j") and self._at.rows > 1:
+            self.paste("\n")
+        elif key in ("enter", "ctrl+s"):
             missing = [field for field in shown if field.needed and not field.value.strip()]
             if missing:
                 self._at = missing[0]
@@ -254,9 +290,8 @@ class Form(Dialog):
 
     def click(self, line: int) -> None:
         """Go to a field, and take its next choice."""
-        shown = self._shown()
-        if 0 <= (at := line - len(self.view.lines) + len(shown)) < len(shown):
-            self._at = shown[at]
+        if line in self._by_line:
+            self._at = self._by_line[line]
             self._at.press("right" if self._at.choices else "end")
 
 

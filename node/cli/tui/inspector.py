@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
+from itertools import accumulate, zip_longest
 from typing import Any
 
 from mesh.base.printable import escaped_exactly
@@ -18,6 +19,7 @@ from node.cli.tui.state import FleetState, Row
 from node.cli.tui.tree import Entry, View, name_of, seconds
 
 LABEL_COLUMNS = 11
+TWO_COLUMNS_FROM = 72
 VALUE_LINES_MAX = 4
 REQUEST_LINES_MAX = 8
 """Lines of a request that the inspector shows; a longer one is read and allowed in the inbox pane."""
@@ -42,14 +44,16 @@ def fits(item: Mapping[str, Any], columns: int, rows: int) -> bool:
     return bool(item["complete"]) and len(request_lines(item, columns)) <= min(REQUEST_LINES_MAX, rows - 3)
 
 
-def inspector_lines(entry: Entry, state: FleetState, recent: Sequence[Row], size: tuple[int, int], now_s: float) -> list[Line]:
-    """Format a session, sub-agent or task for a place of some columns and rows; ``recent`` has the last events of a session."""
+def inspector_lines(entry: Entry, state: FleetState, recent: Sequence[Row], size: tuple[int, int], now_s: float, *, low: bool = False) -> list[Line]:
+    """Format an entry for a place of some columns and rows, if it is ``low`` in two columns; ``recent`` has the last events of a session."""
     columns, rows = size
-    row, glyph = entry.row, glyph_of(entry)
+    row, glyph, table = entry.row, glyph_of(entry), _two_tables if low and columns >= TWO_COLUMNS_FROM else _table
+    if entry.kind == "job":
+        return [clipped([glyph, (" " + entry.name, "bold")], columns), (), *table(row["fields"], columns)]
     status = task_report.state(row) if entry.kind == "task" else f"{entry.status if entry.subagent else status_of(row)} {_ago((entry.subagent or row)['since'], now_s)}"
     lines = [spread([glyph, (" " + entry.name, "bold")], [(status, glyph[1])], columns), ()]
     if entry.subagent is not None:
-        return lines + _table(_of_subagent(entry.subagent, row), columns)
+        return lines + table(_of_subagent(entry.subagent, row), columns)
     if items := state.items_of(row):
         lines += request_lines(items[0], columns)[:REQUEST_LINES_MAX]
         lines += [((part, "yellow"),) for part in folded(_how(items, columns, rows), columns)] + [()]
@@ -57,8 +61,8 @@ def inspector_lines(entry: Entry, state: FleetState, recent: Sequence[Row], size
         lines += [((part, "bold"),) for part in folded(row["waiting_for"], columns)[:VALUE_LINES_MAX]] + [()]
     if entry.kind == "task":
         fields = task_report.details(row, datetime.fromtimestamp(now_s, UTC), state.machine_name(row))
-        return lines + _table([one for one in fields[: len(fields) - len(row["transitions"])] if one[0] != "state"], columns)
-    lines += _table(_of_session(row, state, now_s), columns)
+        return lines + table([one for one in fields[: len(fields) - len(row["transitions"])] if one[0] != "state"], columns)
+    lines += table(_of_session(row, state, now_s), columns)
     events = [[(f"{_ago(event['at'], now_s):>3} {event['kind']:<{LABEL_COLUMNS - 5}} ", "dim"), (event["text"], "")] for event in recent if event["kind"] != "ended"]
     return [*lines, (), *(clipped(event, columns) for event in events[-max(3, rows - len(lines) - 1) :])]
 
@@ -70,7 +74,7 @@ def overview_lines(group: Entry | None, listed: Sequence[Entry], view: View, col
         return [((part, ""),) for part in folded("Nothing matches; z clears the filters." if view.filtered else empty, columns)]
     below = [entry for entry in listed if entry.parent == group.key]
     sessions = [entry.row for entry in below if entry.kind == "session"]
-    total = f"{group.hidden} folded away" if group.hidden else totals_line(sessions) or counted(len(below), "task")
+    total = f"{group.hidden} folded away" if group.hidden else totals_line(sessions) or counted(len(below), "step" if group.parent else "job" if group.key == "group/jobs" else "task")
     return [spread([(group.name, "bold")], [(group.aside, "cyan")], columns), (), *(((part, ""),) for part in folded(total, columns))]
 
 
@@ -92,6 +96,14 @@ def _table(fields: Iterable[Field], columns: int) -> list[Line]:
         style = "red" if label in ("health", "stale") else ""
         lines += [clipped([(f"{'' if at else label:<{LABEL_COLUMNS}}", "dim"), (part, style)], columns) for at, part in enumerate(parts)]
     return lines
+
+
+def _two_tables(fields: Iterable[Field], columns: int) -> list[Line]:
+    half = columns // 2 - 1
+    parts = [_table([field], half) for field in fields]
+    lines = [line for part in parts for line in part]
+    middle = next((count for count in accumulate(map(len, parts)) if 2 * count >= len(lines)), 0)
+    return [(*spread(left, (), half), ("  ", ""), *right) for left, right in zip_longest(lines[:middle], lines[middle:], fillvalue=())]
 
 
 def _of_session(row: Mapping[str, Any], state: FleetState, now_s: float) -> Iterator[Field]:

@@ -33,7 +33,8 @@ KEYS: tuple[Key, ...] = (
     Key("enter", "enter", "", "enter the terminal, else the conversation or task"),
     Key("do:open", "tab", "", "open the session, also outside HiveMesh's terminals"),
     Key("back", "escape", "", "clear the filters, else go back to the main pane"),
-    Key("tree", "", "t T", "give the keys to the list, with the inspector"),
+    Key("tree", "", "t", "give the keys to the list, with the inspector"),
+    Key("overview", "T", "T", "the overview: the list and the jobs as a graph"),
     Key("next", "", "j n", "enter the next session"),
     Key("previous", "", "k p", "enter the previous session"),
     Key("number", DIGITS, DIGITS, "enter the session of that number"),
@@ -64,7 +65,8 @@ KEYS: tuple[Key, ...] = (
     Key("page:inbox", "a", "a", "inbox"),
     Key("page:jobs", "J", "J", "jobs"),
     Key("page:mail", "e", "e", "mail: messages, roles, claims"),
-    Key("page:gate", "M ctrl+b", "M", "gate: decisions, review, insights"),
+    Key("page:gate", "M", "M", "gate: decisions, review, insights"),
+    Key("mode", "ctrl+b", "", "change the gate's mode"),
     Key("page:machines", "p", "", "machines"),
     Key("page:settings", "S", "S", "settings"),
     Key("page:profile", "P", "P", "profile of this folder's repository"),
@@ -78,8 +80,15 @@ KEYS: tuple[Key, ...] = (
     Key("quit", "q ctrl+c", "d", "leave; everything keeps running"),
 )
 _OF_ANTHREX = {"parent": "h left", "inspector": "i", "hold": "H", "do:say": "I"}
-TABLES = {"hivemesh": KEYS, "anthrex": tuple(key._replace(in_list=_OF_ANTHREX.get(key.command, key.in_list)) for key in KEYS)}
+TABLES = {"hivemesh": KEYS, "claudectl": KEYS, "anthrex": tuple(key._replace(in_list=_OF_ANTHREX.get(key.command, key.in_list)) for key in KEYS)}
 """The tables by name; they differ only in the list."""
+OF_GRAPH = (
+    Key("pan", "shift+left shift+right shift+up shift+down", "", "pan; so do the wheel and a drag"),
+    Key("pan", "0", "", "return to the chosen box"),
+    Key("pan", "+ -", "", "longer or shorter labels"),
+)
+OVERVIEW = (*OF_GRAPH, *TABLES["anthrex"])
+"""The table of the overview."""
 PREFIXED = {name: key.command for key in KEYS for name in key.prefixed.split()}
 
 MEANINGS = (
@@ -102,11 +111,14 @@ STATUS_MEANINGS = {
 MOUSE = (("click", "enter a session, or fold a group"), ("right click", "actions of the row"), ("wheel", "scroll"), ("Shift-drag", "select text"))
 _NAMES = {"down": "↓", "up": "↑", "left": "←", "right": "→", "escape": "Esc", "pageup": "PgUp", "pagedown": "PgDn"}
 _KEY_COLUMNS = 14
+PREFIX_HINTS = (("tree", "list"), ("next", "next"), ("waiting", "who waits"), ("new", "new"), ("page:inbox", "inbox"), ("quit", "leave"), ("menu", "actions"), ("help", "help"))
+_LIST_HINTS = (("new", "new"), ("page:inbox", "inbox"), ("search", "search"), ("quit", "leave"))
+_OVERVIEW_HINTS = (("pan", "pan"), ("inspector", "inspector"), ("fold", "fold"), ("search", "search"), ("back", "back"))
 
 
 def spelled(keys: str) -> str:
     """Return keys of the table as people write them."""
-    return "1-9" if keys == DIGITS else " ".join(_NAMES.get(key) or (key.capitalize().replace("+", "-") if len(key) > 1 else key) for key in keys.split())
+    return {DIGITS: "1-9", OF_GRAPH[0].in_list: "Shift-arrows"}.get(keys) or " ".join(_NAMES.get(key) or (key.capitalize().replace("+", "-") if len(key) > 1 else key) for key in keys.split())
 
 
 def in_list(name: str, table: Sequence[Key]) -> str | None:
@@ -117,7 +129,7 @@ def in_list(name: str, table: Sequence[Key]) -> str | None:
 def first_key(command: str, table: Sequence[Key] = KEYS, *, prefixed: bool = False) -> str:
     """Return the first key of a command; empty if it has none."""
     keys = next((key.prefixed if prefixed else key.in_list for key in table if key.command == command), "")
-    return spelled(keys if keys == DIGITS else keys.partition(" ")[0])
+    return spelled(keys if keys in (DIGITS, OF_GRAPH[0].in_list) else keys.partition(" ")[0])
 
 
 def hint_line(hints: Sequence[tuple[str, str]], columns: int, table: Sequence[Key] = KEYS, *, prefixed: bool = False) -> Line:
@@ -128,9 +140,15 @@ def hint_line(hints: Sequence[tuple[str, str]], columns: int, table: Sequence[Ke
     return tuple(span for key, word in parts for span in ((f" {key}", "bold"), (f" {word} ", "dim")))
 
 
+def list_hints(allowed: Sequence[str], columns: int, table: Sequence[Key]) -> Line:
+    """Format the hints of the list or the overview, given the actions that the chosen entry allows."""
+    of_row = [("enter", "go there"), *((f"do:{do}", do) for do in ("allow", "deny", "say") if do in allowed), ("menu", "actions")]
+    return hint_line([*of_row * bool(allowed), *(_OVERVIEW_HINTS if table is OVERVIEW else _LIST_HINTS)], columns, table)
+
+
 def help_lines(prefix: str, pane: tuple[str, Sequence[tuple[str, str]]] | None, columns: int, table: Sequence[Key] = KEYS) -> list[Line]:
     """Format the help, first the keys of what has the focus: a pane, given by its title and keys, or the list."""
-    of_list = ("In the list", [(spelled(key.in_list), key.meaning) for key in table if key.in_list])
+    of_list = ("In the overview" if table is OVERVIEW else "In the list", [(spelled(key.in_list), key.meaning) for key in table if key.in_list])
     prefixed = [(spelled(key.prefixed), key.meaning) for key in KEYS if key.prefixed]
     anywhere = (f"Anywhere, after {prefix}", [*prefixed, (prefix, f"send {prefix} itself")])
     statuses = [(f"{GLYPHS[status][0]} {status}", meaning) for status, meaning in STATUS_MEANINGS.items()]

@@ -65,6 +65,11 @@ def _style(words: str, accent: str) -> Style:
     return Style.parse(words.replace("accent", accent or "blue"))
 
 
+def strip_of(line: Line, base: Style, accent: str) -> Strip:
+    """Convert a line for Textual."""
+    return Strip([Segment(escaped(text), base + _style(style, accent)) for text, style in line])
+
+
 def accent_of(widget: Widget) -> str:
     """Return the setting ``tui.accent``; empty if the user has chosen none."""
     options = getattr(widget.app, "options", None)
@@ -107,5 +112,4 @@ class LinesView(ScrollView, can_focus=False, inherit_bindings=False):
     def render_line(self, y: int) -> Strip:
         """Draw one visible line."""
         at, base = y + self.scroll_offset.y, self._base
-        line = self.lines[at] if at < len(self.lines) else ()
-        return Strip([Segment(escaped(text), base + _style(style, self._accent)) for text, style in line]).adjust_cell_length(self.size.width, base)
+        return strip_of(self.lines[at] if at < len(self.lines) else (), base, self._accent).adjust_cell_length(self.size.width, base)

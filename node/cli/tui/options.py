@@ -26,8 +26,8 @@ class Options:
     accent: str = ""
 
 
-def read_options(path: Path, environ: Mapping[str, str], overrides: Mapping[str, object] | None = None) -> Options:
-    """Read the settings; a value of the wrong type keeps its default.
+def read_options(path: Path, environ: Mapping[str, str], overrides: Mapping[str, object] | None = None, usual_prefix: str = "") -> Options:
+    """Read the settings; a value of the wrong type keeps its default, which for the prefix can be another one.
 
     Raises:
         Usage: The file is no valid TOML, or the prefix is no usable key.
@@ -35,5 +35,5 @@ def read_options(path: Path, environ: Mapping[str, str], overrides: Mapping[str,
     """
     stated = {**read_keys(path), **(overrides or {})}
     prefix, *others, accent = (stated[key] if type(stated.get(key)) is type(default) else default for key, default in DEFAULTS.items())
-    values: list[Any] = [parse_prefix(str(prefix), environ), *others, read_colour(accent) or ""]
+    values: list[Any] = [parse_prefix(str(prefix) or usual_prefix, environ), *others, read_colour(accent) or ""]
     return Options(*values)

@@ -24,7 +24,7 @@ _TASK_ENDS: dict[str, Span] = {"done": ("✓", "green"), "cancelled": GLYPHS["en
 
 def glyph_of(entry: Entry) -> Span:
     """Return the glyph of a session, sub-agent or task."""
-    if entry.kind == "task" and entry.status == "ended":
+    if entry.kind in ("task", "job") and entry.status == "ended":
         return _TASK_ENDS.get(entry.row["state"], ("✗", "red"))
     return GLYPHS.get(entry.status, GLYPHS["unknown"])
 

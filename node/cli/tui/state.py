@@ -31,6 +31,7 @@ class FleetState:
         me: The field ``node`` of ``status``.
         holds: The holds that are in force on this machine.
         gone_s: Time at which the node was lost; None while it answers.
+        jobs: The result of ``job list``, which only the overview reads.
         under_way: A word for each long operation that this screen waits for.
     """
 
@@ -42,6 +43,7 @@ class FleetState:
     gone_s: float | None = None
     under_way: list[str] = field(default_factory=list)
     holds: list[Row] = field(default_factory=list)
+    jobs: list[Row] = field(default_factory=list)
 
     def items_of(self, row: Mapping[str, Any]) -> list[Row]:
         """List the inbox items for which a session or task waits, the oldest first."""

@@ -25,14 +25,14 @@ class Entry:
 
     Attributes:
         key: Stays the same while the thing is listed.
-        row: The row of ``fleet`` or ``tasks``; for a sub-agent that of its session; empty for a group.
+        row: The row of ``fleet`` or ``tasks``; for a sub-agent that of its session; empty for a group. A job or step has its ids and ``fields``.
         aside: Machine of a group; project or machine of a session whose group does not name it.
         branches: Connectors before a sub-agent.
         hidden: Number of entries that are folded away below this one.
     """
 
     key: str
-    kind: Literal["group", "session", "subagent", "task"]
+    kind: Literal["group", "session", "subagent", "task", "job"]
     name: str
     status: str = ""
     row: Mapping[str, Any] = field(default_factory=dict)

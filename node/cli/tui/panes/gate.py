@@ -115,15 +115,19 @@ class GatePane(ListPane):
             self.entries.rewind()
             self.draw()
             self.reload()
-        elif key == "m":
-            modes = {str(number): mode for number, mode in enumerate(MODES, 1)}
-            question = "mode of this machine:  " + "  ".join(f"{number} {mode}" for number, mode in modes.items())
-            self.ask_key(question, {number: partial(self.start, partial(self._set_mode, mode)) for number, mode in modes.items()})
+        elif key in ("m", "ctrl+b"):
+            self.ask_mode()
         elif one is not None and (verdict := verdict_keys(one)[1].get(key)):
             self.start(partial(self._review, one["decision"], verdict))
         else:
             return super().press(key, event)
         return True
+
+    def ask_mode(self) -> None:
+        """Ask for the mode by its number."""
+        modes = {str(number): mode for number, mode in enumerate(MODES, 1)}
+        question = "mode of this machine:  " + "  ".join(f"{number} {mode}" for number, mode in modes.items())
+        self.ask_key(question, {number: partial(self.start, partial(self._set_mode, mode)) for number, mode in modes.items()})
 
     async def _set_mode(self, mode: str) -> None:
         self._status = await self.client.call("gate.mode", {"mode": mode})

@@ -51,7 +51,7 @@ _WITH_REASON = ("reject", "retry", "override", "discard")
 
 
 class JobPane(ListPane):
-    """The job that the subject names; its ``step``, if any, is chosen."""
+    """The job that the subject names; its ``step``, if any, is chosen, and ``menu`` begins with the actions."""
 
     HELP: ClassVar[Any] = (
         *ListPane.DETAIL_KEYS, ("Enter", "watch the step's worker"), ("b", "the step's brief"), ("p", "the plan"), ("d", "the changes"),
@@ -69,7 +69,7 @@ class JobPane(ListPane):
         self._items: list[Row] = []
         self._page: tuple[str, Sequence[Line]] | None = None
         """Title and lines of a text that fills the pane."""
-        self._is_menu = False
+        self._is_menu = bool(subject.get("menu"))
 
     async def follow(self) -> None:
         """Read the job and its inbox items again and again."""

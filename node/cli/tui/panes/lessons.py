@@ -17,7 +17,11 @@ from node.cli.tui.panes.pane import ListPane, field_lines
 
 READ_S = 3.0
 """Time between two readings of the lessons."""
-_WAITING = ("suggested", "trial")
+WAITING = ("suggested", "trial")
+DECISION_KEYS = (
+    ("a", "approve: agents are told it"), ("r", "reject"), ("d", "forget, on all your machines"), ("t", "show rejected and archived ones too"),
+    ("/", "only those with these words in their text or files"),
+)  # fmt: skip
 
 Row = dict[str, Any]
 
@@ -26,15 +30,32 @@ class LessonsPane(ListPane):
     """The lessons in words, and the chosen one in full. An approval counts only for the text that was on the screen."""
 
     HELP: ClassVar[Any] = (
-        *ListPane.DETAIL_KEYS, ("a", "approve: agents are told it"), ("r", "reject"), ("d", "forget, on all your machines"),
-        ("t", "show rejected and archived ones too"), ("Esc", "back to the profile"), ("q", "close"),
+        ("j k Home G", "choose an entry"), *ListPane.DETAIL_KEYS[1:], *DECISION_KEYS, ("g", "draw them as a graph"),
+        ("Esc", "clear the filter, else back to the profile"), ("q", "close"),
     )  # fmt: skip
+    HINT = "a approve  r reject  d forget  g graph  / filter  t all  Esc back"
 
     def __init__(self, client: NodeClient, subject: Row | None = None) -> None:
         super().__init__(client)
         self._project = ""
         self._rows: dict[str, Row] | None = None
         self._shows_all = False
+        self.words = ""
+
+    @property
+    def rows(self) -> dict[str, Row]:
+        """The lessons that the filter leaves."""
+        words = self.words.casefold().split()
+        return {key: row for key, row in (self._rows or {}).items() if all(word in " ".join((row["text"], *row["files"])).casefold() for word in words)}
+
+    @property
+    def chosen(self) -> Row | None:
+        """The lesson under the cursor."""
+        return self.rows.get(str(self.entries.item))
+
+    def _filter(self, words: str) -> None:
+        self.words = words.strip()
+        self.draw()
 
     async def follow(self) -> None:
         """Read the lessons again and again."""
@@ -48,22 +69,27 @@ class LessonsPane(ListPane):
 
     def draw(self) -> None:
         """Show the list, and the chosen lesson."""
-        rows = self._rows or {}
-        waiting = sum(row["state"] in _WAITING for row in rows.values())
-        self.set_title("Lessons", f"{self._project}: {counted(len(rows), 'lesson')}, {waiting} to review" if rows else self._project)
-        self.set_keys("a approve  r reject  d forget  t all  Esc back")
-        self.entries.show([Line(row["text"], YELLOW * (row["state"] in _WAITING), f"{_state(row):<10}", item=key, one_row=True) for key, row in rows.items()])
-        if (row := rows.get(str(self.entries.item))) is None:
-            self.show_detail(None, [Line("reading…" if self._rows is None else "No lessons yet. They come from steps and jobs that went badly.", DIM)])
+        rows = self.rows
+        waiting = sum(row["state"] in WAITING for row in rows.values())
+        self.set_title(f"Lessons with {self.words}" if self.words else "Lessons", f"{self._project}: {counted(len(rows), 'lesson')}, {waiting} to review" if rows else self._project)
+        self.set_keys(self.HINT)
+        self.entries.show([Line(row["text"], YELLOW * (row["state"] in WAITING), f"{_state(row):<10}", item=key, one_row=True) for key, row in rows.items()])
+        if (row := self.chosen) is None:
+            empty = "Choose a lesson." if rows else "Nothing matches; Esc clears the filter." if self._rows else "No lessons yet. They come from steps and jobs that went badly."
+            self.show_detail(None, [Line("reading…" if self._rows is None else empty, DIM)])
             return
         fields = [("files", row["files"]), ("credit", f"{row['positive']} for, {row['negative']} against"), ("seen by", row["owners"]), ("id", row["lesson"][:12])]
         self.show_detail(_content(row), [Line(row["text"]), *field_lines(fields)])
 
     def press(self, key: str, event: events.Key) -> bool:
         """Decide on the chosen lesson."""
-        row = (self._rows or {}).get(str(self.entries.item))
-        if key == "escape":
-            self.post_message(ShowPane("profile", {}))
+        row = self.chosen
+        if key == "escape" and self.words:
+            self._filter("")
+        elif key in ("escape", "g"):
+            self.post_message(ShowPane("knowledge" if key == "g" else "profile", {}))
+        elif key == "/":
+            self.ask_text("filter:", self._filter, self.words)
         elif key == "t":
             self._shows_all = not self._shows_all
             self.reload()

@@ -148,7 +148,7 @@ async def test_terminals_a10_a_click_enters_and_the_list_can_be_hidden_and_sized
 
 
 @on_asyncio
-async def test_terminals_a11_a12_tree_mode_with_the_inspector():
+async def test_terminals_a11_tree_mode_with_the_inspector():
     lead = row("lead", subagents=[subagent("outer"), subagent("inner", "outer")], git=git("fix", changed=2))
     async with screen(state_of(lead, row("other", parent="session-lead"))) as app:
         app.client.answers["session.recent"] = [{"at": None, "kind": "prompt", "text": "add a limit"}]
@@ -160,7 +160,7 @@ async def test_terminals_a11_a12_tree_mode_with_the_inspector():
         assert [entry.name for entry in app.sidebar.entries] == ["shop", "lead", "outer", "other"]
         await press(app, "l", "j", "enter")
         assert (type(app.pane).__name__, app.pane.subject["subagent"]) == ("ConversationPane", "inner")
-        await press(app, B, "T", "/", *"OTHx", "backspace", "enter")
+        await press(app, B, "t", "/", *"OTHx", "backspace", "enter")
         await shows(app, "search OTH", "started by lead", "add a limit")
         assert [entry.name for entry in app.sidebar.entries] == ["shop", "other"]
         await press(app, "escape", "escape")

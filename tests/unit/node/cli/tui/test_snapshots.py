@@ -13,6 +13,7 @@ SCENES = {
     "list": ("", "y allows, N denies"),
     "form": ("nc", "New terminal"),
     "menu": ("j" * 12 + ".jj", "its agent has ended"),
+    "overview": ("Tjj", "Rate limit the login"),
     "help": ("?", "In the list"),
 }
 """Keys, and a text that they bring. The cursor only moves down: on a way back, the list's scroll depends on which steps were drawn."""
@@ -28,7 +29,7 @@ def _own_loop(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("size", [(80, 24), (200, 60)], ids=["80x24", "200x60"])
-@pytest.mark.parametrize("scene", SCENES)
+@pytest.mark.parametrize("scene", [pytest.param(scene, marks=[pytest.mark.soak] * (scene == "overview")) for scene in SCENES])
 def test_terminals_a24(snap_compare, scene: str, size: tuple[int, int]):
     async def prepare(pilot) -> None:
         await press(pilot.app, *SCENES[scene][0])
