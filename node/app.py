@@ -36,7 +36,7 @@ from mesh.link.listener import ListenerHandlers, open_listeners, run_listener
 from mesh.overlay.overlay import HeldLink, Overlay
 from mesh.overlay.presence_publisher import LocalPresence
 from mesh.records.clone_proof import boot_start_ms, make_boot
-from mesh.records.kinds import PRESENCE, SESSION, WAITING
+from mesh.records.kinds import SESSION, WAITING
 from mesh.records.sealing import AddressedSealer, FleetSealer
 from mesh.replica import store
 from mesh.replica.forgotten import ForgottenMachines
@@ -100,6 +100,8 @@ from node.journal import store as journal_store
 from node.journal.journal import Journal, open_journal
 from node.messages.purposes import refusal
 from node.notices.notices import Notices
+from node.peers.news import MEMBER_CHANGED, run_member_news
+from node.peers.on_demand import OnDemandChannels
 from node.sessions.conversations import Conversations
 from node.sessions.service import run_sessions
 from node.sessions.sharing.publisher import SessionPublisher
@@ -303,6 +305,7 @@ class _Base:
     identity: Identity
     replica: Replica
     overlay: Overlay
+    channels: OnDemandChannels
     sealer: FleetSealer
     addressed: AddressedSealer
     shares: ShareTable
@@ -348,7 +351,7 @@ async def open_node(
         place = LocalPresence(live.name, software(), boot, reach.addresses, reach.loopback, partial(_load, stores.tasks, live))
         overlay = Overlay(replica, database, place, gatehouse.initiator, read_clock, secrets.token_bytes, links, gatehouse.responder, live.relays, keyring, refusal)
         doors = ListenerHandlers(gatehouse.responder, pairing.is_open, pairing.serve, lambda: reach.host_names, gatehouse.leaving_notice)
-        base = _Base(home, live, stores, identity, replica, overlay, sealer, addressed, ShareTable(database, replica, sealer, lambda: keeper.restored))
+        base = _Base(home, live, stores, identity, replica, overlay, OnDemandChannels(overlay, replica), sealer, addressed, ShareTable(database, replica, sealer, lambda: keeper.restored))
         async with (
             open_journal(stores.journal, read_clock) as journal,
             _maybe_discovery(settings, reach, gatehouse, replica) as discovery,
@@ -360,6 +363,7 @@ async def open_node(
             arrivals_in, arrivals = trio.open_memory_channel[Link](ARRIVALS_WAITING_MAX)
             await nursery.start(partial(run_listener, listeners, doors, arrivals_in))
             nursery.start_soon(overlay.run, arrivals)
+            nursery.start_soon(run_member_news, replica, links.keys)
             nursery.start_soon(_run_sightings, discovery, gatehouse, overlay)
             nursery.start_soon(reach.run_look, overlay.network_changed)
             nursery.start_soon(_run_ending, ending, over)
@@ -454,7 +458,7 @@ async def _open_runs(base: _Base, journal: Journal) -> AsyncIterator[tuple[Tasks
             read_settings=live.run_settings,
             database=base.stores.tasks,
             journal=journal,
-            channels=base.overlay,
+            channels=base.channels,
             directory=replica,
             records=replica,
             signing_key=identity.node,
@@ -492,7 +496,7 @@ def _start_promotion(
     """Start receiving the owner's key from a promotion, and return the handlers of ``mesh promote``."""
     folder = Path(home.data_dir)
     nursery.start_soon(OwnerKeyReceiver(folder, database, identity, replica, sealer).run, overlay.incoming(range(PROMOTION_PURPOSE, PROMOTION_PURPOSE + 1)))
-    return PromoteHandlers(folder, database, identity, replica, overlay, sealer)
+    return PromoteHandlers(folder, database, identity, replica, OnDemandChannels(overlay, replica), sealer)
 
 
 @dataclass(frozen=True, slots=True)
@@ -509,7 +513,7 @@ class _Sessions:
 @asynccontextmanager
 async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: Notifier, curator: Curator) -> AsyncIterator[_Sessions]:
     """Open the watcher of this machine's sessions, and all that builds on it."""
-    settings, replica, overlay = base.live.current, base.replica, base.overlay
+    settings, replica, channels = base.live.current, base.replica, base.channels
     watcher = Watcher(
         base.stores.sessions, settings.sessions_claude_dir, settings.sessions_codex_dir, settings.sessions_listed_h, redact, read_clock,
         settings.sessions_gemini_dir, settings.sessions_opencode_dir,
@@ -518,23 +522,23 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
     base.live.on_reload(rules_file.write)
     async with (
         open_hooks(base.home, journal, read_clock) as hooks,
-        open_say(base.home, base.live, replica, overlay, watcher, hooks, journal) as say,
-        open_inbox(base.home, base.live, replica, overlay, base.sealer, watcher=watcher, hooks=hooks, journal=journal, runs=runs) as inbox,
+        open_say(base.home, base.live, replica, channels, watcher, hooks, journal) as say,
+        open_inbox(base.home, base.live, replica, channels, base.sealer, watcher=watcher, hooks=hooks, journal=journal, runs=runs) as inbox,
         trio.open_nursery() as nursery,
     ):
         nursery.start_soon(run_sessions, watcher, hooks, journal, base.home, read_clock)
         last_look = LastLook(base.stores.mesh, replica, base.sealer)
-        shared = ShareClient(replica, overlay, base.shares.sharing_people)
+        shared = ShareClient(replica, channels, base.shares.sharing_people)
         fleet = FleetHandlers(replica, watcher, base.sealer, read_clock, last_look, shared, runs.agent_sessions, lambda: base.live.current.rules)
-        shown = SessionHandlers(fleet, Conversations(base.stores.sessions, watcher, redact), overlay, say.delivery, partial(session_diff, base.home, watcher))
+        shown = SessionHandlers(fleet, Conversations(base.stores.sessions, watcher, redact), channels, say.delivery, partial(session_diff, base.home, watcher))
         hooks.observe(shown.conversations.hook_rows.observe)
         callers = Callers(watcher, replica, runs.task)
-        sharing = ShareHandlers(replica, overlay, base.shares, fleet, journal, base.home.index_dir, callers.task_project)
+        sharing = ShareHandlers(replica, base.overlay, base.shares, fleet, journal, base.home.index_dir, callers.task_project)
         for run in (shown.run, callers.run, sharing.run, partial(last_look.run, watcher.list_since)):
             nursery.start_soon(run)
         nursery.start_soon(SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
         sender = Notices(base32(replica.me.node), base.home.notices_file, fleet.rows, say.delivery.queue, os.environ, read_clock)
-        nursery.start_soon(sender.run, watcher.changes, partial(replica.changes, {SESSION, PRESENCE, WAITING}))
+        nursery.start_soon(sender.run, watcher.changes, partial(replica.changes, {SESSION, MEMBER_CHANGED, WAITING}))
         verbs = {
             "fleet": fleet.fleet,
             "fleet.looked": fleet.looked,
@@ -546,7 +550,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **say.by_name(),
             **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
-        parts = NodeParts(base.home, base.live, replica, overlay, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers, sender, curator)
+        parts = NodeParts(base.home, base.live, replica, channels, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers, sender, curator)
         async with (
             open_learning(curator, parts) as learning,
             open_terminals(parts, fleet, verbs) as (terminals, of_terminals),

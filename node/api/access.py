@@ -20,11 +20,12 @@ from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import GrantId, NodeId, base32, project_name
 from mesh.base.ports import Entry, Sealer
 from mesh.records.invite import OpenInvite
-from mesh.records.kinds import CERTIFICATE, GRANT, GRANT_REVOCATION, PRESENCE, Role
+from mesh.records.kinds import CERTIFICATE, GRANT, GRANT_REVOCATION, Role
 from mesh.records.schemas import AboutBody
 from mesh.replica.replica import Replica
 from node.control.call import Call
 from node.home.paths import Home
+from node.peers.news import MEMBER_CHANGED
 from node.share.grant_records import grant_of, make_room, needs_plain_names, seal_names, unseal_names
 from query.access.grant_store import Register
 from query.access.grants import GrantName, GrantRow, find_grant
@@ -294,7 +295,7 @@ class AccessHandlers:
 
     async def run(self) -> None:
         """Keep the register and the records in step, until cancelled."""
-        with self.replica.changes({CERTIFICATE, PRESENCE}) as changes:
+        with self.replica.changes({CERTIFICATE, MEMBER_CHANGED}) as changes:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._run_revocations)
                 hides = self._hides_names()

@@ -12,7 +12,7 @@ from mesh.base.clock import Now
 from mesh.base.errors import Usage
 from mesh.base.names import base32
 from mesh.base.ports import Member
-from mesh.records.kinds import CHECKOUT, PRESENCE, SESSION, TERMINAL, TERMINAL_ACCESS
+from mesh.records.kinds import CHECKOUT, SESSION, TERMINAL, TERMINAL_ACCESS
 from mesh.records.sealing import FleetSealer
 from mesh.replica.replica import Replica
 from node.api.fleet_filter import FOCUSES, FleetFilter, FleetRow, names_and_status
@@ -20,6 +20,7 @@ from node.control.call import Call
 from node.daemon.last_look import LastLook
 from node.daemon.machine_names import find_machine
 from node.gate.rules.grammar import parse_rule_untrusted
+from node.peers.news import MEMBER_CHANGED
 from node.sessions.sharing.session_records import fleet_rows, remote_bodies_untrusted
 from node.sessions.status.summary import SessionState
 from node.sessions.watcher import Watcher
@@ -89,7 +90,7 @@ class FleetHandlers:
         lists: dict[str, list[FleetRow]] = {}
         for row in (await self.shared.sessions(is_asked))[0]:
             lists.setdefault(row["node"], []).append(row)
-        async with trio.open_nursery() as nursery, self.replica.changes({SESSION, PRESENCE, TERMINAL, TERMINAL_ACCESS, CHECKOUT}) as changes:
+        async with trio.open_nursery() as nursery, self.replica.changes({SESSION, MEMBER_CHANGED, TERMINAL, TERMINAL_ACCESS, CHECKOUT}) as changes:
             nursery.start_soon(self.shared.run_watch, lists, is_asked, lambda: self.replica.wake({SESSION}))
             while True:
                 if self.on_look is not None:

@@ -14,7 +14,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Unreachable, Usage
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Channels, Member, Sealer
-from mesh.records.kinds import PRESENCE, SESSION, WAITING
+from mesh.records.kinds import SESSION, WAITING
 from mesh.replica.replica import Replica
 from node.api.tasks import may_read_task
 from node.config.live import LiveSettings
@@ -30,6 +30,8 @@ from node.inbox.upkeep import item_without_hook
 from node.journal.journal import Journal
 from node.messages.inbox import DECISION, THERE, SessionRequest
 from node.messages.tasks import REASON_BYTES_MAX, WaitingBody
+from node.peers.news import MEMBER_CHANGED
+from node.peers.on_demand import whom_to_ask
 from node.sessions.sharing.session_records import remote_bodies_untrusted
 from node.sessions.watcher import Watcher
 from node.tasks.api import Tasks
@@ -87,7 +89,7 @@ class InboxHandlers:
         if not call.flag("watch"):
             return await self._rows(call)
         sent, due_s = None, 0.0
-        with self.replica.changes({WAITING, PRESENCE, SESSION}) as changes:
+        with self.replica.changes({WAITING, MEMBER_CHANGED, SESSION}) as changes:
             while True:
                 rows = await self._rows(call)
                 if rows != sent or trio.current_time() >= due_s:
@@ -179,7 +181,7 @@ class InboxHandlers:
 
         with trio.move_on_after(HOOKS_S):
             async with trio.open_nursery() as nursery:
-                for member in others:
+                for member in whom_to_ask(others)[0]:
                     nursery.start_soon(ask, member)
         return [{"name": member.name, "hooks": found.get(member.node)} for member in (me, *others)]
 

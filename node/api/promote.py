@@ -8,8 +8,7 @@ from pathlib import Path
 from mesh.base.db import Database
 from mesh.base.errors import Refused
 from mesh.base.names import base32, fingerprint_text
-from mesh.base.ports import AddressedSealer, Member
-from mesh.overlay.overlay import Overlay
+from mesh.base.ports import AddressedSealer, Channels, Member
 from mesh.replica import store
 from mesh.replica.keystore import KEYS, Identity, read_key
 from mesh.replica.promotion import send_owner_key
@@ -17,6 +16,7 @@ from mesh.replica.replica import Replica
 from node.control.call import Call
 from node.daemon.machine_names import find_other, title
 from node.daemon.offline_root import apply_records, sign_for
+from node.peers.on_demand import is_reachable
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ class PromoteHandlers:
     database: Database
     identity: Identity
     replica: Replica
-    overlay: Overlay
+    channels: Channels
     sealer: AddressedSealer
 
     async def plan(self, call: Call) -> object:
@@ -44,9 +44,9 @@ class PromoteHandlers:
             return plan
         if plan["owner_key"]:
             assert self.identity.owner is not None
-            if not member.linked:
+            if not is_reachable(member):
                 raise Refused(f"{title(member)} is not reachable now", reason="not_linked", hint="start hivemesh there, and try again")
-            await send_owner_key(self.identity.owner, member, self.sealer, self.overlay)
+            await send_owner_key(self.identity.owner, member, self.sealer, self.channels)
         if "admin" not in member.roles:
             record = sign_for("admin", base32(member.node), read_key(self._root_path), self.identity, self.database, self.replica)
             await apply_records(self.replica, [record])

@@ -29,6 +29,7 @@ from node.hooks.plugins.receipts import installed_agents
 from node.hooks.server import Hooks
 from node.journal.journal import Journal
 from node.messages import say as wire
+from node.peers.on_demand import whom_to_ask
 from node.say import store
 from node.say.delivery import OUTCOME_S, Delivery, check_text, open_delivery
 from node.say.queue import Entry, MessageQueue
@@ -86,7 +87,9 @@ class SayHandlers:
     async def _gather(self, session: str) -> tuple[list[dict[str, Any]], list[str]]:
         """Collect the waiting messages of all own machines, and the names of those that did not answer."""
         rows: list[dict[str, Any]] = []
-        unheard: list[str] = []
+        me, *others = self._machines()
+        asked, rest = whom_to_ask(others)
+        unheard = [member.name for member in rest]
 
         async def collect(member: Member) -> None:
             try:
@@ -96,7 +99,7 @@ class SayHandlers:
                     unheard.append(member.name)
 
         async with trio.open_nursery() as nursery:
-            for member in self._machines():
+            for member in (me, *asked):
                 if member.state == "stale":
                     unheard.append(member.name)
                 else:

@@ -16,7 +16,7 @@ from mesh.base.errors import Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Channels, Member
 from mesh.base.printable import one_line
-from mesh.records.kinds import PRESENCE, SESSION
+from mesh.records.kinds import SESSION
 from node.agents.transcript import encodable
 from node.api.fleet import WATCH_S_MAX, WATCH_S_MIN, FleetHandlers, row_for
 from node.api.fleet_filter import FleetRow
@@ -40,6 +40,7 @@ from node.messages.sessions import (
     SessionRequest,
     TurnPart,
 )
+from node.peers.news import MEMBER_CHANGED
 from node.say.delivery import Delivery
 from node.sessions.conversations import Conversations
 from node.sessions.show.detail import NoSuchSession
@@ -163,7 +164,7 @@ class SessionHandlers:
         if target.row is None:
             return {"session": target.session, "agent": target.agent, "health": [], "last_words": None, **_ENDED}
         last, missing_s = target.row, math.inf
-        with self.fleet.replica.changes({SESSION, PRESENCE}) as changes:
+        with self.fleet.replica.changes({SESSION, MEMBER_CHANGED}) as changes:
             while True:
                 row, obstacle = await self._present_row(target)
                 missing_s = math.inf if row or obstacle else min(missing_s, trio.current_time())

@@ -26,6 +26,7 @@ from node.daemon.machine_names import find_machine
 from node.daemon.restore_mark import ACCEPT_HINT
 from node.journal.journal import Journal
 from node.messages.share import PURPOSE_SHARE, SHARES_MAX, AskIndex, AwaitShares
+from node.peers.on_demand import whom_to_ask
 from node.sessions.status.summary import SessionBody, newest_first
 from node.share.client import read_reply
 from node.share.lessons import run_version_watch
@@ -157,8 +158,8 @@ class ShareHandlers:
         """Wait until the next request to any machine meets the change, and return the state of each of the user's machines."""
         me, own = self.replica.me, [member for member in self.replica.members() if member.mine and member.is_in]
         change = AwaitShares(tuple(share.key for share in begun), tuple(share.key for share in ended[:SHARES_MAX]))
-        states = await self.fleet.shared.confirm([*own, *(one for one in theirs if one.linked)], change) | {me.node: "confirmed"}
-        return [{"node": base32(one.node), "name": one.name, "state": states[one.node]} for one in (me, *own)]
+        states = await self.fleet.shared.confirm([*whom_to_ask(own)[0], *(one for one in theirs if one.linked)], change) | {me.node: "confirmed"}
+        return [{"node": base32(one.node), "name": one.name, "state": states.get(one.node, "pending")} for one in (me, *own)]
 
     def _own_sessions(self) -> list[SessionBody]:
         """List the sessions that are the user's to share: not the agents that run other people's tasks here."""

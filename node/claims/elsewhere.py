@@ -18,6 +18,7 @@ from node.claims.claim import LIFE_S_MAX, Claim
 from node.claims.paths import is_valid_path
 from node.messages.claims import CLAIM_MESSAGES, ClaimRow, ClaimsEnd, ClaimsRequest
 from node.messages.purposes import PURPOSE_CLAIMS
+from node.peers.on_demand import whom_to_ask
 from node.roles.party import Party
 from node.sessions.sharing.session_records import remote_bodies_untrusted
 from node.sessions.status.summary import CLAIMED_MAX, CLAIMED_PATHS_MAX, ClaimedBody, SessionBody
@@ -154,10 +155,11 @@ class Elsewhere:
         return None
 
     async def listed(self) -> tuple[list[Claim], list[str]]:
-        """Ask all machines that are live; returns their claims, and the names of those with claims that did not answer."""
+        """Ask the machines that are live; returns their claims, and the names of those with claims that did not answer."""
         found: list[Claim] = []
-        unheard: list[str] = []
         with_claims = {member.node for member, _ in self._records()}
+        asked, rest = whom_to_ask(self._members().values(), first=with_claims)
+        unheard = [member.name for member in rest if member.node in with_claims]
 
         async def ask(member: Member) -> None:
             claims = await self.ask(member)
@@ -166,7 +168,7 @@ class Elsewhere:
                 unheard.append(member.name)
 
         async with trio.open_nursery() as nursery:
-            for member in self._members().values():
+            for member in asked:
                 nursery.start_soon(ask, member)
         return found, sorted(unheard)
 

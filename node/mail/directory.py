@@ -14,6 +14,7 @@ from mesh.replica.replica import Replica
 from node.mail.message import Address, Message
 from node.messages.mail import MAIL_REVISION, PLACES_MAX
 from node.messages.purposes import PURPOSE_MAIL, PURPOSES
+from node.peers.on_demand import is_reachable
 from node.roles import address as roles_address
 from node.roles.party import PERSON, SUPERVISOR, Party
 from node.roles.service import Roles
@@ -95,10 +96,10 @@ class MailDirectory:
             return "it is on its way" if holder else "the reader's machine has left the mesh"
         if refusal := self.refusal(member):
             return refusal.message
-        return f"it is on its way to {member.name}" if member.linked else f"{member.name} cannot be reached; it gets the message when it is back"
+        return f"it is on its way to {member.name}" if is_reachable(member) else f"{member.name} cannot be reached; it gets the message when it is back"
 
     def is_near(self, message: Message) -> bool:
         """Tell whether a message is about to arrive on another machine."""
         holder = next(iter(self._holders(message)), None) if message.any else None
         places = (self._machine_named(holder.node),) if holder else () if message.any else message.places
-        return any(member.linked for machine, member in self.others().items() if machine in places)
+        return any(is_reachable(member) for machine, member in self.others().items() if machine in places)

@@ -15,9 +15,10 @@ from mesh.base.clock import Now
 from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Sealer
-from mesh.records.kinds import PRESENCE, SESSION
+from mesh.records.kinds import SESSION
 from mesh.replica.replica import Replica
 from node.journal.journal import Journal
+from node.peers.news import MEMBER_CHANGED
 from node.roles import bindings as rules
 from node.roles.address import Address, Holder, holders_of, is_role, resolve_untrusted
 from node.roles.bindings import BINDINGS_MAX, Binding, Key, LocalSession
@@ -193,7 +194,7 @@ class Roles:
         """Follow the sessions here and elsewhere, until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._wake_at, self._watcher.changes())
-            nursery.start_soon(self._wake_at, self._replica.changes({SESSION, PRESENCE}))
+            nursery.start_soon(self._wake_at, self._replica.changes({SESSION, MEMBER_CHANGED}))
             known: list[Holder] = []
             while True:
                 self._due = trio.Event()

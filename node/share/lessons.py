@@ -9,8 +9,9 @@ from hive.sharing.selection import Audience, Policy, Target
 from mesh.base.crypto import SigningKey
 from mesh.base.errors import PeerFault
 from mesh.base.names import NodeId, OwnerId
-from mesh.records.kinds import LESSON, PRESENCE
+from mesh.records.kinds import LESSON
 from mesh.replica.replica import Replica
+from node.peers.news import MEMBER_CHANGED
 from node.share.table import HIDDEN, LESSONS, Share, ShareTable
 
 PAGES_REVISION = 2
@@ -70,7 +71,7 @@ class LessonSharing:
 async def run_version_watch(replica: Replica) -> None:
     """Have the lessons published again when a machine is first heard of, or heard with another version, until cancelled."""
     known: dict[NodeId, int] = {}
-    with replica.changes({PRESENCE}) as changes:
+    with replica.changes({MEMBER_CHANGED}) as changes:
         while True:
             revisions = {node: heard.presence.revision for node, heard in replica.heard.items()}
             if revisions != known:

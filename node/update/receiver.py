@@ -23,6 +23,7 @@ from node.home.paths import Home
 from node.inbox.proposals import Proposal, Proposals
 from node.journal.journal import Journal
 from node.messages.update import WHEEL_BYTES_MAX, UpdateOffer, UpdateReply, UpdateReport
+from node.peers.on_demand import is_reachable
 from node.system.build import BUILD, compare, label, read_build
 from node.system.files import read_plain
 from node.update.attempt import (
@@ -304,7 +305,7 @@ class Receiver:
         if sender is None or not sender.is_in or _now_ms() > last.at_ms + KEPT_MS:
             return False
         report = UpdateReport(bytes.fromhex(last.offer), last.after, last.state, last.reason)
-        if sender.linked and await send_report(self.channels, sender.node, report) and self.last == last:
+        if is_reachable(sender) and await send_report(self.channels, sender.node, report) and self.last == last:
             self._put(replace(last, reported=True))
         return True
 

@@ -13,6 +13,7 @@ from mesh.base.names import NodeId
 from mesh.base.ports import NOT_SERVED, Channels, Directory, Member
 from node.journal.journal import Journal
 from node.messages.update import UpdateOffer, UpdateReply, UpdateReport
+from node.peers.on_demand import is_reachable
 from node.system.build import compare, label, takes_updates
 from node.update.attempt import ENDS, short_reason
 from node.update.exchange import send_offer
@@ -106,7 +107,7 @@ class Sender:
         while (now_s := trio.current_time()) < min(began_s + END_S, heard_s + SILENT_S):
             if node in self._reports and (report := self._reports[node][0]).offer == offer:
                 return report.state, report.reason
-            if (member := self._directory.member(node)) is not None and member.linked:
+            if (member := self._directory.member(node)) is not None and is_reachable(member):
                 heard_s = now_s
             await trio.sleep(_POLL_S)
         return "unknown", "it has not reported the end yet; `hivemesh status` there shows it"

@@ -29,6 +29,7 @@ from node.jobs.service.store import Json, Origin
 from node.jobs.state.events import Order
 from node.jobs.state.job import Job
 from node.messages.jobs import GIVE
+from node.peers.on_demand import is_reachable, whom_to_ask
 from node.tasks.inbox.answer_rules import naming_command, session_refusal
 
 ANSWER_S = 3.0
@@ -132,7 +133,7 @@ class FleetJobs:
 
         with trio.move_on_after(REACH_S if verb == FIND else ANSWER_S) as scope:
             async with trio.open_nursery() as nursery:
-                for member in [one for one in others.values() if one.linked or one.state == "live"]:
+                for member in whom_to_ask(filter(is_reachable, others.values()))[0]:
                     nursery.start_soon(ask, member)
         return rows, sorted(member.name for member in others.values())
 

@@ -64,7 +64,7 @@ class _Surroundings:
 
     @asynccontextmanager
     async def open_prover(self, name: str, repository: Repository) -> AsyncIterator[Prover]:
-        found = await self.work.machines(repository.top)
+        found = await self.work.machines(repository.top, widely=True)
         # A machine that asks a person first is troubled only if there is no other.
         if not (machines := [one for one in found if not one.asks] or found[:1]):
             raise Refused("no machine takes tasks, so no command can be proved", reason="no_machine", hint="on one that should: hivemesh config set runs mine")

@@ -60,6 +60,7 @@ class SpendHandlers:
         project = call.agent.project if call.agent else None
         call.check_read(project, "this use")
         await ledger.book()
+        await self.exchange.fetch_unlinked_now()
         sums = _merged(ledger.sums(by, since_ms, project))
         sums.sort(key=lambda one: (0, 0, one.key) if by == "day" else (-one.micro, -one.tokens, one.key))
         unpriced, unheard = sorted({model for one in sums for model in one.unpriced}), self.exchange.unheard_members()
@@ -100,7 +101,7 @@ class SpendHandlers:
 async def _run(ledger: FleetLedger, exchange: Exchange, meter: TaskMeter, sandboxes: SandboxMeter) -> None:
     with closing(ledger.database):
         async with trio.open_nursery() as nursery:
-            for service in (ledger.run, meter.run, sandboxes.run, exchange.run_publish, exchange.run_listen, exchange.run_serve):
+            for service in (ledger.run, meter.run, sandboxes.run, exchange.run_publish, exchange.run_listen, exchange.run_fetch_unlinked, exchange.run_serve):
                 nursery.start_soon(service)
 
 

@@ -13,12 +13,13 @@ import trio
 
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import PortTaken, Refused, Usage
-from mesh.records.kinds import PRESENCE, SESSION
+from mesh.records.kinds import SESSION
 from node.api.operate.parts import OperateParts
 from node.api.operate.push import push_lines, set_push
 from node.config.settings import set_setting
 from node.control.call import Call
 from node.control.server import VerbHandler
+from node.peers.news import MEMBER_CHANGED
 from node.web.entrance import Entrance
 from node.web.remote.certificate import Certificate
 from node.web.remote.devices import DEVICE_LIFE_S, DEVICES_MAX, Uses
@@ -274,7 +275,7 @@ async def start_phone(parts: OperateParts, nursery: trio.Nursery) -> None:
     """Add the handlers, and keep the listener open while a device, link or code exists."""
     node, web = parts.node, parts.web
     assert web is not None
-    remote, route = _Remote(parts, web, nursery), WatchRoute(parts.fleet.rows, partial(node.replica.changes, {SESSION, PRESENCE}))
+    remote, route = _Remote(parts, web, nursery), WatchRoute(parts.fleet.rows, partial(node.replica.changes, {SESSION, MEMBER_CHANGED}))
     phones = _PhoneHandlers(remote, lambda: bool(push_lines(node.live.current.rules)))
     links = _LinkHandlers(remote, route, dict(parts.verbs))
     parts.verbs.update({"phone": phones.pair, "phone.list": phones.list_devices, "phone.revoke": phones.revoke})

@@ -17,7 +17,7 @@ import trio
 from mesh.base.clock import parse_duration_s, read_clock
 from mesh.base.errors import OurFault, PortTaken, Refused, Usage
 from mesh.link.listener import open_listeners
-from mesh.records.kinds import ACCEPTANCE, FORGOTTEN, HOLD, LESSON, PRESENCE, SESSION
+from mesh.records.kinds import ACCEPTANCE, FORGOTTEN, HOLD, LESSON, SESSION
 from node.api.operate.machine_views import MachineViews
 from node.api.operate.parts import OperateParts
 from node.api.operate.work_views import WorkViews
@@ -27,6 +27,7 @@ from node.home.lock import write_note
 from node.home.paths import Home, read_note
 from node.journal.journal import Journal
 from node.journal.store import Entry
+from node.peers.news import PRESENCES_CAME
 from node.system.port_owner import port_taken
 from node.web.entrance import Entrance
 from node.web.operations import Operations
@@ -126,7 +127,7 @@ def _job_changes(journal: Journal) -> Iterator[trio.MemoryReceiveChannel[None]]:
 
 
 def _changes(parts: OperateParts) -> dict[str, Changes]:
-    kinds = dict.fromkeys(("status", "peers", "topology"), (PRESENCE,)) | {"workers": (PRESENCE, SESSION), "hold": (HOLD,), "lessons": (LESSON, ACCEPTANCE, FORGOTTEN)}
+    kinds = dict.fromkeys(("status", "peers", "topology"), (PRESENCES_CAME,)) | {"workers": (PRESENCES_CAME, SESSION), "hold": (HOLD,), "lessons": (LESSON, ACCEPTANCE, FORGOTTEN)}
     return {"tasks": parts.task_changes, "jobs": partial(_job_changes, parts.node.journal), **{topic: partial(parts.node.replica.changes, wanted) for topic, wanted in kinds.items()}}
 
 

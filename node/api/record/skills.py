@@ -24,6 +24,7 @@ from node.learning.skills import library
 from node.learning.skills.repeats import Repeat, find_repeats
 from node.messages.record import SKILLS_MAX, AskSkills, SkillEntry
 from node.messages.sync import CHUNK_BYTES, OFFER_BYTES_MAX, Offer, OfferChunk
+from node.peers.on_demand import whom_to_ask
 from node.sessions.conversations import Conversations
 from node.sessions.transcripts import store
 from node.sessions.transcripts.reader import CONTENT_FAULTS, last_rows
@@ -90,7 +91,9 @@ class SkillHandlers:
 
     async def _lists(self, members: Sequence[Member]) -> tuple[list[tuple[Member, SkillEntry]], list[dict[str, str]]]:
         found: list[tuple[Member, SkillEntry]] = []
+        members, rest = whom_to_ask(members)
         unheard = {member.node: {"name": member.name, "reason": f"{member.name} did not answer in time"} for member in members}
+        unheard |= {member.node: {"name": member.name, "reason": f"{member.name} was not asked, as there are too many machines"} for member in rest}
         asked = trio.CapacityLimiter(ASKED_MAX)
 
         async def one(member: Member) -> None:

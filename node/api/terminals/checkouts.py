@@ -28,6 +28,7 @@ from node.control.server import VerbHandler
 from node.hooks.event import HookEvent
 from node.messages.git import PURPOSE_LOOK, git_json
 from node.messages.terminals import TERMINALS_REVISION
+from node.peers.on_demand import is_reachable, whom_to_ask
 from node.terminals.service import Terminals
 
 LOOK_S = 0.25
@@ -119,12 +120,12 @@ class FleetGit:
             return
         replica = self._node.replica
         known = self._records.remote()
-        machines = [
-            one.node for one in replica.members()
-            if one.mine and one.linked and (one.node in known or base32(one.node) in self._listed_nodes)
+        machines, _ = whom_to_ask(
+            one for one in replica.members()
+            if one.mine and is_reachable(one) and (one.node in known or base32(one.node) in self._listed_nodes)
             and one.node in replica.heard and replica.heard[one.node].presence.revision >= TERMINALS_REVISION
-        ]  # fmt: skip
-        answers = self._looks.ask(machines, watch=watch)
+        )  # fmt: skip
+        answers = self._looks.ask([one.node for one in machines], watch=watch)
         with trio.move_on_after(LOOK_S):
             await self._look_here(watch)
             for answered in () if watch else answers:

@@ -20,6 +20,7 @@ from node.messages.report import (
     ReportItem,
     ReportRequest,
 )
+from node.peers.on_demand import whom_to_ask
 
 SERVE_S = 10.0
 """Time in which a request must be answered; then its channel is closed."""
@@ -31,7 +32,9 @@ _log = logging.getLogger(__name__)
 
 async def ask_all(channels: Channels, members: Sequence[Member], request: ReportRequest, time_s: float) -> dict[NodeId, list[Struct] | str]:
     """Ask machines at the same time; returns for each its whole answer, or the reason why there is none."""
-    answers: dict[NodeId, list[Struct] | str] = {member.node: "it did not answer in time" for member in members}
+    asked, rest = whom_to_ask(members)
+    answers: dict[NodeId, list[Struct] | str] = {member.node: "it did not answer in time" for member in asked}
+    answers |= {member.node: "it was not asked, as there are too many machines" for member in rest}
 
     async def ask(member: Member) -> None:
         try:
@@ -41,7 +44,7 @@ async def ask_all(channels: Channels, members: Sequence[Member], request: Report
 
     with trio.move_on_after(time_s):
         async with trio.open_nursery() as nursery:
-            for member in members:
+            for member in asked:
                 nursery.start_soon(ask, member)
     return answers
 

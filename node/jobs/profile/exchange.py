@@ -23,6 +23,7 @@ from node.messages.profile import (
     ProfileCopy,
     ProfileRequest,
 )
+from node.peers.on_demand import whom_to_ask
 from node.tasks.state.channels import closing
 
 ANSWER_S = 5.0
@@ -66,7 +67,7 @@ async def ask_for_copies(channels: Channels, members: Sequence[Member], reposito
 
     with trio.move_on_after(ANSWER_S):
         async with trio.open_nursery() as nursery:
-            for member in members:
+            for member in whom_to_ask(members)[0]:
                 nursery.start_soon(ask, member)
     return sorted(found, key=lambda one: (-one[1].verified_ms, one[0].name))
 

@@ -1,6 +1,7 @@
 """Placement of a job's actions: keeps what the machines told, counts the slots, and gives each free one to the action that has waited longest.
 
-An action waits here and not in a worker's queue, so that it gets whichever slot becomes free first.
+An action waits here and not in a worker's queue, so that it gets whichever slot becomes free first. In a large mesh the linked
+machines are asked first, and a few more whenever an action finds no slot on those asked so far.
 """
 
 from __future__ import annotations
@@ -21,8 +22,16 @@ from node.jobs.state.actions import Placement
 from node.jobs.work.options import Option
 from node.jobs.work.seats import NoSeat, Offer, Seat, find_seat
 from node.messages.tasks import AskCapacity, Capacity
+from node.peers.on_demand import DIALLED_MAX, whom_to_ask
 from node.tasks.api import Tasks
-from node.tasks.requester.placement import ANSWER_S, ASKED_MAX, Requirement, request_capacity
+from node.tasks.requester.placement import (
+    ASKED_MAX,
+    DIALLED_AT_ONCE,
+    Requirement,
+    answer_s,
+    needs_link,
+    request_capacity,
+)
 
 FRESH_S = 2.0
 """Age from which a machine is asked again."""
@@ -111,6 +120,7 @@ class Placer:
         self._taken = Counter[NodeId]()
         self._foreign: dict[NodeId, int] = {}
         self._waiters: list[_Waiter] = []
+        self._dialled: set[NodeId] = set()
         self._dispatched_s = -math.inf
         self._asking = Counter[tuple[str, NodeId]]()
         self._unanswered_s: dict[tuple[str, NodeId], float] = {}
@@ -118,6 +128,8 @@ class Placer:
     async def take(self, demand: Demand) -> Seat | NoSeat:
         """Wait for a slot, which is the caller's until :meth:`release`; or return why there will be none."""
         waiter = _Waiter(demand)
+        if not self._waiters:
+            self._dialled.clear()
         self._waiters.append(waiter)
         try:
             self._dispatch()
@@ -172,36 +184,58 @@ class Placer:
             if waiter.demand.job == demand.job:
                 waiter.demand.excluded[node] = why
 
-    async def survey(self, question: AskCapacity) -> list[tuple[Member, Capacity]]:
-        """Return the present answers of all machines that can be reached."""
-        members = [member for member in self._members() if self._is_linked(member)]
-        answers = {member.node: _Answer() for member in members}
-        async with trio.open_nursery() as nursery:
-            for node, answer in answers.items():
-                nursery.start_soon(self._ask, node, question, answer)
+    async def survey(self, question: AskCapacity, *, widely: bool = False) -> list[tuple[Member, Capacity]]:
+        """Return the present answers of the linked machines, and of a few more at a time while none takes the tasks, or if asked ``widely``."""
+        me, *others = self._members()
+        others = [member for member in others if member.linked or needs_link(member)]
+        if question.cluster:
+            others = [member for member in others if member.linked or question.cluster in member.clusters]
+        far, members = [member for member in whom_to_ask(others)[0] if not member.linked], [me, *(member for member in others if member.linked)]
+        answers: dict[NodeId, _Answer] = {}
+        while len(answers) < len(members):
+            async with trio.open_nursery() as nursery:
+                for member in members[len(answers) :]:
+                    nursery.start_soon(self._ask, member, question, answers.setdefault(member.node, _Answer()))
+            if widely:
+                members, far = members + far, []
+            elif not any(one.capacity and one.capacity.platform for one in answers.values()):
+                members, far = members + far[:DIALLED_AT_ONCE], far[DIALLED_AT_ONCE:]
         return [(member, capacity) for member in members if (capacity := answers[member.node].capacity) is not None]
 
     def _members(self) -> list[Member]:
         directory = self._context.directory
-        others = sorted((member for member in directory.members() if member.mine and member.is_in), key=lambda member: not member.linked)
-        return [directory.me, *others[:ASKED_MAX]]
+        others = (member for member in directory.members() if member.mine and member.is_in)
+        return [directory.me, *sorted(others, key=lambda member: (not member.linked, member.node not in self._dialled, not needs_link(member)))]
 
-    def _is_linked(self, member: Member) -> bool:
-        return member.linked or member.node == self._context.me
+    def _is_asked(self, demand: Demand, member: Member) -> bool:
+        """Return whether a machine is asked for an action; one that the action names is connected to at once."""
+        is_wanted = demand.only is not None or demand.placement.on != "any" or member.node in self._dialled
+        return member.linked or member.node == self._context.me or (is_wanted and needs_link(member))
+
+    def _dial_more(self, demand: Demand, named: list[Member]) -> bool:
+        """Take further machines among those that are asked; returns whether one of them, or of the earlier ones, has yet to answer."""
+        if any(one.is_asked and one.at_s == -math.inf for (node, _), one in self._answers.items() if node in self._dialled):
+            return True
+        far = [one.node for one in named if needs_link(one) and not self._is_asked(demand, one) and one.node not in demand.excluded]
+        more = far[: min(DIALLED_AT_ONCE, DIALLED_MAX - len(self._dialled))]
+        self._dialled.update(more)
+        for member in (one for one in named if one.node in more):
+            self._answer(demand, member, demand.options[0])
+        return bool(more)
 
     def _named(self, demand: Demand, members: list[Member]) -> list[Member]:
         on = demand.placement.on
         if demand.only is not None:
             return [member for member in members if member.node == demand.only]
         if on == "any":
-            return members
+            return members[: 1 + ASKED_MAX]
         if demand.question.cluster:
             return [member for member in members if on in (self._context.clusters.named if member.node == self._context.me else member.clusters)][:1]
         name = on.lower().partition("~")[0]
         return [member for member in members if member.name.lower() == name] or [one for one in members if len(on) >= 4 and base32(one.node).startswith(name)]
 
     def _answer(self, demand: Demand, member: Member, option: Option) -> _Answer:
-        """Return what a linked machine last told, and ask it again if that is old."""
+        """Return what a machine last told, and ask it again if that is old."""
         question, now_s = replace(demand.question, agent=option.choice.agent), trio.current_time()
         answer = self._answers.get((member.node, question))
         if answer is None or (not answer.is_asked and now_s - answer.at_s >= FORGOTTEN_S):
@@ -209,13 +243,13 @@ class Placer:
             answer = self._answers[member.node, question] = _Answer()
         if not answer.is_asked and now_s - answer.at_s >= FRESH_S:
             answer.is_asked, answer.awaited_s = True, now_s + (FIRST_S if answer.at_s == -math.inf else PATIENCE_S)
-            self._nursery.start_soon(self._ask, member.node, question, answer)
+            self._nursery.start_soon(self._ask, member, question, answer)
         return answer
 
-    async def _ask(self, node: NodeId, question: AskCapacity, answer: _Answer) -> None:
-        context, taken = self._context, self._taken[node]
+    async def _ask(self, member: Member, question: AskCapacity, answer: _Answer) -> None:
+        context, node, taken = self._context, member.node, self._taken[member.node]
         capacity, why_not = None, "did not answer in time"
-        with trio.move_on_after(ANSWER_S), suppress(OSError):
+        with trio.move_on_after(answer_s(member)), suppress(OSError):
             try:
                 capacity = self._tasks.capacity.own(context.directory.me, question) if node == context.me else await request_capacity(context, node, question)
             except MeshError as fault:
@@ -233,12 +267,15 @@ class Placer:
         is_behind = False
         for waiter in sorted(waiters, key=lambda one: (one.demand.is_spare, not one.demand.is_begun)):
             demand, named = waiter.demand, self._named(waiter.demand, members)
-            answers = [self._answer(demand, member, option) for member in filter(self._is_linked, named) for option in demand.options]
+            answers = [self._answer(demand, member, option) for member in named if self._is_asked(demand, member) for option in demand.options]
             if any(one.is_asked and now_s < one.awaited_s for one in answers) or (is_behind and demand.is_spare):
                 is_behind = True
                 continue
             found = find_seat(demand.options, partial(self._offers, demand, named), demand.placement, demand.requirements)
-            found = NoSeat("wait", alone) if alone and not demand.is_begun else found
+            if alone and not demand.is_begun:
+                found = NoSeat("wait", alone)
+            elif isinstance(found, NoSeat) and not demand.is_spare and self._dial_more(demand, named):
+                found = NoSeat("wait", found.why)
             if isinstance(found, Seat):
                 self._count(demand, found.node, 1, asks=found.capacity.verdict == "ask")
             elif not waiter.gives_up(found, now_s):
@@ -253,7 +290,9 @@ class Placer:
             node, of_job = member.node, (demand.job, member.node)
             if why := demand.excluded.get(node) or ("" if "worker" in member.roles else "not a worker"):
                 offers.append(Offer(node, member.name, None, why))
-            elif not self._is_linked(member):
+            elif needs_link(member) and not self._is_asked(demand, member):
+                offers.append(Offer(node, member.name, None, "not asked, as it has no link to this machine"))
+            elif not self._is_asked(demand, member):
                 offers.append(Offer(node, member.name, None, "unreachable", is_away=member.state != "gone" or demand.placement.on != "any"))
             else:
                 answer, load = self._answer(demand, member, option), 0 if demand.question.cluster else self._taken[node] + self._foreign.get(node, 0)

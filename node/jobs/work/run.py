@@ -23,6 +23,7 @@ from node.jobs.work.seats import SANDBOX, NoSeat, Seat
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark, seated
 from node.messages.steps import StepSpec
 from node.messages.tasks import AskCapacity, TaskSpec
+from node.peers.on_demand import is_reachable
 from node.tasks.api import Tasks
 from node.tasks.requester.placement import read_requirements
 from node.tasks.state.events import TaskLost
@@ -216,7 +217,7 @@ class ActionRun:
         if task.final or worker is None:
             return ""
         name = worker.name
-        if not worker.linked and task.worker != self._context.me and task.state != "queued":
+        if not is_reachable(worker) and task.worker != self._context.me and task.state != "queued":
             return f"{name} is unreachable; after its lease of {self._lease_s(task)} s the step runs elsewhere"
         if task.state == "asking":
             return f"waits for approval on {name}: hivemesh inbox"

@@ -130,8 +130,10 @@ class Work:
             return ""
         return f"this machine has heard of none of your others for {duration_text(alone_s)}, and could miss a hold (jobs.alone_s)"
 
-    async def machines(self, top: Path, job: str = "any", cluster: str = "") -> list[Machine]:
+    async def machines(self, top: Path, job: str = "any", cluster: str = "", *, widely: bool = False) -> list[Machine]:
         """List the machines that take the tasks of a job in a repository now, this one first; or only the job's cluster.
+
+        Machines without a link are asked only ``widely``, or if no other takes the tasks.
 
         Raises:
             Refused: There is no repository.
@@ -140,7 +142,7 @@ class Work:
         question = AskCapacity(KIND_RUN, repository.repository_id, self._context.settings.timeout_s, repository.project, step=StepSpec(job), cluster=cluster)
         return [
             Machine(base32(member.node), cluster or member.name, told.platform, told.slots, told.agents, told.has_sandbox, told.verdict == "ask", told.network)
-            for member, told in await self._shared.placer.survey(question)
+            for member, told in await self._shared.placer.survey(question, widely=widely)
             if told.platform
         ]
 

@@ -13,7 +13,9 @@ from mesh.base.names import NodeId
 from mesh.base.ports import Incoming
 from node.limits.hold.service import Holds
 from node.messages.hold import HOLD_MESSAGES, MESSAGE_BYTES_MAX, PURPOSE_HOLD, AskWaiting, HoldEnd, Waiting
+from node.peers.on_demand import is_reachable, whom_to_ask
 from node.tasks.state.channels import closing, serve_channels
+from node.tasks.state.task import REQUESTED
 
 CHANNELS_MAX = 16
 """Questions that are answered at once; the next channel is closed as busy."""
@@ -24,7 +26,10 @@ _log = logging.getLogger(__name__)
 
 
 async def count_waiting(holds: Holds, ends: Sequence[HoldEnd] = (), resume: str = "") -> Waiting:
-    """Add up the tasks that wait on all machines that answer; the arguments are those of :class:`AskWaiting`."""
+    """Add up the tasks that wait on all machines that answer; the arguments are those of :class:`AskWaiting`.
+
+    A machine without a link is asked only if it has a task of this one, or to resume a session.
+    """
     context, request = holds.context, HOLD_MESSAGES.encode(AskWaiting(tuple(ends), resume))
     answers = [holds.waiting(ends)]
 
@@ -35,11 +40,12 @@ async def count_waiting(holds: Holds, ends: Sequence[HoldEnd] = (), resume: str 
                 answer = HOLD_MESSAGES.decode_untrusted(await channel.receive() or b"", bytes_max=MESSAGE_BYTES_MAX)
                 answers.extend([answer] if isinstance(answer, Waiting) else [])
 
+    others = (one for one in context.directory.members() if one.mine and one.is_in and is_reachable(one) and not holds.is_too_old(one.node))
+    workers = {task.worker for task in context.store.live(REQUESTED)}
     with trio.move_on_after(ASK_S):
         async with trio.open_nursery() as nursery:
-            for member in context.directory.members():
-                if member.mine and member.is_in and member.linked and not holds.is_too_old(member.node):
-                    nursery.start_soon(ask, member.node)
+            for member in whom_to_ask(one for one in others if resume or one.linked or one.node in workers)[0]:
+                nursery.start_soon(ask, member.node)
     return Waiting(sum(one.tasks for one in answers), sum(one.freed for one in answers), any(one.resumed for one in answers))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -14,13 +15,15 @@ from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.errors import MeshError, PeerFault
 from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Incoming, Member, Sealer
-from mesh.records.kinds import PRESENCE, SPEND
+from mesh.records.kinds import ACCEPTANCE, SPEND
 from mesh.replica.replica import Replica
 from node.limits.spend import store
 from node.limits.spend.entries import name_of
 from node.limits.spend.ledger import RETRY_S, FleetLedger
 from node.limits.spend.records import BODY_BYTES_MAX, own_bodies
 from node.messages.spend import PURPOSE_SPEND, SPEND_MESSAGES, SPEND_REVISION, AskEntries, Entries, SpendBody
+from node.peers.news import MEMBER_CHANGED, pause_s
+from node.peers.on_demand import whom_to_ask
 from node.sessions.transcripts.charges import SLOT_MS
 
 PAUSE_S = 0.2
@@ -33,6 +36,10 @@ PAGE_S = 10.0
 """Time limit for one message; then the fetch is repeated from where it was."""
 RETRY_S_MAX = 60.0
 """Longest pause between two attempts to fetch from a live machine."""
+UNLINKED_S = 60.0
+"""Pause between two fetches from machines without a link; until its turn, a machine's use counts by the sums in its records."""
+ASKED_S = 3.0
+"""Time for which ``spend`` waits for the entries of machines without a link."""
 SERVED_MAX = 16
 """Requests that are answered at once; further ones wait."""
 
@@ -68,6 +75,7 @@ class Exchange:
         self._fetched: dict[NodeId, frozenset[SpendBody]] = {}
         self._fetching: set[NodeId] = set()
         self._failed: set[NodeId] = set()
+        self._tried_s: dict[NodeId, float] = {}
 
     def _others(self) -> list[Member]:
         return [one for one in self._replica.members() if one.mine and one.is_in and "member" in one.roles]
@@ -101,7 +109,7 @@ class Exchange:
         while True:
             changed, me = self._ledger.changed(), self._replica.me
             try:
-                state = (self._ledger.database.read(partial(store.serial_of, node=store.HERE)), me.node, me.roles, len(self._others()))
+                state = (self._ledger.database.read(partial(store.serial_of, node=store.HERE)), me.node, me.roles, len(self._replica.members_now.certificates))
                 if state != published or trio.current_time() >= next_s:
                     if "member" in me.roles and me.is_in:
                         await self._publish()
@@ -121,43 +129,78 @@ class Exchange:
                 await self._replica.publish(SPEND, key, self._sealer.seal(encode(body)))
 
     async def run_listen(self) -> None:
-        """Count the others' records and fetch their entries, until cancelled."""
+        """Count the others' records and fetch their entries, until cancelled. Who watches acceptances is woken when a group key arrives."""
         unheard: tuple[str, ...] = ()
-        async with trio.open_nursery() as nursery, self._replica.changes({SPEND, PRESENCE}) as changes:
+        async with trio.open_nursery() as nursery, self._replica.changes({SPEND, ACCEPTANCE, MEMBER_CHANGED}) as changes:
             while True:
-                revisions = self._replica.revisions(SPEND)
-                news = [one for one in self._others() if revisions.get(one.node) != self._revisions.get(one.node) or one.node not in self._announced]
+                revisions, others = self._replica.revisions(SPEND), self._others()
+                news = [one for one in others if revisions.get(one.node) != self._revisions.get(one.node)]
                 heard = self._announced | {one.node: bodies for one in news if (bodies := [body for _, body, _ in self._bodies(one.node)])}
                 self._revisions = dict(revisions)
                 if heard != self._announced or unheard != self.unheard():
                     self._announced, unheard = heard, self.unheard()
                     self._ledger.announced = {self._lineage(node): bodies for node, bodies in heard.items()}  # A later key replaces an earlier one.
                     self._ledger.note_change()
-                for node in self._announced.keys() - self._fetching:
-                    if self._is_due(node):
-                        self._fetching.add(node)
-                        nursery.start_soon(self._run_fetch, node)
+                for one in others:
+                    if one.node not in self._fetching and self._is_due(one.node, linked=True):
+                        self._fetching.add(one.node)
+                        nursery.start_soon(self._run_fetch, one.node)
+                await trio.sleep(pause_s(self._replica))
                 await changes.receive()
 
-    def _is_due(self, node: NodeId) -> bool:
+    def _is_due(self, node: NodeId, *, linked: bool) -> bool:
+        if node not in self._announced or self._fetched.get(node) == frozenset(self._announced[node]):
+            return False
         member = self._replica.member(node)
-        return member is not None and member.state == "live" and self._fetched.get(node) != frozenset(self._announced[node])
+        return member is not None and member.state == "live" and member.linked == linked
 
     async def _run_fetch(self, node: NodeId) -> None:
-        pause_s = PAUSE_S
-        while self._is_due(node):
-            announced = frozenset(self._announced[node])
-            try:
-                await self._fetch(node)
-                self._fetched[node], pause_s = announced, PAUSE_S
-                self._failed.discard(node)
-            except (MeshError, trio.TooSlowError):
-                pause_s = min(2 * pause_s, RETRY_S_MAX)
-                if pause_s > RETRY_S:
-                    self._failed.add(node)
+        wait_s = PAUSE_S
+        while self._is_due(node, linked=True):
+            wait_s = PAUSE_S if await self._try_fetch(node) else min(2 * wait_s, RETRY_S_MAX)
+            if wait_s > RETRY_S:
+                self._failed.add(node)
             self._ledger.note_change()
-            await trio.sleep(pause_s)
+            await trio.sleep(wait_s)
         self._fetching.remove(node)
+
+    async def run_fetch_unlinked(self) -> None:
+        """Fetch from the machines without a link in turns, until cancelled; else each reply of an agent would make all machines dial its machine."""
+        while True:
+            await trio.sleep(UNLINKED_S)
+            due = [node for node in self._announced if self._is_due(node, linked=False)]
+            if due:
+                await self._fetch_unlinked(min(due, key=lambda node: (self._tried_s.get(node, -math.inf), node < self._replica.me.node, node)))
+
+    async def fetch_unlinked_now(self) -> None:
+        """Fetch what machines without a link have announced, for ASKED_S at most."""
+        due = [one for one in self._others() if self._is_due(one.node, linked=False)]
+        with trio.move_on_after(ASKED_S):
+            async with trio.open_nursery() as nursery:
+                for member in whom_to_ask(due)[0]:
+                    nursery.start_soon(self._fetch_unlinked, member.node)
+
+    async def _fetch_unlinked(self, node: NodeId) -> None:
+        if node in self._fetching:
+            return
+        self._fetching.add(node)
+        self._tried_s[node] = trio.current_time()
+        try:
+            await self._try_fetch(node)
+        finally:
+            self._fetching.remove(node)
+            self._ledger.note_change()
+            self._replica.wake({SPEND})  # It has a link now, and may have announced more meanwhile.
+
+    async def _try_fetch(self, node: NodeId) -> bool:
+        announced = frozenset(self._announced[node])
+        try:
+            await self._fetch(node)
+        except (MeshError, trio.TooSlowError):
+            return False
+        self._fetched[node] = announced
+        self._failed.discard(node)
+        return True
 
     async def _fetch(self, node: NodeId) -> None:
         database, lineage = self._ledger.database, self._lineage(node)

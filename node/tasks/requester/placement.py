@@ -15,6 +15,7 @@ from mesh.base.ports import Channel, Member
 from node.agents.catalog import AGENTS
 from node.messages.agents import AgentSpec
 from node.messages.tasks import PURPOSE_CAPACITY, TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
+from node.peers.on_demand import DIALLED_MAX, LINK_S
 from node.tasks.git.repository import find_repository
 from node.tasks.state.channels import closing, receive_message
 from node.tasks.state.context import TaskContext
@@ -22,6 +23,8 @@ from node.tasks.state.task import REQUESTED, Key, Task
 
 ASKED_MAX = 64
 """Number of machines that are asked for their capacity; further ones are not considered."""
+DIALLED_AT_ONCE = 4
+"""Machines without a link that are asked together, when none of those asked before can start the task."""
 ANSWER_S = 3.0
 """Time a machine has to report its capacity; a slower one is not considered."""
 REQUIREMENTS_MAX = 8
@@ -124,6 +127,21 @@ def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement])
     return Choice(picked.node, f"{picked.name}: {_state(picked)}", tuple(_listed(others)))
 
 
+def needs_link(member: Member) -> bool:
+    """Return whether a machine is a live worker that must be connected to before it can be asked."""
+    return member.state == "live" and not member.linked and "worker" in member.roles
+
+
+def answer_s(member: Member) -> float:
+    """Return the time that a machine has to report its capacity."""
+    return ANSWER_S + LINK_S * needs_link(member)
+
+
+def _starts_at_once(candidate: Candidate, requirements: Sequence[Requirement]) -> bool:
+    told = candidate.capacity
+    return told is not None and not why_unfit(candidate, requirements) and not told.braked and told.verdict == "allow" and told.busy + told.waiting < told.slots
+
+
 def _listed(texts: list[str]) -> list[str]:
     more = len(texts) - LISTED_MAX
     return [*texts[:LISTED_MAX], f"and {more} more"] if more > 0 else texts
@@ -204,7 +222,7 @@ class Placement:
     async def pick(
         self, kind: int, agent: str, cwd: Path | None, timeout_s: int, requirements: Sequence[Requirement], *, by_agent: bool = False
     ) -> Choice:
-        """Ask the user's machines at the same time and pick one.
+        """Ask the user's linked machines at the same time, then others until one can start the task at once, and pick one.
 
         Args:
             kind: Kind of the task.
@@ -227,10 +245,16 @@ class Placement:
         request = AskCapacity(kind, known[0], timeout_s, known[1], agent, by_agent)
         mine = [member for member in context.directory.members() if member.mine and member.is_in]
         mine.sort(key=lambda member: (not member.linked, member.name))
+        far = [member for member in mine if needs_link(member)]
+        rounds = [[member for member in mine if not needs_link(member)][:ASKED_MAX]]
+        rounds += [far[at : at + DIALLED_AT_ONCE] for at in range(0, min(len(far), DIALLED_MAX), DIALLED_AT_ONCE)]
         found: list[Candidate] = []
-        async with trio.open_nursery() as nursery:
-            for member in mine[:ASKED_MAX]:
-                nursery.start_soon(self._ask, member, request, found)
+        for members in rounds:
+            async with trio.open_nursery() as nursery:
+                for member in members:
+                    nursery.start_soon(self._ask, member, request, found)
+            if any(_starts_at_once(one, requirements) for one in found):
+                break
         return choose(sorted(found, key=lambda one: one.name), requirements)
 
     async def _ask(self, member: Member, request: AskCapacity, found: list[Candidate]) -> None:
@@ -239,7 +263,7 @@ class Placement:
         capacity = None
         if not why_not:
             why_not = "did not answer in time"
-            with trio.move_on_after(ANSWER_S):
+            with trio.move_on_after(answer_s(member)):
                 try:
                     capacity = await request_capacity(self._context, member.node, request)
                 except (Unreachable, PeerFault) as fault:

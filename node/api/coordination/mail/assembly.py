@@ -9,7 +9,6 @@ import trio
 
 from mesh.base.db import Database
 from mesh.base.errors import Refused, Usage
-from mesh.records.kinds import PRESENCE
 from node.api.coordination.mail.handlers import MailHandlers
 from node.api.coordination.parts import CoordinationParts
 from node.daemon.databases import open_rebuilt
@@ -18,6 +17,7 @@ from node.mail.database import MailDatabase
 from node.mail.directory import MailDirectory
 from node.mail.person import PersonMail
 from node.mail.service import Mail
+from node.peers.news import MEMBER_CHANGED
 from node.system.build import IS_TRIAL
 
 ADDONS: tuple[str, ...] = (
@@ -62,6 +62,6 @@ async def _run(parts: CoordinationParts, mail: Mail) -> None:
     async with trio.open_nursery() as nursery:
         nursery.start_soon(mail.run)
         nursery.start_soon(PersonMail(mail, node.inbox.sessions.decisions).run)
-        with node.replica.changes({PRESENCE}) as changes:
+        with node.replica.changes({MEMBER_CHANGED}) as changes:
             async for _ in changes:
                 mail.wake()

@@ -20,6 +20,7 @@ from node.mail.message import ANSWER, INTERRUPTS, KINDS, NOTICE, TTL_MS, Draft, 
 from node.mail.service import Mail
 from node.mail.view import as_json
 from node.messages import mail as wire
+from node.peers.on_demand import whom_to_ask
 from node.roles.address import Address, check_not_reserved, parse_role_untrusted
 from node.roles.party import Party
 
@@ -123,7 +124,8 @@ class MailHandlers:
         """Ask all own machines; each message is returned once, from its reader's machine if possible, with the names of those that were silent."""
         directory = self.mail.directory
         found: list[tuple[bool, Found]] = []
-        unheard: list[str] = []
+        asked, rest = whom_to_ask(one for one in directory.others().values() if one.state != "gone" and not directory.refusal(one))
+        unheard = [member.name for member in rest]
 
         async def collect(machine: str, member: Member | None) -> None:
             try:
@@ -134,9 +136,8 @@ class MailHandlers:
 
         found += [(self.mail.database.me in one.places, (None, one)) for one in await self._ask(None, request)]
         async with trio.open_nursery() as nursery:
-            for machine, member in directory.others().items():
-                if member.state != "gone" and not directory.refusal(member):
-                    nursery.start_soon(collect, machine, member)
+            for member in asked:
+                nursery.start_soon(collect, directory.machine_of(member.node), member)
         return list({one[1].id: one for _, one in sorted(found, key=lambda pair: pair[0])}.values()), unheard
 
     async def _locate(self, call: Call, party: Party) -> Found:

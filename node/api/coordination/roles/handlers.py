@@ -22,6 +22,7 @@ from node.control.call import Call
 from node.control.caller import RUN_IT_YOURSELF
 from node.control.terminal_names import terminal_row
 from node.messages.roles import AskBindings, BindOrder, FreeOrder, RoleRequest
+from node.peers.on_demand import is_reachable, whom_to_ask
 from node.roles.address import (
     ADDRESS_CHARS_MAX,
     Address,
@@ -179,6 +180,8 @@ class RoleHandlers:
         """Ask all live machines of the owner; the caller is told of those that are silent."""
         replica = self.parts.operate.node.replica
         found: list[tuple[Member, Binding]] = []
+        with_sessions, live = {one.node for one in self.roles.sessions()}, [one for one in replica.members() if one.mine and one.is_in and is_reachable(one)]
+        asked, rest = whom_to_ask(live, first={one.node for one in live if base32(one.node) in with_sessions})
         silent: list[str] = []
 
         async def ask(member: Member) -> None:
@@ -190,10 +193,12 @@ class RoleHandlers:
                 silent.append(member.name)
 
         async with trio.open_nursery() as nursery:
-            for member in (replica.me, *(one for one in replica.members() if one.mine and one.is_in and one.linked and one.node != replica.me.node)):
+            for member in (replica.me, *asked):
                 nursery.start_soon(ask, member)
         if silent:
             await call.event({"kind": "note", "text": f"no answer from {', '.join(sorted(silent))}; roles that no session holds there are missing"})
+        if rest:
+            await call.event({"kind": "note", "text": f"{len(rest)} machines were not asked, as there are too many; roles that no session holds there are missing"})
         return found
 
     def _binding_row(self, call: Call, member: Member, binding: Binding) -> Row:

@@ -19,6 +19,7 @@ from node.daemon.machine_names import title
 from node.mail.message import ENDS, Address, Draft
 from node.mail.state import answer_id
 from node.messages.inbox import OPTION_BYTES_MAX, OPTIONS_MAX
+from node.peers.on_demand import is_reachable, whom_to_ask
 
 WAIT_S = 50.0
 """Time that ``ask_human`` waits for the answer, which is below the agents' time limits for a tool."""
@@ -60,9 +61,9 @@ class Questions:
         call.check_read(project, "this index")
         if not (question := call.text("question", bytes_max=8_192)).strip():
             raise Usage("the question is empty")
-        others = [member for member in node.replica.members() if member.mine and member.is_in]
+        others, _ = whom_to_ask(member for member in node.replica.members() if member.mine and member.is_in and is_reachable(member))
         here, problems = [node.replica.me] * (node.home.index_dir / f"{project}.db").exists(), []
-        for member in (*here, *(member for member in others if member.linked or member.state == "live")):
+        for member in (*here, *sorted(others, key=lambda member: not member.linked)):
             args = {"project": project, "question": question, "limit": QUOTES, "node": title(member)}
             try:
                 found: Any = await node.shares.ask(InnerCall("query.ask", args, call.agent))

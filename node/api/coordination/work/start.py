@@ -24,6 +24,7 @@ from node.control.call import Call
 from node.control.protocol import PROMPT_BYTES_MAX
 from node.daemon.machine_names import find_machine
 from node.messages.tasks import KIND_AGENT, AskCapacity
+from node.peers.on_demand import is_reachable
 from node.tasks.git.bare import make_bare, quoted, set_work_tree
 from node.tasks.requester.agent_limits import BUDGET_CENTS
 from node.tasks.requester.placement import ANSWER_S, request_capacity
@@ -130,7 +131,7 @@ class Starter:
         if order.agent or order.budget_usd or (own and own.spec.agent and (own.spec.agent.budget_cents or own.caps.cost_cents)) or self._has_limit(one):
             return [order.agent or CLAUDE]
         agents = sorted(AGENTS, key=lambda agent: agent != one.party.agent)
-        if member is not None and member.linked:
+        if member is not None and is_reachable(member):
             with trio.move_on_after(ANSWER_S), suppress(Unreachable, PeerFault):
                 there = (await request_capacity(context, member.node, AskCapacity(KIND_AGENT, None, 60, one.party.project, agents[0], True))).agents
                 agents.sort(key=lambda agent: agent not in there)
