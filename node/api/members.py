@@ -15,6 +15,7 @@ from mesh.base.db import Database
 from mesh.base.errors import MeshError, Refused
 from mesh.base.names import base32, fingerprint_text
 from mesh.base.ports import Member
+from mesh.link.ticks import next_tick
 from mesh.overlay.overlay import Overlay
 from mesh.records.certificates import KEEP_MAX, Certified, Expulsion, mesh_id, renewal
 from mesh.records.kinds import CERTIFICATE, EXPULSION, Role
@@ -114,11 +115,12 @@ class MemberHandlers:
                     await self._renew(certified)
                 except MeshError as fault:
                     log.error("a certificate was not renewed: %s", fault.message)
-            await trio.sleep(RENEW_LOOK_S)
+            await trio.sleep_until(next_tick(RENEW_LOOK_S))
 
     def _due(self) -> list[Certified]:
         """List the certificates to issue again now: of linked machines, and after a promotion of all members of that time."""
-        due = [self.replica.members_now.renewable(node, self.replica.now_ms() // 1000) for node in self.overlay.links]
+        now_s = self.replica.now_ms() // 1000
+        due = [self.replica.members_now.renewable(node, now_s) for node in self.overlay.links]
         return [*members_to_certify(self.database, self.replica), *(certified for certified in due if certified is not None)]
 
     async def renew(self, call: Call) -> object:

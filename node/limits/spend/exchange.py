@@ -15,6 +15,7 @@ from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.errors import MeshError, PeerFault
 from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Incoming, Member, Sealer
+from mesh.link.ticks import next_tick
 from mesh.records.kinds import ACCEPTANCE, SPEND
 from mesh.replica.replica import Replica
 from node.limits.spend import store
@@ -37,7 +38,7 @@ PAGE_S = 10.0
 RETRY_S_MAX = 60.0
 """Longest pause between two attempts to fetch from a live machine."""
 UNLINKED_S = 60.0
-"""Pause between two fetches from machines without a link; until its turn, a machine's use counts by the sums in its records."""
+"""Time between two fetches from machines without a link; until its turn, a machine's use counts by the sums in its records."""
 ASKED_S = 3.0
 """Time for which ``spend`` waits for the entries of machines without a link."""
 SERVED_MAX = 16
@@ -167,7 +168,7 @@ class Exchange:
     async def run_fetch_unlinked(self) -> None:
         """Fetch from the machines without a link in turns, until cancelled; else each reply of an agent would make all machines dial its machine."""
         while True:
-            await trio.sleep(UNLINKED_S)
+            await trio.sleep_until(next_tick(UNLINKED_S))
             due = [node for node in self._announced if self._is_due(node, linked=False)]
             if due:
                 await self._fetch_unlinked(min(due, key=lambda node: (self._tried_s.get(node, -math.inf), node < self._replica.me.node, node)))
