@@ -133,6 +133,8 @@ def _unknown(text: str, present: Sequence[Member]) -> NoSuchMachine:
     else:
         hint_start = ""
     known = ", ".join(title(m) for m in present[:CANDIDATES_MAX])
+    if clusters := [name for m in present if m.mine for name in m.clusters][:CANDIDATES_MAX]:
+        known += f"; clusters, for run, delegate and jobs: {', '.join(clusters)}"
     return NoSuchMachine(f"no machine is called {text[:80]}", hint=f"{hint_start}known machines: {known}" if known else "invite one: hivemesh invite")
 
 

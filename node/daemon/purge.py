@@ -13,8 +13,9 @@ from mesh.base.errors import OurFault, Refused
 from node.checkpoints.store import NAME_PATTERN
 from node.home.lock import lock_home
 from node.home.paths import Home
-from node.system.remove import remove_parts
+from node.system.remove import remove_folder, remove_parts
 from node.tasks.launcher.executor_handle import has_executor
+from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.task import FOLDER_PATTERN
 from node.terminals.host.server import TmuxServer
 
@@ -32,7 +33,7 @@ _FOLDERS_OF_INIT = {
 _FOLDERS_OF_NODE = {
     "identity": r"(node|owner|root|next)\.(key|part)",
     "tasks": FOLDER_PATTERN,
-    "clusters": rf"clusters\.json(\.\w+\.tmp)?|{FOLDER_PATTERN}",
+    "clusters": rf"clusters\.json(\.\w+\.tmp)?|probe-[0-9a-f]{{8}}|{FOLDER_PATTERN}",
     "tokens": r"tokens\.json(\.new)?|anchor-[0-9a-f]{16}",
     "serve": r"(address\.json|(certificate|key)\.pem)(\.\d+)?",
     "repos": r"[a-z2-7]{26}",
@@ -79,8 +80,14 @@ def refuse_running_tasks(home: Home) -> None:
     Raises:
         Refused: A task runs.
     """
-    if any(map(has_executor, _matching(home.tasks_dir, _ANY))):
+    in_clusters = [folder for folder in _in_clusters(home) if os.path.isdir(folder / "tree") and not os.path.exists(folder / "exit")]
+    if in_clusters or any(map(has_executor, _matching(home.tasks_dir, _ANY))):
         raise Refused("a task still runs on this machine", reason="busy", hint="find it with `hivemesh tasks --terminals`, end it with `hivemesh cancel ID`")
+
+
+def _in_clusters(home: Home) -> list[Path]:
+    """List the folders of tasks that lie in a cluster's shared folder."""
+    return [folder for name, folder in ClusterTable(Path(home.data_dir, "clusters")).placed.items() if folder.name == name and re.fullmatch(FOLDER_PATTERN, name)]
 
 
 def purge_home(home: Home) -> list[Path]:
@@ -97,6 +104,8 @@ def purge_home(home: Home) -> list[Path]:
     with lock_home(home):
         refuse_running_tasks(home)
         trio.run(TmuxServer(home, os.environ).stop)
+        for folder in _in_clusters(home):
+            trio.run(remove_folder, folder)
         # Those that mark the folder as a home go last, so that a purge that failed can be repeated.
         for path in sorted(own_paths(home), key=lambda path: path.name in ("gate", "rules.json", "mesh.db")):
             trio.run(remove_parts, path.parent.resolve(), [path.name])

@@ -19,6 +19,6 @@ _PROBED = json.dumps({"sandbox": sandbox_fields(Sandbox("/usr/bin/bwrap", b"\1\2
 CLUSTER_DOORS: dict[str, Door] = {
     "node.tasks.cluster.slurm.read_jobs_untrusted": Door(_jobs, (b"7_1|PENDING|hivemesh-0123456789abcdef|Resources\n",)),
     "node.tasks.cluster.slurm.read_ids_untrusted": Door(lambda data: read_ids_untrusted(data, 2), (b"4711;main\n",)),
-    "node.tasks.cluster.slurm.read_outcome_untrusted": Door(read_outcome_untrusted, (b"CANCELLED by 0\n",)),
+    "node.tasks.cluster.slurm.read_outcome_untrusted": Door(lambda data: read_outcome_untrusted(data, "ours"), (b"ours|CANCELLED by 0\n",)),
     "node.tasks.cluster.probe.read_probed_untrusted": Door(read_probed_untrusted, (_PROBED.encode(),)),
 }

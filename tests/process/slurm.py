@@ -1,4 +1,4 @@
-"""A private Slurm cluster on loopback, whose one compute node does not see a folder."""
+"""A private Slurm cluster on loopback, whose two compute nodes do not see a folder."""
 
 from __future__ import annotations
 
@@ -23,14 +23,13 @@ CONF = """\
 ClusterName=test
 SlurmctldHost={host}(127.0.0.1)
 SlurmctldPort={ports[0]}
-SlurmdPort={ports[1]}
 CommunicationParameters=NoCtldInAddrAny,NoInAddrAny
-AuthInfo=socket={top}/munge.sock
+AuthInfo=socket={top}/munge.sock,cred_expire=20
 SlurmUser=root
 StateSaveLocation={top}/state
-SlurmdSpoolDir={top}/spool
+SlurmdSpoolDir={top}/spool-%n
 SlurmctldPidFile={top}/slurmctld.pid
-SlurmdPidFile={top}/slurmd.pid
+SlurmdPidFile={top}/slurmd-%n.pid
 ProctrackType=proctrack/linuxproc
 TaskPlugin=task/none
 MpiDefault=none
@@ -45,9 +44,12 @@ AccountingStorageType=accounting_storage/slurmdbd
 AccountingStorageHost=127.0.0.1
 AccountingStoragePort={ports[2]}
 AccountingStoragePass={top}/munge.sock
-NodeName=one NodeHostname={host} NodeAddr=127.0.0.1 CPUs=8
-PartitionName=main Nodes=one Default=YES State=UP
-PartitionName=other Nodes=one State=UP
+PreemptType=preempt/partition_prio
+PreemptMode=CANCEL
+NodeName=one NodeHostname={host} NodeAddr=127.0.0.1 Port={ports[1]} CPUs=3
+NodeName=two NodeHostname={host} NodeAddr=127.0.0.1 Port={ports[4]} CPUs=3
+PartitionName=main Nodes=one,two Default=YES State=UP
+PartitionName=other Nodes=one,two MaxTime=60 PriorityTier=2 State=UP
 """
 DBD_CONF = """\
 AuthInfo=socket={top}/munge.sock
@@ -109,6 +111,10 @@ class Slurm:
         """List the ids of the jobs that wait or run."""
         return self.say("squeue", "-h", "-r", "-o", "%i").split()
 
+    def wait_idle(self) -> None:
+        """Wait until both compute nodes take jobs."""
+        until("the compute nodes are idle", lambda: set(self.say("sinfo", "-h", "-o", "%t").split()) == {"idle"}, 90)
+
     @contextmanager
     def paused(self) -> Iterator[None]:
         """Keep new jobs in the queue during a block."""
@@ -123,7 +129,7 @@ class Slurm:
 def open_slurm(top: Path, hidden: Path) -> Iterator[Slurm]:
     """Run a cluster during a block; its jobs find ``hidden`` empty, as they would a disk of another machine."""
     slurm = Slurm(top)
-    host, ports = socket.gethostname().split(".")[0], [free_port() for _ in range(4)]
+    host, ports = socket.gethostname().split(".")[0], [free_port() for _ in range(5)]
     for name, text in (("slurm.conf", CONF), ("slurmdbd.conf", DBD_CONF)):
         (top / name).write_text(text.format(top=top, host=host, ports=ports))
         (top / name).chmod(0o600)
@@ -135,8 +141,9 @@ def open_slurm(top: Path, hidden: Path) -> Iterator[Slurm]:
         until("munged listens", (top / "munge.sock").exists)
         slurm.start_accounting(ports[3])
         slurm.start_controller()
-        slurm.start("slurmd", "unshare", "--mount", "sh", "-c", 'mount -t tmpfs none "$0" && exec slurmd -D -N one', str(hidden))
-        until("the compute node is idle", lambda: "idle" in slurm.say("sinfo", "-h", "-o", "%t").split(), 90)
+        for name in ("one", "two"):
+            slurm.start(name, "unshare", "--mount", "sh", "-c", 'mount -t tmpfs none "$0" && exec slurmd -D -N "$1"', str(hidden), name)
+        slurm.wait_idle()
         yield slurm
         slurm.say("scancel", "--me")
         until("no job is left", lambda: not slurm.live(), 90)

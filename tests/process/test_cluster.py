@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
+import shlex
 import shutil
 import signal
+import subprocess
 import tempfile
+from contextlib import nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -13,9 +17,10 @@ import pytest
 import trio
 
 from node.tasks.cluster import slurm as engine
+from node.tasks.cluster.spool import PIECES_MAX
 from node.tasks.state.clusters import Cluster
 from tests.fakes.agents import PLACES, needs
-from tests.process.jobs import WRITER, Fleet, open_fleet
+from tests.process.jobs import PLANNER, WRITER, Fleet, letter, open_fleet
 from tests.process.nodes import Node, git, until
 from tests.process.slurm import Slurm, needs_slurm, open_slurm
 
@@ -51,8 +56,8 @@ class Site:
         self.wait(task, state="running")
         return task, self.laptop.run("logs", task).out
 
-    def restart_gateway(self) -> None:
-        self.gateway.up(listen=self.listen)
+    def restart_gateway(self, crash: tuple[str, str, int] | None = None) -> None:
+        self.gateway.up(listen=self.listen, crash=crash)
         until("the cluster is known again", lambda: self.laptop.sees(self.gateway) and self.laptop.ask("cluster", "list"), LONG_S)
 
 
@@ -97,6 +102,9 @@ def test_a_command_has_the_same_tree_output_exit_code_and_result(site, at):
     task = node.ask("tasks")[0]
     assert (task["name"], task["exit_code"]) == ("hpc", 7)
     assert "+new" in node.run("diff", task["task"], cwd=shop).out
+    node.run("apply", task["task"], cwd=shop)
+    assert (shop / "new.txt").read_text() == "new\n"
+    node.run("apply", task["task"], "--undo", cwd=shop)
     node.run("retry", task["task"], cwd=shop)
     again = node.lines("wait", task["task"], code=7, cwd=shop)[-1]
     assert (again["attempt"], again["name"]) == (2, "hpc")
@@ -127,6 +135,7 @@ def test_tasks_survive_slurmctld_restarted(site, tmp_path):
     site.slurm.stop("slurmctld")
     try:
         later = site.begin(f"echo run >> {tmp_path}/later")
+        assert "scontrol ping" in site.gateway.ask("cluster", "add", "slurm", "two", "--folder", str(site.shared), code=4)["error"]["hint"]
         until("the user is told", lambda: "does not take" in (site.laptop.ask("task", later)["detail"] or ""), LONG_S)
     finally:
         site.slurm.start_controller()
@@ -225,6 +234,7 @@ def test_a_job_on_a_cluster_takes_no_slots(site):
     with site.slurm.paused():
         job = site.laptop.ask("job", "run", str(plan), "--on", "hpc", "--yes", "--detach", cwd=site.shop)["job"]
         until("all five are in the queue, with two slots", lambda: len(site.slurm.live()) == 5, LONG_S)
+        assert any("_" in one for one in site.slurm.live()), "some form an array"
     site.fleet.wait(job, "ready")
     changes = site.laptop.run("diff", job, cwd=site.shop).out
     assert (changes.count("+main"), changes.count("+hello")) == (4, 1)
@@ -235,7 +245,7 @@ def test_the_accounting_tells_how_each_job_of_an_array_ended(site):
     ids = trio.run(slurm.submit, "hivemesh-0123456789abcdef", [["true"], ["false"], ["sleep", "300"]], 600)
     until("the third runs", lambda: site.slurm.say("squeue", "-h", "-r", "-o", "%i %T").split() == [ids[2], "RUNNING"], LONG_S)
     trio.run(slurm.cancel, ids[2])
-    until("all are accounted", lambda: [trio.run(slurm.outcome, one) for one in ids] == ["COMPLETED", "FAILED", "CANCELLED"], LONG_S)
+    until("all are accounted", lambda: [trio.run(slurm.outcome, "hivemesh-0123456789abcdef", one) for one in ids] == ["COMPLETED", "FAILED", "CANCELLED"], LONG_S)
 
 
 def test_a_task_outlasts_a_shared_folder_that_is_mounted_late(site, tmp_path):
@@ -273,15 +283,146 @@ def test_mistakes_are_one_line_each(site):
     assert "cannot be set" in site.gateway.fault(*add, "two", "--option", "--wrap=id", code=2)["message"]
     assert "a machine is called" in site.gateway.fault(*add, site.laptop.name, code=2)["message"]
     assert "node's home" in site.gateway.fault(*add, "two", "--folder", os.fspath(site.gateway.home / "x"), code=2)["message"]
-    assert "no input" in site.laptop.run("run", "hpc", "-i", "--", "cat", code=125, cwd=site.shop).err
+    assert "requires an argument" in site.gateway.fault(*add, "two", "--option", "--comment", "--folder", str(site.shared), code=5)["message"]
+    assert "delegate and jobs: hpc" in site.laptop.fault("new", "hpc", code=2)["hint"]
+    assert "remove it on mini" in site.laptop.fault("cluster", "remove", "hpc", code=2)["hint"]
     site.gateway.run(*add, "two", "--partition", "other", "--folder", str(site.shared), timeout_s=LONG_S)
-    assert site.gateway.run("run", "two", "--", "printenv", "SLURM_JOB_PARTITION", timeout_s=LONG_S).out == "other\n"
+    assert site.gateway.run("run", "two", "--timeout", "5m", "--", "printenv", "SLURM_JOB_PARTITION", timeout_s=LONG_S).out == "other\n"
+    task = site.gateway.ask("run", "two", "--detach", "--", "true")["task"]
+    until("it says what to do", lambda: "shorter --timeout" in (site.gateway.ask("task", task)["detail"] or ""))
+    site.gateway.run("cancel", task)
+    site.gateway.run("wait", task, code=130)
     site.gateway.run("cluster", "remove", "two")
     until("the laptop has heard", lambda: len(site.laptop.ask("cluster", "list")) == 1)
 
 
-@needs("claude")
-def test_the_real_claude_code_asks_from_a_job_and_its_change_comes_back(site):
+@pytest.mark.parametrize(
+    ("place", "moment", "state"),
+    [
+        ("follower:write_ticket", "before", "lost"),
+        ("follower:write_ticket", "after", "done"),
+        ("gateway:reissue", "after", "done"),
+        ("gateway:record_id", "before", "done"),
+        ("gateway:record_id", "after", "done"),
+        ("follower:erase", "before", "done"),
+    ],
+)
+def test_a_gateway_killed_at_each_step_makes_one_job_or_none(site, tmp_path, place, moment, state):
+    site.gateway.end()
+    site.restart_gateway(crash=(f"node.tasks.cluster.{place}", moment, 1))
+    with nullcontext() if place.endswith("erase") else site.slurm.paused():
+        task = site.begin(f"echo run >> {tmp_path}/mark")
+        assert site.gateway.end(None) == -signal.SIGKILL
+        before = site.slurm.live()
+        site.restart_gateway()
+        if state == "done" and not place.endswith("erase"):
+            assert [site.queued(task)] == site.slurm.live() == (before or site.slurm.live())
+    site.wait(task, state=state)
+    assert [path.read_text() for path in tmp_path.glob("mark")] == ["run\n"] * (state == "done")
+
+
+def test_a_job_that_is_held_or_requeued_before_its_task_began_runs_it_once(site, tmp_path):
+    with site.slurm.paused():
+        task = site.begin(f"echo run >> {tmp_path}/mark; echo $SLURM_RESTART_COUNT")
+        job = site.queued(task)
+        site.gateway.kill()
+        away = site.shared.rename(site.shared.with_name("away"))  # As on a compute node that has not mounted it.
+    try:
+        until("its first run has failed", lambda: not site.slurm.live(), LONG_S)
+    finally:
+        away.rename(site.shared)
+        site.slurm.say("scontrol", "requeuehold", job)
+        site.restart_gateway()
+    until("it says that it is held", lambda: "held" in (site.laptop.ask("task", task)["detail"] or "").lower(), LONG_S)
+    site.slurm.say("scontrol", "release", job)
+    site.wait(task, state="done")
+    assert ((tmp_path / "mark").read_text(), site.laptop.run("logs", task).out) == ("run\n", "1\n")
+
+
+def test_a_suspended_job_is_told_and_goes_on(site, tmp_path):
+    task, job = job_of(site, tmp_path / "mark")
+    site.slurm.say("scontrol", "suspend", job)
+    site.wait(task, state="running", detail=f"job {job} is suspended")
+    site.slurm.say("scontrol", "resume", job)
+    site.wait(task, state="running", detail=None)
+    (tmp_path / "mark.go").touch()
+    assert site.wait(task, state="failed")["exit_code"] == 3
+
+
+@pytest.mark.parametrize("state", ["PREEMPTED", "TIMEOUT", "NODE_FAIL"])
+def test_a_job_that_slurm_ends_loses_its_task_with_the_reason(site, tmp_path, state):
+    task, job = job_of(site, tmp_path / "mark")
+    node = site.slurm.say("squeue", "-h", "-j", job, "-o", "%N").strip()
+    if state == "PREEMPTED":
+        site.slurm.say("sbatch", "--partition=other", "--time=1", "--exclusive", f"--nodelist={node}", "--output=/dev/null", "--wrap=true")
+    elif state == "TIMEOUT":
+        site.slurm.say("scontrol", "update", f"JobId={job}", "TimeLimit=1")
+    else:
+        site.slurm.say("scontrol", "update", f"JobId={job}", "Requeue=0")
+        site.slurm.say("scontrol", "update", f"NodeName={node}", "State=DOWN", "Reason=test")
+    try:
+        assert f"({state})" in site.wait(task, state="lost")["detail"]
+    finally:
+        site.slurm.say("scontrol", "update", f"NodeName={node}", "State=RESUME")
+    site.slurm.wait_idle()
+    assert (tmp_path / "mark").read_text() == "run\n"
+
+
+def test_a_job_of_two_compute_nodes_runs_its_command_once_and_srun_reaches_both(site):
+    site.gateway.run("cluster", "add", "slurm", "wide", "--option", "--nodes=2", "--folder", str(site.shared), timeout_s=LONG_S)
+    script = f'test "$SLURM_CONF" = {site.slurm.conf} && echo once && srun printenv SLURMD_NODENAME | sort'
+    assert site.gateway.run("run", "wide", "--", "sh", "-c", script, timeout_s=LONG_S).out == "once\none\ntwo\n"
+    site.gateway.run("cluster", "remove", "wide")
+    until("the laptop has heard", lambda: len(site.laptop.ask("cluster", "list")) == 1)
+
+
+@pytest.mark.parametrize("at", ["laptop", "gateway"])
+def test_input_reaches_the_command(site, at):
+    for text in ("one\ntwo\n", ""):
+        assert getattr(site, at).run("run", "hpc", "-i", "--", "cat", stdin=text, timeout_s=LONG_S).out == text
+    assert not list(site.shared.glob("*/*/stdin"))
+
+
+def test_large_input_waits_within_its_bound_and_outlasts_a_killed_gateway(site, tmp_path):
+    (tmp_path / "input").write_bytes(data := os.urandom(20 << 20))
+    with (tmp_path / "input").open("rb") as file, site.slurm.paused():
+        words = site.laptop.words("run", "hpc", "-i", "--", "sha256sum")
+        command = subprocess.Popen(words, env=site.laptop.environ, cwd=site.shop, stdin=file, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        site.fleet.network.begun.append(command)
+        until("the folder is full", lambda: len(list(site.shared.glob("*/*/stdin/0*"))) == PIECES_MAX, LONG_S)
+        site.gateway.kill()
+        site.restart_gateway()
+        assert len(list(site.shared.glob("*/*/stdin/0*"))) == PIECES_MAX
+    assert command.communicate(timeout=LONG_S)[0].split()[0].decode() == hashlib.sha256(data).hexdigest()
+
+
+def test_endless_input_ends_with_its_command_and_a_terminal_is_refused(site):
+    endless = subprocess.run(
+        ["sh", "-c", 'yes | "$@"', "sh", *site.laptop.words("run", "hpc", "-i", "--", "head", "-1")], env=site.laptop.environ, cwd=site.shop, capture_output=True, timeout=LONG_S, check=True
+    )
+    assert endless.stdout == b"y\n"
+    words = ["script", "-qec", shlex.join(site.laptop.words("run", "hpc", "-t", "--", "top")), os.devnull]
+    refused = subprocess.run(words, env=site.laptop.environ, cwd=site.shop, input=b"", capture_output=True, timeout=LONG_S, check=False)
+    assert (refused.returncode, b"has no terminal" in b" ".join(refused.stdout.split())) == (125, True), refused
+
+
+def test_a_planned_job_runs_its_planner_writers_and_reviewers_in_the_cluster(site):
+    plan = "".join(f'[[tasks]]\nname = "{name}"\nprompt = "write {name}"\nowns = ["{name}.txt"]\n' for name in ("left", "right"))
+    site.fleet.on(PLANNER).play(letter("plan.toml", plan))
+    for name in ("left", "right"):
+        site.fleet.on(WRITER, f"write {name}").play(f"DO echo $SLURM_JOB_PARTITION > {name}.txt")
+    site.gateway.run("config", "set", "tasks.sandbox", "require")
+    try:
+        job = site.laptop.ask("job", "start", "two files", "--on", "hpc", "--yes", "--detach", cwd=site.shop)["job"]
+        site.fleet.wait(job, "ready", time_s=2 * LONG_S)
+    finally:
+        site.gateway.run("config", "set", "tasks.sandbox", "off")
+    assert site.laptop.run("diff", job, cwd=site.shop).out.count("+main") == 2
+    assert {task["name"] for task in site.gateway.ask("tasks") if task["job"] == job} == {"hpc"}
+
+
+@needs("claude", "codex")
+def test_the_real_agents_work_in_a_job_and_their_changes_come_back(site):
     gateway, path = site.gateway, site.gateway.environ["PATH"]
     gateway.run("config", "set", "tasks.sandbox", "require")
     gateway.end()
@@ -290,10 +431,15 @@ def test_the_real_claude_code_asks_from_a_job_and_its_change_comes_back(site):
         site.restart_gateway()
         task = site.laptop.ask("delegate", "hpc", "--detach", "DO sh -c 'touch made'", cwd=site.shop)["task"]
         site.wait(task, state="running")
-        (item,) = until("it asks", lambda: [one for one in site.laptop.ask("inbox") if one["task"] == task], 60)
+        (item,) = until("it asks", lambda: [one for one in site.laptop.ask("inbox") if one["task"] == task], LONG_S)
         site.laptop.run("allow", item["id"])
         assert site.wait(task, state="done")["session"]
         assert "made" in site.laptop.run("diff", task, cwd=site.shop).out
+        task = site.laptop.ask("delegate", "hpc", "--agent", "codex", "--detach", "DO touch first", cwd=site.shop)["task"]
+        site.wait(task, state="done")
+        task = site.laptop.ask("say", task, "--detach", "DO touch second", cwd=site.shop)["task"]
+        assert site.wait(task, state="done")["name"] == "hpc"
+        assert "second" in site.laptop.run("diff", task, cwd=site.shop).out
     finally:
         gateway.run("config", "set", "tasks.sandbox", "off")
         gateway.end()

@@ -71,12 +71,14 @@ class ClusterHandlers:
         await trio.lowlevel.checkpoint()
         name, table = call.text("name", bytes_max=256), self._context.clusters
         if name not in table.named:
-            raise Usage(f"this machine is not the gateway of a cluster {name[:40]!r}", hint="see hivemesh cluster list")
+            gateway = table.gateway_of(name, self._replica)
+            raise Usage(f"this machine is not the gateway of a cluster {name[:40]!r}", hint=f"remove it on {gateway.name}" if gateway else "see hivemesh cluster list")
         if tasks := self._count(name):
             raise Refused(f"{name} has unfinished tasks: {tasks}", reason="busy", hint="wait for them or cancel them: hivemesh tasks")
+        folder = table.named[name].folder
         table.store({other: one for other, one in table.named.items() if other != name})
         self._announce()
-        return {"removed": name}
+        return {"removed": name, "folder": folder}
 
     async def list(self, call: Call) -> object:
         """List the clusters of all own machines; only a gateway knows the details of its own."""

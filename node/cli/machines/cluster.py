@@ -62,5 +62,5 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json:
         console.json(found)
     else:
-        console.text(f"removed {found['removed']}")
+        console.text(f"removed {found['removed']}; the folders of its ended tasks stay in {shown(found['folder'])} until they expire (tasks.keep_d)", indent=2)
     return 0

@@ -10,6 +10,7 @@ import signal
 from contextlib import suppress
 
 from node.system.open_at import open_fifo, open_file, open_folder, open_inner
+from node.tasks.cluster.spool import SpooledInput
 from node.tasks.executor.main import Executor, become_subreaper
 from node.tasks.executor.output_log import segment_name, segment_starts
 from node.tasks.executor.received_job import Received
@@ -23,12 +24,11 @@ if TYPE_CHECKING:
 
 CANCEL, EXPOSED, SIGNALLED, PROBED = "cancel", "exposed", "signalled", "probed"
 TICK_S = 0.5
-"""Interval at which a job looks for a cancel and writes its output through to the file server."""
-ALLOCATION = (
-    "SLURM_JOB_ID", "SLURM_JOB_NODELIST", "SLURM_JOB_NUM_NODES", "SLURM_JOB_PARTITION", "SLURM_CPUS_ON_NODE", "SLURM_CPUS_PER_TASK",
-    "SLURM_MEM_PER_NODE", "SLURMD_NODENAME", "CUDA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES",
-)  # fmt: skip
-"""Variables that tell a command what it was given."""
+"""Interval at which a job looks for a cancel and for input, and writes its output through to the file server."""
+ALLOCATION = ("SLURM_", "SLURMD_NODENAME", "CUDA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES", "ZE_AFFINITY_MASK", "GPU_DEVICE_ORDINAL")
+"""Beginnings of the variables that tell a command, and its ``srun``, what it was given."""
+OF_ARRAY = "SLURM_ARRAY_"
+"""Beginning of those that it does not get, since it is in an array only by chance."""
 
 
 def touch(at: int, name: str) -> None:
@@ -40,8 +40,10 @@ def touch(at: int, name: str) -> None:
 class BatchExecutor(Executor):
     """An executor that also ends its task at the file ``cancel`` and at the engine's signal, and still collects the changes then."""
 
-    def __init__(self, folder: int, job: JobSpec) -> None:
+    def __init__(self, folder: int, job: JobSpec, *, takes_input: bool) -> None:
+        self._spooled = SpooledInput(folder) if takes_input else None
         super().__init__(folder, job, os.open(os.devnull, os.O_WRONLY))
+        self._input = self._spooled
         self._orders = open_fifo(folder, "orders", os.O_WRONLY)
         self._pid = os.getpid()
         self._is_ending = False
@@ -60,6 +62,8 @@ class BatchExecutor(Executor):
 
     def _on_tick(self, number: int, frame: object) -> None:
         with suppress(OSError):
+            if self._spooled is not None:
+                self._spooled.wake()
             if CANCEL in os.listdir(self._folder):
                 self._end()
             if self._flushed != self._log.end:
@@ -93,7 +97,7 @@ class BatchExecutor(Executor):
 
 
 def _add_allocation(job: Any) -> None:
-    given = {name: os.environ[name] for name in ALLOCATION if name in os.environ and name not in job.env}
+    given = {name: value for name, value in os.environ.items() if name.startswith(ALLOCATION) and not name.startswith(OF_ARRAY) and name not in job.env}
     job.env |= given
     if job.sandbox is not None:
         job.sandbox.arguments += tuple(os.fsencode(word) for pair in given.items() for word in ("--setenv", *pair))
@@ -104,7 +108,7 @@ def main(folder: str, order: dict[str, Any]) -> None:
 
     Args:
         folder: The task's folder.
-        order: ``hidden``, the paths that must not exist; and ``job``, a packed job, or ``probe``, a command.
+        order: ``hidden``, the paths that must not exist; and ``job``, a packed job, with the flag ``input``, or ``probe``, a command.
     """
     at = open_folder(folder)
     if any(map(os.path.lexists, order["hidden"])):
@@ -116,5 +120,5 @@ def main(folder: str, order: dict[str, Any]) -> None:
         _add_allocation(job)
         os.umask(0o022)
         become_subreaper()
-        BatchExecutor(at, job).run()
+        BatchExecutor(at, job, takes_input=order["input"]).run()
         signal.setitimer(signal.ITIMER_REAL, 0)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal, Protocol
 
-Phase = Literal["waiting", "running", "ended"]
+Phase = Literal["waiting", "running", "suspended", "ended"]
 JobKey = tuple[str, int]
 """Name of a submission, and the index of one of its commands."""
 
@@ -28,7 +28,7 @@ class EngineJob:
 
 
 class Engine(Protocol):
-    """A scheduler. Each method raises Unreachable if it may succeed later, and Refused if it will not."""
+    """A scheduler. Each method raises Unreachable if it may succeed later, and Refused if it will not; with the reason ``limit``, until other jobs have ended."""
 
     async def submit(self, name: str, commands: Sequence[Sequence[str]], limit_s: int) -> list[str]:
         """Queue a job for each command, and return their ids. Every user of the cluster may read name and commands."""
@@ -38,10 +38,10 @@ class Engine(Protocol):
         """List this user's jobs; ended ones may be missing."""
         ...
 
-    async def outcome(self, job: str) -> str:
-        """Return the last state of a job that is no longer listed; empty if it is unknown."""
+    async def outcome(self, name: str, job: str) -> str:
+        """Return the last state of a job that is no longer listed; empty if it is unknown, or if its id now belongs to a job of another name."""
         ...
 
     async def cancel(self, job: str) -> None:
-        """End a job, or take it out of the queue."""
+        """End a job, or take it out of the queue. The id must come from a new listing, since ids are used again."""
         ...

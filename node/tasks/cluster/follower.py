@@ -19,18 +19,30 @@ import trio
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.printable import one_line
 from node.system.open_at import open_file, open_inner, read_file
+from node.system.remove import remove_parts
 from node.tasks.cluster.batch import CANCEL, EXPOSED, SIGNALLED, touch
 from node.tasks.cluster.engine import EngineJob
-from node.tasks.cluster.gateway import Gateway, hidden_paths, queued_id
-from node.tasks.cluster.ticket import UNFINISHED, Ticket, find_ticket, revoke, write_ticket
+from node.tasks.cluster.gateway import Gateway, hidden_paths, queued_id, record_id
+from node.tasks.cluster.spool import SPOOL
+from node.tasks.cluster.ticket import (
+    UNFINISHED,
+    UNSUBMITTED,
+    Ticket,
+    erase,
+    find_ticket,
+    names_in,
+    revoke,
+    write_ticket,
+)
 from node.tasks.executor.job import JobSpec, packed
 from node.tasks.executor.output_log import segment_name, segment_starts
+from node.tasks.launcher.executor_handle import read_exit
 from node.tasks.state.clusters import Cluster
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
-LOOK_S = 0.25
-"""Interval at which the folder of a cluster's task is read."""
+LOOK_S_MIN, LOOK_S_MAX = 0.25, 2.0
+"""Interval at which the folder of a cluster's task is read; it grows while nothing changes there."""
 ASK_S_MIN, ASK_S_MAX = 2.0, 30.0
 """Interval at which the engine is asked; it grows with the age of the task."""
 SPARE_S = 300
@@ -43,6 +55,7 @@ MOUNT_S = 600.0
 """Wait for a missing shared folder when the output of an ended task is fetched; then that output counts as lost."""
 FAREWELL_S = 20.0
 """Time for the last calls of the engine about a task whose end is known."""
+KILLED_CODE = 137
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,9 +75,11 @@ def issue(context: TaskContext, task: Task, job: JobSpec) -> None:
     """Write the ticket of a task, without the limits that follow from the gateway's size; raises OSError."""
     dropped = ("nproc",) if context.settings.memory_bytes_max else ("nproc", "data")
     limits = {name: most for name, most in job.limits.items() if name not in dropped}
-    job = dataclasses.replace(job, limits=limits, memory_bytes_max=context.settings.memory_bytes_max)
+    sent = dataclasses.replace(job, limits=limits, memory_bytes_max=context.settings.memory_bytes_max, takes_input=False)
     with context.opened(task) as at:
-        write_ticket(at, {"hidden": hidden_paths(context), "job": packed(job)})
+        if job.takes_input:
+            os.mkdir(SPOOL, 0o700, dir_fd=at)
+        write_ticket(at, {"hidden": hidden_paths(context), "job": packed(sent), "input": job.takes_input})
 
 
 async def wait_for_folder(context: TaskContext, task: Task, cluster: Cluster, tell: Callable[[str], None]) -> None:
@@ -110,7 +125,7 @@ class Follower:
 
     def __init__(self, context: TaskContext, gateway: Gateway, task: Task, at: int, tell: Callable[[str], None]) -> None:
         self._context, self._gateway, self._task, self._at, self._tell = context, gateway, task, at, tell
-        self._name = gateway.cluster.name
+        self._name, self._folder = gateway.cluster.name, context.folder_of(task.key)
         self._cancelled_s: float | None = None
         self._ticket: Ticket | None = None
         self._ending: Ending | None = None
@@ -129,46 +144,58 @@ class Follower:
             nursery.start_soon(self._watch_files, nursery.cancel_scope)
             nursery.start_soon(self._watch_engine, nursery.cancel_scope)
         assert self._ending is not None, "a watcher stops the other only with an end"
-        return self._ending if self._ending.kind == "exited" else await self._leave(self._ending)
+        assert self._ticket is not None, "it is only followed with one"
+        touch(self._at, CANCEL)  # A machine that the engine has given up may still run it.
+        erase(self._at, self._ticket.key)
+        if SPOOL in self._look()[0]:
+            await remove_parts(self._folder, [SPOOL], self._task.inode)
+        is_plain = self._ending.kind == "exited" and (self._is_cancelled or self._exit_code() != KILLED_CODE)
+        return self._ending if is_plain else await self._leave(self._ending, self._ticket)
+
+    @property
+    def _is_cancelled(self) -> bool:
+        return (self._context.store.get(self._task.key) or self._task).cancel_asked
+
+    def _exit_code(self) -> int | None:
+        found = read_exit(self._folder, self._task.inode)
+        return None if found is None else found.code
 
     def _look(self) -> tuple[set[str], Ticket | None]:
         names: set[str] = set()
         with suppress(OSError):
-            # Opening the folder anew makes a network file system ask its server.
-            fresh = open_inner(self._at, ".")
-            try:
-                names = set(os.listdir(fresh))
-            finally:
-                os.close(fresh)
+            names = names_in(self._at)
         self._ticket = find_ticket(names) or self._ticket
         return names, self._ticket
 
     def _ending_in(self, names: set[str]) -> Ending | None:
         if EXPOSED in names:
             return Ending("unstarted", f"a job of {self._name} can see the gateway's home with its keys, so the task was not run; see hivemesh help cluster")
-        if "exit" not in names:
+        if "exit" not in names or self._exit_code() is None:
             return None
         _log_size(self._at)
-        return Ending("interrupted" if SIGNALLED in names and self._cancelled_s is None else "exited")
+        return Ending("interrupted" if SIGNALLED in names and not self._is_cancelled else "exited")
 
     async def _watch_files(self, scope: trio.CancelScope) -> None:
-        context, key, size = self._context, self._task.key, (0, 0)
+        context, key, size, before, changed_s = self._context, self._task.key, (0, 0), set[str](), 0.0
         while True:
             changed, (names, ticket) = context.signals.next(key), self._look()
             ending = self._ending_in(names)
-            if ending is None and ticket is not None and (context.store.get(key) or self._task).cancel_asked:
+            if ending is None and ticket is not None and self._is_cancelled:
                 ending = self._cancel(ticket)
             if ending is not None:
                 self._ending = ending
                 scope.cancel()
                 return
-            if ticket is not None and ticket.is_taken:
+            if ticket is not None and ticket.is_taken and names != before:
                 self._tell("")
             if "birth" in names:
                 self.started.set()
             if size != (size := _log_size(self._at)):
                 context.signals.wake_output(key)
-            with trio.move_on_after(LOOK_S):
+                changed_s = trio.current_time()
+            if before != (before := names):
+                changed_s = trio.current_time()
+            with trio.move_on_after(min(LOOK_S_MAX, max(LOOK_S_MIN, (trio.current_time() - changed_s) / 20))):
                 await changed.wait()
 
     def _cancel(self, ticket: Ticket) -> Ending | None:
@@ -190,63 +217,73 @@ class Follower:
             except Unreachable as fault:
                 self._tell("" if self._ticket and self._ticket.is_taken else f"the cluster does not take or list jobs now ({fault.message})")
             since_s = trio.current_time()
-            await trio.sleep(ASK_S_MIN if self._ticket != before else pause_s)
+            await trio.sleep(ASK_S_MIN if self._ticket != before and queued_id(self._at) else pause_s)
 
     async def _ask(self, since_s: float) -> Ending | None:
         """Submit the task or look at its job; returns the end if the job is over without one in the files."""
-        gateway, task, ticket = self._gateway, self._task, self._look()[1]
+        gateway, ticket = self._gateway, self._look()[1]
         assert ticket is not None, "it is only followed with one"
-        if not ticket.is_taken and not queued_id(self._at):
-            try:
-                await gateway.submit(self._context.folder_of(task.key), self._at, int(task.caps.limit_s(task.spec.timeout_s, self._context.settings.timeout_s)) + SPARE_S)
-            except Refused as refused:
-                ticket = self._look()[1] or ticket
-                return Ending("unstarted", f"{self._name} did not take the task: {refused.message}") if revoke(self._at, ticket.key) else None
-            return None
-        job = await gateway.job(ticket.key, since_s)
+        job = None if ticket.key == UNSUBMITTED else await gateway.job(ticket.key, since_s)
+        if job is None and not ticket.is_taken and not queued_id(self._at):
+            return await self._submit(ticket)
+        if job is not None and not queued_id(self._at):  # The engine's answer to the submission was lost.
+            with suppress(OSError):
+                record_id(self._at, job.id)
         if job is None or job.phase == "ended" or (job.phase == "waiting" and ticket.is_taken):
             # A shared listing may be older than the ticket's last change.
             job = await gateway.job(ticket.key, trio.current_time())
             if job is None or job.phase == "ended" or (job.phase == "waiting" and ticket.is_taken):
                 return await self._without_job(ticket, job)
-        if job.phase == "waiting":
+        if job.phase == "waiting" and self._ticket == ticket:
             self._tell(f"job {job.id} is in the queue{job.reason and f' ({job.reason})'}")
+        else:
+            self._tell(f"job {job.id} is suspended" if job.phase == "suspended" else "")
         if self._cancelled_s is not None and trio.current_time() - self._cancelled_s > CANCEL_S:
             with suppress(Refused):
                 await gateway.engine.cancel(job.id)
         return None
 
+    async def _submit(self, ticket: Ticket) -> Ending | None:
+        limit_s = self._task.caps.limit_s(self._task.spec.timeout_s, self._context.settings.timeout_s)
+        try:
+            await self._gateway.submit(self._folder, self._at, int(limit_s) + SPARE_S)
+        except Refused as refused:
+            ticket = self._look()[1] or ticket
+            return Ending("unstarted", f"{self._name} did not take the task: {refused.message}") if revoke(self._at, ticket.key) else None
+        return None
+
     async def _without_job(self, ticket: Ticket, job: EngineJob | None) -> Ending | None:
-        state, said = await self._describe(job)
+        state, said = await self._describe(ticket, job)
         if revoke(self._at, ticket.key):
-            return Ending("unstarted", f"{said} before the task began{trouble_of(self._at)}")
+            unseen = f"; its machine may not see {self._gateway.cluster.folder}"
+            return Ending("unstarted", f"{said} before the task began{trouble_of(self._at) or (unseen if state == 'FAILED' else '')}")
         if not ticket.is_taken and self._look()[1] != ticket:
             return None
         if state in ("COMPLETED", "") and self._ending_in(self._look()[0]) is None:
             await trio.sleep(LATE_S)
         return self._ending_in(self._look()[0]) or Ending("lost", f"{said}, and the task left no exit code{trouble_of(self._at)}. It is not run again by itself")
 
-    async def _describe(self, job: EngineJob | None) -> tuple[str, str]:
+    async def _describe(self, ticket: Ticket, job: EngineJob | None) -> tuple[str, str]:
         """Return the state of a job that no longer runs its task, and a clause about it."""
         id_, state = (job.id, job.state) if job else (queued_id(self._at), "")
         if job is None and id_:
             with suppress(Refused, Unreachable):
-                state = await self._gateway.engine.outcome(id_)
+                state = await self._gateway.engine.outcome(ticket.key[0], id_)
         if job is not None and job.phase == "waiting":
             return state, f"{self._name} requeued job {id_}"
-        return state, f"{self._name} ended {f'job {id_}' if id_ else 'the job'}{state and f' ({state})'}"
+        # A job that was requeued completes its second run, in which it does nothing.
+        return state, f"{self._name} ended {f'job {id_}' if id_ else 'the job'}{'' if state in ('', 'COMPLETED') else f' ({state})'}"
 
-    async def _leave(self, ending: Ending) -> Ending:
-        """Take the job out of the queue, where it would wait only to find no ticket; and explain an interruption."""
-        assert self._ticket is not None, "it is only followed with one"
-        touch(self._at, CANCEL)  # A machine that the engine has given up may still run it.
-        job, said = None, f"{self._name} ended the job"
+    async def _leave(self, ending: Ending, ticket: Ticket) -> Ending:
+        """Take the job out of the queue, where it would wait only to find no ticket; and explain why a command was ended."""
+        state, said, was_ended = "", f"{self._name} ended the job", ending.kind in ("interrupted", "exited")
         with trio.move_on_after(FAREWELL_S), suppress(Refused, Unreachable):
-            job = await self._gateway.job(self._ticket.key, trio.current_time())
-            while ending.kind == "interrupted" and job is not None and job.phase == "running":
-                await trio.sleep(ASK_S_MIN / 2)
-                job = await self._gateway.job(self._ticket.key, trio.current_time())
-            said = (await self._describe(job))[1] if ending.kind == "interrupted" else said
+            job = None if ticket.key == UNSUBMITTED else await self._gateway.job(ticket.key, trio.current_time())
+            while was_ended and job is not None and job.phase == "running":
+                job = await self._gateway.job(ticket.key, trio.current_time())
+            state, said = await self._describe(ticket, job) if was_ended else (state, said)
             if job is not None and job.phase != "ended":
                 await self._gateway.engine.cancel(job.id)
-        return Ending("interrupted", f"{said} while the task ran. It was started once, and is not run again by itself. ") if ending.kind == "interrupted" else ending
+        if ending.kind == "interrupted":
+            return Ending("interrupted", f"{said} while the task ran. It was started once, and is not run again by itself. ")
+        return Ending("exited", f"{said}. ") if ending.kind == "exited" and state not in ("", "COMPLETED") else ending

@@ -13,7 +13,7 @@ from mesh.base.errors import Refused, Unreachable
 from node.system.open_at import open_file, read_file
 from node.tasks.cluster.engine import Engine, EngineJob, JobKey
 from node.tasks.cluster.slurm import Slurm
-from node.tasks.cluster.ticket import find_ticket, job_command, reissue
+from node.tasks.cluster.ticket import find_ticket, job_command, names_in, reissue
 from node.tasks.state.clusters import Cluster
 from node.tasks.state.context import TaskContext
 
@@ -21,6 +21,10 @@ GATHER_S = 0.3
 """Time for which a submission waits for further tasks."""
 ARRAY_MAX = 100
 """Tasks in one array; further ones go into the next."""
+REST_S = 15.0
+"""Time after a submission that the engine did not answer, or refused for a limit, in which none is tried."""
+LIST_GAP_S = 2.0
+"""Shortest time between two listings of a cluster's jobs."""
 QUEUED = "queued"
 """File in a task's folder with the id of its job, once the engine has accepted it."""
 
@@ -38,6 +42,12 @@ def queued_id(at: int) -> str:
     """Return the id of a task's job; empty if it is not known to be accepted."""
     text = read_file(at, QUEUED, 32).decode("ascii", "replace")
     return text if text.replace("_", "").isdecimal() else ""
+
+
+def record_id(at: int, id_: str) -> None:
+    """Record the id of a task's job; raises OSError."""
+    with os.fdopen(open_file(at, QUEUED, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "w") as file:
+        file.write(id_)
 
 
 def hidden_paths(context: TaskContext) -> list[str]:
@@ -65,20 +75,23 @@ class Gateway:
         self._jobs: dict[JobKey, EngineJob] | str = {}
         self._listed_s = -math.inf
         self._array_max = ARRAY_MAX
+        self._rest = -math.inf, ""
 
     async def submit(self, folder: Path, at: int, limit_s: int) -> None:
         """Queue a job for the ticket in a folder, and record its id there; nothing if the ticket was taken or revoked.
 
+        Without a recorded id there may be a job all the same. Submitting again is safe, since that takes the ticket from it.
+
         Raises:
             Refused, Unreachable: As the engine does.
-
-        If cancelled: there may be a job. Submitting again is safe, since that takes the ticket from it.
         """
         request = _Request(folder, at, limit_s)
         self._requests.append(request)
         try:
             async with self._submitting:
                 while not request.is_done:
+                    if trio.current_time() < self._rest[0]:
+                        raise Unreachable(self._rest[1])
                     await trio.sleep(GATHER_S)
                     others = [one for one in self._requests if one is not request and not one.is_done and one.limit_s == limit_s]
                     await self._submit([request, *others][: self._array_max], limit_s)
@@ -92,29 +105,42 @@ class Gateway:
         members: list[_Request] = []
         for one in requests:
             try:
-                ticket = find_ticket(os.listdir(one.at))
+                ticket = find_ticket(names_in(one.at))
                 one.is_done = ticket is None or not reissue(one.at, ticket.key, (name, len(members)))
             except OSError as error:
                 one.is_done, one.fault = True, Unreachable(f"the task's folder cannot be written: {error.strerror}")
             members += [] if one.is_done else [one]
+        for one in members:
+            one.is_done = True  # Also if the task that submits for all is cancelled meanwhile.
         try:
             ids = await self.engine.submit(name, [job_command(one.folder, (name, index)) for index, one in enumerate(members)], limit_s) if members else []
         except (Refused, Unreachable) as fault:
-            if isinstance(fault, Refused) and len(members) > 1:
-                self._array_max = 1  # The cluster may allow no arrays, or only smaller ones.
-                return
-            for one in members:
-                one.is_done, one.fault = True, fault
+            self._failed(members, fault)
             return
+        self._array_max = min(ARRAY_MAX, 2 * self._array_max)
         for one, id_ in zip(members, ids, strict=True):
-            one.is_done = True
             if one in self._requests:  # Otherwise its descriptor is closed.
-                _record(one, id_)
+                try:
+                    record_id(one.at, id_)
+                except OSError as error:
+                    one.fault = Refused(f"the task's folder cannot be written: {error.strerror}", reason="cluster")
+
+    def _failed(self, members: list[_Request], fault: Refused | Unreachable) -> None:
+        if isinstance(fault, Refused) and len(members) > 1:
+            self._array_max = len(members) // 2  # The cluster may allow no arrays, or only smaller ones.
+            for one in members:
+                one.is_done = False
+            return
+        if isinstance(fault, Unreachable) or fault.reason == "limit":
+            self._rest, fault = (trio.current_time() + REST_S, fault.message), Unreachable(fault.message)
+        for one in members:
+            one.fault = fault
 
     async def job(self, key: JobKey, since_s: float) -> EngineJob | None:
         """Find a job in a listing that began after a time on trio's clock; raises Unreachable."""
         async with self._listing:
             if self._listed_s <= since_s:
+                await trio.sleep_until(self._listed_s + LIST_GAP_S)
                 began_s = trio.current_time()
                 try:
                     self._jobs = await self.engine.jobs()
@@ -124,11 +150,3 @@ class Gateway:
         if isinstance(self._jobs, str):
             raise Unreachable(self._jobs)
         return self._jobs.get(key)
-
-
-def _record(request: _Request, id_: str) -> None:
-    try:
-        with os.fdopen(open_file(request.at, QUEUED, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "w") as file:
-            file.write(id_)
-    except OSError as error:
-        request.fault = Refused(f"the task's folder cannot be written: {error.strerror}", reason="cluster")

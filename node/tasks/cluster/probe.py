@@ -21,7 +21,7 @@ from node.system.remove import remove_folder
 from node.tasks.cluster.batch import EXPOSED, PROBED
 from node.tasks.cluster.follower import ASK_S_MAX, ASK_S_MIN, FAREWELL_S, SPARE_S, trouble_of
 from node.tasks.cluster.gateway import Gateway, hidden_paths, queued_id
-from node.tasks.cluster.ticket import PYTHON, find_ticket, write_ticket
+from node.tasks.cluster.ticket import PYTHON, find_ticket, names_in, write_ticket
 from node.tasks.launcher.bwrap import Sandbox, is_below
 from node.tasks.launcher.probe import probe_sandbox
 from node.tasks.state.clusters import Cluster, sandbox_fields, sandbox_from
@@ -75,34 +75,50 @@ async def probe_cluster(context: TaskContext, cluster: Cluster, tell: Callable[[
 
     Raises:
         Refused: The job was not taken, did not work, or saw the node's home (reason ``home_visible``).
-        Unreachable: The engine does not answer.
+        Unreachable: The engine did not answer the submission.
         OSError: The folder cannot be written.
 
     If cancelled: the job is cancelled.
     """
     folder, gateway = Path(cluster.folder, f"probe-{context.entropy(4).hex()}"), Gateway(context, cluster)
     code = f"import sys; sys.path[:] = {sys.path!r}; from {__name__} import report; report({str(folder)!r})"
+    context.clusters.place(folder.name, cluster)  # So the next start deletes it, if this node is killed.
     await trio.Path(folder).mkdir(mode=0o700)
     with opened_folder(folder) as at:
         try:
             write_ticket(at, {"hidden": hidden_paths(context), "probe": [PYTHON, "-I", "-S", "-c", code]})
-            await gateway.submit(folder, at, SPARE_S)
+            await _submit(gateway, folder, at)
             sandbox, machine = await _wait(gateway, folder, at, tell)
             return dataclasses.replace(cluster, sandbox=sandbox, machine=machine)
         finally:
             with trio.move_on_after(FAREWELL_S, shield=True):
-                id_ = "" if read_file(at, PROBED, 1) else queued_id(at)
+                ticket = None if read_file(at, PROBED, 1) or not queued_id(at) else find_ticket(names_in(at))
                 await remove_folder(folder)
+                context.clusters.forget(folder.name)
                 with suppress(Refused, Unreachable):
-                    if id_:
-                        await gateway.engine.cancel(id_)
+                    if ticket and (job := await gateway.job(ticket.key, trio.current_time())) and job.phase != "ended":
+                        await gateway.engine.cancel(job.id)
+
+
+async def _submit(gateway: Gateway, folder: Path, at: int) -> None:
+    try:
+        await gateway.submit(folder, at, SPARE_S)
+    except Refused as fault:
+        raise Refused(fault.message, reason="cluster", hint=fault.hint or "check --partition, --account and --option; sinfo lists the partitions") from None
+    except Unreachable as fault:
+        raise Unreachable(fault.message, hint="try again when Slurm takes jobs; scontrol ping shows whether it runs") from None
 
 
 async def _wait(gateway: Gateway, folder: Path, at: int, tell: Callable[[str], Awaitable[None]]) -> tuple[Sandbox, str]:
-    ticket, began_s, told = find_ticket(os.listdir(folder)) or find_ticket(os.listdir(folder)), trio.current_time(), ""
+    ticket, began_s, told = find_ticket(names_in(at)) or find_ticket(names_in(at)), trio.current_time(), ""
     while True:
         await trio.sleep(min(ASK_S_MAX, max(ASK_S_MIN / 2, (trio.current_time() - began_s) / 4)))
-        job, names = await gateway.job(ticket.key, trio.current_time()) if ticket else None, os.listdir(folder)
+        try:
+            job, names = await gateway.job(ticket.key, trio.current_time()) if ticket else None, names_in(at)
+        except Unreachable as fault:
+            if told != (told := f"waiting for Slurm ({fault.message}); Ctrl-C stops"):
+                await tell(told)
+            continue
         if EXPOSED in names:
             hint = "keep the node's home on a disk of this machine alone (--home); see hivemesh help cluster"
             raise Refused("the cluster's jobs can see this node's home, and with it your keys", reason="home_visible", hint=hint)
@@ -111,5 +127,5 @@ async def _wait(gateway: Gateway, folder: Path, at: int, tell: Callable[[str], A
         if job is None or job.phase == "ended":
             hint = f"its machines must see {folder.parent}, {PYTHON} and HiveMesh's installation at the same paths; --folder names another folder"
             raise Refused(f"the test job ended without a result{f' ({job.state})' if job else ''}{trouble_of(at)}", reason="cluster", hint=hint)
-        if job.phase == "waiting" and told != (told := f"test job {job.id} is in the queue{job.reason and f' ({job.reason})'}"):
+        if job.phase == "waiting" and told != (told := f"test job {job.id} is in the queue{job.reason and f' ({job.reason})'}; Ctrl-C cancels it"):
             await tell(told)

@@ -29,8 +29,15 @@ _RESERVED = (
 _WAITING = ("PENDING", "REQUEUED", "REQUEUE_HOLD", "REQUEUE_FED", "RESV_DEL_HOLD", "SPECIAL_EXIT")
 _ENDED = ("BOOT_FAIL", "CANCELLED", "COMPLETED", "DEADLINE", "FAILED", "NODE_FAIL", "OUT_OF_MEMORY", "PREEMPTED", "REVOKED", "TIMEOUT")
 _PASSING = re.compile(
-    r"unable to contact|connect failure|timed out|temporarily|try again|zero bytes|connection (refused|reset)|standby mode|communication|MaxSubmit", re.IGNORECASE
+    r"unable to contact|connect failure|timed out|temporarily|try again|zero bytes|connection (refused|reset)|standby mode|communication", re.IGNORECASE
 )
+_TOO_LONG = "it asks for more time than is allowed; cancel it and give a shorter --timeout"
+_ADVICE = {
+    **dict.fromkeys(("PartitionTimeLimit", "QOSMaxWallDurationPerJobLimit", "AssocMaxWallDurationPerJobLimit"), _TOO_LONG),
+    **dict.fromkeys(("PartitionConfig", "PartitionNodeLimit", "BadConstraints"), "the partition cannot give what the cluster's --option asks for"),
+    **dict.fromkeys(("JobHeldUser", "launch failed requeued held"), "it waits for scontrol release"),
+}
+"""Explanations of the reasons for which a job would wait for ever."""
 _ROW = re.compile(rb"(\d{1,12}(?:_(\d{1,9}))?)\|([A-Z_]{1,32})\|(hivemesh-[0-9a-f]{16})\|(.*)")
 
 
@@ -56,10 +63,10 @@ def checked_options(texts: Sequence[str]) -> tuple[str, ...]:
 
 
 def submit_words(cluster: Cluster, name: str, count: int, limit_s: int) -> list[str]:
-    """Build the call of ``sbatch``; a ``--time`` among the cluster's options wins."""
+    """Build the call of ``sbatch``. The cluster's options come last, so that their ``--time`` wins and one without its value takes no other word."""
     chosen = [f"--{option}={value}" for option, value in (("partition", cluster.partition), ("account", cluster.account)) if value]
     fixed = ["--parsable", f"--job-name={name}", "--chdir=/", "--output=/dev/null", "--export=ALL", *[f"--array=0-{count - 1}"] * (count > 1)]
-    return ["sbatch", f"--time={-(-limit_s // 60)}", *chosen, *cluster.options, *fixed]
+    return ["sbatch", f"--time={-(-limit_s // 60)}", *chosen, *fixed, *cluster.options]
 
 
 def batch_script(commands: Sequence[Sequence[str]]) -> str:
@@ -73,7 +80,8 @@ def read_jobs_untrusted(output: bytes) -> dict[JobKey, EngineJob]:
     jobs = {}
     for row in filter(None, map(_ROW.fullmatch, output.splitlines())):
         state, reason = row[3].decode(), one_line(row[5].decode("utf-8", "replace"), 100)
-        phase: Phase = "waiting" if state in _WAITING else "ended" if state in _ENDED else "running"
+        phase: Phase = "waiting" if state in _WAITING else "ended" if state in _ENDED else "suspended" if state in ("SUSPENDED", "STOPPED") else "running"
+        reason += f": {_ADVICE[reason]}" if reason in _ADVICE else ""
         jobs[row[4].decode(), int(row[2] or 0)] = EngineJob(row[1].decode(), phase, state, "" if reason == "None" else reason)
     return jobs
 
@@ -85,16 +93,18 @@ def read_ids_untrusted(output: bytes, count: int) -> list[str]:
     return [f"{int(found[1])}_{index}" for index in range(count)] if count > 1 else [f"{int(found[1])}"]
 
 
-def read_outcome_untrusted(output: bytes) -> str:
-    """Parse the output of ``sacct``; empty unless the job has ended."""
-    state = b"".join(output.split(maxsplit=1)[:1]).decode("ascii", "replace")
-    return state if state in _ENDED else ""
+def read_outcome_untrusted(output: bytes, name: str) -> str:
+    """Parse the output of ``sacct``; empty unless a job of that name has ended."""
+    states = re.findall(rf"^{re.escape(name)}\|([A-Z_]+)", output.decode("ascii", "replace"), re.MULTILINE)
+    return states[-1] if states and states[-1] in _ENDED else ""
 
 
 def fault_of(program: str, errors: bytes) -> Unreachable | Refused:
     """Classify the error output of one of Slurm's commands."""
-    lines = [re.sub(rf"^({program}: )?(error: |fatal: )?", "", line) for line in errors.decode("utf-8", "replace").splitlines() if line.strip()]
+    lines = [re.sub(rf"^({program}: )?(error: |fatal: )?", "", line) for line in errors.decode("utf-8", "replace").splitlines() if line.strip() and not line.startswith("Try ")]
     text = f"{program}: {one_line('; '.join(lines[-3:]), 240) or 'it failed without a message'}"
+    if re.search(rb"(Max|Grp)Submit", errors):
+        return Refused(text, reason="limit")
     return Unreachable(text) if _PASSING.search(text) else Refused(text, reason="cluster")
 
 
@@ -119,12 +129,12 @@ class Slurm:
         """List the jobs that the controller knows, also in hidden partitions."""
         return read_jobs_untrusted(await self._run(["squeue", "--me", "--all", "--noheader", "--array", "--states=all", "--format=%i|%T|%j|%r"]))
 
-    async def outcome(self, job: str) -> str:
+    async def outcome(self, name: str, job: str) -> str:
         """Ask the accounting, which not every cluster has."""
-        return read_outcome_untrusted(await self._run(["sacct", "--noheader", "--parsable2", "--allocations", "--format=State", f"--jobs={job}"]))
+        return read_outcome_untrusted(await self._run(["sacct", "--noheader", "--parsable2", "--allocations", "--format=JobName,State", f"--jobs={job}"]), name)
 
     async def cancel(self, job: str) -> None:
-        """Cancel a job, or one element of an array."""
+        """Cancel a job, or one element of an array; with ``--name``, ``scancel`` would cancel the whole array."""
         await self._run(["scancel", job])
 
     async def _run(self, words: list[str], stdin: bytes = b"") -> bytes:
@@ -132,7 +142,7 @@ class Slurm:
             try:
                 done = await trio.run_process(words, stdin=stdin or subprocess.DEVNULL, env=self._env, cwd="/", capture_stdout=True, capture_stderr=True, check=False)
             except FileNotFoundError:
-                raise Refused(f"{words[0]} is not in the PATH of the gateway's node", reason="cluster", hint="start the node where Slurm's commands work") from None
+                raise Refused(f"{words[0]} is not in the PATH of the gateway's node", reason="cluster", hint="in a shell where Slurm's commands work: hivemesh down, then hivemesh up -d") from None
             except OSError as error:
                 raise Unreachable(f"{words[0]} cannot be started: {error.strerror}") from None
             if done.returncode:

@@ -12,10 +12,12 @@ import os
 import re
 import sys
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 
-from node.system.open_at import open_file
+from node.system.open_at import open_file, open_inner
 from node.tasks.cluster.engine import JobKey
 from node.tasks.launcher.bundle import IMPORTER, collect
 
@@ -29,15 +31,20 @@ _CODE = f"""\
 import marshal, os, sys
 folder, key = sys.argv[1:]
 if sys.version_info[:2] != {sys.version_info[:2]}: sys.exit(sys.executable + " is another version of Python there")
-try: os.rename(folder + "/order." + key, folder + "/taken." + key)
+if os.stat(".").st_mode & 0o022: sys.exit("other users can change the folder of the task")
+try: os.rename("order." + key, "taken." + key)
 except FileNotFoundError: sys.exit()
-with open(folder + "/taken." + key, "r+b") as file:
+with open("taken." + key, "r+b") as file:
     modules, order = marshal.loads(file.read()); file.truncate(0); os.fsync(file.fileno())
-at = os.open(folder, os.O_RDONLY); os.fsync(at); os.close(at)
+at = os.open(".", os.O_RDONLY); os.fsync(at); os.close(at)
 exec(marshal.loads(modules[{IMPORTER!r}][1])); use(modules)
 from {_ENTRY} import main
 main(folder, order)
 """
+_ENTER = 'cd "$0" && [ -O . ] && umask 077 && exec "$@" 2>>trouble'
+"""A ticket holds code. While its job waits, a shared disk may be purged, and another user may make a folder of that name."""
+NAMES_MAX = 1_024
+"""Names read from the folder of a cluster's task; a task that fills it with more may be `lost`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +53,16 @@ class Ticket:
 
     key: JobKey
     is_taken: bool
+
+
+def names_in(at: int) -> set[str]:
+    """List a task's folder, which is opened anew so that a network file system asks its server; raises OSError."""
+    fresh = open_inner(at, ".")
+    try:
+        with os.scandir(fresh) as entries:
+            return {entry.name for entry in islice(entries, NAMES_MAX)}
+    finally:
+        os.close(fresh)
 
 
 def find_ticket(names: Iterable[str]) -> Ticket | None:
@@ -85,7 +102,13 @@ def revoke(at: int, key: JobKey) -> bool:
     return True
 
 
+def erase(at: int, key: JobKey) -> None:
+    """Empty a taken ticket, in case its job was killed before it could."""
+    with suppress(OSError), os.fdopen(open_file(at, f"taken.{key[0]}.{key[1]}", os.O_WRONLY), "wb") as file:
+        file.truncate(0)
+
+
 def job_command(folder: Path, key: JobKey) -> list[str]:
     """Build the command of a job. It has only paths and code, since everybody on the cluster may read it."""
     python = [PYTHON, "-I", "-S", "-c", _CODE, str(folder), f"{key[0]}.{key[1]}"]
-    return ["/bin/sh", "-c", 'umask 077; exec "$@" 2>>"$0/trouble"', str(folder), *python]
+    return ["/bin/sh", "-c", _ENTER, str(folder), *python]

@@ -361,15 +361,14 @@ def read_exit(folder: Path, inode: int = 0) -> ExitStatus | None:
     text = _read(folder, inode, "exit", EXIT_BYTES_MAX).decode("ascii", "replace")
     fields = dict(line.partition(" ")[::2] for line in text.splitlines())
     try:
-        return ExitStatus(
-            outcome=fields["outcome"],
-            status=int(fields["status"]) if fields["status"] else None,
-            **{name: int(fields[name]) for name in _NUMBERS},
-        )
+        status, numbers = int(fields["status"]) if fields["status"] else None, {name: int(fields[name]) for name in _NUMBERS}
+        found = ExitStatus(fields["outcome"], status, **numbers)
     except (KeyError, ValueError):
         return None
+    return found if -128 < (status or 0) < 256 and all(number in _VALID for number in numbers.values()) else None
 
 
+_VALID = range(1 << 47)
 _NUMBERS = ("errno", "started_ms", "ended_ms", "output_bytes", "lost_bytes", "cut_bytes", "leftovers", "unkillable", "collected")
 
 

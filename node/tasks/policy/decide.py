@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from mesh.base.ports import Member
 from node.agents.catalog import KEEPS_BUDGET
-from node.messages.tasks import INPUT_KINDS, KIND_AGENT, KIND_RUN, TaskSpec
+from node.messages.tasks import INPUT_KINDS, KIND_AGENT, KIND_INPUT, KIND_RUN, TaskSpec
 from node.messages.terminals import SHELL, TerminalSpec
 from node.tasks.policy.environment import denied_variable
 from node.tasks.policy.rules import NO_CAPS, TaskCaps, person_text, write_line
@@ -98,8 +98,8 @@ def decide(settings: RunSettings, me: Member, requester: Member | None, spec: Ta
 def _check_cluster(me: Member, requester: Member, spec: TaskSpec) -> Deny | None:
     if spec.cluster and not requester.mine:
         return Deny("other_person", f"{me.name} hands tasks to a cluster only for the machines of its owner")
-    if spec.cluster and spec.kind not in (KIND_RUN, KIND_AGENT):
-        return Deny("kind", "a cluster's job has no input and no terminal; run it without -i and -t")
+    if spec.cluster and spec.kind not in (KIND_RUN, KIND_AGENT, KIND_INPUT):
+        return Deny("kind", "a cluster's job has no terminal; run it without -t, and send a pipe or file with -i")
     return None
 
 

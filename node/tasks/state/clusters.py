@@ -113,6 +113,7 @@ class ClusterTable:
             raise OurFault(f"the folder {cluster.folder} of {cluster.name} is missing or no longer private; on its gateway repeat hivemesh cluster add")
         self.forget(name)
         try:
+            self._folder.mkdir(mode=0o700, exist_ok=True)
             (self._folder / name).symlink_to(Path(cluster.folder, name))
             at = os.open(self._folder, os.O_RDONLY)
             try:

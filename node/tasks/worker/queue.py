@@ -158,7 +158,7 @@ class TaskQueue:
 
     def with_wait(self, task: Task) -> Task:
         """Return a task with the reason and detail of the brake or cluster that keeps it waiting; they are not stored."""
-        if task.state == "starting" and (why := self.runner.in_clusters.get(task.key)):
+        if task.state in ("starting", "running") and (why := self.runner.in_clusters.get(task.key)):
             return dataclasses.replace(task, reason="cluster", detail=why)
         wait = self._waits.get(task.key) if task.state == "accepted" else None
         return task if wait is None else dataclasses.replace(task, reason=wait.reason, detail=wait.detail)

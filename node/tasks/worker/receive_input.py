@@ -1,6 +1,6 @@
 """Receives the standard input of running commands (``run -i``), or their keys (``run -t``), and passes it on to their executors.
 
-Input is only ever in memory here. A command that reads slowly holds up the channel, and through it the requester.
+Input is only ever in memory here, except for a cluster (``node.tasks.cluster.spool``). A command that reads slowly holds up the channel, and through it the requester.
 """
 
 from __future__ import annotations
@@ -36,6 +36,8 @@ CHANNELS_MAX = 128
 """Commands that receive input at once, at most half of them for other users; the channel of a further one is closed as busy and tried again."""
 LOSSES_S = 0.2
 """Interval at which an executor's count of dropped keys is read."""
+SPOOL_S = 0.1
+"""Interval at which a cluster's folder is checked for room for more input."""
 
 _log = logging.getLogger(__name__)
 
@@ -49,6 +51,7 @@ class InputReceiver:
 
     def __init__(self, context: TaskContext) -> None:
         self._context = context
+        self._spooling = trio.Lock()
         self._incoming = context.channels.incoming(range(PURPOSE_INPUT, PURPOSE_INPUT + 1))
 
     async def run(self) -> None:
@@ -68,7 +71,7 @@ class InputReceiver:
     async def _receive_until_end(self, channel: Channel, key: Key) -> None:
         """Receive input until the command or its input has ended."""
         task = self._context.store.get(key)
-        receive = self._receive_keys if task is not None and task.spec.kind == KIND_TTY else self._receive
+        receive = self._receive_keys if task is not None and task.spec.kind == KIND_TTY else self._receive_for_cluster if task is not None and task.spec.cluster else self._receive
         async with trio.open_nursery() as nursery:
             nursery.start_soon(receive, channel, key, nursery.cancel_scope)
             while True:
@@ -95,6 +98,31 @@ class InputReceiver:
                     await channel.send(TASK_MESSAGES.encode(InputTaken(message.offset + len(message.data), over)))
             finally:
                 os.close(fifo)
+        scope.cancel()
+
+    async def _receive_for_cluster(self, channel: Channel, key: Key, scope: trio.CancelScope) -> None:
+        """Store input in the task's folder, also while its job is in the queue."""
+        from node.tasks.cluster.spool import PIECES_MAX, SPOOL, add_piece, spooled
+
+        with self._context.opened(self._context.store.get(key)) as at:
+            while not os.access(SPOOL, os.F_OK, dir_fd=at):  # noqa: ASYNC110 - it is made after the checkout
+                await trio.sleep(SPOOL_S)
+            await channel.send(TASK_MESSAGES.encode(InputTaken(*spooled(at)[:2])))
+            over = False
+            while not over and (message := await receive_message(channel)) is not None:
+                if not isinstance(message, InputChunk):
+                    raise PeerFault("the other machine sent something else than input")
+                while spooled(at)[2] >= PIECES_MAX and not (over := (read_taken(at) or (0, False))[1]):  # noqa: ASYNC110 - the job deletes them
+                    await trio.sleep(SPOOL_S)
+                async with self._spooling:
+                    offset, is_whole, _ = spooled(at)
+                    if message.offset > offset:
+                        raise PeerFault("the other machine left out a part of the input")
+                    data = message.data[offset - message.offset :]
+                    if not (over or is_whole) and (data or not message.data):
+                        await trio.to_thread.run_sync(add_piece, at, offset, data)
+                over = over or is_whole or not message.data
+                await channel.send(TASK_MESSAGES.encode(InputTaken(message.offset + len(message.data), over)))
         scope.cancel()
 
     async def _receive_keys(self, channel: Channel, key: Key, scope: trio.CancelScope) -> None:

@@ -268,7 +268,7 @@ class TaskRunner:
             del self.in_clusters[key]
         task, now_ms = context.store.get(key) or task, context.now_ms()
         if ending.kind in ("exited", "interrupted"):
-            await self._settle_by_exit(task, interruption=ending.detail)
+            await self._settle_by_exit(task, remark=ending.detail, is_interrupted=ending.kind == "interrupted")
         elif ending.kind == "cancelled":
             await self._settle(key, Exited("unstarted", CANCELLED_CODE, now_ms, now_ms, 0, "", final_state=("cancelled", "cancelled", "cancelled before it was started")))
         else:
@@ -375,7 +375,7 @@ class TaskRunner:
             return True
         return False
 
-    async def _settle_by_exit(self, task: Task, pid: int = 0, interruption: str = "") -> None:
+    async def _settle_by_exit(self, task: Task, pid: int = 0, *, remark: str = "", is_interrupted: bool = False) -> None:
         folder = self._context.folder_of(task.key)
         exit_ = read_exit(folder, task.inode)
         if exit_ is not None:
@@ -394,18 +394,19 @@ class TaskRunner:
             if exit_.outcome == "timed_out" and task.key in self._asking:
                 note = f"the agent was waiting for a person's answer. {note}"
             self._asking.discard(task.key)
-            exited = dataclasses.replace(exited_event(exit_, note), result_bytes=collected_bytes)
+            exited = dataclasses.replace(exited_event(exit_, note if is_interrupted else remark + note), result_bytes=collected_bytes)
             exited = await with_agent_report(self._context, task, exited)
-            if interruption:
-                exited = dataclasses.replace(exited, code=TERMINATED_CODE, final_state=("lost", "interrupted", interruption))
+            if is_interrupted:
+                exited = dataclasses.replace(exited, code=TERMINATED_CODE, final_state=("lost", "interrupted", remark))
             if task.spec.step is not None:
                 from node.tasks.step.report import save_report
 
                 await save_report(self._context, task)
             await self._settle(task.key, await self.meter.finish(task, exited) if self.meter else exited)
             return
-        killed = await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode, pid)
-        _log.warning("task %s: its executor is gone; %d processes that it left were killed", task.text_id, killed)
+        if not task.spec.cluster:  # The process ids in its folder are another machine's.
+            killed = await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode, pid)
+            _log.warning("task %s: its executor is gone; %d processes that it left were killed", task.text_id, killed)
         await self._settle(task.key, ExecutorLost(self._log_end(task)))
 
     async def _settle(self, key: Key, event: WorkerEvent) -> None:

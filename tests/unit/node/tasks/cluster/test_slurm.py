@@ -49,7 +49,8 @@ def test_ids_and_outcomes_are_read():
     assert read_ids_untrusted(b"a note of the site\n12;main\n", 2) == ["12_0", "12_1"]
     with pytest.raises(Refused):
         read_ids_untrusted(b"", 1)
-    assert [read_outcome_untrusted(one) for one in (b"CANCELLED by 0\n", b"TIMEOUT\n", b"RUNNING\n", b"")] == ["CANCELLED", "TIMEOUT", "", ""]
+    assert [read_outcome_untrusted(one, "ours") for one in (b"ours|CANCELLED by 0\n", b"ours|TIMEOUT\n", b"ours|RUNNING\n", b"")] == ["CANCELLED", "TIMEOUT", "", ""]
+    assert read_outcome_untrusted(b"a later job with that id|FAILED\n", "ours") == ""
 
 
 def test_a_controller_that_is_away_is_tried_again_and_a_refusal_is_not():
@@ -65,11 +66,11 @@ def test_an_option_that_would_break_a_job_is_refused(text):
         checked_options([text])
 
 
-def test_the_options_of_a_cluster_follow_the_time_limit_and_precede_the_fixed_ones():
+def test_the_options_of_a_cluster_come_last():
     cluster = Cluster("hpc", "slurm", "/shared", "gpu", "lab", checked_options(["--gres=gpu:1 --comment='a b'", "--time=60"]))
     words = submit_words(cluster, NAME, 3, 61)
-    assert words[:7] == ["sbatch", "--time=2", "--partition=gpu", "--account=lab", "--gres=gpu:1", "--comment=a b", "--time=60"]
-    assert (words[-1], submit_words(cluster, NAME, 1, 61)[-1]) == ("--array=0-2", "--export=ALL")
+    assert words[:4] + words[-3:] == ["sbatch", "--time=2", "--partition=gpu", "--account=lab", "--gres=gpu:1", "--comment=a b", "--time=60"]
+    assert (words[-4], submit_words(cluster, NAME, 1, 61)[-4]) == ("--array=0-2", "--export=ALL")
 
 
 def test_each_element_of_an_array_runs_its_own_words_unchanged():

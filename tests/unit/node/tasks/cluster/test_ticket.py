@@ -6,8 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from mesh.base.errors import OurFault, Usage
-from node.messages.tasks import KIND_INPUT, TaskSpec
+from mesh.base.errors import OurFault, Refused, Usage
+from node.daemon.purge import purge_home
+from node.home.paths import find_home
+from node.messages.tasks import KIND_INPUT, KIND_TTY, TaskSpec, TtySpec
 from node.system.files import opened_folder
 from node.tasks.cluster.probe import make_private
 from node.tasks.cluster.ticket import (
@@ -87,4 +89,29 @@ def test_next_17_a_cluster_is_for_own_machines_and_without_a_sandbox_agents_ask(
     assert isinstance(decide(RunSettings(), me, member("laptop"), spec, sandbox=True), Ask)
     assert isinstance(decide(RunSettings(runs="mine", sandbox="require"), me, member("laptop"), spec, sandbox=False), Deny)
     assert isinstance(decide(settings, me, member("bens", mine=False), spec, sandbox=True), Deny)
-    assert isinstance(decide(settings, me, me, TaskSpec(KIND_INPUT, (b"cat",), "", None, None, 60, cluster="hpc"), sandbox=True), Deny)
+    assert isinstance(decide(settings, me, me, TaskSpec(KIND_INPUT, (b"cat",), "", None, None, 60, cluster="hpc"), sandbox=True), Allow)
+    assert isinstance(decide(settings, me, me, TaskSpec(KIND_TTY, (b"top",), "", None, None, 60, tty=TtySpec(80, 24, "xterm"), cluster="hpc"), sandbox=True), Deny)
+
+
+@pytest.mark.parametrize("change", ["opened", pytest.param("taken over", marks=pytest.mark.skipif(os.getuid() != 0, reason="only root can give a folder away"))])
+def test_next_17_a_job_runs_nothing_from_a_folder_that_another_user_can_have_written(tmp_path, at, change):
+    if change == "opened":
+        tmp_path.chmod(0o777)
+    else:
+        os.chown(tmp_path, 65534, -1)
+    assert subprocess.run(job_command(tmp_path, FIRST), capture_output=True, check=False).stdout == b""
+    assert find_ticket(os.listdir(tmp_path)) == Ticket(FIRST, is_taken=False)
+
+
+def test_a_purge_waits_for_a_clusters_tasks_and_then_deletes_their_folders(tmp_path):
+    home, name = tmp_path / "home", "a" * 16
+    folder = make_private(f"{tmp_path}/shared", "own", home)
+    home.mkdir()
+    (home / "mesh.db").touch()
+    ClusterTable(home / "clusters").place(name, Cluster("hpc", "slurm", str(folder)))
+    (folder / name / "tree").mkdir(parents=True)
+    with pytest.raises(Refused):
+        purge_home(find_home(str(home), {}))
+    (folder / name / "exit").touch()
+    purge_home(find_home(str(home), {}))
+    assert (list(folder.iterdir()), home.exists()) == ([], False)
