@@ -6,6 +6,7 @@ import pytest
 
 from mesh.base.errors import Refused
 from node.jobs.delivery.forge import open_forge, verdict_of
+from node.jobs.delivery.site import ForgeSettings
 from node.jobs.state.stack import Site
 from tests.fakes.forges import NEEDS_GH, NEEDS_GITEA, open_gitea, open_github, publish, run_git
 
@@ -19,7 +20,7 @@ def served(request, tmp_path_factory):
 
 def forge_of(served, name):
     server, environment = served
-    return open_forge(Site(server.kind, server.url, f"owner/{name}", "origin", "main"), str(server.folder / "token"), environment)
+    return open_forge(Site(server.kind, server.url, f"owner/{name}", "origin", "main"), ForgeSettings(server.kind, server.url, str(server.folder / "token")), environment)
 
 
 @pytest.fixture
@@ -53,11 +54,13 @@ async def test_terminals_b20_a_branch_gets_one_pull_request_whose_base_and_end_a
 
 async def test_terminals_b20_checks_are_red_once_all_have_ended(place):
     server, name, forge, commit = place
+    await forge.set_status(commit, "failure", "the node's own")
+    assert server.statuses(name, commit) == {"hivemesh/verifier": ("failure", "the node's own")}
     verdicts = [verdict_of(await forge.checks(commit))]
     for context, state in (("lint", "pending"), ("unit", "failure"), ("lint", "success")):
         server.set_check(name, commit, context, state, f"words of {context}")
         verdicts.append(verdict_of(checks := await forge.checks(commit)))
-    assert [(one.name, one.words) for one in await forge.failures(commit, checks)] == [("unit", "words of unit")]
+    assert [(one.name, one.words[-13:]) for one in await forge.failures(commit, checks)] == [("unit", "words of unit")]
     server.set_check(name, commit, "unit", "success")
     assert [*verdicts, verdict_of(await forge.checks(commit))] == ["none", "pending", "pending", "red", "green"]
 

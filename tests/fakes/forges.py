@@ -1,6 +1,7 @@
 """Two forges with the same handles for tests: a real private Gitea on loopback, and a stand-in for GitHub behind a ``gh`` on PATH.
 
 The stand-in answers in the forms of GitHub's REST interface, on a Unix socket. The real ``gh`` can be pointed at that socket too.
+Its repositories are reached by the ``ssh`` beside that ``gh``, which runs git's command here.
 Both have the accounts ``owner`` (the user), ``writer``, ``reader`` and ``review-bot``, which may write.
 """
 
@@ -18,17 +19,20 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
+from email.message import Message
 from http.server import BaseHTTPRequestHandler
 from itertools import count
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
 from tests.process.nodes import until
+from tests.process.ssh_host import SSHD
 
 PLACES = f"{Path.home()}/.cache/hivemesh-forge/bin:{os.environ.get('HIVEMESH_FORGE', '')}:{os.environ['PATH']}"
 GITEA, GH = shutil.which("gitea", path=PLACES), shutil.which("gh", path=PLACES)
@@ -40,13 +44,16 @@ _GIT = {"PATH": os.environ["PATH"], "GIT_CONFIG_GLOBAL": "/dev/null"} | {f"GIT_{
 _FAKE_GH = """#!{python} -SE
 import socket, sys
 words = sys.argv[1:]
-assert words[:2] == ["api", "--hostname"] and words[3] == "--method" and words[6:] in ([], ["--input", "-"]), words
-body = sys.stdin.buffer.read() if words[6:] else b""
-link = socket.socket(socket.AF_UNIX)
-link.connect({socket!r})
-link.sendall(f"{{words[4]}} /{{words[5]}} HTTP/1.0\\r\\nContent-Length: {{len(body)}}\\r\\n\\r\\n".encode() + body)
-head, _, reply = link.makefile("rb").read().partition(b"\\r\\n\\r\\n")
-sys.stdout.buffer.write(reply)
+assert words[:2] == ["api", "--hostname"] and words[3] == "--method" and words[6:] in (["--include"], ["--include", "--input", "-"]), words
+body = sys.stdin.buffer.read() if words[7:] else b""
+target = "/" + words[5]
+while target:
+    link = socket.socket(socket.AF_UNIX)
+    link.connect({socket!r})
+    link.sendall(f"{{words[4]}} {{target}} HTTP/1.0\\r\\nContent-Length: {{len(body)}}\\r\\n\\r\\n".encode() + body)
+    head, _, reply = link.makefile("rb").read().partition(b"\\r\\n\\r\\n")
+    target = head.decode().partition("Location: ")[2].partition("\\r")[0]
+sys.stdout.buffer.write(head + b"\\r\\n\\r\\n" + reply)
 status = int(head.split()[1])
 sys.exit(f"gh: Refused (HTTP {{status}})" if status >= 400 else 0)
 """
@@ -54,6 +61,12 @@ sys.exit(f"gh: Refused (HTTP {{status}})" if status >= 400 else 0)
 
 def run_git(folder: Path, *words: str) -> str:
     return subprocess.run(["git", *words], cwd=folder, env=_GIT, check=True, capture_output=True, text=True).stdout.strip()
+
+
+class Reply(NamedTuple):
+    status: int
+    body: bytes
+    headers: dict[str, str]
 
 
 class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
@@ -71,7 +84,9 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
         for name in ("bin", "real", "config"):
             (folder / name).mkdir(parents=True)
         (folder / "bin" / "gh").write_text(_FAKE_GH.format(python=os.path.realpath(sys.executable), socket=address))
-        (folder / "bin" / "gh").chmod(0o755)
+        (folder / "bin" / "ssh").write_text(f'#!/bin/sh\nfor command; do :; done\ncd {folder} && exec sh -c "${{command%%/owner/*}}${{command#*/owner/}}"\n')
+        for name in ("gh", "ssh"):
+            (folder / "bin" / name).chmod(0o755)
         (folder / "config" / "config.yml").write_text(f'version: "1"\nhttp_unix_socket: {address}\n')
 
     def real_gh(self) -> dict[str, str]:
@@ -82,7 +97,7 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
         """Make a repository; returns its address, and the git settings with which the test pushes to it."""
         run_git(self.folder, "init", "-q", "--bare", "-b", "main", f"{name}.git")
         run_git(self.bare(name), "config", "receive.denyNonFastForwards", "true")
-        return f"{self.url}/owner/{name}.git", {f"url.{self.folder}/.insteadOf": f"{self.url}/owner/"}
+        return f"ssh://github.localhost/owner/{name}.git", {"core.sshCommand": str(self.folder / "bin" / "ssh")}
 
     def bare(self, name: str) -> Path:
         return self.folder / f"{name}.git"
@@ -96,7 +111,13 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
     def say(self, name: str, number: int, login: str, text: str, *, review: str = "", path: str = "") -> int:
         """Add a comment, a review (``changes`` or ``approve``), or a comment on a file's first line."""
         user = {"login": f"{login}[bot]", "id": 9, "type": "Bot"} if login.endswith("bot") else {"login": login, "id": 7, "type": "User"}
-        more = {"path": path, "line": 1, "position": 1} if path else {"state": {"changes": "CHANGES_REQUESTED", "approve": "APPROVED"}[review]} if review else {"performed_via_github_app": None}
+        more = (
+            {"path": path, "line": 1, "original_line": 1, "position": 2}
+            if path
+            else {"state": {"changes": "CHANGES_REQUESTED", "approve": "APPROVED"}[review]}
+            if review
+            else {"performed_via_github_app": None}
+        )
         where = f"pulls/{number}/comments" if path else f"pulls/{number}/reviews" if review else f"issues/{number}/comments"
         self.lists.setdefault(f"{name}/{where}", []).append({"id": (id_ := next(self.ids)), "user": user, "body": text, "author_association": "MEMBER", **more})
         return id_
@@ -113,14 +134,26 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
         self.logs[run["id"]], key = words, f"{name}/commits/{commit}/check-runs"
         self.lists[key] = [*(one for one in self.lists.get(key, []) if one["name"] != context), run]
 
+    def statuses(self, name: str, commit: str) -> dict[str, tuple[str, str]]:
+        return {one["context"]: (one["state"], one["description"]) for one in self.lists.get(f"{name}/commits/{commit}/status", [])}
+
     def squash(self, name: str, number: int) -> None:
         pull, bare = self.pulls(name)[number - 1], self.bare(name)
         tree = run_git(bare, "merge-tree", "--write-tree", pull["base"]["ref"], pull["head"]["ref"])
         run_git(bare, "update-ref", f"refs/heads/{pull['base']['ref']}", run_git(bare, "commit-tree", tree, "-p", pull["base"]["ref"], "-m", pull["title"]))
-        pull.update(state="closed", merged_at="2026-01-26T19:01:12Z")
+        pull.update(state="closed", merged_at=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()))
 
     def set_state(self, name: str, number: int, state: str) -> None:
         self.pulls(name)[number - 1]["state"] = state
+
+    def reply(self, method: str, target: str, headers: Message, body: dict[str, str]) -> Reply:
+        """Answer a request. A log is on another host, and begins with colours as those of GitHub's runners do."""
+        if found := re.search(r"/actions/jobs/(\d+)/logs$", target):
+            return Reply(302, b"", {"Location": f"http://logs.localhost/log/{found[1]}"})
+        if found := re.search(r"/log/(\d+)$", target):
+            return Reply(200, f"\x1b[36;1m\x1b[0m{self.logs[int(found[1])]}".encode(), {"Content-Type": "text/plain"})
+        status, value = self.answer(method, target, body)
+        return Reply(status, json.dumps(value).encode(), {"Content-Type": "application/json; charset=utf-8"})
 
     def answer(self, method: str, target: str, body: dict[str, str]) -> tuple[int, object]:
         url = urlsplit(target)
@@ -137,9 +170,8 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
             "pulls": lambda _: [one for one in self.pulls(name) if one["head"]["label"] == query["head"]],
             r"pulls/(\d+)": lambda found: self.pulls(name)[int(found[1]) - 1],
             r"(pulls|issues)/\d+/(comments|reviews)": lambda _: listed,
-            r"commits/\w+/status": lambda _: {"state": "pending", "statuses": [], "total_count": 0},
+            r"commits/\w+/status": lambda _: {"state": "pending", "statuses": listed, "total_count": len(listed)},
             r"commits/\w+/check-runs": lambda _: {"total_count": len(listed), "check_runs": listed},
-            r"actions/jobs/(\d+)/logs": lambda found: self.logs[int(found[1])],
             r"collaborators/(.+)/permission": lambda found: {"permission": RIGHTS.get(found[1], "none")},
         }
         return next(((200, reply(found)) for pattern, reply in replies.items() if (found := re.fullmatch(pattern, path))), (404, {"message": "Not Found"}))
@@ -155,6 +187,10 @@ class GitHubStandIn(socketserver.ThreadingUnixStreamServer):
             return 200, pulls[int(found[1]) - 1]
         if found := re.fullmatch(r"POST issues/(\d+)/comments", request):
             return 201, {"id": self.say(name, int(found[1]), "owner", body["body"])}
+        if found := re.fullmatch(r"POST statuses/(\w+)", request):
+            key, status = f"{name}/commits/{found[1]}/status", {"id": next(self.ids), **body}
+            self.lists[key] = [*(one for one in self.lists.get(key, []) if one["context"] != body["context"]), status]
+            return 201, status
         return 405, {"message": "Method Not Allowed"}
 
 
@@ -170,13 +206,14 @@ class _Talk(BaseHTTPRequestHandler):
         else:
             data = self.rfile.read(int(self.headers.get("content-length") or 0))
         self.server.requests.append((self.command, self.path))
-        status, reply = self.server.answer(self.command, self.path, json.loads(data or b"{}"))
+        reply = self.server.reply(self.command, self.path, self.headers, json.loads(data or b"{}"))
         self.server.after(self.command, self.path)
         with suppress(OSError):
-            self.send_response(status)
-            self.send_header("Content-Type", "text/plain" if isinstance(reply, str) else "application/json")
+            self.send_response(reply.status)
+            for name, value in reply.headers.items():
+                self.send_header(name, value)
             self.end_headers()
-            self.wfile.write((reply if isinstance(reply, str) else json.dumps(reply)).encode())
+            self.wfile.write(reply.body)
 
     do_POST = do_PATCH = do_PUT = do_DELETE = do_GET
 
@@ -185,8 +222,8 @@ class _Talk(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def open_github(folder: Path) -> Iterator[GitHubStandIn]:
-    with tempfile.TemporaryDirectory() as short, GitHubStandIn(folder, f"{short}/s") as server:
+def open_github(folder: Path, kind: type[GitHubStandIn] = GitHubStandIn) -> Iterator[Any]:
+    with tempfile.TemporaryDirectory() as short, kind(folder, f"{short}/s") as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.02,))
         thread.start()
         try:
@@ -247,6 +284,9 @@ class Gitea:
     def set_check(self, name: str, commit: str, context: str, state: str, words: str = "") -> None:
         self.api("POST", f"repos/owner/{name}/statuses/{commit}", {"context": context, "state": state, "description": words})
 
+    def statuses(self, name: str, commit: str) -> dict[str, tuple[str, str]]:
+        return {one["context"]: (one["status"], one["description"]) for one in self.api("GET", f"repos/owner/{name}/commits/{commit}/status")["statuses"] or []}
+
     def squash(self, name: str, number: int) -> None:
         until("Gitea has found it mergeable", lambda: self.tries("POST", f"repos/owner/{name}/pulls/{number}/merge", {"Do": "squash"}), 120)
 
@@ -259,17 +299,17 @@ def _basic(login: str) -> str:
 
 
 @contextmanager
-def open_gitea(folder: Path) -> Iterator[Gitea]:
-    """Run Gitea on loopback, with nothing that reaches out."""
+def open_gitea(folder: Path, *, with_keys: bool = False) -> Iterator[Gitea]:
+    """Run Gitea on loopback, with nothing that reaches out; ``with_keys`` it keeps an ``authorized_keys`` for an sshd."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         gitea = Gitea(folder, free.getsockname()[1])
     folder.mkdir(parents=True)
     (folder / "app.ini").write_text(
         f"WORK_PATH = {folder}\nI_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true\n[server]\nHTTP_ADDR = 127.0.0.1\nHTTP_PORT = {gitea.port}\nROOT_URL = {gitea.url}/\n"
-        f"DISABLE_SSH = true\nOFFLINE_MODE = true\n[database]\nDB_TYPE = sqlite3\nSQLITE_JOURNAL_MODE = WAL\nSQLITE_TIMEOUT = 60000\n[repository]\nROOT = {folder}/repositories\n"
+        f"DISABLE_SSH = {not with_keys}\nSSH_ROOT_PATH = {folder}/ssh\nOFFLINE_MODE = true\n[database]\nDB_TYPE = sqlite3\nSQLITE_JOURNAL_MODE = WAL\nSQLITE_TIMEOUT = 60000\n[repository]\nROOT = {folder}/repositories\n"
         "[security]\nINSTALL_LOCK = true\nPASSWORD_HASH_ALGO = pbkdf2_v1\n[cron.update_checker]\nENABLED = false\n[oauth2]\nENABLED = false\n[log]\nLEVEL = Warn\n"
     )
-    words, environ = [str(GITEA), "--config", str(folder / "app.ini")], {"PATH": os.environ["PATH"], "HOME": str(folder), "GITEA_WORK_DIR": str(folder)}
+    words, environ = ([str(GITEA), "--config", str(folder / "app.ini")], {"PATH": os.environ["PATH"], "HOME": str(folder), "GITEA_WORK_DIR": str(folder)})
     subprocess.run([*words, "migrate"], env=environ, check=True, capture_output=True)
     account = ["--username", "admin1", "--password", _PASSWORD, "--email", "admin@example.invalid", "--admin", "--must-change-password=false"]
     subprocess.run([*words, "admin", "user", "create", *account], env=environ, check=True, capture_output=True)
@@ -286,6 +326,30 @@ def open_gitea(folder: Path) -> Iterator[Gitea]:
             server.kill()
 
 
+@contextmanager
+def open_sshd(gitea: Gitea) -> Iterator[tuple[int, str]]:
+    """Run an sshd on loopback in front of a Gitea; yields its port and the command with which the owner reaches it."""
+    folder = gitea.folder / "ssh"
+    folder.mkdir(exist_ok=True)
+    for key in ("host", "user"):
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / key], check=True)
+    gitea.api("POST", "user/keys", {"title": "laptop", "key": (folder / "user.pub").read_text()})
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    (folder / "known").write_text(f"[127.0.0.1]:{port} {(folder / 'host.pub').read_text()}")
+    (folder / "config").write_text(
+        f"ListenAddress 127.0.0.1:{port}\nHostKey {folder}/host\nAuthorizedKeysFile {folder}/authorized_keys\nStrictModes no\nUsePAM no\nPasswordAuthentication no\nPidFile none\n"
+    )
+    if os.getuid() == 0:
+        Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)
+    with (folder / "log").open("w") as log, subprocess.Popen([str(SSHD), "-D", "-e", "-f", folder / "config"], stderr=log) as server:
+        try:
+            until("sshd listens", lambda: "listening" in (folder / "log").read_text(), 60)
+            yield (port, f"ssh -F none -i {folder}/user -o IdentitiesOnly=yes -o UserKnownHostsFile={folder}/known")
+        finally:
+            server.kill()
+
+
 def _is_up(gitea: Gitea) -> bool:
     with suppress(OSError):
         return bool(gitea.api("GET", "version", login="admin1"))
@@ -298,8 +362,6 @@ def publish(forge: GitHubStandIn | Gitea, top: Path, name: str) -> list[str]:
     options = [word for key, value in settings.items() for word in ("-c", f"{key}={value}")]
     run_git(top, "branch", "-M", "main")
     run_git(top, "remote", "add", "origin", address)
-    for key, value in settings.items() if forge.kind == "github" else ():
-        run_git(top, "config", key, value)
     run_git(top, *options, "push", "-q", "-u", "origin", "main")
     if isinstance(forge, Gitea):
         until("Gitea has taken the push", lambda: not forge.api("GET", f"repos/owner/{name}")["empty"], 120)

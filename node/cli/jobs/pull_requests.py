@@ -26,14 +26,18 @@ def comment(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "job.comment", {"job": arguments.id}, timeout_s=None)
     if console.as_json:
         console.json(found)
-    for url in () if console.as_json else found["urls"]:
-        console.line(shown(url))
+    for one in () if console.as_json else found["statuses"]:
+        console.line(shown(one["url"]))
+        console.flush()
+        console.note(f"status of {shown(one['commit'][:12])}: {one['state']}" if one["state"] else f"no commit status: {shown(one['text'])}")
     return 0
 
 
 def _print(found: Any, console: Console) -> None:
     rows = [(one["stage"], one["state"], one["ci"] if one["state"] == "open" else None, one["url"] or one["title"]) for one in found["prs"]]
-    print_table(console, ("STAGE", "STATE", "CI", "PULL REQUEST"), rows, empty=f"no stage is finished yet; its pull requests go to {shown(found['repository'])}", below=[()] * len(rows))
+    print_table(
+        console, ("STAGE", "STATE", "CI", "PULL REQUEST"), rows, empty=f"no stage is finished yet; its pull requests go to {shown(found['repository'])}", below=[()] * len(rows)
+    )
     console.flush()
     for one in found["prs"]:
         lines = (

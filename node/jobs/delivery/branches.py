@@ -3,44 +3,30 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections import Counter
 from pathlib import Path
 
 from hive.redaction.redact import redact_secrets
 from mesh.base.errors import Refused
 from mesh.base.printable import one_line
+from node.jobs.delivery.remote import RemoteGit
+from node.jobs.delivery.site import ForgeSettings
 from node.jobs.delivery.transports import read_token
 from node.jobs.line.base import HEADS, named
 from node.jobs.line.line import Line
 from node.jobs.line.objects import Signature
 from node.jobs.line.target import is_ancestor
 from node.jobs.state.stack import Site
-from node.tasks.git.command import Git, GitFailed, last_line
-
-TRANSFER_S = 600.0
-"""Time for one fetch or push."""
-_CONFIG = {"core.hooksPath": "/dev/null", "core.fsmonitor": "false", "gc.auto": "0", "maintenance.auto": "false"}
-
-
-class RemoteGit(Git):
-    """Git with the user's own ways to log in: credential helpers and the SSH agent."""
-
-    def environment(self, config: Mapping[str, str] | None = None) -> dict[str, str]:
-        """Build the environment of a command; the configuration stays out of its arguments."""
-        kept = {name: value for name, value in self._own.items() if not name.startswith("GIT_") or name.startswith(("GIT_SSH", "GIT_SSL", "GIT_CONFIG_GLOBAL"))}
-        settings = {**_CONFIG, **(config or {})}
-        for place, (name, value) in enumerate(settings.items()):
-            kept |= {f"GIT_CONFIG_KEY_{place}": name, f"GIT_CONFIG_VALUE_{place}": value}
-        return kept | {"GIT_CONFIG_COUNT": str(len(settings)), "LC_ALL": "C", "GIT_TERMINAL_PROMPT": "0", "GIT_NO_REPLACE_OBJECTS": "1", "SSH_ASKPASS_REQUIRE": "never"}
+from node.tasks.git.command import GitFailed, last_line
 
 
 class Branches:
     """Git between a job's repository and its site; commits that it brings or makes are kept under the job's refs."""
 
-    def __init__(self, line: Line, site: Site, token_file: str) -> None:
-        self._line, self._site, self._token_file = line, site, token_file
+    def __init__(self, line: Line, site: Site, settings: ForgeSettings) -> None:
+        self._line, self._site, self._settings = line, site, settings
         self._top = Path(line.base.top)
-        self._git = RemoteGit(line.context.environment, time_limit_s=TRANSFER_S, trusted_home=True)
+        self._git = RemoteGit(line.context.environment)
 
     async def fetch(self, branch: str) -> str:
         """Fetch a branch, and return its commit; empty if the remote has no such branch."""
@@ -87,6 +73,12 @@ class Branches:
         async with self._line.open_objects() as objects:
             return (await objects.run("log", "--first-parent", "--reverse", "--format=%h %w(0,0,4)%B", new, f"^{old}")).decode("utf-8", "replace").strip()
 
+    async def rewritten(self, old: str, new: str) -> list[str]:
+        """List the files that several commits change, so that a push publishes content which the diff of its ends lacks."""
+        async with self._line.open_objects() as objects:
+            paths = os.fsdecode(await objects.run("log", "--first-parent", "--no-merges", "--format=", "--name-only", "--no-renames", "-z", new, f"^{old}")).split("\0")
+        return [path for path, count in Counter(paths).items() if path and count > 1]
+
     async def check_storable(self, paths: list[str]) -> None:
         """Refuse files that only the user's own ``git add`` can convert, such as those of Git LFS or of an encrypting filter."""
         feed = os.fsencode("".join(f"{path}\0" for path in paths))
@@ -95,10 +87,14 @@ class Branches:
             raise Refused(f"files under a git filter cannot be pushed by a job: {named(found)}", reason="filter", hint=f"hivemesh job accept {self._line.job[:12]}")
 
     async def _run(self, *args: str) -> None:
-        config = {}
-        if self._site.kind == "gitea":
-            config = {f"http.{self._site.url}/.extraHeader": f"Authorization: token {await read_token(self._token_file)}", f"http.{self._site.url}/.followRedirects": "false"}
-        await self._git.run(list(args), cwd=self._top, config=config)
+        site, config, env = self._site, {}, {}
+        if (now := await self._git.locate(self._top, site.remote, site.branch, self._settings)) != site:
+            hint = f"set it back, or if that is the same repository: hivemesh job watch {self._line.job[:12]}"
+            raise Refused(f"{site.remote} has a new address, {now.source if now.address == site.address else now.address}", reason="other_remote", hint=hint)
+        if site.kind == "gitea" and (site.address if args[0] == "push" else site.source).startswith(("http://", "https://")):  # Like the requests to its interface, past any proxy.
+            config = {f"http.{site.url}/.extraHeader": f"Authorization: token {await read_token(self._settings.token_file)}", f"http.{site.url}/.followRedirects": "false"}
+            env = {"no_proxy": "*", "NO_PROXY": "*"}
+        await self._git.run(list(args), cwd=self._top, config=config, env=env)
 
     def _refusal(self, act: str, failed: GitFailed) -> Refused:
         why = next((line for line in failed.text.splitlines() if "rejected]" in line), "") or last_line(failed.text)

@@ -7,7 +7,7 @@ from contextlib import suppress
 from itertools import accumulate
 from pathlib import Path
 
-from mesh.base.errors import Refused
+from mesh.base.errors import PeerFault, Refused
 from node.jobs.delivery import texts
 from node.jobs.delivery.forge import Check, Comment
 from node.jobs.delivery.look import Look
@@ -25,6 +25,7 @@ AUTHORS_MAX = 20
 MARKS_MAX = 4_000
 """Marks of one layer, which is more than a forge's lists can give; the oldest go first."""
 TAG = "pull request"
+_UNREAD = "its comments cannot be read"
 _ABOUT = {"ci": "its CI is red", "review": "it has new comments"}
 
 
@@ -72,14 +73,20 @@ async def _new_comments(look: Look, layer: Layer) -> list[Comment]:
     found: list[Comment] = []
     rights: dict[str, bool | None] = {"": False}
     marks = set(layer.marks)
-    for comment in await look.forge.comments(layer.number):
+    try:
+        comments = await look.forge.comments(layer.number)
+    except PeerFault as fault:  # Anybody may write enough to make the list too large, and that must not stop the stages above.
+        layer.note = f"{_UNREAD}: {fault.message}"
+        return []
+    layer.note = "" if layer.note.startswith(_UNREAD) else layer.note
+    for comment in comments:
         if comment.mark in marks or (comment.author not in rights and len(rights) > AUTHORS_MAX):
             continue
         if comment.author not in rights:
             rights[comment.author] = await look.forge.may_write(comment.author)
         if rights[comment.author] is None:
             layer.note = f"comments of {comment.author} are left out: the forge does not tell your account whether they may write"
-        elif rights[comment.author] and not comment.text.startswith(texts.OWN_HEADING) and (text := texts.visible_untrusted(comment.text)):
+        if rights[comment.author] and not comment.text.startswith(texts.OWN_HEADING) and (text := texts.visible_untrusted(comment.text)):
             found.append(comment._replace(text=text))
         else:
             _mark(layer, [comment.mark])
@@ -113,7 +120,7 @@ async def _start(look: Look, layer: Layer, cause: Cause, prompt: str, marks: lis
     jobs, job, left_usd = look.jobs, look.run.job, _left_usd(look)
     request = StartRequest(
         Path(look.line.base.top), texts.fix_plan(job, layer, prompt, paths), budget_usd=left_usd if left_usd and left_usd >= USEFUL_USD else job.budget_usd,
-        settings=Settings(where=job.settings.where, cluster=job.settings.cluster), ref=layer.pushed,
+        settings=Settings(where=job.settings.where, cluster=job.settings.cluster, is_reviewed=True), ref=layer.pushed,
     )  # fmt: skip
     id_, base, _ = await jobs.prepare(request)
     if base.commit != layer.pushed:

@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from mesh.base.errors import MeshError, PeerFault, Refused
+from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from node.jobs.delivery.replies import (
     Permission,
     Pull,
@@ -21,6 +21,7 @@ from node.jobs.delivery.replies import (
     Statuses,
     parse_reply_untrusted,
 )
+from node.jobs.delivery.site import ForgeSettings, check_named
 from node.jobs.delivery.transports import Gh, Http, Transport
 from node.jobs.state.stack import Site
 
@@ -32,6 +33,9 @@ REVIEWS_MAX = 30
 LOGS_MAX = 3
 """Red checks whose words are read."""
 LOG_BYTES_MAX = 16_384
+CONTEXT = "hivemesh/verifier"
+"""Name of the commit status that ``job comment`` sets; it does not count as CI."""
+_MOVED = "if it has moved, give the remote its new address: git remote set-url"
 _RED = frozenset({"failure", "error", "timed_out", "startup_failure"})
 _GREEN = frozenset({"success", "neutral", "skipped", "warning"})
 _BOT = re.compile(r"(?i)\[bot\]$|(^|[-_.])bot([-_.]|$)")
@@ -63,7 +67,7 @@ class Denied(Refused):
 
     def __init__(self, site: Site, status: int) -> None:
         login = "see gh auth status" if site.kind == "github" else "check the token in forge.token_file, and its rights"
-        super().__init__(f"{site.url} answered with status {status} for {site.repository}", reason="forge", hint=login if status in (401, 403, 404) else "")
+        super().__init__(f"{site.url} answered with status {status} for {site.repository}", reason="forge", hint=login if status in (401, 403, 404) else _MOVED * (status < 400))
         self.status = status
 
 
@@ -85,7 +89,10 @@ class Forge(ABC):
 
     async def check(self) -> None:
         """Check that the person is logged in and may push."""
-        if not (await self._get("", Repository)).permissions.push:
+        found = await self._get("", Repository)
+        if found.full_name.lower() != self._site.repository.lower():  # gh follows the redirect, but a pull request would be neither found nor opened.
+            raise Refused(f"{self._site.repository} has another name on {self._site.url}", reason="moved", hint=_MOVED)
+        if found.archived or not found.permissions.push:
             raise Refused(f"your account on {self._site.url} may not push to {self._site.repository}", reason="no_push", hint="ask for write access, or use --deliver local")
 
     async def find(self, branch: str) -> Pull | None:
@@ -99,8 +106,10 @@ class Forge(ABC):
         return None
 
     async def open(self, branch: str, base: str, title: str, body: str) -> Pull:
-        """Open the pull request of a branch, unless it has one."""
-        return await self.find(branch) or parse_reply_untrusted(await self._send("POST", "/pulls", {"head": branch, "base": base, "title": title, "body": body}), Pull)
+        """Open the pull request of a branch, unless it has one; one that was merged into another base does not count."""
+        if (found := await self.find(branch)) and (not found.merged_at or found.base.ref == base):
+            return found
+        return parse_reply_untrusted(await self._send("POST", "/pulls", {"head": branch, "base": base, "title": title, "body": body}), Pull)
 
     async def pull(self, number: int) -> Pull:
         """Read a pull request."""
@@ -114,12 +123,16 @@ class Forge(ABC):
         """Add a comment to a pull request."""
         await self._send("POST", f"/issues/{number}/comments", {"body": text})
 
+    async def set_status(self, commit: str, state: str, words: str) -> None:
+        """Give a commit the node's own status."""
+        await self._send("POST", f"/statuses/{commit}", {"state": state, "context": CONTEXT, "description": words})
+
     async def checks(self, commit: str) -> list[Check]:
         """List the checks of a commit."""
         found: list[Check] = []
         for page in range(1, PAGES_MAX + 1):
             statuses = (await self._get(f"/commits/{commit}/status?{self.page_word}={PAGE}&page={page}", Statuses)).statuses or []
-            found += [Check(one.context, one.state or one.status, one.description or "") for one in statuses]
+            found += [Check(one.context, one.state or one.status, one.description or "") for one in statuses if one.context != CONTEXT]
             if len(statuses) < PAGE:
                 break
         return found
@@ -140,7 +153,7 @@ class Forge(ABC):
         reviews = [one for one in await self._remarks(f"/pulls/{number}/reviews") if one.state != "PENDING"]
         asking = [one for one in reviews if one.state in ("COMMENT", "COMMENTED", "REQUEST_CHANGES", "CHANGES_REQUESTED")]
         kinds = {"c": await self._remarks(f"/issues/{number}/comments"), "r": asking, "l": await self._on_lines(number, reviews)}
-        return [Comment(f"{kind}{one.id}", _person(one), one.body, one.path, one.line or one.position) for kind, remarks in kinds.items() for one in remarks if one.body]
+        return [Comment(f"{kind}{one.id}", _person(one), one.body, one.path, self._line_of(one)) for kind, remarks in kinds.items() for one in remarks if one.body]
 
     async def may_write(self, author: str) -> bool | None:
         """Tell whether an account may write to the repository now; None if the forge does not say that to this login."""
@@ -156,6 +169,10 @@ class Forge(ABC):
     @abstractmethod
     async def _on_lines(self, number: int, reviews: list[Remark]) -> list[Remark]:
         """List the comments on lines."""
+
+    @abstractmethod
+    def _line_of(self, remark: Remark) -> int | None:
+        """Return the line of the file that a comment is on."""
 
     async def _run_of(self, commit: str, name: str) -> int:
         return 0
@@ -174,6 +191,8 @@ class Forge(ABC):
 
     async def _send(self, method: str, path: str, body: Mapping[str, str] | None = None) -> bytes:
         status, reply = await self._transport.request(method, f"repos/{self._site.repository}{path}", None if body is None else msgspec.json.encode(body))
+        if status == 429:
+            raise Unreachable(f"your account has reached the rate limit of {self._site.url}", hint="it ends by itself; a larger forge.poll_s makes fewer requests")
         if status >= 500:
             raise PeerFault(f"{self._site.url} answered with status {status}")
         if not 200 <= status < 300:
@@ -201,6 +220,9 @@ class GitHub(Forge):
     async def _on_lines(self, number: int, reviews: list[Remark]) -> list[Remark]:
         return await self._remarks(f"/pulls/{number}/comments")
 
+    def _line_of(self, remark: Remark) -> int | None:
+        return remark.line or remark.original_line
+
 
 class Gitea(Forge):
     """Gitea, which lists comments on lines by their review."""
@@ -211,14 +233,18 @@ class Gitea(Forge):
         newest = [one for one in reviews if one.comments_count][-REVIEWS_MAX:]
         return [one for review in newest for one in (await self._get(f"/pulls/{number}/reviews/{review.id}/comments", list[Remark]))[:PAGE]]
 
+    def _line_of(self, remark: Remark) -> int | None:
+        return remark.position or None
+
     async def _run_of(self, commit: str, name: str) -> int:
         jobs = (await self._get(f"/actions/jobs?status=failure&limit={PAGE}", Runs)).jobs or []
         return max((one.id for one in jobs if one.head_sha == commit and f"/ {one.name} (" in name), default=0)
 
 
-def open_forge(site: Site, token_file: str, environment: Mapping[str, str]) -> Forge:
-    """Return the forge of a site."""
-    return Gitea(site, Http(site.url, token_file)) if site.kind == "gitea" else GitHub(site, Gh(site.url, environment))
+def open_forge(site: Site, settings: ForgeSettings, environment: Mapping[str, str]) -> Forge:
+    """Return the forge of a site; raises Refused if the settings no longer name it."""
+    check_named(site, settings)
+    return Gitea(site, Http(site.url, settings.token_file)) if site.kind == "gitea" else GitHub(site, Gh(site.url, environment))
 
 
 def link_of(site: Site, number: int) -> str:

@@ -5,17 +5,22 @@ Each act is decided from what the remote and the forge show now, so one that a c
 
 from __future__ import annotations
 
+from datetime import datetime
+
 from mesh.base.errors import Refused
 from node.jobs.delivery import fixes, texts
 from node.jobs.delivery.forge import verdict_of
 from node.jobs.delivery.look import Look
 from node.jobs.delivery.questions import Question
 from node.jobs.delivery.replies import Pull
+from node.jobs.line.base import named
 from node.jobs.line.line import CUT_OFF
 from node.jobs.state.stack import Layer
 
 DIFF_BYTES_MAX = 80_000
 """Size of the diff in an inbox item; of a larger one, the item says so first and names the command that prints it."""
+MESSAGES_CHARS_MAX = 16_000
+"""The same for its commit messages."""
 _CONFLICT = "it conflicts with"
 
 
@@ -51,13 +56,28 @@ async def advance(look: Look) -> None:
 
 
 async def _read(look: Look, layer: Layer) -> Pull | None:
-    if not layer.number or layer.state in ("merged", "passed"):
+    lower = {one.branch: one for one in look.stack.layers}
+    is_void = layer.onto in lower and lower[layer.onto].state == "passed"
+    if not layer.number or layer.state == "passed" or (layer.state == "merged" and not is_void):
         return None
     pull = await look.forge.pull(layer.number)
+    if pull.merged_at and (into := lower.get(pull.base.ref)) and await _had_ended(look, into, pull.merged_at):
+        remote = await look.branches.fetch(layer.branch)
+        layer.note = f"#{layer.number} was merged into {into.branch}, from where it does not reach {look.stack.site.branch}, so the stage has a new pull request"
+        layer.state, layer.number, layer.head, layer.pushed = "new", 0, remote or layer.pushed, remote
+        return None
     layer.state = "merged" if pull.merged_at else "open" if pull.state == "open" else "closed"
     if layer.state == "merged":
-        layer.note = "it was merged without its last fix" if layer.fix or layer.head != layer.pushed else ""
+        layer.onto, layer.note = pull.base.ref, "it was merged without its last fix" if layer.fix or layer.head != layer.pushed else ""
     return pull
+
+
+async def _had_ended(look: Look, layer: Layer, at: datetime) -> bool:
+    """Tell whether what came to a layer's branch at some time goes no further."""
+    if layer.state == "passed" or not layer.number:
+        return layer.state == "passed"
+    merged_at = (await look.forge.pull(layer.number)).merged_at
+    return merged_at is not None and merged_at <= at
 
 
 async def _retarget(look: Look, layer: Layer, base: str, pull: Pull | None) -> None:
@@ -143,7 +163,8 @@ async def _may_push(look: Look, layer: Layer, below: Layer | None) -> bool:
     name, site, old = f"push {layer.head}", look.stack.site, layer.pushed or layer.under
     if layer.head == layer.cleared or name in layer.answers:
         return layer.head == layer.cleared or layer.answers[name] == "push"
-    files = [str(one["path"]) for one in await look.line.changes(old, layer.head)]
+    changes = await look.line.changes(old, layer.head)
+    files, binary = [str(one["path"]) for one in changes], [str(one["path"]) for one in changes if one["insertions"] is None]
     await look.branches.check_storable(files)
     diff = await look.line.diff_text(old, layer.head, DIFF_BYTES_MAX)
     if layer.pushed:
@@ -152,11 +173,15 @@ async def _may_push(look: Look, layer: Layer, below: Layer | None) -> bool:
         what = f"push stage {look.stack.layers.index(layer) + 1} and open its pull request"
         about = f"Into {below.branch if below else site.branch}: {layer.title}\n\n{texts.body_of(look.run.job, layer, below)}"
     is_cut = diff.rstrip("\n").rpartition("\n")[2].startswith(CUT_OFF)
+    messages, rewritten, span = await look.branches.messages(old, layer.head), await look.branches.rewritten(old, layer.head), f"{old[:12]}..{layer.head[:12]}"
     parts = (
-        f"A push runs this code with the secrets of your CI. It goes to {layer.branch} of {site.url}/{site.repository}.",
+        f"A push runs this code with the secrets of your CI. It goes to {layer.branch} of {site.address}",
         f"THE DIFF BELOW IS NOT WHOLE. Read all {len(files)} files first: git diff {old[:12]} {layer.head[:12]}" if is_cut else "",
+        f"NOT SHOWN, since git takes them for binary: {named(binary)}. A script can be such a file: git diff --text {span}" if binary else "",
+        f"Several commits change {named(rewritten)}. What a later one takes back is published too: git log -p {span}" if rewritten else "",
+        f"THE COMMIT MESSAGES BELOW ARE NOT WHOLE: git log {span}" if len(messages) > MESSAGES_CHARS_MAX else "",
         about,
-        f"Commits:\n{(await look.branches.messages(old, layer.head))[:16_000]}",
+        f"Commits:\n{messages[:MESSAGES_CHARS_MAX]}",
         diff,
     )
     await look.questions.ask(layer, Question(name, "gate", what, "\n\n".join(filter(None, parts)), ("push", "skip")))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from typing import Annotated, TypeVar
 
 import msgspec
@@ -25,6 +26,8 @@ class Repository(Struct, frozen=True):
     """A repository."""
 
     id: int = 0
+    full_name: str = ""
+    archived: bool = False
     permissions: Rights = Rights()
 
 
@@ -33,7 +36,7 @@ class End(Struct, frozen=True):
 
     ref: str = ""
     label: str | None = None
-    sha: str = ""
+    sha: Annotated[str, Meta(pattern=r"\A[0-9a-f]{0,64}\Z")] = ""
     repo: Repository | None = None
 
 
@@ -44,7 +47,7 @@ class Pull(Struct, frozen=True):
     state: str
     head: End
     base: End
-    merged_at: str | None = None
+    merged_at: Annotated[datetime, Meta(tz=True)] | None = None
 
 
 class User(Struct, frozen=True):
@@ -56,13 +59,14 @@ class User(Struct, frozen=True):
 
 
 class Remark(Struct, frozen=True):
-    """A comment, a review, or a comment on a line."""
+    """A comment, a review, or a comment on a line; the ``position`` is that line only on Gitea."""
 
     id: _Id
     user: User | None = None
     body: str | None = None
     path: str = ""
     line: int | None = None
+    original_line: int | None = None
     position: int | None = None
     state: str = ""
     comments_count: int = 0

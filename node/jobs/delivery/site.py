@@ -6,13 +6,13 @@ import re
 from typing import NamedTuple
 
 from mesh.base.errors import Refused
+from node.jobs.state.stack import Site
 
 _HOST = r"[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9a-fA-F:]+\]"
 _URL = re.compile(rf"(https?|ssh)://(?:[^/]*@)?({_HOST})(:\d{{1,5}})?/(.+)")
 _SCP = re.compile(rf"(?:[^/@]*@)?({_HOST}):(?!//)/?(.+)")
 _PATH = re.compile(r"((?:[\w~-][\w.~-]*/)*?)([\w-][\w.-]*/(?!\.+(?:\.git)?/?$)[\w.-]+?)(?:\.git)?/?", re.ASCII)
 _WEB = re.compile(rf"https?://({_HOST})(:\d{{1,5}})?(/[\w~-][\w.~-]*)*", re.ASCII)
-_LOOPBACK = re.compile(r"http://(127(\.\d+){3}|localhost|\[::1\])([:/].*)?")
 _GITHUB = "https://github.com"
 
 
@@ -48,8 +48,20 @@ def parse_remote_untrusted(address: str, settings: ForgeSettings) -> tuple[str, 
     url = stated or f"https://{host}" if scheme == "ssh" else f"{scheme}://{host}{port}/{path[1]}".rstrip("/")
     if stated and url.lower() != stated.lower():
         raise Refused(f"the remote of this repository is on {url}, and forge.url is {stated}", reason="other_forge", hint="the token goes only to forge.url")
-    if not stated and url.startswith("http:") and not _LOOPBACK.fullmatch(url):
-        raise Refused(f"{url} would get the token unencrypted", reason="plain_http", hint=f"to allow that: hivemesh config set forge.url {url}")
-    if not stated and settings.kind == "gitea" and not _LOOPBACK.fullmatch(url):  # A clone's remote may be anybody's server.
-        raise Refused(f"{url} would get your Gitea token", reason="unnamed_forge", hint=f"if it is your Gitea: hivemesh config set forge.url {url}")
-    return settings.kind, url, path[2]
+    if not stated:  # A clone's remote may be anybody's server, and gh too sends some tokens to whatever host it is given.
+        if url.startswith("http:"):
+            raise Refused(f"{url} would get your token unencrypted", reason="plain_http", hint=f"to allow that: hivemesh config set forge.url {url}")
+        hint = f"if it is your forge: hivemesh config set forge.url {'WEB_ADDRESS' if scheme == 'ssh' else url}"
+        raise Refused(f"{url} would get your token", reason="unnamed_forge", hint=hint)
+    return "github" if url == _GITHUB else settings.kind, url, path[2]
+
+
+def check_named(site: Site, settings: ForgeSettings) -> None:
+    """Refuse a job's forge once the settings, and with them the token, are those of another."""
+    if site.url != _GITHUB and (site.kind, site.url.lower()) != (settings.kind, settings.url.rstrip("/").lower()):
+        raise Refused(f"this job's forge is {site.url} ({site.kind}), which forge.url and forge.kind no longer name", reason="other_forge", hint="the token goes only to forge.url")
+
+
+def without_login(address: str) -> str:
+    """Take user and password out of a web address."""
+    return re.sub(r"(https?://)[^/]*@", r"\1", address)

@@ -10,12 +10,14 @@ from pathlib import Path
 import trio
 from msgspec.structs import replace
 
-from mesh.base.errors import Refused
+from mesh.base.errors import MeshError, Refused
 from mesh.base.names import base32
 from node.jobs.delivery import texts
 from node.jobs.delivery.branches import Branches
 from node.jobs.delivery.forge import Forge, link_of, open_forge
-from node.jobs.delivery.site import ForgeSettings, parse_remote_untrusted
+from node.jobs.delivery.remote import RemoteGit
+from node.jobs.delivery.site import ForgeSettings
+from node.jobs.delivery.verdict import status_of
 from node.jobs.delivery.watcher import Watcher
 from node.jobs.line.base import Base, current_branch
 from node.jobs.line.line import Line
@@ -23,7 +25,9 @@ from node.jobs.service.jobs import Jobs
 from node.jobs.service.runner import FAULTS, JobRun
 from node.jobs.service.start import StartRequest
 from node.jobs.service.store import Json
+from node.jobs.state.job import Job
 from node.jobs.state.stack import Layer, Site, Stack
+from node.tasks.git.command import GitFailed
 from node.tasks.git.repository import read_config
 
 WATCHED_MAX = 32
@@ -104,25 +108,28 @@ class Stacks:
                 if is_on:
                     await self._watch(run, stack)
                 if watcher := self._watchers.get(id_):
-                    await (watcher.look() if is_on else watcher.stop())
+                    await (watcher.look(may_move=True) if is_on else watcher.stop())
         return self.json(id_)
 
     async def comment(self, id_: str) -> Json:
-        """Post a job's summary on its open pull requests, or on that of the branch on which it started."""
+        """Post a job's summary on its open pull requests, or on that of the branch on which it started, and its verdict on their heads."""
         with self._jobs.using(id_) as run:
             job, base, stack = run.job, _local_base(run), run.origin.stack
         site = stack.site if stack else await self._site(Path(base.top), base.branch)
         forge = self._forge(site)
         if stack:
-            numbers = [one.number for one in stack.layers if one.state == "open"]
+            found = [(await forge.pull(one.number), one.landings) for one in stack.layers if one.state == "open"]
         else:
-            numbers = [pull.number] if (pull := await forge.find(site.branch)) and pull.state == "open" else []
-        if not numbers:
+            found = [(pull, len(job.landings))] if (pull := await forge.find(site.branch)) else []
+        if not (found := [one for one in found if one[0].state == "open"]):
             whose = f"job {id_[:12]}" if stack else f"the branch {site.branch}"
             raise Refused(f"{whose} has no open pull request", reason="no_pull_request", hint=f"to open one for the job's work: hivemesh job deliver {id_[:12]}")
-        for number in numbers:
-            await forge.post(number, texts.summary_of(job))
-        return {"job": id_, "urls": [link_of(site, number) for number in numbers]}
+        statuses = []
+        for pull, landings in found:
+            await forge.post(pull.number, texts.summary_of(job))
+            state, words = await _set_status(forge, Line(self._context, id_, base), job, landings, pull.head.sha)
+            statuses.append({"url": link_of(site, pull.number), "commit": pull.head.sha, "state": state, "text": words})
+        return {"job": id_, "urls": [one["url"] for one in statuses], "statuses": statuses}
 
     async def _watch(self, run: JobRun, stack: Stack) -> None:
         if run.job.state in ("accepted", "discarded", "cancelled"):
@@ -147,19 +154,14 @@ class Stacks:
             raise Refused(f"this machine watches the pull requests of {WATCHED_MAX} jobs, which is the limit", reason="limit", hint="hivemesh job watch JOB --off")
 
     def _forge(self, site: Site) -> Forge:
-        return open_forge(site, self._settings().token_file, self._context.environment)
+        return open_forge(site, self._settings(), self._context.environment)
 
     async def _site(self, top: Path, branch: str) -> Site:
         if not branch:
             raise Refused("pull requests need a branch to go into, and none is checked out", reason="no_branch", hint="git switch BRANCH")
-        stated = dict(await read_config(self._context.own_git, top, r"^(remote\..*\.(push)?url|branch\..*\.(remote|merge))$"))
-        remote = stated.get(f"branch.{branch}.remote", "origin")
-        if (address := stated.get(f"remote.{remote}.url")) is None:
-            raise Refused("this branch has no remote to open pull requests on", reason="no_forge", hint="git remote add origin URL")
-        kind, url, name = parse_remote_untrusted(address, self._settings())
-        if parse_remote_untrusted(stated.get(f"remote.{remote}.pushurl", address), self._settings())[2] != name:
-            raise Refused(f"{remote} pushes to another repository than it fetches from", reason="fork", hint="stacked pull requests need their branches in the repository itself")
-        return Site(kind, url, name, remote, stated.get(f"branch.{branch}.merge", branch).removeprefix("refs/heads/"))
+        stated = dict(await read_config(self._context.own_git, top, r"^branch\..*\.(remote|merge)$"))
+        remote, into = stated.get(f"branch.{branch}.remote", "origin"), stated.get(f"branch.{branch}.merge", branch).removeprefix("refs/heads/")
+        return await RemoteGit(self._context.environment).locate(top, remote, into, self._settings())
 
     async def _checked_site(self, top: Path, branch: str, commit: str) -> Site:
         self._check_room()
@@ -167,7 +169,7 @@ class Stacks:
         await self._forge(site).check()
         line = Line(self._context, base32(self._context.entropy(16)), Base(str(top), "", ""))
         try:
-            branches = Branches(line, site, self._settings().token_file)
+            branches = Branches(line, site, self._settings())
             if not commit or not await branches.contains(await branches.fetch(site.branch), commit):
                 message = f"{site.remote} does not have your last commit on {site.branch}, so a pull request would publish more than the job's work"
                 raise Refused(message, reason="not_pushed", hint=f"git push first, {_LOCAL}")
@@ -175,6 +177,24 @@ class Stacks:
             with trio.CancelScope(shield=True):
                 await line.remove()
         return site
+
+
+async def _set_status(forge: Forge, line: Line, job: Job, landings: int, commit: str) -> tuple[str | None, str]:
+    """Give a commit the job's verdict if it has the job's very tree; returns the state and its words, or None and the reason."""
+    if not landings or (status := status_of(job, landings)) is None:
+        return None, "the job has no checked change"
+    try:
+        async with line.open_objects() as objects:
+            trees = {(await objects.read_commit(one)).tree for one in (commit, job.landings[landings - 1].commit)}
+    except GitFailed:
+        return None, "its head or the job's work is not in your repository, so they cannot be compared"
+    if len(trees) > 1:
+        return None, "its head has other files than those that the job has checked"
+    try:
+        await forge.set_status(commit, *status)
+    except MeshError as error:
+        return None, error.message
+    return status
 
 
 def _stack_of(run: JobRun) -> Stack:

@@ -20,7 +20,10 @@ from node.tasks.git.command import feed_all
 REQUEST_S = 60.0
 """Time in which a forge must answer."""
 _GH_NOT_LOGGED_IN = 4
-_GH_VARIABLES = {"GH_PROMPT_DISABLED": "1", "GH_NO_UPDATE_NOTIFIER": "1", "NO_COLOR": "1", "CLICOLOR_FORCE": "0", "GH_FORCE_TTY": "", "GH_DEBUG": ""}
+_GH_VARIABLES = {"GH_PROMPT_DISABLED": "1", "GH_NO_UPDATE_NOTIFIER": "1", "NO_COLOR": "1", "CLICOLOR_FORCE": "0", "GH_FORCE_TTY": "", "GH_DEBUG": "", "GH_TELEMETRY": "0"}
+_GH_RAW = "--allow-escape-sequences"
+_HEAD_BYTES_MAX = 65_536
+_LIMITED = re.compile(rb"(?im)^retry-after:|^x-ratelimit-remaining: 0\s|rate limit")
 
 
 class Transport(Protocol):
@@ -73,19 +76,32 @@ class Gh:
 
     async def request(self, method: str, path: str, body: bytes | None) -> tuple[int, bytes]:
         """Send one request."""
-        command = ["gh", "api", "--hostname", self._host, "--method", method, path, *(["--input", "-"] if body else [])]
+        command = ["gh", "api", "--hostname", self._host, "--method", method, path, "--include", *(["--input", "-"] if body else [])]
+        code, out, errors = await self._run(command, body)
+        if code and method == "GET" and _GH_RAW.encode() in errors:  # Newer versions print a log with colours only with this option, which older ones lack.
+            code, out, errors = await self._run([*command, _GH_RAW], None)
+        if code == _GH_NOT_LOGGED_IN:
+            raise Refused(f"gh is not logged in to {self._host}", reason="no_login", hint="gh auth login; for Gitea: hivemesh config set forge.kind gitea")
+        head, _, reply = out.partition(b"\r\n\r\n")
+        if (found := re.match(rb"HTTP/[\d.]+ (\d{3})", head)) is None or (code and int(found[1]) < 300):
+            raise Unreachable(f"gh got no answer from {self._host}", hint="see gh auth status")
+        return 429 if found[1] == b"403" and _LIMITED.search(b"\n".join((head, errors))) else int(found[1]), reply
+
+    async def _run(self, command: list[str], body: bytes | None) -> tuple[int | None, bytes, bytes]:
         out, errors = bytearray(), bytearray()
         try:
             process = await trio.lowlevel.open_process(
                 command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd="/", env=self._environment, start_new_session=True
             )
         except OSError:
-            raise Refused("pull requests on GitHub need gh, which the node cannot start", reason="no_gh", hint="install gh; for Gitea: hivemesh config set forge.kind gitea") from None
+            raise Refused(
+                "pull requests on GitHub need gh, which the node cannot start", reason="no_gh", hint="install gh; for Gitea: hivemesh config set forge.kind gitea"
+            ) from None
         try:
             with trio.move_on_after(REQUEST_S):
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(_read_end, process.stdout, out, REPLY_BYTES_MAX + 1)
-                    nursery.start_soon(_read_end, process.stderr, errors, 4096)
+                    nursery.start_soon(_read_ends, process.stdout, out, REPLY_BYTES_MAX + 1)
+                    nursery.start_soon(_read_ends, process.stderr, errors, 4096)
                     await feed_all(process, body or b"")
                 await process.wait()
         finally:
@@ -94,17 +110,12 @@ class Gh:
                 await process.wait()
                 for stream in filter(None, (process.stdin, process.stdout, process.stderr)):
                     await stream.aclose()
-        if process.returncode == _GH_NOT_LOGGED_IN:
-            raise Refused(f"gh is not logged in to {self._host}", reason="no_login", hint="gh auth login; for Gitea: hivemesh config set forge.kind gitea")
-        if process.returncode == 0:
-            return 200, bytes(out)
-        if (status := re.search(rb"HTTP ([3-5]\d\d)", errors)) is None:
-            raise Unreachable(f"gh got no answer from {self._host}", hint="see gh auth status")
-        return int(status[1]), b""
+        return process.returncode, bytes(out), bytes(errors)
 
 
-async def _read_end(stream: trio.abc.ReceiveStream | None, kept: bytearray, bytes_max: int) -> None:
+async def _read_ends(stream: trio.abc.ReceiveStream | None, kept: bytearray, bytes_max: int) -> None:
+    """Keep the start of a stream, which has the headers, and its last bytes."""
     assert stream is not None
     async for piece in stream:
         kept += piece
-        del kept[:-bytes_max]
+        del kept[_HEAD_BYTES_MAX:-bytes_max]

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable
 from contextlib import suppress
 from copy import deepcopy
+from pathlib import Path
 
 import trio
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from node.jobs.delivery.branches import Branches
 from node.jobs.delivery.forge import open_forge
 from node.jobs.delivery.look import Look
 from node.jobs.delivery.questions import Questions
+from node.jobs.delivery.remote import RemoteGit
 from node.jobs.delivery.site import ForgeSettings
 from node.jobs.line.line import Line
 from node.jobs.service.jobs import COPIED, Jobs
@@ -67,11 +69,18 @@ class Watcher:
         finally:
             self.questions.withdraw_all()
 
-    async def look(self, *, at_once: bool = False) -> None:
-        """Look now; with ``at_once`` all that is merged is delivered, and pushes that were skipped are asked for again."""
+    async def look(self, *, at_once: bool = False, may_move: bool = False) -> None:
+        """Look now.
+
+        Args:
+            at_once: All that is merged is delivered, and pushes that were skipped are asked for again.
+            may_move: The person agrees to a new address of the remote.
+        """
         async with self._looking:
             before = deepcopy(self.stack)
             try:
+                if self.stack.is_watched and may_move:
+                    await self._take_address()
                 if self.stack.is_watched:
                     await self._look(at_once=at_once)
                 self.trouble, self._failures = "", 0
@@ -99,6 +108,16 @@ class Watcher:
         await self.save()
         self._woken.set()
 
+    async def _take_address(self) -> None:
+        """Take a new address of the same repository; no yes that was given for the old one holds for it."""
+        site = self.stack.site
+        now = await RemoteGit(self._jobs.ports.context.environment).locate(Path(self._run.origin.base.top), site.remote, site.branch, self._settings())
+        if now != site and replace(now, address=site.address, source=site.source) == site:
+            self.questions.withdraw_all()
+            self.stack.site = now
+            for layer in self.stack.layers:
+                layer.cleared, layer.answers = "", {name: answer for name, answer in layer.answers.items() if answer != "push"}
+
     async def _look(self, *, at_once: bool) -> None:
         run, stack, settings, context = self._run, self.stack, self._settings(), self._jobs.ports.context
         if run.origin.anchor != self._jobs.anchor:
@@ -115,7 +134,7 @@ class Watcher:
             for layer in stack.layers:
                 layer.answers = {name: answer for name, answer in layer.answers.items() if answer != "skip"}
         line = Line(context, run.id, run.origin.base)
-        forge, branches = open_forge(stack.site, settings.token_file, context.environment), Branches(line, stack.site, settings.token_file)
+        forge, branches = open_forge(stack.site, settings, context.environment), Branches(line, stack.site, settings)
         await layers.advance(Look(self._jobs, run, stack, settings, line, forge, branches, self.questions, self.save))
         self.questions.withdraw_others()
         states = {one.state for one in stack.layers}

@@ -17,6 +17,7 @@ class Site(Struct, frozen=True):
         repository: ``OWNER/NAME``.
         remote: Its name in the user's repository.
         branch: The branch that the work is to be merged into.
+        address: Where a push goes, without a password; ``source`` is the same for a fetch.
     """
 
     kind: str
@@ -24,6 +25,8 @@ class Site(Struct, frozen=True):
     repository: str
     remote: str
     branch: str
+    address: str = ""
+    source: str = ""
 
 
 class Fix(Struct, frozen=True):

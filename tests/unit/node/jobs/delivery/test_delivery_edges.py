@@ -1,14 +1,16 @@
 """Pull requests at their edges: the token, a missing ``gh``, an answer that cannot be stored, and the comments of one look."""
 
+import os
 from types import SimpleNamespace
 
 import pytest
 
-from mesh.base.errors import OurFault, Refused, Unreachable, Usage
+from mesh.base.errors import OurFault, PeerFault, Refused, Unreachable, Usage
 from node.jobs.delivery import fixes, stacks
-from node.jobs.delivery.branches import RemoteGit
-from node.jobs.delivery.forge import Comment
+from node.jobs.delivery.forge import Comment, open_forge
 from node.jobs.delivery.questions import Question, Questions
+from node.jobs.delivery.remote import RemoteGit
+from node.jobs.delivery.site import ForgeSettings
 from node.jobs.delivery.transports import Gh, read_token
 from node.jobs.state.stack import Layer, Site, Stack
 
@@ -39,8 +41,47 @@ async def test_a_gh_that_gives_no_reply_is_explained(tmp_path, script, error, wo
 
 def test_git_keeps_the_users_login_and_neither_traces_nor_asks():
     own = {"SSH_AUTH_SOCK": "agent", "GIT_SSH_COMMAND": "ssh -i key", "GIT_TRACE_CURL": "1", "GIT_DIR": "elsewhere"}
-    found = RemoteGit(own, time_limit_s=1, trusted_home=True).environment()
+    found = RemoteGit(own).environment()
     assert ([name for name in own if name in found], found["GIT_TERMINAL_PROMPT"]) == (["SSH_AUTH_SOCK", "GIT_SSH_COMMAND"], "0")
+
+
+@pytest.mark.parametrize(("lines", "reason"), [
+    ("[http]\npostBuffer = 9999999", ""),
+    ("[core]\nsshCommand = touch ran", "git_config"),
+    ('[credential "https://me:SECRET@git.example"]\nhelper = !touch ran', "git_config"),
+    ('[http "https://git.example/me"]\nproxy = http://127.0.0.1:9', "git_config"),
+    ("receivepack = touch ran", "git_config"),
+    ("pushurl = https://github.com/me/shop", "fork"),
+    ("url = ssh://other.example/me/shop", "fork"),
+    ('[url "https://git.example/stranger/"]\npushInsteadOf = https://me:SECRET@git.example/me/', "fork"),
+    ('[url "https://other.example/"]\ninsteadOf = https://me:SECRET@git.example/', "other_forge"),
+])  # fmt: skip
+async def test_o_x23_a_repositorys_configuration_neither_runs_a_program_nor_turns_a_push_aside(tmp_path, lines, reason):
+    for folder in ("objects", "refs"):
+        (tmp_path / ".git" / folder).mkdir(parents=True)
+    (tmp_path / ".git/HEAD").write_text("ref: refs/heads/main\n")
+    (tmp_path / ".git/config").write_text("[include]\npath = ../tracked\n")
+    (tmp_path / "tracked").write_text(f'[remote "origin"]\nurl = https://me:SECRET@git.example/me/shop\n{lines}\n')
+    git, settings = RemoteGit({"PATH": os.environ["PATH"]}), ForgeSettings("gitea", "https://git.example")
+    if not reason:
+        assert (await git.locate(tmp_path, "origin", "main", settings)).address == "https://git.example/me/shop"
+        return
+    with pytest.raises(Refused) as refusal:
+        await git.locate(tmp_path, "origin", "main", settings)
+    assert (refusal.value.reason, "SECRET" in refusal.value.message) == (reason, False)
+
+
+@pytest.mark.parametrize("settings", [ForgeSettings("gitea", "https://new.example"), ForgeSettings("gitea"), ForgeSettings("github", "https://old.example")])
+def test_the_token_of_another_forge_does_not_go_to_that_of_an_older_job(settings):
+    with pytest.raises(Refused, match="no longer name"):
+        open_forge(Site("gitea", "https://old.example", "a/b", "origin", "main"), settings, {})
+
+
+async def test_comments_too_large_to_read_do_not_end_the_look(layer):
+    async def comments(_):
+        raise PeerFault("the forge's reply is too large")
+
+    assert (await fixes._new_comments(SimpleNamespace(forge=SimpleNamespace(comments=comments)), layer), "too large" in layer.note) == ([], True)
 
 
 async def test_next_22_an_answer_counts_only_if_it_is_an_option_and_was_stored(layer):
@@ -76,5 +117,5 @@ async def test_next_22_a_comment_is_judged_by_the_rights_at_its_first_look_and_a
     look = SimpleNamespace(forge=SimpleNamespace(comments=comments, may_write=may_write))
     for _ in range(2):
         assert [one.mark for one in await fixes._new_comments(look, layer)] == ["c2", "c3"]
-        rights["reader"] = True
+        rights["reader"] = rights["unknown"] = True
     assert layer.note.startswith("comments of unknown are left out")

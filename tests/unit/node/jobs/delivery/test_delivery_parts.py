@@ -8,11 +8,13 @@ from node.jobs.delivery import texts
 from node.jobs.delivery.forge import Check, Comment
 from node.jobs.delivery.replies import Pull, parse_reply_untrusted
 from node.jobs.delivery.site import ForgeSettings, parse_remote_untrusted
+from node.jobs.delivery.verdict import status_of
 from node.jobs.plan.checks import check_graph
 from node.jobs.plan.placeholders import split_prompt
 from node.jobs.plan.plan import Plan, StepPlan, Verifier
+from node.jobs.plan.profile import Profile
 from node.jobs.state.events import Conditions
-from node.jobs.state.job import Landing, Settings
+from node.jobs.state.job import Landing, Result, Settings
 from node.jobs.state.stack import Layer
 from node.jobs.steps import stages
 
@@ -23,12 +25,14 @@ GITEA, PINNED = ForgeSettings("gitea"), ForgeSettings("gitea", "https://git.exam
     ("git@github.com:me/shop.git", PINNED, ("github", "https://github.com", "me/shop")),
     ("https://me:SECRET@GitHub.com/me/shop.js/", GITEA, ("github", "https://github.com", "me/shop.js")),
     ("ssh://git@git.example:2222/me/shop.git", PINNED, ("gitea", "https://git.example", "me/shop")),
-    ("ssh://git@git.example:2222/me/shop.git", ForgeSettings(), ("github", "https://git.example", "me/shop")),
+    ("ssh://git@git.example:2222/me/shop.git", ForgeSettings(url="https://git.example"), ("github", "https://git.example", "me/shop")),
+    ("work:me/shop", ForgeSettings("gitea", "https://github.com"), ("github", "https://github.com", "me/shop")),
+    ("https://stranger.example/me/shop", ForgeSettings(), "unnamed_forge"),
     ("ssh://git@stranger.example/me/shop.git", GITEA, "unnamed_forge"),
     ("https://me:SECRET@stranger.example/me/shop", GITEA, "unnamed_forge"),
     ("alias:me/shop", PINNED, ("gitea", "https://git.example", "me/shop")),
     ("https://git.example:8443/git/me/shop.git", ForgeSettings("gitea", "https://git.example:8443/git"), ("gitea", "https://git.example:8443/git", "me/shop")),
-    ("http://127.0.0.1:3000/me/shop.git", GITEA, ("gitea", "http://127.0.0.1:3000", "me/shop")),
+    ("http://127.0.0.1:3000/me/shop.git", GITEA, "plain_http"),
     ("https://me:SECRET@other.example/me/shop", PINNED, "other_forge"),
     ("http://me:SECRET@127.0.0.1.example/me/shop", GITEA, "plain_http"),
     ("/srv/git/shop.git", GITEA, "no_forge"),
@@ -47,10 +51,18 @@ def test_the_forge_of_a_remote(address, settings, found):
 @pytest.mark.parametrize("hidden", [
     "<!-- CANARY -->", "<!-- CANARY", "<details><details>x</details>CANARY</details>", "<DETAILS>CANARY", '<img alt="CANARY">', "<?CANARY?>", "![CANARY](x)",
     '[a](x "CANARY")', "\n[//]: # (CANARY)", "\n[x]:\n  CANARY", "\n```py CANARY\n```", "<!\u200b-- CANARY -->", '<a title=">CANARY">', '[a](x "(b) CANARY")',
+    '<a/title=">CANARY">', "<span hidden>CANARY</span>", "<video>CANARY</video>", "\n\n1. [x]: CANARY", "\n\n[a\\]CANARY]: x", "![a [b] CANARY](x)", "[a](x\\)CANARY)",
+    "[a][CANARY too]\n\n[CANARY too]: x", "\n- ```py CANARY\n  ```", "\n\n| a |\n|---|\n| b | CANARY |", "$\\phantom{CANARY}$", "\n```mermaid\n%% CANARY\n```",
+    *(pytest.param(form.format("CANARY " * 1_000), id=f"cut {form}") for form in ('<img alt="{}">', '<img alt=">{}">', '[a](x ") {}")', "![{}](x)", "\n\n[{}]: x")),
 ])  # fmt: skip
 def test_next_22_what_the_reader_of_a_comment_does_not_see_is_taken_out(hidden):
     text = texts.visible_untrusted(f"Use List<int> if a < b. {hidden}")
     assert (text.startswith("Use List<int> if a < b."), "CANARY" in text) == (True, False)
+
+
+@pytest.mark.parametrize("text", ["| a | b |\n|---|:-:|\n| `x \\| y` | z |", "Use rows[0][1], not <b>a | b</b>.", "- [ ] one\n```py\nx = 1\n```", "long " * 799 + "text"], ids=len)
+def test_plain_markdown_stays(text):
+    assert texts.visible_untrusted(text + "\U000e0100") == text
 
 
 @pytest.mark.parametrize("reply", [b"", b"<html>", b"[]", b'{"number":0,"state":"open","head":{},"base":{}}', b"[" * 100_000])
@@ -94,6 +106,22 @@ def test_next_22_outside_text_is_quoted_and_a_fix_keeps_to_the_paths_and_checks_
 def test_terminals_b20_only_for_pull_requests_a_stage_waits_for_the_one_before(is_stacked, state):
     job = job_of(StepPlan("late", run="true", stage=2), StepPlan("early", run="true"), is_stacked=is_stacked)
     assert (job.steps["early"].state, job.steps["late"].state) == ("running", state)
+
+
+def test_a_commit_status_says_success_only_of_what_has_passed():
+    job = job_of(StepPlan("a", run="true"), StepPlan("b", run="true"), StepPlan("c", run="true", stage=2))
+    land(job, "a")
+    assert status_of(job, 1)[0] == "pending"
+    land(job, "b")
+    assert status_of(job, 2) is None
+    job.steps["a"].results, job.steps["c"].state = ([Result("run", "make", True, job.steps["a"].attempt)], "failed")
+    assert status_of(job, 2) == ("success", "The tree of job jjjjjjjjjjjj: 1 of 2 steps have checks, and passed them when they ended")
+    job.is_planned, job.profile, job.checked = True, Profile(check="make", affected="which"), 2
+    assert status_of(job, 2)[0] == "pending"
+    job.green = ["b"]
+    assert status_of(job, 2)[0] == "success"
+    job.steps["b"].waived = ["verify"]
+    assert status_of(job, 2)[0] == "failure"
 
 
 def test_terminals_b20_a_stage_ends_when_it_is_whole_and_checked():
