@@ -10,17 +10,22 @@ from node.cli.record.film import BACKGROUND, FOREGROUND, PALETTE, Film, Line, Sp
 
 
 def encode_film(film: Film) -> Iterator[bytes]:
-    """Yield the file; each event draws the lines that have changed."""
+    """Yield the file; each event draws the lines that have changed, and leaves the cursor in a spare last row."""
     theme = {"fg": PALETTE[FOREGROUND], "bg": PALETTE[BACKGROUND], "palette": ":".join(PALETTE)}
-    yield _json({"version": 2, "width": film.columns, "height": film.rows, "duration": film.length_ms / 1000, "title": film.title, "theme": theme})
-    yield _json([0.0, "o", "\x1b[?25l\x1b[2J"])
+    yield _json({"version": 2, "width": film.columns, "height": film.rows + 1, "duration": film.length_ms / 1000, "title": film.title, "theme": theme})
+
+    def event(at_ms: int, text: str) -> bytes:
+        """Cut long lines in a narrower terminal, and keep no mode, since the player may be stopped at any time."""
+        return _json([at_ms / 1000, "o", f"\x1b[?7l{text}\x1b[?7h\x1b[{film.rows + 1};1H"])
+
+    yield event(0, "\x1b[2J")
     before: tuple[Line, ...] = ()
     at_ms = 0
     for frame in film.frames:
         pairs = enumerate(zip_longest(before, frame.lines, fillvalue=()), 1)
-        yield _json([at_ms / 1000, "o", "".join(f"\x1b[{row};1H\x1b[2K{''.join(map(_painted, new))}" for row, (old, new) in pairs if old != new)])
+        yield event(at_ms, "".join(f"\x1b[{row};1H\x1b[2K{''.join(map(_painted, new))}" for row, (old, new) in pairs if old != new))
         before, at_ms = frame.lines, at_ms + frame.stays_ms
-    yield _json([at_ms / 1000, "o", f"\x1b[{film.rows};1H\x1b[?25h"])
+    yield event(at_ms, "")
 
 
 def _painted(span: Span) -> str:

@@ -26,6 +26,7 @@ ENTRIES_MAX = 4096
 _PART = r"\w(?:[\w.+-]{0,48}\w)?"
 _NAME = re.compile(f"skills/{_PART}|commands/{_PART}(?:/{_PART}){{0,2}}", re.ASCII)
 """Names are ASCII, so that none looks like another."""
+_OWN_NAME = re.compile(r"""^name:[ \t]*["']?([^"'\s]+)""", re.MULTILINE)
 _DESCRIPTION = re.compile(r"""^description:[ \t]*(?:[>|][+-]?\s+)?["']?(.+?)["']?\r?$""", re.MULTILINE)
 
 
@@ -118,10 +119,14 @@ def list_entries(folder: Path) -> list[SkillEntry]:
     return entries
 
 
+def _front_matter(text: str) -> tuple[str, str]:
+    text = text.removeprefix("\ufeff")
+    return text[3:].partition("\n---")[::2] if text.startswith("---") else ("", text)
+
+
 def about_of(offer: Offer) -> str:
     """Return the description in the front matter of a checked offer, or else the start of its text."""
-    text = min(offer.files, key=lambda file: file.path != "SKILL.md").data.decode().removeprefix("\ufeff")[:4000]
-    head, _, body = text[3:].partition("\n---") if text.startswith("---") else ("", "", text)
+    head, body = _front_matter(min(offer.files, key=lambda file: file.path != "SKILL.md").data.decode()[:4000])
     found = _DESCRIPTION.search(head)
     return one_line(found[1] if found else body.strip().lstrip("# "), ABOUT_BYTES_MAX)
 
@@ -138,8 +143,14 @@ def _paths(folder: Path, offer: Offer) -> list[Path]:
 
 def describe(folder: Path, offer: Offer) -> list[dict[str, object]]:
     """Return each file of a checked offer with its place on this machine, its whole text and what it can do."""
-    texts = (file.data.decode() for file in offer.files)
-    return [{"path": str(path), "text": text, "cautions": cautions_of(offer.name, path, text)} for path, text in zip(_paths(folder, offer), texts, strict=True)]
+    texts = zip(_paths(folder, offer), (file.data.decode() for file in offer.files), strict=True)
+    return [{"path": str(path), "text": text, "cautions": [*cautions_of(offer.name, path, text), *_other_names(offer, path, text)]} for path, text in texts]
+
+
+def _other_names(offer: Offer, path: Path, text: str) -> list[str]:
+    """Point out a name in the front matter, by which Claude Code may call a skill in place of its folder's."""
+    names = _OWN_NAME.findall(_front_matter(text)[0]) if path.name == "SKILL.md" else []
+    return [f"calls itself {one_line(name, 64)}, and may hide a skill or command of that name" for name in names[:1] if name.casefold() != slash_word(offer.name)]
 
 
 def install(folder: Path, offer: Offer) -> None:

@@ -81,9 +81,9 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
         message = "another user's agent can use this machine's login only through the sandbox's proxy; set network=on in the policy line that allows the task"
         raise Refused(message, reason="network")
     sandbox_spec = SandboxSpec(binds, own, str(cwd), network, dataclasses.replace(egress, credentials=agent_setup.credentials))
-    if context.has_mounts or task.spec.setup or task.spec.terminal is not None or _only_reads(task):
+    if context.has_mounts or task.spec.setup or task.spec.terminal is not None:
         sandbox_spec = _with_stable_paths(task, folder, sandbox_spec)  # The sandbox of macOS refuses these.
-    if _only_reads(task) and context.has_mounts:
+    if _only_reads(task) and context.sandbox != "none":
         from node.tasks.step.read_only import restrict
 
         sandbox_spec = restrict(sandbox_spec, folder, [os.fsdecode(word) for word in agent_setup.argv[:2] if word.startswith(b"/")], _shown(context))

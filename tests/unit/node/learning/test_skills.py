@@ -83,3 +83,9 @@ def test_agents_e28_a_prompt_counts_when_a_person_typed_it_five_times():
     found = find_repeats(typed, {"review-my-changes"})
     assert [(one.offer.name[:22], one.times) for one in found[:2]] == [("commands/run-tests-fix", 6), ("commands/run-tests-fix", 5)]
     assert len({one.offer.name for one in found}) == len(found) == 3
+
+
+@pytest.mark.parametrize(("name", "cautions"), [("deploy", []), ('"review"', ["calls itself review, and may hide a skill or command of that name"])])
+def test_a_skill_that_takes_another_name_is_pointed_out(tmp_path, name, cautions):
+    offer = Offer("skills/deploy", (OfferedFile("SKILL.md", f"---\r\nname: {name}\r\n---\r\nname: text\r\n".encode()),))
+    assert library.describe(tmp_path, offer)[0]["cautions"] == cautions

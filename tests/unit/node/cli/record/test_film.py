@@ -183,3 +183,10 @@ def test_colours_wide_spaces_and_progress_lines_read_as_they_looked():
 def test_a_new_file_is_as_private_as_the_transcript(tmp_path):
     output.write_file(str(path := tmp_path / "a.md"), [b"new"])
     assert path.stat().st_mode & 0o777 == 0o600
+
+
+def test_a_cast_wraps_no_line_and_leaves_the_terminal_as_it_was_wherever_it_is_stopped():
+    film = film_of(hostile_parts(), "shop")
+    head, *events = map(json.loads, b"".join(cast.encode_film(film)).splitlines())
+    assert all(text.startswith("\x1b[?7l") and text.endswith(f"\x1b[?7h\x1b[{ROWS + 1};1H") for _, _, text in events)
+    assert (head["height"], "?25l" in repr(events)) == (ROWS + 1, False)

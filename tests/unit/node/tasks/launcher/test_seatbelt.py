@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import signal
 import socket
+import subprocess
+import tarfile
 import tempfile
 from pathlib import Path
 
@@ -132,3 +135,24 @@ async def test_an_executor_starts_the_command_through_it(tmp_path: Path):
     assert launch.env == {"A": "b"}
     ran = await run_command(tmp_path, "echo inside; kill -TERM $$", sandboxed=False, sandbox=launch)
     assert (ran.out, ran.exit.status) == (b"through\ninside\n", -signal.SIGTERM)
+
+
+OF_CODEX = {
+    "system-fcntl", "fcntl-command", "xpc-service-name-prefix", "file-map-executable", "extension", "param", "com.apple.sandbox.pty",
+    "com.apple.SystemConfiguration.DNSConfiguration",
+}  # fmt: skip
+"""Words of openai/codex, codex-rs/sandboxing/src, that sandbox-runtime lacks."""
+OF_NEITHER = {"self", "com.apple.dnssd.service"}
+
+
+@pytest.mark.soak
+@pytest.mark.skipif(not shutil.which("npm"), reason="needs npm")
+def test_the_words_of_the_profile_are_those_of_profiles_that_run_on_macs(tmp_path: Path):
+    """A misspelt operation, filter or service would show only on a Mac."""
+    subprocess.run(["npm", "pack", "--silent", "@anthropic-ai/sandbox-runtime@0.0.78"], cwd=tmp_path, check=True, capture_output=True)
+    with tarfile.open(next(tmp_path.glob("*.tgz"))) as package:
+        theirs = package.extractfile("package/dist/sandbox/macos-sandbox-utils.js").read().decode()
+    profile = "".join(words_of(Bind("/t", writable=True), Bind("/t/a/b"), network=network)[-2] for network in ("on", "host"))
+    names = re.findall(r'\((?:sysctl-name|sysctl-name-prefix|global-name|extension) "(.*?)"', profile)
+    words = {*re.findall(r"[A-Za-z][\w*-]+", re.sub(r'"[^"]*"', "", profile)), *names}
+    assert {word for word in words if word not in theirs} <= OF_CODEX | OF_NEITHER
