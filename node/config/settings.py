@@ -173,7 +173,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("jobs.handoff_tokens", "number", 300_000, "Tokens in its context from which a job's lead is replaced by a fresh one; 0 never.", 0, 100_000_000),
     Setting("jobs.keep_d", "number", 90, "Days that a finished job and its line are kept.", 1, 3_650),
     Setting("forge.kind", "choice", "github", "Forge of remotes that are not on github.com: github (by gh) or gitea.", choices=("github", "gitea")),
-    Setting("forge.url", "line", "", "Address of that forge, and the only one that gets its token; a Gitea on another machine needs it."),
+    Setting("forge.url", "line", "", "Address of that forge, and the only one that gets its token; every forge but github.com needs it."),
     Setting("forge.token_file", "file", "", "File with your token for Gitea."),
     Setting("forge.poll_s", "number", 60, "Seconds between two looks at a job's pull requests; five times as many while nothing changes.", 1, 3_600),
     Setting("forge.ci_fix_max", "number", 2, "Fix jobs for the red CI of one pull request, after which you are asked.", 0, 20),

@@ -29,7 +29,7 @@ JOB_DOORS: dict[str, Door] = {
         lambda data: parse_reply_untrusted(data, list[Remark]), (b'[{"id":1,"user":{"login":"ann","id":2},"body":"no","path":"a.py","line":3}]',)
     ),
     "node.jobs.delivery.site.parse_remote_untrusted": Door(
-        lambda data: parse_remote_untrusted(data.decode(errors="replace"), ForgeSettings()), (b"git@git.example:me/shop.git", b"https://git.example:8443/git/me/shop")
+        lambda data: parse_remote_untrusted(data.decode(errors="replace"), ForgeSettings(url="https://a.example/git")), (b"git@a.example:me/shop.git", b"https://a.example/git/me/shop")
     ),
     "node.jobs.delivery.texts.visible_untrusted": Door(lambda data: visible_untrusted(data.decode(errors="replace")), (b'Fix [it](x "y") <!-- z --><details>a</details>',)),
     "node.jobs.service.exchange.parse_document_untrusted": Door(parse_document_untrusted, (b'{"result":{"jobs":[]}}', b'{"error":{"message":"no","exit":5}}')),
