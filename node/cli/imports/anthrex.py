@@ -19,6 +19,7 @@ from mesh.base.errors import Usage
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted
 from node.cli.imports.anthrex_files import (
+    LESSONS_MAX,
     PROTECTED,
     Entry,
     OldLesson,
@@ -129,19 +130,34 @@ class _Repository:
         self._name: str = self._now["project"]
 
     def items(self, protected: object, *, unapproved: bool) -> Iterator[Item]:
-        """Plan the profile with the patterns that are protected everywhere, the models and the lessons."""
+        """Plan the profile with the patterns that are protected everywhere, the models and the lessons; a file that cannot be read is skipped alone."""
+        parts = (self._of_profile(protected), self._of_models(), self._of_lessons(unapproved=unapproved))
+        for name, items in zip(_OF_REPOSITORY, parts, strict=True):
+            try:
+                yield from list(items)
+            except Usage as error:
+                yield Item("repository", f"{self._name} {name}", note=error.message)
+
+    def _of_profile(self, protected: object) -> Iterator[Item]:
         keys = keys_in(self._folder / "profile.toml")
         if isinstance(protected, list) and isinstance(own := keys.get("protected", []), list):
             keys["protected"] = [*own, *protected]
         yield from (self._profile(one) if one.key else _skipped("profile", one, f"{self._name} ") for one in profile_of(keys))
+
+    def _of_models(self) -> Iterator[Item]:
         rows: Any = call(self._console.home, "models.show", {"cwd": self._top}) if (models := list(models_of(keys_in(self._folder / "models.toml")))) else ()
         yield from (self._models(one, rows) if one.key else _skipped("model", one, f"{self._name} ") for one in models)
+
+    def _of_lessons(self, *, unapproved: bool) -> Iterator[Item]:
         lessons, damaged = read_lessons_untrusted(read_file(self._folder / "lessons.jsonl"))
         if damaged:
             yield Item("lesson", f"{counted(damaged, 'line')} of {self._name}'s lessons.jsonl", note="damaged")
         known: Any = call(self._console.home, "hive.lessons", {"category": "lesson", "project": self._name, "all": True}) if lessons else ()
         texts = {row["text"] for row in known}
-        yield from (self._lesson(one, texts) for one in lessons if one.is_approved or unapproved)
+        wanted = sorted((one for one in lessons if one.is_approved or unapproved), key=lambda one: not one.is_approved)
+        yield from (self._lesson(one, texts) for one in wanted[:LESSONS_MAX])
+        if wanted[LESSONS_MAX:]:
+            yield Item("lesson", f"{counted(len(wanted) - LESSONS_MAX, 'further lesson')} of {self._name}", note=f"at most {LESSONS_MAX} are taken")
         if not unapproved and (count := sum(not one.is_approved for one in lessons)):
             yield Item("lesson", f"{counted(count, 'lesson')} of {self._name}", note="not approved; --unapproved asks about each")
 

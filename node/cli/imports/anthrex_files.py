@@ -14,14 +14,17 @@ from typing import Any, NamedTuple
 from mesh.base.errors import Usage
 from node.agents.roles import ROLES, check_field, flat_keys, role_of, split_key
 from node.cli.terminals.prefix_key import parse_prefix
-from node.config.settings import parse_setting
-from node.jobs.plan.document import read_document_untrusted
+from node.config.settings import parse_setting, setting_of
+from node.jobs.plan.document import LETTER_BYTES_MAX, read_document_untrusted
 from node.jobs.plan.profile_keys import check_value, key_of
 
 FILE_BYTES_MAX = 64 << 20
 """Size of a file; a larger one is skipped."""
 LESSONS_MAX = 1000
-"""Lessons that are read of one repository; later ones are left out."""
+"""Lessons that are taken of one repository, the approved ones first."""
+LINES_MAX = 100_000
+"""Lines of a ``lessons.jsonl``, and lessons in them; a file with more is skipped."""
+_TEXT_CHARS_MAX = 8000
 _SETTINGS = {
     "prefix": "terminals.prefix",
     "default_runtime": "terminals.agent",
@@ -53,6 +56,11 @@ _WHY_NOT = {
     r"orchestrator\.max_readers|testing\.test_slots": "reviews and checks take the slots of your machines, tasks.slots",
     r"orchestrator\.design\.max_questions": "a lead asks at most 5 questions; the planner decides the others, and lists them at the gate",
     r"orchestrator\.context_window_tokens": "the size of a context is read from each conversation",
+    r"conversation\..*": "the limits of the conversation view are fixed",
+    r"orchestrator\.budget\..*": "a job has a budget of money, --budget-usd, and a step one of time, timeout_min",
+    r"orchestrator\.review\..*": "every step of a goal is reviewed, by the row reviewer of the models",
+    r"orchestrator\.(deciders|scouts|onboarding|planners|claude)\b.*": "planners and helpers take their rows of the models, and have fixed limits",
+    r"orchestrator\.(metering|tuning)\b.*": "costs and times are always recorded; see hivemesh job stats",
     r"panes\..*": "anthrex ignores it too",
     r"orchestrator\.(models|routes|agent|builtin_models|default_runtime)\b.*": "an older form of [models]; save once in anthrex's Settings, which rewrites it",
     r"orchestrator\.profile\..*": "a profile belongs to one repository: hivemesh profile edit",
@@ -116,6 +124,8 @@ def settings_of(keys: Mapping[str, object]) -> Iterator[Entry]:
     for origin, raw in keys.items():
         if origin == f"runtimes.{raw}.command" and origin in _SETTINGS:
             yield Entry(origin, why_not="the default here too")
+        elif origin in _SETTINGS and not isinstance(raw, (str, type(setting_of(_SETTINGS[origin]).default))):
+            yield Entry(origin, why_not="its value has the wrong type")
         elif origin in _SETTINGS:
             text = ("off", "on")[raw] if isinstance(raw, bool) else str(raw)
             text = _DESIGNS.get(text, text) if origin == "orchestrator.design.default" else text
@@ -169,24 +179,32 @@ def profile_of(keys: Mapping[str, object]) -> Iterator[Entry]:
 
 
 def read_lessons_untrusted(data: bytes) -> tuple[list[OldLesson], int]:
-    """Replay the log ``lessons.jsonl``. As in anthrex, damaged lines are passed over; their number is returned too."""
+    """Replay the log ``lessons.jsonl``. As in anthrex, damaged lines are passed over; their number is returned too.
+
+    Raises:
+        Usage: It is too long.
+    """
     found: dict[str, OldLesson | None] = {}
     damaged = 0
-    for raw in filter(bytes.strip, data.splitlines()):
+    if max(data.count(b"\n"), data.count(b'"title"')) > LINES_MAX:
+        raise Usage(f"it has more than {LINES_MAX} lines or lessons")
+    for raw in filter(bytes.strip, data.split(b"\n")):
         try:
-            line = json.loads(raw)
+            line = json.loads(raw) if len(raw) <= LETTER_BYTES_MAX else None
         except (ValueError, RecursionError):
-            damaged += 1
-            continue
+            line = None
         match line:
             case {"type": "distilled", "items": list(items)}:
-                for lesson in filter(None, map(_drafted, items)):
-                    if len(found) < LESSONS_MAX:
-                        found.setdefault(lesson.id, lesson)
+                drafts = list(map(_drafted, items))
+                damaged += None in drafts
+                for lesson in filter(None, drafts):
+                    found.setdefault(lesson.id, lesson)
             case {"type": "verdict", "id": str(id_), "approved": bool(approved)} if (known := found.get(id_)) and not known.is_approved:
                 found[id_] = known._replace(is_approved=True) if approved else None
             case {"type": "retired", "id": str(id_)} if id_ in found:
                 found[id_] = None
+            case _:
+                damaged += not isinstance(line, dict)
     return list(filter(None, found.values())), damaged
 
 
@@ -195,7 +213,7 @@ def _drafted(item: object) -> OldLesson | None:
         case {"title": str(title), "body": str(body), **rest} if isinstance(files := rest.get("files", []), list):
             # Verdicts name a lesson by this hash of the words of its title.
             words = " ".join(re.findall(r"[^\W_]+", title.lower()))
-            text = " ".join(f"{title.rstrip('.:')}: {body}".encode(errors="replace").decode().split())
+            text = " ".join(f"{title.rstrip('.:')}: {body}"[:_TEXT_CHARS_MAX].encode(errors="replace").decode().split())
             return OldLesson(f"l-{hashlib.sha256(words.encode()).hexdigest()[:16]}", text, tuple(one for one in files if isinstance(one, str)))
     return None
 

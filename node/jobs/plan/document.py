@@ -18,6 +18,8 @@ LETTER_BYTES_MAX = 256 * 1024
 """Size of a plan or a letter; a larger one is refused unread."""
 DEPTH_MAX = 12
 """Nested lists and tables, and names in a dotted key. Both parsers recurse, and TOML's is quadratic in the names."""
+WORD_CHARS_MAX = 1000
+"""Characters of a hexadecimal, octal or binary number. TOML's parser takes any, and Python refuses to print a huge one."""
 
 _TOKEN = re.compile(
     r'''"""(?:[^"\\]|\\.|"(?!""))*+"{0,5}|\'\'\'(?:[^']|'(?!''))*+'{0,5}|"(?:[^"\\\n]|\\.)*+"?|'[^'\n]*+'?'''
@@ -119,6 +121,8 @@ def _refuse_depth(text: str, source: str) -> None:
         dots = 0 if token in "\n,=:" else dots + (token == ".")
         if max(depth, dots) > DEPTH_MAX:
             raise PlanError([f"{source}:{line}: values are nested more than {DEPTH_MAX} deep"])
+        if len(token) > WORD_CHARS_MAX and token.lstrip("+-")[:2] in ("0x", "0o", "0b"):
+            raise PlanError([f"{source}:{line}: a number is too long"])
 
 
 class _Lines:

@@ -1,13 +1,19 @@
 """The files of anthrex: settings, profiles, lessons and edits of a plan."""
 
+import json
+
 import pytest
 
+from mesh.base.errors import Usage
 from node.cli.imports.anthrex_files import (
+    LESSONS_MAX,
+    LINES_MAX,
     folder_name,
     models_of,
     profile_of,
     read_keys_untrusted,
     read_lessons_untrusted,
+    settings_of,
 )
 from node.cli.jobs.job_edits import apply_edits_untrusted
 from node.config.file import read_keys
@@ -55,6 +61,29 @@ def test_rejected_and_retired_lessons_stay_behind():
     lessons, damaged = read_lessons_untrusted(LESSONS.encode())
     assert damaged == 1
     assert [(one.text.split(":")[0], one.is_approved) for one in lessons] == [("Run make gen first!", True), ("Not decided", False)]
+
+
+def test_a_lesson_is_not_lost_behind_many_others_and_a_broken_one_is_counted():
+    many = json.dumps({"type": "distilled", "items": [*({"title": f"t{number}", "body": "b"} for number in range(LESSONS_MAX)), {"title": None}]})
+    lessons, damaged = read_lessons_untrusted(f"{many}\n[1]\n{LESSONS}".encode())
+    assert (damaged, [one.text[:3] for one in lessons if one.is_approved]) == (3, ["Run"])
+    with pytest.raises(Usage, match="more than"):
+        read_lessons_untrusted(b"x\n" * (LINES_MAX + 1))
+
+
+def test_a_value_of_the_wrong_type_becomes_no_program_and_no_folder():
+    assert [one.key for one in settings_of({"runtimes.claude.command": False, "runtimes.codex.command": None, "orchestrator.design.docs_dir": True})] == [""] * 3
+    with pytest.raises(Usage, match=":2: a number is too long"):
+        read_keys_untrusted(b"\nscrollback_lines = 0x" + b"f" * 9000)
+
+
+def test_edits_that_are_orders():
+    text = """edit = [
+        { op = "message", to = ["a", "b"], text = "why", kind = "stop_and_wait" }, { op = "message", to = "running", text = "hi" },
+        { op = "refresh", task_id = "a" }, { op = "pause" }, { op = "finish" },
+    ]"""
+    plan, orders = apply_edits_untrusted(text.encode(), "e.toml", PLAN)
+    assert (plan, [order[:2] for order in orders]) == (None, [("pause", "a,b"), ("say", "running"), ("refresh", "a"), ("pause", ""), ("finish", "")])
 
 
 def test_the_folder_of_a_checkout_has_the_published_hash():

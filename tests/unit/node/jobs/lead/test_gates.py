@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from mesh.base.errors import Refused, Usage
 from node.jobs import engine
+from node.jobs.lead import versions
 from node.jobs.lead.documents import document_of, item_text
 from node.jobs.lead.errands import TIMEOUT_S
 from node.jobs.lead.lead import predecessor_of
@@ -317,3 +318,23 @@ def test_terminals_b28_more_plans_a_round_in_the_same_conversation_and_after_tak
     world.job.round = ROUNDS_MAX
     with pytest.raises(Refused, match="20 rounds"):
         world.order("more", text="again")
+
+
+def test_documents_are_committed_only_to_a_folder_that_is_set_and_a_red_check_of_them_asks():
+    for folder in ("", "../out"):
+        world = designed(approves=True, docs_dir=folder).run()
+        assert (world.job.state, world.of("documents")) == ("ready", [])
+    world = designed(approves=True, docs_dir="docs")
+    world.commands["check.sh"] = lambda call: not any(path.startswith("docs/") for path in call.tree)
+    assert world.run().states == {"a": "done", "documents-1": "needs_human"}
+    assert (world.answer("accept").run().job.state, world.tree["docs/1970-01-01-limit-the-login-job-spec.md"]) == ("ready", SPEC)
+
+
+def test_the_oldest_versions_of_a_document_go(monkeypatch):
+    monkeypatch.setattr(versions, "BYTES_MAX", 300)
+    world = designed().run().order("approve").run()
+    for number in range(5):
+        world.order("edit", text=f"- R1: way {number}")
+    assert versions.read(world.job, "spec", 5)["text"] == "- R1: way 3\n"
+    with pytest.raises(Usage, match="no version 1"):
+        versions.read(world.job, "spec", 1)

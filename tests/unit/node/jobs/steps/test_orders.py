@@ -74,3 +74,29 @@ def test_words_for_a_lead_that_has_no_money_are_given_up_once():
     world.agents["a"] = lambda call: Reply(cost_usd=2)
     world.run().order("say", text="Go on.")
     assert "budget" in world.json()["reply"]
+
+
+def two(*owns: str) -> World:
+    """Make a job whose step ``b`` is merged while ``a`` still has its first turn."""
+    world = World(Plan(steps=(StepPlan("a", "Write a."), StepPlan("b", "Write b."))))
+    world.agents["a"] = lambda call: Reply(files=dict.fromkeys(owns, f"a{call.number}"))
+    return world.run(but=lambda action: action.id.startswith("job/a/"))
+
+
+def test_a_paused_step_keeps_its_result_back_until_it_is_resumed():
+    world = two("a.txt").order("pause", "a").run()
+    assert (world.job.state, "a.txt" in world.tree, world.of("inspect", "a")) == ("held", False, [])
+    assert (world.order("resume").run().job.state, world.tree["a.txt"]) == ("ready", "a0")
+
+
+def test_the_conflict_of_a_refresh_goes_to_the_writer_with_the_newest_work():
+    world = two("b.txt").order("refresh", "a").run()
+    again = world.calls[-1]
+    assert ("Resolve the merge conflicts" in again.prompt, "by b" in again.tree["b.txt"]) == (True, True)
+    assert (world.job.state, world.tree["b.txt"], len(world.of("refresh")), world.job.steps["a"].attempt) == ("ready", "a1", 1, 1)
+
+
+def test_finish_drops_a_step_that_stops_and_the_job_is_ready():
+    world = two("a.txt").order("finish")
+    world.agents["a"] = lambda call: Reply(letters={"done.json": {"blocked": "question", "text": "why?"}})
+    assert (world.run().job.state, world.states, world.asks) == ("ready", {"a": "cancelled", "b": "done"}, [])
