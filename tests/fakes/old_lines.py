@@ -127,6 +127,8 @@ WITH_JOBS = {
     'claudectl --decompose "Add auth, write tests"': "job start --plan-only 'Add auth, write tests'",
     "anthrex run prs ID": "job prs ID",
     "anthrex run deliver ID": "job deliver ID",
+    "anthrex run watch ID --on": "job watch ID",
+    "anthrex run edit ID --submit": "job show ID",
     "anthrex run watch ID --off": "job watch ID --off",
     "claudectl supervisor pr ID": "job comment ID",
     'anthrex run start --goal "add a limit" --design full --delivery local --orchestrator codex:x --continue ID --trust-project': (

@@ -308,7 +308,7 @@ def test_a_run_is_rejected_retried_overridden_paused_finished_and_cancelled(user
 
     later = task("held", "HOLD held\\n", 'deps = ["asks", "doubted"]') + task("last", more='deps = ["held"]')
     file.write_text(f'goal = "g"\n{HEAD}[profile]\ncheck = "true"\n' + task("asks") + task("doubted") + later)
-    job = user.run(f"run start --plan {file}").out.strip()
+    job = fleet.home.run("anthrex", "run", "start", "--plan", file.name, "--dir", str(user.top), cwd=file.parent).out.strip()
     user.gate(job, "plan")
     assert (user.ask(f"run reject {job} --confirm {job}")["state"], fleet.prompts(WRITER)) == ("cancelled", [])
 
@@ -381,6 +381,8 @@ def test_terminals_d9_profile_models_and_lessons_are_imported_and_reviewed(user:
     assert [row["model"] for row in node.ask("models", cwd=user.top) if row["from"] == "profile"] == ["codex:gpt-6-sol"]
     user.run("profile edit env.MODE fast")
     user.run("profile edit source --unset")
+    user.run("profile edit delivery.remote upstream")
+    assert "remote" in user.run("run start --goal g --delivery pr", code=5).err
     user.run("profile edit check false --yes", code=1)
     assert profile().items() >= {"env": {"BUILD": "./out", "MODE": "fast"}, "source": [], "check": "test -f a.txt"}.items()
     user.run("profile edit env --unset")
@@ -423,6 +425,7 @@ def test_terminals_f5_the_daemon_starts_with_its_variables(user: User) -> None:
     started = user.run("daemon start", ANTHREX_GIT="off", ANTHREX_LOG="debug")
     try:
         assert "up -d --no-git --log-level debug" in started.err
+        assert "runs already" in user.run("daemon start").err
         terminal = user.run("new --runtime shell").out.strip()
         assert until("it is listed", lambda: row_of(node, terminal))["git"] is None
     finally:

@@ -236,7 +236,8 @@ def test_terminals_b20_a_closed_pull_request_pauses_those_above(scene):
     scene.stage(1, state="skipped", inbox=None)
     assert scene.branches() == ["main"]
     scene.fleet.wait(scene.job, "ready")
-    scene.home.run("anthrex", "run", "deliver", scene.job)
+    scene.home.run("anthrex", "run", "deliver", scene.job, "--stage", "9", code=5)
+    scene.home.run("anthrex", "run", "deliver", scene.job, "--stage", "1")
     scene.answer(1, "push")
     scene.stage(2, inbox=...)
     scene.server.set_state(scene.name, 1, "closed")

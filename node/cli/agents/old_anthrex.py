@@ -24,6 +24,13 @@ def _daemon(rest: list[str], values: dict[str, str], console: Console) -> list[s
     return rest + (prepare_start(console) if HELP_FLAGS.isdisjoint(rest) and lock_holder(console.home) is None else [])
 
 
+def _in_background(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    if not rest and not console.as_json and lock_holder(console.home) is not None:
+        console.note("the node runs already, with the variables of its own start")
+        raise SystemExit(0)
+    return _daemon(rest, values, console)
+
+
 def with_daemon(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Start the node if none runs, with the settings of anthrex's variables, unless only the help is wanted."""
     if HELP_FLAGS.isdisjoint(rest) and lock_holder(console.home) is None:
@@ -59,10 +66,23 @@ def _approve(rest: list[str], values: dict[str, str], console: Console) -> list[
     return [*rest, "--digest", job["gate"]["digest"]]
 
 
+def with_stage(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
+    """Check ``--stage``: stages are merged in order, so the delivery of all that is merged includes one that has merged work."""
+    if "--stage" in values and rest and HELP_FLAGS.isdisjoint(rest):
+        job: Any = call(console.home, "job.show", {"job": rest[0]})
+        if not any(step["state"] == "done" and str(step["plan_stage"]) == values["--stage"] for step in job["steps"]):
+            raise Refused(f"no step of stage {values['--stage'][:20]} is merged", reason="state", hint=f"hivemesh job show {job['job'][:12]}")
+    return rest
+
+
 def _edit(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    if "--file" not in values and HELP_FLAGS.isdisjoint(rest):
-        raise Usage("anthrex run edit needs --file; a plan comes to its gate by itself", hint="hivemesh job show JOB")
-    return [*rest, *values.values()]
+    words = [word for word in rest if word != "--submit"]
+    if "--file" in values or not HELP_FLAGS.isdisjoint(rest):
+        return ["change", *words, *values.values()]
+    if words == rest:
+        raise Usage("anthrex run edit needs --file or --submit")
+    console.note("a plan comes to its gate by itself, as soon as it is whole")
+    return ["show", *words]
 
 
 def _message(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
@@ -121,13 +141,13 @@ ANTHREX_ROWS: Mapping[str, Row] = {
     "attach": Row(SCREEN, finish=with_daemon),
     "new": Row("new", {"--runtime": "--agent {}"}, with_daemon),
     "daemon start --foreground": Row("up", finish=_daemon),
-    "daemon start": Row("up -d", finish=_daemon),
+    "daemon start": Row("up -d", finish=_in_background),
     "run approve": Row("job approve", {"--version": None}, _approve),
     "run changes": _without_effect("job changes", dict.fromkeys(("--review", "--no-review"), "a specification is always read again"), _NOTE, _values_last),
     **{f"run {word}": Row(f"job {word}", _NOTE, _values_last) for word in ("rethink", "back")},
     "run show": Row("job show", {"--doc": "--document {}"}),
     "run edit-doc": Row("job edit", {"--file": None, "--gate": None}, _values_last),
-    "run edit": _without_effect("job change", {"--submit": "a plan comes to its gate by itself"}, {"--file": None}, _edit),
+    "run edit": Row("job", {"--file": None, "--submit": "--submit"}, _edit),
     "run message": Row("job", {"--kind": None}, _message),
     "run iterate": Row("job more", {"--design": None}, _iterate),
     "run resume": _without_effect("job resume", {"--rebaseline": "a branch that moved stops no job, and accept merges with it"}),

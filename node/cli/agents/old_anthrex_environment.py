@@ -37,6 +37,10 @@ def _linked_home(socket: str) -> str:
 
 def choose_home(console: Console) -> None:
     """Have a command line go to the node that the variables name, unless ``--home`` names one."""
+    # Before `--dir` changes the current folder.
+    with suppress(FileNotFoundError):
+        if paths := {name: os.path.abspath(path) for name in ("ANTHREX_SOCKET", "ANTHREX_DATA_DIR", "ANTHREX_CONFIG") if (path := console.environ.get(name))}:
+            console.environ = {**console.environ, **paths}
     if (home := own_home(console)) and not console.use_home(home):
         console.warn("warning: with --home, ANTHREX_SOCKET and ANTHREX_DATA_DIR have no effect")
 

@@ -64,6 +64,7 @@ def _common_to_anthrex(old: list[str], console: Console) -> list[str]:
     rest = [*old[:at], *old[at + 2 :]]
     if rest[:1] == ["new"]:
         return [*rest, *old[at : at + 2]]
+    rest = [os.path.abspath(word) if before in ("--plan", "--file") and word != "-" else word for before, word in zip(["", *rest], rest, strict=False)]
     _change_folder("--dir", old[at + 1], console)
     return rest
 
@@ -99,7 +100,7 @@ _OWN_TOO = ("ls", "tree")
 """Commands of anthrex that also work directly behind ``hivemesh``."""
 _GROUPS = ("relay", "supervisor", "run", "profile", "coord", "bus", "bus role", "hive", "daemon", "lessons", "hold")
 """Words that need a further one; alone they show the help."""
-_WITHOUT_COMMAND = {"run message": "job say, or job pause", "relay interrupt": "cancel, or say", "man": "help cli", "hive import": "hive import, or import claudectl", "-V": "--version", "--brain-stats": "stats, or gate decisions", "hive consent": "hive share, or hive hide", "hive accept-mode": "(always manual)", "--clean": "(names a setting of Claude Code)"}
+_WITHOUT_COMMAND = {"run edit": "job change", "run message": "job say, or job pause", "relay interrupt": "cancel, or say", "man": "help cli", "hive import": "hive import, or import claudectl", "-V": "--version", "--brain-stats": "stats, or gate decisions", "hive consent": "hive share, or hive hide", "hive accept-mode": "(always manual)", "--clean": "(names a setting of Claude Code)"}
 _GRANT: Mapping[str, Option] = {"--project": "{}", "--scopes": lambda value: ["--scope", value.replace("project.", "")]}
 TABLE: Mapping[str, Mapping[str, Row]] = {
     "claudectl": {

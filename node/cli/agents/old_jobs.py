@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from mesh.base.errors import Usage
-from node.cli.agents.old_anthrex import with_daemon
+from node.cli.agents.old_anthrex import with_daemon, with_stage
 from node.cli.agents.old_anthrex_environment import config_settings
 from node.cli.agents.old_row import Option, Row, with_node
 from node.cli.console import Console
@@ -85,5 +85,7 @@ ANTHREX_JOBS: Mapping[str, Row] = {
     "run status": Row("job", {own: own for own in ("--log", "--all", "--here", "--state")}, _status),
     **{f"run {word}": Row(f"job {word}") for word in ("retry", "override", "cancel", "accept", "stats")},
     **{f"run {word}": Row(f"job {word}", {"--confirm": None}, _confirmed) for word in ("reject", "discard")},
-    **{f"run {word}": Row(f"job {word}") for word in ("prs", "deliver", "watch")},
+    "run prs": Row("job prs"),
+    "run deliver": Row("job deliver", {"--stage": None}, with_stage),
+    "run watch": Row("job watch", {"--on": ""}),
 }

@@ -161,6 +161,7 @@ class Stacks:
             raise Refused("pull requests need a branch to go into, and none is checked out", reason="no_branch", hint="git switch BRANCH")
         stated = dict(await read_config(self._context.own_git, top, r"^branch\..*\.(remote|merge)$"))
         remote, into = stated.get(f"branch.{branch}.remote", "origin"), stated.get(f"branch.{branch}.merge", branch).removeprefix("refs/heads/")
+        remote = (await self._jobs.ports.profiles.for_task_file(top, {})).remote or remote
         return await RemoteGit(self._context.environment).locate(top, remote, into, self._settings())
 
     async def _checked_site(self, top: Path, branch: str, commit: str) -> Site:

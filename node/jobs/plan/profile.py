@@ -30,6 +30,7 @@ class Profile(Struct, frozen=True, omit_defaults=True):
         affected: Reads changed paths, and prints the command that tests them.
         hub: Patterns of files on which much depends.
         deliver: ``local``, or ``pr`` for pull requests.
+        remote: The git remote of those; empty for that of the branch.
         env: Variables of all commands.
         ok_on: Platforms on which the check was proved, or ids of machines where those of a platform differ; empty for all.
         models: Rows by role: ``lead``, ``writer.small``, ``writer.medium``, ``writer.hard``, ``reviewer``, ``helper``, ``brainstorm``.
@@ -44,6 +45,7 @@ class Profile(Struct, frozen=True, omit_defaults=True):
     hub: tuple[str, ...] = ()
     generated: tuple[str, ...] = ()
     deliver: str = "local"
+    remote: str = ""
     env: dict[str, str] = {}
     ok_on: tuple[str, ...] = ()
     models: dict[str, ModelRow] = {}

@@ -27,7 +27,7 @@ LETTER_BYTES_MAX = 64 << 10
 class Key(NamedTuple):
     """The definition of one key."""
 
-    kind: Literal["command", "text", "patterns", "variables", "delivery"]
+    kind: Literal["command", "text", "patterns", "variables", "delivery", "remote"]
     about: str
 
 
@@ -41,9 +41,10 @@ KEYS = {
     "hub": Key("patterns", "Files on which much depends; their steps run alone."),
     "generated": Key("patterns", "Files that tools write."),
     "deliver": Key("delivery", "The way in which work arrives: local, in your branch, or pr, as pull requests."),
+    "remote": Key("remote", "The git remote that gets the pull requests; empty for that of the branch."),
     "env": Key("variables", "Variables of these commands; not for secrets."),
 }
-_OTHER_NAMES = {"single_test": "test_one", "delivery": "deliver", "delivery.mode": "deliver"}
+_OTHER_NAMES = {"single_test": "test_one", "delivery": "deliver", "delivery.mode": "deliver", "delivery.remote": "remote"}
 _OF_AGENTS = ("check", "test_one", "test_passed", "source", "protected", "hub", "generated")
 
 
@@ -103,6 +104,8 @@ def check_value(key: str, raw: object) -> Any:
     text = _line(key, raw).strip()
     if kind == "delivery" and (text := text or "local") not in ("local", "pr"):
         raise Usage("deliver must be local or pr")
+    if kind == "remote" and not re.fullmatch(r"(\w[\w./-]{0,99})?", text, re.ASCII):
+        raise Usage("remote must be the name of a git remote, such as origin")
     if key == "test_one" and text and "{test}" not in text:
         raise Usage("test_one must contain {test}, where the name of the test goes", hint='as in "pytest -q {test}"')
     return text

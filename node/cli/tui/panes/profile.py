@@ -21,7 +21,7 @@ _ADVANCED = "Advanced"
 _GROUPS = {
     "How work is checked": {"check": "Full check", "test_one": "One test"},
     "Your repository": {"source": "Source code", "protected": "Protected"},
-    "Delivery": {"deliver": "Accepted work"},
+    "Delivery": {"deliver": "Accepted work", "remote": "Remote"},
     _ADVANCED: {"test_passed": "Sign of a pass", "affected": "Affected tests", "hub": "Central files", "generated": "Generated", "env": "Variables"},
 }
 

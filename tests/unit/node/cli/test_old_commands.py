@@ -98,7 +98,7 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
         ("claudectl --policy drop", "invalid choice"),
         ("anthrex", "needs a terminal"),
         ("anthrex run message a --kind shout t1 SECRET", "info, change, stop_and_wait"),
-        ("anthrex run edit a --submit", "needs --file"),
+        ("anthrex run edit a", "needs --file"),
         ("anthrex run discard a --confirm SECRET", "another run"),
         ("anthrex new --runtime", "needs a value"),
         ("anthrex new --colour red", "--colour of anthrex has no counterpart"),
