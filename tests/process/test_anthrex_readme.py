@@ -382,7 +382,7 @@ def test_terminals_d9_profile_models_and_lessons_are_imported_and_reviewed(user:
     user.run("profile edit env.MODE fast")
     user.run("profile edit source --unset")
     user.run("profile edit delivery.remote upstream")
-    assert "remote" in user.run("run start --goal g --delivery pr", code=5).err
+    assert "no remote upstream" in user.run("run start --goal g --delivery pr", code=5).err
     user.run("profile edit check false --yes", code=1)
     assert profile().items() >= {"env": {"BUILD": "./out", "MODE": "fast"}, "source": [], "check": "test -f a.txt"}.items()
     user.run("profile edit env --unset")

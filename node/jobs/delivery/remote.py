@@ -62,7 +62,7 @@ class RemoteGit(Git):
         try:
             fetched, pushed = [os.fsdecode(await self.run(["remote", "get-url", *more, "--", remote], cwd=top)).splitlines() for more in ((), ("--push", "--all"))]
         except GitFailed:
-            raise Refused("this branch has no remote to open pull requests on", reason="no_forge", hint="git remote add origin URL") from None
+            raise Refused(f"there is no remote {one_line(remote, 100)} to open pull requests on", reason="no_forge", hint="git remote add NAME URL") from None
         found = parse_remote_untrusted(source := "\n".join(fetched), settings)
         if len(pushed) != 1 or str(parse_remote_untrusted(pushed[0], settings)).lower() != str(found).lower():
             raise Refused(f"{remote} pushes to another repository than it fetches from", reason="fork", hint="stacked pull requests need their branches in the repository itself")

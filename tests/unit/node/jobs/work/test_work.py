@@ -63,6 +63,17 @@ async def test_terminals_b31_a_command_runs_once_on_this_machine_and_sees_no_tok
 
 
 @soak
+async def test_only_an_agreed_check_gets_a_variable_and_only_that_of_its_own_machine(tmp_path: Path):
+    async with open_site(tmp_path, 2) as site:
+        for number, value in enumerate(("of the laptop", "of the mini")):
+            site.set(number, env=("NPM_TOKEN",))
+            site.tasks[number].context.environment["NPM_TOKEN"] = value
+        line, there = 'echo "<$NPM_TOKEN|${#NPM_TOKEN}>"', Placement(on="mini")
+        tails = [(await site.run(site.command(line, placement=there, **more))).tail for more in ({"is_check": True}, {"is_check": True, "is_unproved": True}, {})]
+        assert tails == [f"<***|{len('of the mini')}>\n", "<|0>\n", "<|0>\n"]
+
+
+@soak
 async def test_a_check_whose_program_the_sandbox_hides_says_how_to_show_it(tmp_path: Path):
     async with open_site(tmp_path) as site:
         tool = tmp_path / "laptop-bin/mytool"
