@@ -22,7 +22,7 @@ from node.system.open_at import open_file, open_inner, read_file
 from node.system.remove import remove_parts
 from node.tasks.cluster.batch import CANCEL, EXPOSED, SIGNALLED, touch
 from node.tasks.cluster.engine import EngineJob
-from node.tasks.cluster.gateway import Gateway, hidden_paths, queued_id, record_id
+from node.tasks.cluster.gateway import GATHER_S, GATHER_STEPS_S, Gateway, hidden_paths, queued_id, record_id
 from node.tasks.cluster.spool import SPOOL
 from node.tasks.cluster.ticket import (
     UNFINISHED,
@@ -246,7 +246,7 @@ class Follower:
     async def _submit(self, ticket: Ticket) -> Ending | None:
         limit_s = self._task.caps.limit_s(self._task.spec.timeout_s, self._context.settings.timeout_s)
         try:
-            await self._gateway.submit(self._folder, self._at, int(limit_s) + SPARE_S)
+            await self._gateway.submit(self._folder, self._at, int(limit_s) + SPARE_S, GATHER_S if self._task.spec.step is None else GATHER_STEPS_S)
         except Refused as refused:
             ticket = self._look()[1] or ticket
             return Ending("unstarted", f"{self._name} did not take the task: {refused.message}") if revoke(self._at, ticket.key) else None

@@ -17,8 +17,10 @@ from node.tasks.cluster.ticket import find_ticket, job_command, names_in, reissu
 from node.tasks.state.clusters import Cluster
 from node.tasks.state.context import TaskContext
 
-GATHER_S = 0.3
-"""Time for which a submission waits for further tasks."""
+GATHER_S, GATHER_STEPS_S = 0.3, 3.0
+"""Time for which a submission waits for a further task; longer for a job's steps, which arrive one after the other, each with its tree."""
+GATHER_S_MAX = 15.0
+"""Longest wait of a submission while tasks keep arriving; later ones go into the next."""
 ARRAY_MAX = 100
 """Tasks in one array; further ones go into the next."""
 REST_S = 15.0
@@ -73,11 +75,11 @@ class Gateway:
         self._requests: list[_Request] = []
         self._submitting, self._listing = trio.Lock(), trio.Lock()
         self._jobs: dict[JobKey, EngineJob] | str = {}
-        self._listed_s = -math.inf
+        self._listed_s = self._gathered_s = -math.inf
         self._array_max = ARRAY_MAX
         self._rest = -math.inf, ""
 
-    async def submit(self, folder: Path, at: int, limit_s: int) -> None:
+    async def submit(self, folder: Path, at: int, limit_s: int, gather_s: float = GATHER_S) -> None:
         """Queue a job for the ticket in a folder, and record its id there; nothing if the ticket was taken or revoked.
 
         Without a recorded id there may be a job all the same. Submitting again is safe, since that takes the ticket from it.
@@ -87,12 +89,16 @@ class Gateway:
         """
         request = _Request(folder, at, limit_s)
         self._requests.append(request)
+        self._gathered_s = max(self._gathered_s, trio.current_time() + gather_s)
         try:
             async with self._submitting:
                 while not request.is_done:
                     if trio.current_time() < self._rest[0]:
                         raise Unreachable(self._rest[1])
-                    await trio.sleep(GATHER_S)
+                    with trio.move_on_after(GATHER_S_MAX):
+                        await trio.sleep(GATHER_S)
+                        while trio.current_time() < self._gathered_s:  # noqa: ASYNC110 - each arrival moves the end
+                            await trio.sleep_until(self._gathered_s)
                     others = [one for one in self._requests if one is not request and not one.is_done and one.limit_s == limit_s]
                     await self._submit([request, *others][: self._array_max], limit_s)
         finally:

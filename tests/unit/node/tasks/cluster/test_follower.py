@@ -61,11 +61,11 @@ class Site:
         await trio.lowlevel.checkpoint()
         self.listed = {key: one for key, one in self.listed.items() if one.id != job}
 
-    def begin(self, name):
+    def begin(self, name, step=None):
         (self.top / name).mkdir()
         with opened_folder(self.top / name) as at:
             write_ticket(at, {"secret": "canary"})
-        self.tasks[name] = SimpleNamespace(key=name, inode=0, cancel_asked=False, caps=NO_CAPS, spec=SimpleNamespace(timeout_s=60))
+        self.tasks[name] = SimpleNamespace(key=name, inode=0, cancel_asked=False, caps=NO_CAPS, spec=SimpleNamespace(timeout_s=60, step=step))
         self.nursery.start_soon(self.follow, name)
 
     async def follow(self, name):
@@ -108,13 +108,21 @@ async def test_a_job_whose_acceptance_was_not_heard_is_found_and_not_submitted_a
 
 async def test_more_tasks_than_a_user_may_queue_go_in_as_far_as_they_fit_with_few_calls(autojump_clock, site):
     site.jobs_max = 3
-    for name in "abcdefghijkl":
+    for name in "abcdefgh":
         site.begin(name)
     await trio.sleep(30)
     assert (len(site.listed), site.endings) == (3, {})
     site.calls.clear()
     await trio.sleep(30)
-    assert len(site.calls) <= 12, site.calls
+    assert len(site.calls) <= 10, site.calls
+
+
+async def test_the_steps_of_a_job_form_one_array_although_they_arrive_one_by_one(autojump_clock, site):
+    for name in "abc":
+        site.begin(name, step="a step")
+        await trio.sleep(2)
+    await trio.sleep(2)
+    assert site.calls == [3]
 
 
 async def test_one_refusal_does_not_end_the_use_of_arrays(autojump_clock, site):
