@@ -9,6 +9,7 @@ import trio
 from mesh.base.errors import Unreachable
 from mesh.base.names import NodeId
 from mesh.base.ports import Channel, Channels, Incoming
+from node.messages.tasks import PURPOSE_INPUT
 
 MESSAGES_MAX = 4
 """Messages on their way in each direction; the sender of a further one waits."""
@@ -54,11 +55,13 @@ class Loopback:
 
     Attributes:
         own: The channels that this machine opens to itself.
+        own_input: Those among them with the input of a task in one of its clusters.
     """
 
     def __init__(self, channels: Channels, me: NodeId) -> None:
         self._channels, self._me = channels, me
         self._opened, self.own = trio.open_memory_channel[Incoming](INCOMING_MAX)
+        self._opened_input, self.own_input = trio.open_memory_channel[Incoming](INCOMING_MAX)
 
     async def open_channel(self, node: NodeId, purpose: int, request: bytes, *, bulk: bool = False) -> Channel:
         """Open a channel to any machine; see :meth:`mesh.base.ports.Channels.open_channel`."""
@@ -66,7 +69,7 @@ class Loopback:
             return await self._channels.open_channel(node, purpose, request, bulk=bulk)
         there, back = trio.open_memory_channel[bytes](MESSAGES_MAX), trio.open_memory_channel[bytes](MESSAGES_MAX)
         reasons: list[str] = []
-        await self._opened.send(Incoming(_End(node, back[0], there[1], reasons), purpose, request))
+        await (self._opened_input if purpose == PURPOSE_INPUT else self._opened).send(Incoming(_End(node, back[0], there[1], reasons), purpose, request))
         return _End(node, there[0], back[1], reasons)
 
     def look_for(self, node: NodeId) -> None:

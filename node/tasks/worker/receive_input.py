@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 import os
+from collections.abc import AsyncIterable
 
 import trio
 
@@ -57,6 +58,10 @@ class InputReceiver:
     async def run(self) -> None:
         """Serve channels until cancelled; the commands keep waiting for the rest of their input then."""
         await serve_channels(self._incoming, self._context.directory, self._serve, CHANNELS_MAX)
+
+    async def run_own(self, channels: AsyncIterable[Incoming]) -> None:
+        """Serve the channels that this machine opens to itself, until cancelled."""
+        await serve_channels(channels, self._context.directory, self._serve, CHANNELS_MAX)
 
     async def _serve(self, incoming: Incoming) -> None:
         try:
