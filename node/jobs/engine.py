@@ -284,5 +284,5 @@ def _state_at_rest(job: Job) -> tuple[JobState, str]:
         return ("held", job.held) if job.held else ("running", "")
     if stuck := [name for name, one in job.steps.items() if one.state not in STEP_ENDED]:
         return "failed", f"these steps wait for steps that cannot come: {listed(stuck)}"
-    lost = [name for name, one in job.steps.items() if one.state in ("failed", "cancelled") and not one.is_replaced]
+    lost = [name for name, one in job.steps.items() if one.state in ("failed", "cancelled") and not (one.is_replaced or one.is_documents)]
     return ("failed", f"not done: {listed(lost)}") if lost else ("ready", "")

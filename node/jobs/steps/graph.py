@@ -114,7 +114,7 @@ def cancel_step(turn: Turn, step: Step, reason: str, *, is_replaced: bool = Fals
     """Cancel a step that is not merged; again is no error."""
     if is_landed(turn.job, step):
         return
-    step.is_replaced |= is_replaced or step.is_documents
+    step.is_replaced |= is_replaced
     step.is_paused = False
     if step.state == "cancelled":
         return

@@ -9,6 +9,7 @@ import pytest
 from mesh.base.db import Database
 from mesh.base.errors import OurFault, Refused
 from node.cli.entry import command_parser
+from node.config.settings import parse_setting
 from node.home.paths import Home, find_home
 from node.update import databases
 from node.update.attempt import LAST, Attempt, read_attempt, short_reason, update_path, write_attempt
@@ -46,6 +47,9 @@ def test_a_restart_keeps_every_option_of_up() -> None:
     assert (found["name"], found["listen"], found["api"]) == ("-a b", [":1", ":2"], "off")
     assert [name for name, value in found.items() if not value] == ["detach", "api_token_file"], "the token goes by a file"
     assert up_options({}) == []
+    others = {"tasks.env": ["A", "B"], "bell.done": True, "git.enabled": True, "jobs.parallel": 3, "jobs.docs_dir": ""}
+    pairs = (pair.split("=", 1) for pair in parser.parse_args(up_options(others)).set)
+    assert {key: parse_setting(key, text) for key, text in pairs} == others
 
 
 def test_only_migrated_databases_go_back(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,7 +9,7 @@ import pytest
 from node.jobs.line.pinned import find_pinned
 from node.jobs.line.weakened import find_weakened
 from node.jobs.plan.protected import PROTECTED
-from node.jobs.state.actions import Inspect
+from node.jobs.state.actions import Inspect, Merge
 from tests.fakes.job_lines import JobLine
 from tests.fakes.trees import git, make_repository
 
@@ -92,3 +92,7 @@ async def test_red_is_one_of_the_steps_own_commits(tmp_path):
     assert (found.changed, found.weakened) == (("caf\\xe9", "test_a.py"), ("test_a.py: tests removed: test_a",))
     git(top, "gc", "-q", "--prune=now")
     git(top, "cat-file", "-e", red)
+    newest = job.result({"other.py": "x"})
+    refreshed = await job.line.perform(Merge(id="m", onto=newest, old=job.end, new=new, message="m", keeps_commits=True))
+    again = await job.line.perform(Inspect(id="i", old=newest, new=refreshed.commit, red=red))
+    assert (again.red, again.changed) == (red, found.changed)
