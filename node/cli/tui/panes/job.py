@@ -57,7 +57,8 @@ class JobPane(ListPane):
         *ListPane.DETAIL_KEYS, ("Enter", "watch the step's worker"), ("b", "the step's brief"), ("p", "the plan"), ("d", "the changes"),
         (".", "all actions"), ("a c x", "at a gate: approve, ask for changes, reject"), ("e", "at a gate: edit the plan"),
         ("B R", "at a gate: go back, think again"), ("i", "answer in the inbox"), ("s", "say something to the lead or the step"),
-        ("r o u", "retry, override, resume"), ("A m", "accept, ask for more"), ("X D", "cancel, discard"), ("q Esc", "back"),
+        ("r o u", "retry, override, resume"), ("z U", "pause; merge the newest work into the step"), ("F N", "finish; have a lead plan the rest"),
+        ("A m", "accept, ask for more"), ("X D", "cancel, discard"), ("q Esc", "back"),
     )  # fmt: skip
     DEFAULT_CSS = "JobPane > .list { max-height: 40%; }"
 

@@ -23,6 +23,7 @@ NAME_COLUMNS = 16
 ACTION_KEYS = {
     "approve": "a", "changes": "c", "reject": "x", "back": "B", "rethink": "R", "say": "s", "more": "m", "accept": "A",
     "retry": "r", "override": "o", "resume": "u", "cancel": "X", "discard": "D",
+    "pause": "z", "refresh": "U", "finish": "F", "promote": "N",
 }  # fmt: skip
 _GLYPHS = {
     "waiting": ("○", DIM), "ready": ("○", DIM), "running": ("●", GREEN), "checking": ("◐", GREEN), "needs_human": ("◆", RED),

@@ -43,7 +43,7 @@ def test_a_reason_has_no_password_of_an_index_and_fits_a_message() -> None:
 def test_a_restart_keeps_every_option_of_up() -> None:
     parser = command_parser("up")
     given = {"name": "-a b", "listen": [":1", ":2"], "advertise": ["a:3"], "runs": "mine", "api.listen": "off", "discovery": False}
-    found = vars(parser.parse_args(up_options(given | {"git.enabled": False, "log.level": "debug"})))
+    found = vars(parser.parse_args(up_options(given | {"git.enabled": False, "log.level": "debug", "relay": False})))
     assert (found["name"], found["listen"], found["api"]) == ("-a b", [":1", ":2"], "off")
     assert [name for name, value in found.items() if not value] == ["detach", "api_token_file"], "the token goes by a file"
     assert up_options({}) == []
