@@ -24,7 +24,7 @@ import trio
 from hive.knowledge import store as hive_store
 from hive.knowledge.curator import FIRST_SYNC_S, Curator, Keeping, open_curator
 from hive.redaction.redact import redact
-from mesh.base.clock import Now, read_clock, version_ms
+from mesh.base.clock import read_clock, version_ms
 from mesh.base.db import Database
 from mesh.base.errors import PortTaken
 from mesh.base.names import NodeId, base32, clean_name
@@ -35,7 +35,7 @@ from mesh.link.link import Link
 from mesh.link.listener import ListenerHandlers, open_listeners, run_listener
 from mesh.overlay.overlay import HeldLink, Overlay
 from mesh.overlay.presence_publisher import LocalPresence
-from mesh.records.clone_proof import boot_start_ms, make_boot
+from mesh.records.clone_proof import make_boot
 from mesh.records.kinds import SESSION, WAITING
 from mesh.records.sealing import AddressedSealer, FleetSealer
 from mesh.replica import store
@@ -90,7 +90,7 @@ from node.daemon.databases import open_kept, open_rebuilt
 from node.daemon.index_updates import IndexUpdates
 from node.daemon.last_look import LastLook
 from node.daemon.reachability import Reachability
-from node.daemon.restore import RestoreRecovery
+from node.daemon.restore import RestoreRecovery, latest_signed
 from node.daemon.restore_mark import RestoreMarkFile
 from node.home.lock import choose_control_address
 from node.home.paths import Home
@@ -368,7 +368,7 @@ async def open_node(
             nursery.start_soon(reach.run_look, overlay.network_changed)
             nursery.start_soon(_run_ending, ending, over)
             access = AccessHandlers(replica, stores.grants, sealer, home, pairing.open)
-            recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(_signed_until, replica, boot, started), partial(_resume, access, base.shares, base.on_resume))
+            recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(latest_signed, replica, boot, started), partial(_resume, access, base.shares, base.on_resume))
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
             indexes = IndexUpdates(home.index_dir)
@@ -429,12 +429,6 @@ async def _resume(access: AccessHandlers, shares: ShareTable, others: Sequence[C
 
 def _joined(sources: Sequence[Callable[[], Sequence[str]]]) -> Callable[[], tuple[str, ...]]:
     return lambda: tuple(text for source in sources for text in source())
-
-
-def _signed_until(replica: Replica, boot: bytes, started: Now) -> int:
-    """Return the latest time, as a record version, that anything signed since this start can contain."""
-    lived_ms = int(1000 * (read_clock().steady_s - started.steady_s)) + 1
-    return max(replica.newest, (boot_start_ms(boot) + lived_ms) << 16)
 
 
 def _load(tasks_db: Database, live: LiveSettings) -> tuple[int, int]:

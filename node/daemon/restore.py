@@ -13,10 +13,12 @@ from dataclasses import dataclass
 
 import trio
 
+from mesh.base.clock import Now, read_clock
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from mesh.link.ticks import next_tick
 from mesh.overlay.overlay import HeldLink
+from mesh.records.clone_proof import boot_start_ms
 from mesh.replica.replica import Replica
 from node.control.call import Call
 from node.daemon.restore_mark import ACCEPT_HINT, RestoreMarkFile
@@ -28,6 +30,12 @@ LOOK_S = 1.0
 """Seconds between two checks whether a suspended node has been synchronised."""
 
 log = logging.getLogger(__name__)
+
+
+def latest_signed(replica: Replica, boot: bytes, started: Now) -> int:
+    """Return the latest time, as a record version, that anything signed since this start can contain."""
+    lived_ms = int(1000 * (read_clock().steady_s - started.steady_s)) + 1
+    return max(replica.newest, (boot_start_ms(boot) + lived_ms) << 16)
 
 
 @dataclass(frozen=True, slots=True)
