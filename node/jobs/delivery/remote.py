@@ -23,8 +23,6 @@ _CONFIG = {
     "maintenance.auto": "false",
     "push.gpgSign": "false",
     "push.pushOption": "",
-    "http.lowSpeedLimit": "1",
-    "http.lowSpeedTime": "30",
 }
 _VARIABLES = {"LC_ALL": "C", "GIT_ALLOW_PROTOCOL": "http:https:ssh", "GIT_TERMINAL_PROMPT": "0", "GIT_ASKPASS": "", "SSH_ASKPASS_REQUIRE": "never", "GIT_NO_REPLACE_OBJECTS": "1"}
 _STEERING = re.compile(
