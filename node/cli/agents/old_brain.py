@@ -140,7 +140,7 @@ def _garden(rest: list[str], values: dict[str, str], console: Console) -> list[s
     return [word for word in rest if word != "--apply"] if "--apply" in rest else ["--dry-run", *rest]
 
 
-_FILTERS = {name: f"{name} {{}}" for name in ("--project", "--since", "--session", "--pid")}
+_FILTERS = {name: f"{name} {{}}" for name in ("--project", "--since", "--session", "--pid", "--by")} | {flag: flag for flag in HELP_FLAGS}
 _OUTCOMES = Row("", needless="the hooks of hivemesh init record each call and its outcome by themselves")
 CLAUDECTL_BRAIN: Mapping[str, Row] = {
     "--brain-eval": Row("gate drill", _BRAIN),

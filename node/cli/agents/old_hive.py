@@ -79,6 +79,7 @@ def _import(rest: list[str], values: dict[str, str], console: Console) -> list[s
     return ["import", "claudectl", *rest] if is_old else ["hive", "import", *rest]
 
 
+_HELP = {flag: flag for flag in HELP_FLAGS}
 _OFFERED = {"--type": "skills and commands are listed together, and hooks are never offered", "--content-type": "skills and commands are listed together"}
 CLAUDECTL_HIVE: Mapping[str, Row] = {
     **{f"hive {word}": Row(f"hive {word}") for word in ("status", "distill", "curriculum", "export", "forget")},
@@ -91,8 +92,8 @@ CLAUDECTL_HIVE: Mapping[str, Row] = {
     **dict.fromkeys(("hive preview", "hive welcome", "hive convergence"), Row("hive preview")),
     "hive expose": Row("hive share", {"--all": "--global"}, _all_is_global),
     "hive hide": Row("hive hide", {"--all": "--global"}, _all_is_global),
-    "hive consent": Row("", {"--allow-peer": "--with {}", "--exclude-peer": "--from {}", "--clear": "--clear", "--expires-in": None, "--min-tier": None}, _consent),
-    "hive import": Row("", finish=_import),
+    "hive consent": Row("", {"--allow-peer": "--with {}", "--exclude-peer": "--from {}", "--clear": "--clear", "--expires-in": None, "--min-tier": None, **_HELP}, _consent),
+    "hive import": Row("", {"--dry-run": "--dry-run", **_HELP}, _import),
     **dict.fromkeys(("hive trust", "hive peers", "hive review"), Row("hive trust", {"--unfreeze": None}, _trust)),
     "hive experts": Row("hive trust", {"--limit": None}, _experts),
     **dict.fromkeys(("hive shared", "hive pending"), Row("skills list", {"--show-ignored": "", **dict.fromkeys(_OFFERED)}, ignoring(_OFFERED))),
