@@ -195,7 +195,7 @@ def test_terminals_b1_b23_a_goal_of_anthrex_is_planned_edited_approved_and_accep
     home = fleet.home
     home.run("anthrex", "profile", "edit", "check", "true", "--anyway", cwd=shop)
     fleet.on(PLANNER).play(letter("plan.toml", HEAD + task("one") + task("two")))
-    job = home.run("anthrex", "run", "start", "--goal", "greet", "--orchestrator", "claude:opus", cwd=shop).out.strip()
+    job = home.run("anthrex", "run", "start", "--goal", "greet", "--design", "off", "--orchestrator", "claude:opus", cwd=shop).out.strip()
     waiting = home.run("wait", job, code=5).err
     assert "in English" in waiting
     assert f"job approve {job[:12]}" in waiting
