@@ -244,11 +244,11 @@ def each_row(agent: str, path: str) -> Iterator[Row]:
         lines = io.BufferedReader(cast("io.RawIOBase", file), BLOCK_BYTES) if file else io.BytesIO()
         while left > 0 and (line := lines.readline(LINE_BYTES_MAX)):
             left -= len(line) * path.endswith(".zst")
-            if is_start and len(line) < LINE_BYTES_MAX:
+            for one in line.splitlines() if is_start and len(line) < LINE_BYTES_MAX else ():
                 try:
-                    yield from parse(line)
+                    yield from parse(one)
                 except BadLine:
-                    yield from _salvaged(parse, line)
+                    yield from _salvaged(parse, one)
             is_start = line.endswith(b"\n")
 
 

@@ -112,6 +112,8 @@ def test_long_broken_and_unfinished_lines_cost_only_themselves(tmp_path, monkeyp
         made.prompt(text)
     (tmp_path / "s.jsonl").write_bytes(b"\xff\0\n\n" + "\r\n".join(made.lines).encode() + b'\n{"type":"us')
     assert [row.text for row in reader.each_row("claude", str(tmp_path / "s.jsonl"))] == ["first", "last"]
+    (tmp_path / "s.jsonl").write_text("\r".join(line for line in made.lines if "xxx" not in line))
+    assert [row.text for row in reader.each_row("claude", str(tmp_path / "s.jsonl"))] == ["first", "last"]
     assert list(reader.each_row("claude", str(tmp_path / "gone.jsonl"))) == []
 
 
