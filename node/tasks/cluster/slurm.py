@@ -35,7 +35,7 @@ _TOO_LONG = "it asks for more time than is allowed; cancel it and give a shorter
 _ADVICE = {
     **dict.fromkeys(("PartitionTimeLimit", "QOSMaxWallDurationPerJobLimit", "AssocMaxWallDurationPerJobLimit"), _TOO_LONG),
     **dict.fromkeys(("PartitionConfig", "PartitionNodeLimit", "BadConstraints"), "the partition cannot give what the cluster's --option asks for"),
-    **dict.fromkeys(("JobHeldUser", "launch failed requeued held"), "it waits for scontrol release"),
+    **dict.fromkeys(("JobHeldUser", "launch failed requeued held", "job requeued in held state"), "it waits for scontrol release"),
 }
 """Explanations of the reasons for which a job would wait for ever."""
 _ROW = re.compile(rb"(\d{1,12}(?:_(\d{1,9}))?)\|([A-Z_]{1,32})\|(hivemesh-[0-9a-f]{16})\|(.*)")
