@@ -107,7 +107,7 @@ WITH_TERMINALS = {
     "anthrex daemon stop": "down --terminals",
     'claudectl --new --cwd ./backend --prompt "Add auth"': "new --agent claude --cwd ./backend --prompt 'Add auth'",
     "claudectl --resume ID --cwd ./backend": "new --agent claude --resume ID --cwd ./backend",
-    "claudectl": "tui",
+    "claudectl": "tui --keys claudectl",
 }
 """Lines that ``tests/process/test_old_terminal_lines.py`` runs in a repository, with their counterparts."""
 WITH_JOBS = {
@@ -250,7 +250,7 @@ TRANSLATED = {
     "claudectl hive import units.json": "hive import units.json",
     "claudectl hive forget ID": "hive forget ID",
     "claudectl hive trust ann 0.9": "hive trust ann high",
-    "claudectl --duration 5 --record demo.gif": "tui --record demo.gif --duration 5s",
+    "claudectl --duration 5 --record demo.gif": "tui --keys claudectl --record demo.gif --duration 5s",
     "claudectl --summary": "report --since 24h",
     "claudectl --history": "fleet --status ended",
     "claudectl --autopsy --session /x/ID.jsonl": "session show ID",

@@ -112,7 +112,7 @@ def test_agents_e16_claudectl_starts_and_resumes_a_session(user: User):
 def test_agents_e21_terminals_a2_the_bare_program_is_the_full_screen(user: User, line: str):
     if lock_holder(find_home(str(user.node.home), {})) is not None:
         user.node.run("down")
-    user.sees(line, "Ctrl-b", "\x02d")
+    user.sees(line, *(("Ctrl-]", "\x1dd") if line == "claudectl" else ("Ctrl-b", "\x02d")))
 
 
 @pytest.mark.soak
