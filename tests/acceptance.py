@@ -6,13 +6,16 @@
 from __future__ import annotations
 
 import re
+import textwrap
 import tomllib
-from collections import Counter
 from collections.abc import Mapping
+from itertools import groupby
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
 PROOFS = ("test", "stage", "impossible", "decided")
+WORDS = {"stage": "comes with stage", "impossible": "cannot be shown here:", "decided": "differs:"}
+SOURCES = {"agents": "claudectl", "claudectl": "claudectl", "terminals": "anthrex", "anthrex": "anthrex"}
 LIST = tomllib.loads((ROOT / "tests" / "acceptance.toml").read_text())
 
 
@@ -30,16 +33,31 @@ def fault(row: Mapping[str, object], closed_stage: int) -> str:
     return ""
 
 
+def row_lines(item: str, row: Mapping[str, object], wrong: str) -> list[str]:
+    """Format a row; a test stays on one line, so that it can be given to pytest."""
+    texts = [str(row.get("about")), *([f"WRONG: {wrong}"] if wrong else [f"{word} {row[proof]}" for proof, word in WORDS.items() if proof in row])]
+    lines = [line for text in texts for line in textwrap.wrap(text, 78)] + [str(row.get("test"))] * ("test" in row)
+    return [f"{'' if at else item:<21} {line}" for at, line in enumerate(lines)]
+
+
 def main() -> int:
-    """Print the list and its totals; returns 1 if a row is wrong."""
-    totals: Counter[str] = Counter()
-    for item, row in LIST["items"].items():
-        proofs = [proof for proof in PROOFS if proof in row]
-        wrong = fault(row, LIST["closed_stage"])
-        totals["wrong" if wrong else " and ".join(proofs)] += 1
-        print(f"{item:<18} {row.get('about')}\n{'':<18} {wrong or '; the rest: '.join(f'{proof} {row[proof]}' for proof in proofs)}")
-    print(", ".join(f"{proof}: {count}" for proof, count in totals.most_common()))
-    return int("wrong" in totals)
+    """Print the list by source, and which rows have a reason; returns 1 if a row is wrong."""
+    rows = LIST["items"]
+    faults = {item: fault(row, LIST["closed_stage"]) for item, row in rows.items()}
+    for source, items in groupby(rows, lambda item: SOURCES.get(item.split()[0])):
+        print(f"== What {source} promises" if source else "== Known faults of similar systems")
+        print("\n".join(line for item in items for line in row_lines(item, rows[item], faults[item])), end="\n\n")
+    differing = [item for item, row in rows.items() if row.keys() & WORDS.keys()]
+    groups = {
+        "have a test, and a reason for a difference": [item for item in differing if "test" in rows[item]],
+        "have only a reason": [item for item in differing if "test" not in rows[item]],
+        "are wrong": [item for item, wrong in faults.items() if wrong],
+    }
+    print(f"{len(rows) - len(differing)} of {len(rows)} rows have a test and need no reason.")
+    for what, named in groups.items():
+        if named:
+            print(textwrap.fill(f"{len(named)} {what}: {', '.join(named)}.", 100))
+    return int(any(faults.values()))
 
 
 if __name__ == "__main__":

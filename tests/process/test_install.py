@@ -178,6 +178,8 @@ INSTALL = {
     "editable": ("{python}", "-m", "pip", "install", "--editable", "{root}"),
     "uv tool": ("uv", "tool", "install", "{root}"),
     "pipx": ("pipx", "install", "{root}"),
+    "uv tool from git": ("uv", "tool", "install", "git+file://{root}"),
+    "pipx from git": ("pipx", "install", "git+file://{root}"),
 }
 """Every way people install it."""
 

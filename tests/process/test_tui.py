@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -43,7 +43,13 @@ class Fleet:
 
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
-    with open_terminal_network(tmp_path_factory.mktemp("tui")) as network:
+    with open_fleet(tmp_path_factory.mktemp("tui")) as opened:
+        yield opened
+
+
+@contextmanager
+def open_fleet(folder: Path) -> Iterator[Fleet]:
+    with open_terminal_network(folder) as network:
         laptop, mini, listen = network.node("laptop"), network.node("mini"), f"127.0.0.1:{free_port()}"
         mini.settings += '[terminals]\nallow = "mine"\n'
         with open_agents(mini) as agents, open_agents(laptop) as others:

@@ -61,6 +61,9 @@ class Host(Protocol):
     def expect(self, key: str, inputs: int) -> None:
         """Enter a terminal or session, unless the user has gone on."""
 
+    def leave(self, entry: Entry) -> None:
+        """Close the pane if it shows an entry."""
+
     def show_job(self, job: str, step: str = "", *, menu: bool = False) -> None:
         """Open the page of a job."""
 
@@ -299,11 +302,12 @@ class Actions:
 
     async def _do_rm(self, entry: Entry) -> None:
         def removed(found: Row, _: int) -> None:
+            self._app.leave(entry)
             self._app.tell(f"removed {self._named(entry)}" + (f"; its changes are kept under {found['kept']}" if found["kept"] else ""))
 
         def remove(values: dict[str, str]) -> None:
-            args = {"terminal": _id(entry.row), "worktree": values["tree"] != "keep", "force": values["tree"] == "force"}
-            self._call("terminal.rm", args, removed)
+            args = {"terminal": _id(entry.row), "worktree": values["tree"] != "keep", **({"force": True} if values["tree"] == "force" else {})}
+            self._call("terminal.rm", args, removed, {"uncommitted": ("force", "Remove it, and keep that work under a ref?")})
 
         about = "The terminal is ended and forgotten. A work tree that was made for it can go too, by force also with uncommitted work, which is kept under a ref. Its branch stays."
         await self._app.ask(Form(f"Remove {self._named(entry)}", "remove", [Field("tree", "work tree", choices=("keep", "remove", "force"))], about), remove)

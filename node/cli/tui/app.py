@@ -214,9 +214,9 @@ class FleetApp(App[None], inherit_bindings=False):
         now_s, columns = self._now(), self.size.width if self._inspector_hidden and self.pane is None else self._columns
         listed = entries(self.state, self.view, now_s, self.options.keep_finished_s)
         if self._shows_graph:
-            from node.cli.tui.overview import job_entries, nodes_of
+            from node.cli.tui.overview import nodes_of, with_jobs
 
-            self.sidebar.take(listed + job_entries(self.state.jobs, self.view), active=True)
+            self.sidebar.take(with_jobs(listed, self.state.jobs, self.view), active=True)
             self.graph.show(nodes_of(self.sidebar.entries), self.sidebar.cursor)
         else:
             self.sidebar.take(listed, active=self.pane is None)
@@ -306,7 +306,7 @@ class FleetApp(App[None], inherit_bindings=False):
 
     async def on_show_pane(self, wish: ShowPane) -> None:
         """Go from one pane of jobs to the next."""
-        await self._fill(wish.kind, wish.subject, (wish.kind if wish.kind in ("inbox", "profile", "lessons", "knowledge") else "jobs", None))
+        await self._fill(wish.kind, wish.subject, (wish.kind if wish.kind in ("inbox", "profile", "lessons", "knowledge", "models") else "jobs", None))
 
     async def _fill(self, kind: str, subject: Mapping[str, Any] | None, opened: tuple[str, Entry | None]) -> None:
         create, entry = getattr(importlib.import_module(f"node.cli.tui.panes.{kind}"), f"{kind.capitalize()}Pane"), opened[1]
@@ -328,6 +328,11 @@ class FleetApp(App[None], inherit_bindings=False):
         await self._remove_pane()
         self._follow_jobs()
         self.draw()
+
+    def leave(self, entry: Entry) -> None:
+        """Close the pane if it shows an entry."""
+        if self._opened and self._opened[1] and self._opened[1].key == entry.key:
+            self.post_message(ClosePane())
 
     async def on_act(self, act: Act) -> None:
         """Do what a pane asks for with a session or task, whether the list shows it or not."""

@@ -92,7 +92,7 @@ class GraphView(Widget):
     def on_mouse_up(self, event: events.MouseUp) -> None:
         """Report a click on a node."""
         at = event.screen_offset - self.content_region.offset + self.corner
-        key = next((key for key, box in self.graph.boxes.items() if at in Region(*box)), None)
+        key = next((key for key, box in self.graph.boxes.items() if Region(*box).contains_point(at)), None)
         if key is not None and self._grabbed is not None and not self._is_dragged:
             self.post_message(self.Clicked(key, menu=event.button == 3))
         self._grabbed = None

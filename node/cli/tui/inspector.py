@@ -74,7 +74,7 @@ def overview_lines(group: Entry | None, listed: Sequence[Entry], view: View, col
         return [((part, ""),) for part in folded("Nothing matches; z clears the filters." if view.filtered else empty, columns)]
     below = [entry for entry in listed if entry.parent == group.key]
     sessions = [entry.row for entry in below if entry.kind == "session"]
-    total = f"{group.hidden} folded away" if group.hidden else totals_line(sessions) or counted(len(below), "step" if group.parent else "job" if group.key == "group/jobs" else "task")
+    total = f"{group.hidden} folded away" if group.hidden else totals_line(sessions) or counted(len(below), "job" if group.key == "group/jobs" else "task")
     return [spread([(group.name, "bold")], [(group.aside, "cyan")], columns), (), *(((part, ""),) for part in folded(total, columns))]
 
 

@@ -18,6 +18,8 @@ from node.cli.tui.tree import NEEDS_YOU, Entry, View
 
 JOBS = "group/jobs"
 _STATUSES = {"needs_human": "needs_you", "ready": "your_turn"} | dict.fromkeys(("planning", "running", "checking"), "working")
+_STAGE_STATES = ("needs_human", "failed", "running", "checking", "waiting", "ready", "done")
+"""A stage has the first of these that one of its steps has."""
 _ENDS = {"accepted": "done", "discarded": "cancelled", "skipped": "cancelled", "done": "done", "failed": "failed", "cancelled": "cancelled"}
 
 
@@ -43,6 +45,12 @@ async def run_jobs(client: NodeClient, state: FleetState, is_shown: Callable[[],
         await asyncio.sleep(POLL_S)
 
 
+def with_jobs(listed: Sequence[Entry], jobs: Sequence[Row], view: View) -> list[Entry]:
+    """Put the jobs before the tasks, of which each job makes many."""
+    at = next((at for at, entry in enumerate(listed) if entry.key == "group/tasks"), len(listed))
+    return [*listed[:at], *job_entries(jobs, view), *listed[at:]]
+
+
 def job_entries(jobs: Sequence[Row], view: View) -> list[Entry]:
     """Build the group of jobs. Finished ones are left out unless a filter selects them, as is one of an unknown form."""
     found: list[Entry] = []
@@ -60,14 +68,18 @@ def _of_job(job: Row) -> Iterator[Entry]:
     top, stages = f"job/{job['job']}", sorted({step["plan_stage"] for step in job["steps"]})
 
     def entry(key: str, parent: str, name: str, state: str, step: str, fields: dict[str, object]) -> Entry:
-        status = "ended" if state in _ENDS else "unknown" if step and state == "ready" else _STATUSES.get(state, "unknown")
+        status = "ended" if state in _ENDS else "unknown" if key != top and state == "ready" else _STATUSES.get(state, "unknown")
         row = {"job": str(job["job"]), "step": step, "node": str(job["node"]), "name": str(job["name"]), "state": _ENDS.get(state, state)}
         texts = [(label, ", ".join(value) if isinstance(value, list) else str(value)) for label, value in fields.items() if value]
         return Entry(key, "job", name, status, row | {"fields": texts}, parent)
 
     about = {"state": state_word(job), "done": progress(job), "why": job["reason"], "home": job["name"], "project": job["project"]}
     waiting = [entry(top, JOBS, str(job["title"]), "needs_human" if job["inbox"] else job["state"], "", about)]
-    below: dict[str | None, list[Entry]] = {top: [Entry(f"{top}#{stage}", "group", f"stage {stage}", parent=top) for stage in stages if len(stages) > 1]}
+    below: dict[str | None, list[Entry]] = {top: []}
+    for stage in stages if len(stages) > 1 else ():
+        steps = [step for step in job["steps"] if step["plan_stage"] == stage]
+        state = next((one for one in _STAGE_STATES if any(step["state"] == one for step in steps)), "cancelled")
+        below[top].append(entry(f"{top}#{stage}", top, f"stage {stage}", state, "", {"done": progress({"steps": steps})}))
     stage_of: dict[str, int] = {}
     for step in job["steps"]:
         before = [name for name in step["after"] if stage_of.get(name) == step["plan_stage"]]

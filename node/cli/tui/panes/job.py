@@ -55,7 +55,7 @@ class JobPane(ListPane):
 
     HELP: ClassVar[Any] = (
         *ListPane.DETAIL_KEYS, ("Enter", "watch the step's worker"), ("b", "the step's brief"), ("p", "the plan"), ("d", "the changes"),
-        (".", "all actions"), ("a c x", "at a gate: approve, ask for changes, reject"), ("e", "at a gate: edit the plan"),
+        ("f", "flip between the job and the step"), (".", "all actions"), ("a c x", "at a gate: approve, ask for changes, reject"), ("e", "at a gate: edit the plan"),
         ("B R", "at a gate: go back, think again"), ("i", "answer in the inbox"), ("s", "say something to the lead or the step"),
         ("r o u", "retry, override, resume"), ("z U", "pause; merge the newest work into the step"), ("F N", "finish; have a lead plan the rest"),
         ("A m", "accept, ask for more"), ("X D", "cancel, discard"), ("q Esc", "back"),
@@ -68,6 +68,7 @@ class JobPane(ListPane):
         self._wanted = subject.get("step")
         self._job: Row | None = None
         self._items: list[Row] = []
+        self._flipped = ""
         self._page: tuple[str, Sequence[Line]] | None = None
         """Title and lines of a text that fills the pane."""
         self._is_menu = bool(subject.get("menu"))
@@ -151,6 +152,10 @@ class JobPane(ListPane):
     def _look(self, job: Row, step: Row | None, key: str) -> bool:
         if key == ".":
             self._is_menu = not self._is_menu
+        elif key == "f":
+            self._is_menu = False
+            self.entries.go_to(WHOLE if step else self._flipped or next((one["step"] for one in job["steps"]), WHOLE))
+            self._flipped = step["step"] if step else ""
         elif key == "b" and step is not None:
             self._page = f"Brief of {step['step']}", brief_lines(step)
         elif key == "p":

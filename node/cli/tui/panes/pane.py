@@ -82,7 +82,7 @@ class Pane(Widget, can_focus=True):
         self._hint = self._sought = self._question = ""
         self._typed: Callable[[str], object] | None = None
         self._choices: Mapping[str, Callable[[], object]] = {}
-        self._retry_s = RETRY_S
+        self._retry_s, self._is_closing = RETRY_S, False
 
     def compose(self) -> ComposeResult:
         """Yield the parts from top to bottom."""
@@ -206,7 +206,9 @@ class Pane(Widget, can_focus=True):
     def on_key(self, event: events.Key) -> None:
         """Give a key to the open question, else to the subclass, else to the first view."""
         key = event.character if event.is_printable and event.character else event.key
-        if self._typed is not None:
+        if self._is_closing:  # It was typed ahead for what comes after this pane.
+            self.app.post_message(events.Key(event.key, event.character))
+        elif self._typed is not None:
             self._type(key, self._typed)
         elif self._choices:
             chosen = self._choices.get(key)
@@ -220,7 +222,8 @@ class Pane(Widget, can_focus=True):
 
     def _common(self, key: str) -> bool:
         if key in ("q", "escape"):
-            self.post_message(ClosePane())
+            self._is_closing = True
+            self.app.post_message(ClosePane())
         elif key == "/" and SEARCH_KEYS[0] in self.HELP:
             self.ask_text("search:", partial(self.search, step=1))
         elif key in ("n", "N") and SEARCH_KEYS[0] in self.HELP:

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Any, ClassVar
 
 from textual import events
 
+from node.cli.client import NodeError
 from node.cli.jobs.profile import current_folder, proof_text, status_text, value_text
 from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ShowPane
+from node.cli.tui.panes.lessons import WAITING
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line
 from node.cli.tui.panes.pane import CLOSE_KEYS, ListPane, field_lines
 
@@ -43,11 +46,16 @@ class ProfilePane(ListPane):
         self._edits: dict[str, tuple[str, Row | None]] = {}
         """Values that are not stored, by key, each with the result of its run; None while it runs."""
         self._is_unfolded = self._shows_output = False
+        self._to_review = 0
 
     async def follow(self) -> None:
         """Keep the profile current."""
         while True:
             await self._call("show")
+            with suppress(NodeError):
+                lessons = await self.client.call("hive.lessons", {"project": (self._found or {})["project"]})
+                self._to_review = sum(row["category"] in ("lesson", "failure") and row["state"] in WAITING for row in lessons)
+                self.draw()
             self.set_trouble("")
             await asyncio.sleep(READ_S)
 
@@ -85,7 +93,8 @@ class ProfilePane(ListPane):
             for head, one in [("output", checked), *tried] if self._shows_output else ():
                 lines += [Line(head, BOLD), *map(Line, one["tail"].splitlines())] if one else []
             self.show_detail(row["key"], lines)
-            self.set_keys("s save anyway  r revert  o output  e edit" if failed else "u use this  x reject  " * (found["state"] == "proposed") + "e edit  d detect  l lessons  a advanced  o output")
+            lessons = "l lessons" + f" ({self._to_review} to review)" * bool(self._to_review)
+            self.set_keys("s save anyway  r revert  o output  e edit" if failed else "u use this  x reject  " * (found["state"] == "proposed") + f"e edit  d detect  {lessons}  a advanced  o output")
 
     def press(self, key: str, event: events.Key) -> bool:
         """Edit the chosen row, or act on the whole profile."""

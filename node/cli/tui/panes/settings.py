@@ -15,7 +15,7 @@ from mesh.base.errors import Usage
 from node.cli.client import NodeError
 from node.cli.console import counted
 from node.cli.tui.client import NodeClient
-from node.cli.tui.messages import ClosePane
+from node.cli.tui.messages import ClosePane, ShowPane
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line
 from node.cli.tui.panes.pane import CLOSE_KEYS, SEARCH_KEYS, ListPane, explained, field_lines
 from node.config.form import Form, read_form, value_text
@@ -39,7 +39,7 @@ class SettingsPane(ListPane):
     HELP: ClassVar[Any] = (
         ("j k g G", "choose a setting"), ("Tab S-Tab", "next, previous group"), ("Enter", "edit, switch, or take the next choice"),
         ("0-9", "type a number"), ("a d", "add to a list, remove from it"), ("D", "take the default"), ("u", "undo the change"),
-        ("w", "save"), ("Space b", "the description a page down, up"), *SEARCH_KEYS, *CLOSE_KEYS,
+        ("w", "save"), ("m", "the models of jobs"), ("Space b", "the description a page down, up"), *SEARCH_KEYS, *CLOSE_KEYS,
     )  # fmt: skip
     DEFAULT_CSS = "SettingsPane > .list { height: 1fr; max-height: 100%; } SettingsPane > .detail { height: 8; }"
 
@@ -91,7 +91,7 @@ class SettingsPane(ListPane):
         row, index = self._chosen()
         if row is not None:
             self.show_detail((row["key"], index), self._details(row, index))
-            self.set_keys(f"{_HINTS.get(row['type'], 'Enter edit')}  w save  Tab group")
+            self.set_keys(f"{_HINTS.get(row['type'], 'Enter edit')}  w save  Tab group  m models")
 
     def _details(self, row: Row, index: int) -> list[Line]:
         key, value = row["key"], self._value(row)
@@ -108,6 +108,8 @@ class SettingsPane(ListPane):
         row, index = self._chosen()
         if key == "w":
             self.start(self._save)
+        elif key == "m":
+            self.tell("save with w first, or undo with u", error=True) if self._changes else self.post_message(ShowPane("models", {}))
         elif key in ("q", "escape") and self._changes:
             self.ask_key(f"{counted(len(self._changes), 'change')} not saved:  w save  d discard", {"w": partial(self.start, self._save), "d": partial(self.post_message, ClosePane())})
         elif row is None:

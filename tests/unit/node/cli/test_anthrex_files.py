@@ -113,3 +113,8 @@ def test_idle_prints_the_problems_of_a_file_one_a_line(tmp_path):
     (tmp_path / "idle.toml").write_text('[[task]]\nname = "a"\npromt = "x"\n[[task]]\nname = "b"\nrun = "true"\naftr = 1\n')
     ran = call_here(tmp_path, "idle", str(tmp_path / "idle.toml"))
     assert (ran.code, [line.split(":")[1] for line in ran.err.splitlines()]) == (2, ["3", "7"])
+
+
+def test_terminals_c11_each_older_key_of_models_is_named_with_the_way_to_its_new_form():
+    old = b'[orchestrator]\ndefault_runtime = "codex"\nbuiltin_models = false\nagent.model = "m"\nroutes.review = ["m"]\n[[orchestrator.models]]\nmodel = "m"\n'
+    assert [(one.key, "save once in anthrex's Settings" in one.why_not) for one in settings_of(read_keys_untrusted(old))] == [("", True)] * 5

@@ -20,7 +20,7 @@ def running_job():
 
 def test_terminals_b21_every_action_of_the_engine_has_a_key_of_its_own():
     assert {do for do, *_ in (*view._JOB_ACTIONS, *view._STEP_ACTIONS)} <= ACTION_KEYS.keys()
-    assert len({*ACTION_KEYS.values(), *"bpdeiqjkJKgG."}) == len(ACTION_KEYS) + 13
+    assert len({*ACTION_KEYS.values(), *"bpdefiqjkJKgG."}) == len(ACTION_KEYS) + 14
 
 
 @in_asyncio
@@ -29,7 +29,9 @@ async def test_terminals_b21_an_action_asks_first_and_goes_to_the_chosen_step(tm
     with FakeDaemon(home, {"job.show": running_job(), "job.cancel": {}}) as daemon:
         async with hosting(JobPane(NodeClient(home), {"job": "j", "step": "b"})) as host:
             await host.sees("stage 1", "stage 2", "▌○ b", "make more")
-            await host.press("r")
+            await host.press("f")
+            await host.sees("▌  the whole job")
+            await host.press("f", "r")
             await host.told("has not stopped")
             await host.press("X", "n", "X")
             await host.sees("Cancel (b)? y yes")

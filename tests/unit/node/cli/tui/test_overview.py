@@ -10,6 +10,7 @@ from node.cli.tui.dialogs import Field
 from node.cli.tui.graph import Node, draw_graph
 from node.cli.tui.graph_view import PAN_COLUMNS
 from node.cli.tui.overview import JOBS, job_entries
+from node.cli.tui.panes.knowledge import lesson_nodes
 from node.cli.tui.tree import View
 from tests.fakes.fleet_screen import on_asyncio, press, sample, shows, text_of, until
 from tests.unit.node.cli.tui.test_app import HOSTILE, B, click, screen
@@ -90,3 +91,9 @@ def test_a_field_of_several_rows_edits_by_lines_and_shows_its_cursor():
     lines = field.lines(10, 3, focused=True)
     assert ["".join(text for text, _ in line).strip() for line in lines] == ["界", "word ab", "third"]
     assert lines[1][1] == ("a", "reverse")
+
+
+def test_lessons_that_share_a_file_stand_behind_it():
+    lesson = {"text": "t", "category": "lesson", "state": "mine"}
+    nodes = lesson_nodes({"1": lesson | {"files": ["src/a/x.py", "README"]}, "2": lesson | {"files": ["src/a/x.py"] * 2}, "3": lesson | {"files": []}})
+    assert [node.key for node in nodes] == ["(root)/", "(root)/3", "(root)/README/", "(root)/README/1", "src/", "src/a/x.py/", "src/a/x.py/1", "src/a/x.py/2"]

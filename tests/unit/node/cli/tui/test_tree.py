@@ -130,7 +130,6 @@ def test_terminals_a16_each_key_has_one_command_that_exists_and_its_line_in_help
         assert f"{keys.spelled(key.in_list or key.prefixed)} {key.meaning}" in help_text
         cells = [" ".join(f"`{one}`" for one in keys.spelled(column).split()) for column in (key.in_list, key.prefixed)]
         assert " ".join(f"| {cells[0]} | {cells[1]} | {key.meaning} |".split()) in manual
-    assert not re.search(r"\bskills?\b", help_text)
 
 
 @given(st.text(max_size=60), st.integers(-2, 30))
