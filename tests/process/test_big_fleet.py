@@ -46,10 +46,10 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
             node.home.mkdir(mode=0o700)
             (node.home / "config.toml").write_text(f'name = "{node.name}"\nruns = "mine"\n{node.settings}')
             own = goods.keys if number == 0 else {"node": key, "owner": goods.keys["owner"]}
-            decide_move(node.home, replace(goods, keys=own, addresses=(known[number - 1],)), read_clock().wall_ms)
-            running.nodes.append(node.up(listen=known[number][1]))
+            decide_move(node.home, replace(goods, keys=own, addresses=(known[number - 1], known[number - 2])), read_clock().wall_ms)
+            running.nodes.append(node.up(listen=known[number][1], wait=False))
         for node in running.nodes:
-            until(f"{node.name} calls all live", lambda node=node: [peer["state"] for peer in node.peers()] == ["live"] * (SIZE - 1), 180)
+            until(f"{node.name} calls all live", lambda node=node: [peer["state"] for peer in node.peers()] == ["live"] * (SIZE - 1), 300)
         yield running
 
 
