@@ -32,7 +32,7 @@ _EDITS = [f'allow tool={tool} path="**/*" plain=yes' for tool in ("Edit", "Write
 
 def model_lines(console: Console, *, answers: bool) -> tuple[list[NewLine], list[NewLine]]:
     """Offer a model if none is set, since claudectl takes ollama's unasked, and its drill if it is to answer; returns the lines of each."""
-    from node.cli.setup.model import choose_model
+    from node.cli.agents.choose_model import choose_model
     from node.config.settings import load_settings
     from node.learning.model.endpoint import Endpoint, api_base
     from node.learning.model.state import read_state

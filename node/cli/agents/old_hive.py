@@ -72,10 +72,9 @@ def _accept_mode(rest: list[str], values: dict[str, str], console: Console) -> l
 
 def _import(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Choose the command by the file: claudectl exports a list, and HiveMesh does not."""
-    from node.cli.imports.claudectl_files import text_of
     from node.system.files import read_plain
 
-    is_old = bool(rest) and text_of(read_plain(rest[0], 4096, follow=True) or b"").lstrip().startswith("[")
+    is_old = bool(rest) and (read_plain(rest[0], 4096, follow=True) or b"").lstrip(b"\xef\xbb\xbf\xff\xfe\0 \t\r\n").startswith(b"[")  # Also UTF-16.
     return ["import", "claudectl", *rest] if is_old else ["hive", "import", *rest]
 
 

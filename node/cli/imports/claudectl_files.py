@@ -66,7 +66,7 @@ def lessons_untrusted(data: bytes, project: str = "") -> list[OldLesson]:
     """
     if len(data) > FILE_BYTES_MAX:
         raise Usage(f"it is longer than {FILE_BYTES_MAX} bytes")
-    data = text_of(data).encode() if data.startswith(_UTF_16) else data
+    data = data.decode("utf-16", "replace").encode() if data.startswith(_UTF_16) else data
     whole = _json(data)
     if isinstance(whole, dict) and isinstance(patterns := whole.get("patterns"), list):
         scope = {"type": "project", "value": project} if project else {}
@@ -78,11 +78,6 @@ def lessons_untrusted(data: bytes, project: str = "") -> list[OldLesson]:
     if units and not any(isinstance(unit, dict) for unit in units):
         raise Usage("it is not a file of claudectl's lessons")
     return [_lesson(number, _table(unit)) for number, unit in enumerate(units, 1)]
-
-
-def text_of(data: bytes) -> str:
-    """Decode a file, also one that Windows' shell wrote as UTF-16; other bytes become U+FFFD."""
-    return data.decode("utf-16" if data.startswith(_UTF_16) else "utf-8-sig", "replace")
 
 
 def _json(data: bytes) -> object:

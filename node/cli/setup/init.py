@@ -175,7 +175,7 @@ def _ask_rest(arguments: argparse.Namespace, console: Console, *, has_hooks: boo
 
 
 def _offer_model(console: Console) -> None:
-    from node.cli.setup.model import choose_model
+    from node.cli.agents.choose_model import choose_model
 
     settings = _settings(console)
     if not settings.brain_url and (chosen := choose_model(console)):

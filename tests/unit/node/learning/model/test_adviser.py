@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from mesh.base.errors import OurFault, PeerFault, Refused, Usage
-from node.cli.setup.model import choose_model
+from node.cli.agents.choose_model import choose_model
 from node.config.settings import parse_setting
 from node.gate.call import input_for
 from node.learning.gate.prompt import Prompt
