@@ -521,14 +521,12 @@ async def open_tasks(
     inbox, tracker = Inbox(context, journal), TaskTracker(context, ended)
     queue = TaskQueue(context, inbox)
     input_sender, server, capacity = InputSender(context, tracker), TaskServer(context, queue, inbox), CapacityServer(context)
-    input_receiver = InputReceiver(context)
     await end_without_variables(context, queue)
     async with trio.open_nursery() as nursery:
         await nursery.start(remove_orphans, context)
-        for service in (queue, context.sleep_inhibitor, tracker, server, EnvReceiver(context), input_receiver, input_sender, capacity):
+        for service in (queue, context.sleep_inhibitor, tracker, server, EnvReceiver(context), InputReceiver(context, loopback.own_input), input_sender, capacity):
             nursery.start_soon(service.run)
         nursery.start_soon(server.run_own, loopback.own)
-        nursery.start_soon(input_receiver.run_own, loopback.own_input)
         nursery.start_soon(run_sweeps, context)
         nursery.start_soon(end_expelled, context, queue)
         nursery.start_soon(end_unreachable, context, queue)

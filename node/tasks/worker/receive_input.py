@@ -48,20 +48,19 @@ class InputReceiver:
 
     Args:
         context: Shared dependencies of the task code.
+        own: The channels that this machine opens to itself.
     """
 
-    def __init__(self, context: TaskContext) -> None:
-        self._context = context
+    def __init__(self, context: TaskContext, own: AsyncIterable[Incoming]) -> None:
+        self._context, self._own = context, own
         self._spooling = trio.Lock()
         self._incoming = context.channels.incoming(range(PURPOSE_INPUT, PURPOSE_INPUT + 1))
 
     async def run(self) -> None:
         """Serve channels until cancelled; the commands keep waiting for the rest of their input then."""
-        await serve_channels(self._incoming, self._context.directory, self._serve, CHANNELS_MAX)
-
-    async def run_own(self, channels: AsyncIterable[Incoming]) -> None:
-        """Serve the channels that this machine opens to itself, until cancelled."""
-        await serve_channels(channels, self._context.directory, self._serve, CHANNELS_MAX)
+        async with trio.open_nursery() as nursery:
+            for channels in (self._incoming, self._own):
+                nursery.start_soon(serve_channels, channels, self._context.directory, self._serve, CHANNELS_MAX)
 
     async def _serve(self, incoming: Incoming) -> None:
         try:
