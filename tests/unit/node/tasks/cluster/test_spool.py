@@ -1,0 +1,25 @@
+"""Input passes through the shared folder whole, and the last piece tells how much there was."""
+
+import os
+import select
+
+from node.system.files import opened_folder
+from node.tasks.cluster.spool import SPOOL, SpooledInput, add_piece, spooled
+
+
+def test_the_command_reads_every_piece_and_only_the_last_stays(tmp_path):
+    (tmp_path / SPOOL).mkdir()
+    os.mkfifo(tmp_path / "input")
+    with opened_folder(tmp_path) as at:
+        given, poll, states = SpooledInput(at), select.poll(), [spooled(at)]
+        reading = given.open(poll)
+        for pieces in ((b"one", b"two"), (b"",)):
+            for piece in pieces:
+                add_piece(at, spooled(at)[0], piece)
+            given.wake()
+            while events := poll.poll(0):
+                given.handle(*events[0])
+            states.append(spooled(at))
+    assert states == [(0, False, 0), (6, False, 1), (6, True, 1)]
+    with os.fdopen(reading, "rb") as pipe:
+        assert pipe.read() == b"onetwo"
