@@ -107,6 +107,7 @@ class LiveSettings:
             policy=now.policy,
             answer_from=_machine_ids(now.answer_from),
             env=now.tasks_env,
+            check_env=now.tasks_check_env,
             rules=now.rules,
             danger=now.danger,
             terminals=now.terminals_allow,

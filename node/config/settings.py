@@ -104,7 +104,8 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("tasks.files_max", "number", 65_536, "Open files of each process of a task.", 64, 1_048_576),
     Setting("tasks.disk_bytes_max", "number", 20 * _GIB, "Bytes that one task may write; also the largest size of one file.", 16 << 20, 16 << 40),
     Setting("tasks.sandbox_read", "paths", [], "Additional files and folders that tasks may read in the sandbox."),
-    Setting("tasks.env", "variables", [], "Environment variables whose values other machines may send with their tasks, and which the checks of your jobs get from this node's own environment.", stops=True),
+    Setting("tasks.env", "variables", [], "Environment variables whose values other machines may send with their tasks.", stops=True),
+    Setting("tasks.check_env", "variables", [], "Variables of this node's own environment that the checks of your jobs get."),
     Setting(
         "tasks.kept_bytes_max",
         "number",
@@ -229,6 +230,7 @@ class Settings:
     tasks_disk_bytes_max: int
     tasks_sandbox_read: tuple[str, ...]
     tasks_env: tuple[str, ...]
+    tasks_check_env: tuple[str, ...]
     tasks_kept_bytes_max: int
     tasks_keep: tuple[str, ...]
     tasks_carry: tuple[str, ...]

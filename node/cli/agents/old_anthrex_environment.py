@@ -94,7 +94,7 @@ def config_settings(console: Console, *, is_silent: bool = False) -> dict[str, s
 
 
 def _passed(console: Console) -> dict[str, str]:
-    """Add the names of ``ANTHREX_CHECK_ENV_PASS`` to the setting ``tasks.env``."""
+    """Add the names of ``ANTHREX_CHECK_ENV_PASS`` to the setting ``tasks.check_env``."""
     if not (listed := console.environ.get("ANTHREX_CHECK_ENV_PASS", "").replace(",", " ").split()):
         return {}
     from node.config.settings import load_settings
@@ -105,4 +105,4 @@ def _passed(console: Console) -> dict[str, str]:
         if why := why_never_sent(name):
             console.warn(f"warning: ANTHREX_CHECK_ENV_PASS cannot pass {name if name.isidentifier() and name.isupper() else 'one of its entries'}: {why}")
     names = [name for name in listed if not why_never_sent(name) and name in console.environ]
-    return {"tasks.env": ",".join(dict.fromkeys((*load_settings(console.home, console.environ).tasks_env, *names)))} if names else {}
+    return {"tasks.check_env": ",".join(dict.fromkeys((*load_settings(console.home, console.environ).tasks_check_env, *names)))} if names else {}

@@ -38,7 +38,8 @@ class RunSettings:
         kept: Folders that no task may see, nor any folder in or around them; links are resolved.
         policy: Lines that state who may run what here; the first matching one decides, or ``runs`` if none matches.
         answer_from: Machines that may answer requests waiting here; empty allows all of this owner.
-        env: Variables that a requester may send with its task, and that the checks of the owner's jobs get from the node's environment.
+        env: Variables that a requester may send with its task.
+        check_env: Variables of the node's environment that the checks of the owner's jobs get.
         rules: Lines of the gate, which also stands before delegated agents.
         danger: ``ask`` or ``deny``: verdict for the calls of the danger table.
         terminals: ``ask``, ``mine`` or ``off``: handling of terminals that the owner's other machines open.
@@ -71,6 +72,7 @@ class RunSettings:
     policy: tuple[PolicyRule, ...] = ()
     answer_from: tuple[NodeId, ...] = ()
     env: tuple[str, ...] = ()
+    check_env: tuple[str, ...] = ()
     rules: tuple[str, ...] = ()
     danger: str = "ask"
     terminals: str = "ask"

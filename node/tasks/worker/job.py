@@ -122,12 +122,12 @@ def known_term(term: str) -> str:
 
 
 def _own_variables(context: TaskContext, task: Task) -> dict[str, bytes]:
-    """Return the node's own values of ``tasks.env`` for a check of its owner's job. A check has no result, and its output is masked, so they stay here."""
+    """Return the node's own values of ``tasks.check_env`` for a check of its owner's job. A check has no result, and its output is masked, so they stay here."""
     step, requester = task.spec.step, context.directory.member(task.key.requester)
     is_check = step is not None and step.drops_changes and not step.is_unproved and task.spec.kind == KIND_RUN
     if not is_check or requester is None or not requester.mine:
         return {}
-    return {name: os.fsencode(context.environment[name]) for name in context.settings.env if name in context.environment}
+    return {name: os.fsencode(context.environment[name]) for name in context.settings.check_env if name in context.environment}
 
 
 def take_sent_variables(context: TaskContext, task: Task) -> Mapping[str, bytes]:

@@ -66,9 +66,10 @@ async def test_terminals_b31_a_command_runs_once_on_this_machine_and_sees_no_tok
 async def test_only_an_agreed_check_gets_a_variable_and_only_that_of_its_own_machine(tmp_path: Path):
     async with open_site(tmp_path, 2) as site:
         for number, value in enumerate(("of the laptop", "of the mini")):
-            site.set(number, env=("NPM_TOKEN",))
+            site.set(number, check_env=("NPM_TOKEN",), env=("DATABASE_URL",))
+            site.tasks[number].context.environment["DATABASE_URL"] = "others may send one; this one stays here"
             site.tasks[number].context.environment["NPM_TOKEN"] = value
-        line, there = 'echo "<$NPM_TOKEN|${#NPM_TOKEN}>"', Placement(on="mini")
+        line, there = 'echo "<$NPM_TOKEN$DATABASE_URL|${#NPM_TOKEN}>"', Placement(on="mini")
         tails = [(await site.run(site.command(line, placement=there, **more))).tail for more in ({"is_check": True}, {"is_check": True, "is_unproved": True}, {})]
         assert tails == [f"<***|{len('of the mini')}>\n", "<|0>\n", "<|0>\n"]
 
