@@ -316,6 +316,9 @@ def test_terminals_b20_steps_and_fixes_run_on_a_second_machine_and_the_token_rea
         scene, seen = Scene(fleet, server), tmp_path / "seen"
         # Nothing listens on this proxy's port, and the hook would stop the push.
         (fleet.home.user / ".gitconfig").write_text(f'[core]\nsshCommand = "env >> {seen}; {ssh}"\n[http]\nproxy = http://127.0.0.1:9\n')
+        fleet.home.kill()
+        fleet.home.environ["GIT_CONFIG_GLOBAL"] = str(fleet.home.user / ".gitconfig")
+        fleet.home.up()
         (scene.top / ".git/hooks").mkdir(exist_ok=True)
         (scene.top / ".git/hooks/pre-push").symlink_to("/bin/false")
         if way == "ssh":
