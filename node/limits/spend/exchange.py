@@ -93,7 +93,10 @@ class Exchange:
 
     def unheard_members(self) -> list[Member]:
         """List the own machines that are away or too old, and those whose entries cannot be fetched."""
-        return [one for one in self._others() if one.state != "live" or one.node in self._failed or self.is_old(one.node)]
+        return list(filter(self._is_unheard, self._others()))
+
+    def _is_unheard(self, member: Member) -> bool:
+        return member.state != "live" or member.node in self._failed or self.is_old(member.node)
 
     def unheard(self) -> tuple[str, ...]:
         """Return the names of the unheard machines."""
@@ -131,15 +134,16 @@ class Exchange:
 
     async def run_listen(self) -> None:
         """Count the others' records and fetch their entries, until cancelled. Who watches acceptances is woken when a group key arrives."""
-        unheard: tuple[str, ...] = ()
+        unheard: list[str] = []
         async with trio.open_nursery() as nursery, self._replica.changes({SPEND, ACCEPTANCE, MEMBER_CHANGED}) as changes:
             while True:
                 revisions, others = self._replica.revisions(SPEND), self._others()
                 news = [one for one in others if revisions.get(one.node) != self._revisions.get(one.node)]
                 heard = self._announced | {one.node: bodies for one in news if (bodies := [body for _, body, _ in self._bodies(one.node)])}
                 self._revisions = dict(revisions)
-                if heard != self._announced or unheard != self.unheard():
-                    self._announced, unheard = heard, self.unheard()
+                missing = [one.name for one in others if self._is_unheard(one)]
+                if heard != self._announced or unheard != missing:
+                    self._announced, unheard = heard, missing
                     self._ledger.announced = {self._lineage(node): bodies for node, bodies in heard.items()}  # A later key replaces an earlier one.
                     self._ledger.note_change()
                 for one in others:
