@@ -382,11 +382,16 @@ class DialScheduler:
             return False
         return node in self._wanted_until_s or (not crowded and self._full.may_dial(node, now_s))
 
+    def _wanted_now(self) -> set[NodeId]:
+        now_s = self._read_clock().steady_s
+        return {node for node, until_s in self._wanted_until_s.items() if until_s > now_s}
+
     def _candidates(
         self, members: Sequence[NodeId], links: Mapping[NodeId, Neighbour], now_s: float
     ) -> list[tuple[object, tuple[str, ...], NodeId | None]]:
         """List what to connect to now: selected members first, then announcements on the local network without a known machine."""
-        wanted = {node for node, until_s in self._wanted_until_s.items() if until_s > now_s}
+        # A direct link would replace a circuit, and so end the command that it was wanted for.
+        wanted = {node for node in self._wanted_now() if node not in self._links or not self._links[node].busy}
         chosen = choose(self._me, self._others(members, now_s), links, self._connecting, wanted)
         found: list[tuple[object, tuple[str, ...], NodeId | None]] = [
             (node, self._addresses_of(node, now_s), node) for node in chosen
@@ -405,7 +410,7 @@ class DialScheduler:
     def _is_settled(self, members: Sequence[NodeId], links: Mapping[NodeId, Neighbour]) -> bool:
         """Return whether no link is missing, even if every machine could be reached now; then only a change calls for another look."""
         reachable = self._shortlist(members, lambda node: OtherMember(node, dialable=True, due=True, live=True, links=0))
-        missing = choose(self._me, reachable, links, (), ())
+        missing = choose(self._me, reachable, links, (), self._wanted_now())
         return not (missing or self._unknown_sightings(members, links))
 
     def _addresses_of(self, node: NodeId, now_s: float) -> tuple[str, ...]:

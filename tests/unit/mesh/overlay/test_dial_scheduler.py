@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from contextlib import AsyncExitStack
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 import trio
@@ -15,6 +17,7 @@ from mesh.overlay.dial_policy import ACCEPTED_MAX
 from mesh.overlay.peer_selection import named_untrusted
 from mesh.records.presence import PERIOD_S_MIN
 from tests.fakes.overlays import Machine, founder, open_machine, open_two, until
+from tests.fakes.replicas import Cast
 
 
 async def test_a_sighting_leads_to_a_member_and_a_lie_is_tried_less_and_less(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -73,6 +76,33 @@ async def test_only_a_missing_link_is_looked_for_every_second(tmp_path: Path):
         assert not settled()
         scheduler._connecting.add(two.replica.me.node)
         assert not settled(), "an attempt to connect may still fail"
+
+
+async def test_in_a_large_mesh_a_needed_machine_is_looked_for_until_a_command_uses_a_circuit_to_it(tmp_path: Path):
+    cast = Cast(tmp_path)
+    machines = [cast.mesh.machine(f"m{number}") for number in range(degree.FULL_MESH_MAX)]
+    node, unused = cast.node(), Any
+    ring = node.replica.member_ids()
+    after = degree.successor(node.replica.me.node, ring)
+    far, *others = (machine for machine in machines if machine.node != after)
+    await node.take(cast.presence(far, []))
+    links = {peer: SimpleNamespace(since=node.now, address="192.0.2.9:9847", is_direct=True, busy=False) for peer in (after, *(one.node for one in others[:3]))}
+    scheduler = room.DialScheduler(node.replica, node.database, unused, lambda: node.now, lambda: 0.5, gates=lambda: 1, loopback=False, links=links, keep=unused)
+
+    def look() -> tuple[list[object], bool]:
+        neighbours = scheduler._neighbours(node.now.steady_s)
+        return [what for what, *_ in scheduler._candidates(ring, neighbours, node.now.steady_s)], scheduler._is_settled(ring, neighbours)
+
+    assert look() == ([], True)
+    scheduler.look_for(far.node)
+    assert look() == ([far.node], False)
+    links[far.node] = SimpleNamespace(since=node.now, address=None, is_direct=False, busy=True)
+    assert look() == ([], False)
+    links[far.node].busy = False
+    assert look() == ([far.node], False)
+    node.pass_s(room.WANTED_S)
+    assert look() == ([], True)
+    node.database.close()
 
 
 async def test_a_member_announced_under_twenty_names_is_one_machine_with_one_link(tmp_path: Path):
