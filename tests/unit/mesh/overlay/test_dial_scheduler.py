@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import AsyncExitStack
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 import trio
@@ -78,10 +77,9 @@ async def test_only_a_missing_link_is_looked_for_every_second(tmp_path: Path):
         assert not settled(), "an attempt to connect may still fail"
 
 
-async def test_in_a_large_mesh_a_needed_machine_is_looked_for_until_a_command_uses_a_circuit_to_it(tmp_path: Path):
-    cast = Cast(tmp_path)
+async def test_in_a_large_mesh_a_needed_machine_is_looked_for_until_a_command_uses_a_circuit_to_it(cast: Cast):
     machines = [cast.mesh.machine(f"m{number}") for number in range(degree.FULL_MESH_MAX)]
-    node, unused = cast.node(), Any
+    node, unused = cast.node(), None
     ring = node.replica.member_ids()
     after = degree.successor(node.replica.me.node, ring)
     far, *others = (machine for machine in machines if machine.node != after)
@@ -102,7 +100,6 @@ async def test_in_a_large_mesh_a_needed_machine_is_looked_for_until_a_command_us
     assert look() == ([far.node], False)
     node.pass_s(room.WANTED_S)
     assert look() == ([], True)
-    node.database.close()
 
 
 async def test_a_member_announced_under_twenty_names_is_one_machine_with_one_link(tmp_path: Path):
