@@ -20,7 +20,7 @@ from node.tasks.cluster import slurm as engine
 from node.tasks.cluster.spool import PIECES_MAX
 from node.tasks.state.clusters import Cluster
 from tests.fakes.agents import PLACES, needs
-from tests.process.jobs import PLANNER, WRITER, Fleet, letter, open_fleet
+from tests.process.jobs import PLANNER, WRITER, Fleet, done, letter, open_fleet
 from tests.process.nodes import Node, git, until
 from tests.process.slurm import Slurm, needs_slurm, open_slurm
 
@@ -407,13 +407,17 @@ def test_endless_input_ends_with_its_command_and_a_terminal_is_refused(site):
 
 
 def test_a_planned_job_runs_its_planner_writers_and_reviewers_in_the_cluster(site):
-    plan = "".join(f'[[tasks]]\nname = "{name}"\nprompt = "write {name}"\nowns = ["{name}.txt"]\n' for name in ("left", "right"))
+    steps = "".join(f'[[task]]\nid = "{name}"\nowns = ["{name}.txt"]\nbrief = "write {name}"\nhow = {{ test = "check" }}\n' for name in ("left", "right"))
+    plan = f'goal = "two files"\ndecided = []\nout_of_scope = []\n{steps}'
     site.fleet.on(PLANNER).play(letter("plan.toml", plan))
     for name in ("left", "right"):
-        site.fleet.on(WRITER, f"write {name}").play(f"DO echo $SLURM_JOB_PARTITION > {name}.txt")
+        site.fleet.on(WRITER, f"write {name}").play(f"DO echo $SLURM_JOB_PARTITION > {name}.txt\n{done()}")
     site.gateway.run("config", "set", "tasks.sandbox", "require")
     try:
         job = site.laptop.ask("job", "start", "two files", "--on", "hpc", "--yes", "--detach", cwd=site.shop)["job"]
+        until("it asks for the repository's check", lambda: [one for one in site.laptop.ask("inbox") if one["kind"] == "problem"], LONG_S)
+        for shop in site.gateway.home.glob("jobs/*/shop"):
+            site.gateway.run("profile", "edit", "check", "true", "--yes", cwd=shop)
         site.fleet.wait(job, "ready", time_s=2 * LONG_S)
     finally:
         site.gateway.run("config", "set", "tasks.sandbox", "off")
