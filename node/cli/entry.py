@@ -97,8 +97,8 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "stats": ("gate.stats", "count what the gate answered and stopped, and how often it was right"),
     "notify": ("agents.notify", "test the notices of your rules"),
     "import": ("imports.command", "take over the settings, rules and lessons of claudectl or anthrex"),
-    "claudectl": ("agents.old_commands", "run a command line of claudectl"),
-    "anthrex": ("agents.old_commands", "run a command line of anthrex"),
+    "claudectl": ("compat.commands", "run a command line of claudectl"),
+    "anthrex": ("compat.commands", "run a command line of anthrex"),
     "hive": ("hive.command", "list, teach, accept, share and forget lessons from agent sessions"),
     "lessons": ("hive.lessons", "list, approve, reject and forget lessons"),
     "access": ("query.access", "create, audit and revoke tokens for outsiders"),
@@ -339,7 +339,7 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
     if not given.head:
         return _without_command(given, console)
     if given.head[0] in TRANSLATED:
-        from node.cli.agents.old_commands import translate
+        from node.cli.compat.commands import translate
 
         given.head = translate(given.head, console, command_parser) or given.head
     name, *rest = given.head

@@ -12,7 +12,7 @@ import pytest
 
 from mesh.base.errors import Usage
 from node.cli import entry
-from node.cli.agents.old_commands import translate
+from node.cli.compat.commands import translate
 from node.cli.console import Console
 from tests.fakes.agents import PLACES
 from tests.lan.lab import missing
@@ -39,7 +39,7 @@ def check_arguments(words: list[str], home: Path) -> None:
         raise given.fault
     if given.head and given.head[0] in entry.TRANSLATED:
         # The translation of some lines starts the node.
-        with mock.patch("node.cli.agents.old_row.start_node"):
+        with mock.patch("node.cli.node.autostart.start_node"):
             given.head = translate(given.head, Console(str(home), {}, quiet=True), entry.command_parser) or given.head
     name, *rest = given.head or ["help"]
     if name not in ("help", "--help", "--version"):

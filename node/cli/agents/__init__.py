@@ -1,1 +1,1 @@
-"""Commands around coding agents: the hook, rules, notices, the journal, and command lines of other programs."""
+"""Commands around coding agents: the hook, rules, notices and the journal."""

@@ -21,7 +21,6 @@ from mesh.base.errors import Damaged, OurFault, Refused, Usage
 from mesh.base.readonly_db import WholeFile
 from node.agents.pricing import FILE_BYTES_MAX as PRICES_BYTES_MAX
 from node.agents.pricing import PRICES
-from node.cli.agents.old_row import with_node
 from node.cli.agents.rules import OWN_FILES
 from node.cli.client import call
 from node.cli.console import Console
@@ -33,6 +32,7 @@ from node.cli.imports.claudectl_files import (
     project_names,
 )
 from node.cli.imports.plan import Item, Plan, rule_item, setting_item
+from node.cli.node.autostart import ensure_node
 from node.cli.node.offline_change import open_change
 from node.config.file import read_keys
 from node.gate.learned import lesson_lines
@@ -114,7 +114,7 @@ def _listed(console: Console, may_start: bool, verb: str) -> Any:
     """Start a node that has run before, since what it keeps must not be replaced unasked."""
     if lock_holder(console.home) is None and console.home.identity_dir.exists():
         if may_start:
-            with_node([], {}, console)
+            ensure_node(console)
         else:
             console.note(f"the node is down, so its {'roles' if verb == 'role.list' else 'lessons'} are not compared")
     return [] if lock_holder(console.home) is None else call(console.home, verb, timeout_s=60)
@@ -225,7 +225,7 @@ def _role(console: Console, listed: Listing, name: str, selector: str) -> Item:
         return Item("role", origin, text)
 
     def write() -> None:
-        with_node([], {}, console)
+        ensure_node(console)
         call(console.home, "role.bind", {"role": role, "folder": folder}, timeout_s=60)
 
     command = console.advice("hivemesh role bind ") + shlex.join([role, "--cwd", folder])
@@ -288,6 +288,6 @@ def _conditional(console: Console, old: OldLesson, statement: Statement, topic: 
 
 
 def _teach(console: Console, statement: Statement) -> None:
-    with_node([], {}, console)
+    ensure_node(console)
     args = {name: getattr(statement, name) for name in ("text", "verdict", "tool", "subject", "project", "language")} | {"class": statement.class_}
     call(console.home, "hive.teach", {name: value for name, value in args.items() if value})

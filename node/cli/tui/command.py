@@ -129,7 +129,7 @@ def _of_anthrex(console: Console) -> dict[str, object]:
     """Read the settings of the file that ``ANTHREX_CONFIG`` names."""
     if not console.environ.get("ANTHREX_CONFIG"):
         return {}
-    from node.cli.agents.old_anthrex_environment import config_settings
+    from node.cli.compat.anthrex_environment import config_settings
     from node.config.settings import parse_setting
 
     return {key: parse_setting(key, text) for key, text in config_settings(console, is_silent=True).items()}

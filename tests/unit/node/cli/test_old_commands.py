@@ -5,8 +5,8 @@ import shlex
 
 import pytest
 
-from node.cli.agents.old_brain import lite_lines
-from node.cli.agents.old_commands import TABLE, _find, translate
+from node.cli.compat.brain import lite_lines
+from node.cli.compat.commands import TABLE, _find, translate
 from node.cli.console import Console
 from node.cli.entry import command_parser
 from node.config.file import read_keys
@@ -44,7 +44,7 @@ def test_every_row_has_a_line_that_is_run():
 
 @pytest.mark.parametrize(("old", "new"), [*WITH_JOBS.items(), *TRANSLATED.items(), *((old, new) for old, (new, _) in WITH_SESSIONS.items() if new)])
 def test_terminals_b3_b24_a_line_of_jobs_becomes_one_that_parses(tmp_path, old, new, monkeypatch):
-    monkeypatch.setattr("node.cli.agents.old_row.start_node", lambda *_: None)
+    monkeypatch.setattr("node.cli.node.autostart.start_node", lambda *_: None)
     words = translate(shlex.split(old), Console(str(tmp_path), {}, quiet=True), command_parser)
     assert words == shlex.split(new)
     command_parser(words[0]).parse_args(words[1:])

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from mesh.base.errors import Usage
-from node.cli.agents.old_anthrex import with_daemon, with_stage
-from node.cli.agents.old_anthrex_environment import config_settings
-from node.cli.agents.old_row import Option, Row, with_node
+from node.cli.compat.anthrex import with_daemon, with_stage
+from node.cli.compat.anthrex_environment import config_settings
+from node.cli.compat.row import Option, Row, with_node
 from node.cli.console import Console
 from node.config.file import read_keys
 

@@ -15,16 +15,16 @@ from contextlib import redirect_stdout
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.cli.agents.old_anthrex import ANTHREX_ROWS, SCREEN, with_daemon
-from node.cli.agents.old_anthrex_environment import choose_home
-from node.cli.agents.old_brain import CLAUDECTL_BRAIN
-from node.cli.agents.old_claudectl import CLAUDECTL_MORE, CLAUDECTL_STANDING, FLEET
-from node.cli.agents.old_coordination import CLAUDECTL_COORDINATION
-from node.cli.agents.old_hive import CLAUDECTL_HIVE
-from node.cli.agents.old_jobs import ANTHREX_JOBS, CLAUDECTL_JOBS
-from node.cli.agents.old_row import HELP_FLAGS, NewLine, Option, Row, with_node
-from node.cli.agents.old_split import needs_node, split_line
 from node.cli.client import call
+from node.cli.compat.anthrex import ANTHREX_ROWS, SCREEN, with_daemon
+from node.cli.compat.anthrex_environment import choose_home
+from node.cli.compat.brain import CLAUDECTL_BRAIN
+from node.cli.compat.claudectl import CLAUDECTL_MORE, CLAUDECTL_STANDING, FLEET
+from node.cli.compat.coordination import CLAUDECTL_COORDINATION
+from node.cli.compat.hive import CLAUDECTL_HIVE
+from node.cli.compat.jobs import ANTHREX_JOBS, CLAUDECTL_JOBS
+from node.cli.compat.row import HELP_FLAGS, NewLine, Option, Row, with_node
+from node.cli.compat.split import needs_node, split_line
 from node.cli.console import Console, shown
 from node.gate.rules.grammar import masked
 from node.home.lock import lock_holder

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from mesh.base.errors import Usage
-from node.cli.agents.old_row import HELP_FLAGS, Option, Row, ignoring
+from node.cli.compat.row import HELP_FLAGS, Option, Row, ignoring
 from node.cli.console import Console
 
 _CLASSES = {"best_practice": "best_practice", "technique": "technique", "workflow": "workflow_pattern", "workflow_pattern": "workflow_pattern", "personal": "personal"}

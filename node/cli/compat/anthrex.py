@@ -9,9 +9,9 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
-from node.cli.agents.old_anthrex_environment import prepare_start
-from node.cli.agents.old_row import HELP_FLAGS, Row, with_node
 from node.cli.client import call
+from node.cli.compat.anthrex_environment import prepare_start
+from node.cli.compat.row import HELP_FLAGS, Row, with_node
 from node.cli.console import Console
 from node.home.lock import lock_holder
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from mesh.base.errors import Usage
-from node.cli.agents.old_row import HELP_FLAGS, Option, Row
+from node.cli.compat.row import HELP_FLAGS, Option, Row
 from node.cli.console import Console
 
 _KINDS = {"request_input": "input", "release_ownership": "release", "dependency_unblocked": "unblocked", "handoff_ready": "nudge", "status": "mail"}

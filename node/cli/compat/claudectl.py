@@ -8,8 +8,8 @@ from typing import Any
 
 from mesh.base.clock import parse_duration_s
 from mesh.base.errors import Usage
-from node.cli.agents.old_row import HELP_FLAGS, Finish, Option, Row, with_node
 from node.cli.client import call
+from node.cli.compat.row import HELP_FLAGS, Finish, Option, Row, with_node
 from node.cli.console import Console, shown
 from node.cli.node.api_token import hide_token
 from node.gate.rules.claudectl_import import convert_untrusted, status_of, webhook_lines

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from mesh.base.errors import OurFault
 from node.cli.console import Console
-from node.home.lock import lock_holder
+from node.cli.node.autostart import ensure_node
 
 Option = str | Callable[[str], list[str]] | None
 """New form of an option: words in which ``{}`` is its value, a function of the value, or None if ``finish`` gets the value."""
@@ -52,30 +51,6 @@ def ignoring(reasons: Mapping[str, str]) -> Finish:
 
 def with_node(rest: list[str], values: dict[str, str], console: Console, options: Sequence[str] = ()) -> list[str]:
     """Start the node if none runs, with some options of ``up``, unless only the help is wanted."""
-    if HELP_FLAGS.isdisjoint(rest) and lock_holder(console.home) is None:
-        console.note(" ".join(["runs: hivemesh up -d", *options]))
-        start_node(console, options)
+    if HELP_FLAGS.isdisjoint(rest):
+        ensure_node(console, options)
     return rest
-
-
-def start_node(console: Console, options: Sequence[str]) -> None:
-    """Run ``up -d`` as a command of its own: a forked node would show this one's arguments, such as a prompt, for its whole life.
-
-    Raises:
-        NodeError: No node runs afterwards.
-    """
-    import json
-    import shlex
-    import subprocess
-
-    from node.cli.client import NodeError
-    from node.system.program import command_line
-
-    words = shlex.split(console.advice("hivemesh up -d --json"))[1:]
-    ran = subprocess.run([*command_line(), *words, *options], stdin=subprocess.DEVNULL, capture_output=True, check=False)
-    if ran.returncode and lock_holder(console.home) is None:
-        try:
-            error = json.loads(ran.stdout)["error"]
-        except (ValueError, KeyError):
-            error = {"message": "the node did not start", "kind": OurFault.kind, "hint": "to see why: hivemesh up"}
-        raise NodeError(error["message"], kind=error["kind"], hint=error["hint"], exit_code=max(ran.returncode, 1), reason=error.get("reason", ""))

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from mesh.base.errors import Usage
-from node.cli.agents.old_row import HELP_FLAGS, Finish, NewLine, Option, Row, ignoring, with_node
 from node.cli.client import call
+from node.cli.compat.row import HELP_FLAGS, Finish, NewLine, Option, Row, ignoring, with_node
 from node.cli.console import Console, shown
 
 _BRAIN: Mapping[str, Option] = {"--brain": ""}

@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 
 from mesh.base.errors import Damaged, Usage
-from node.cli.agents.old_brain import has_starter, lite_lines, model_lines, removals
-from node.cli.agents.old_claudectl import FLEET, budget_line
-from node.cli.agents.old_row import HELP_FLAGS, NewLine
+from node.cli.compat.brain import has_starter, lite_lines, model_lines, removals
+from node.cli.compat.claudectl import FLEET, budget_line
+from node.cli.compat.row import HELP_FLAGS, NewLine
 from node.cli.console import Console, counted
 from node.gate.rules.claudectl_import import convert_untrusted
 from node.gate.rules.grammar import InvalidRule, parse_rule_untrusted

@@ -1,0 +1,1 @@
+"""Compatibility with claudectl and anthrex: translates their command lines and variables."""
