@@ -9,7 +9,7 @@ from node.cli.imports.anthrex_files import (
     read_lessons_untrusted,
     settings_of,
 )
-from node.cli.jobs.job_edits import apply_edits_untrusted
+from node.jobs.plan.edits import apply_edits_untrusted
 from tests.fakes.anthrex_files import CONFIG, EDITS, LESSONS, PROFILE
 from tests.fuzz.doors import Door
 
@@ -22,5 +22,5 @@ def _keys(data: bytes) -> None:
 ANTHREX_DOORS: dict[str, Door] = {
     "node.cli.imports.anthrex_files.read_keys_untrusted": Door(_keys, (CONFIG.encode(), PROFILE.encode())),
     "node.cli.imports.anthrex_files.read_lessons_untrusted": Door(read_lessons_untrusted, (LESSONS.encode(),)),
-    "node.cli.jobs.job_edits.apply_edits_untrusted": Door(lambda data: apply_edits_untrusted(data, "edits.toml", {"task": [{"name": "one"}]}), (EDITS.encode(),)),
+    "node.jobs.plan.edits.apply_edits_untrusted": Door(lambda data: apply_edits_untrusted(data, "edits.toml", {"task": [{"name": "one"}]}), (EDITS.encode(),)),
 }

@@ -15,7 +15,8 @@ from mesh.base.errors import OurFault, Refused, Usage
 from node.api.rules import CAUTIOUS, LINE_BYTES_MAX, add_line, own_lines
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
-from node.cli.gate.ask import compiled_rules, current_folder, declare_question
+from node.cli.folder import current_folder
+from node.cli.gate.ask import compiled_rules, declare_question
 from node.cli.node.offline_change import open_change, write_journal
 from node.config.file import read_keys
 from node.config.settings import parse_setting, remove_from_setting, set_setting

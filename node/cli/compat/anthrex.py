@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import tomllib
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -13,6 +12,7 @@ from node.cli.client import call
 from node.cli.compat.anthrex_environment import prepare_start
 from node.cli.compat.row import HELP_FLAGS, Row, with_node
 from node.cli.console import Console
+from node.cli.folder import current_folder
 from node.home.lock import lock_holder
 
 _Finish = Callable[[list[str], dict[str, str], Console], list[str]]
@@ -86,7 +86,7 @@ def _edit(rest: list[str], values: dict[str, str], console: Console) -> list[str
 
 
 def _message(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
-    from node.cli.jobs.job_edits import MESSAGES
+    from node.jobs.plan.edits import MESSAGES
 
     if (kind := MESSAGES.get(values.get("--kind", "info").replace("-", "_"))) is None:
         raise Usage(f"--kind is one of {', '.join(MESSAGES)}")
@@ -103,13 +103,6 @@ def _iterate(rest: list[str], values: dict[str, str], console: Console) -> list[
     return rest
 
 
-def _folder() -> str:
-    try:
-        return os.getcwd()
-    except OSError:
-        raise Usage("the current directory does not exist any more", hint="change to the repository") from None
-
-
 def _profile_edit(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     """Translate ``--unset``, a value that is quoted as in TOML, and one variable of ``env``."""
     with_daemon(rest, values, console)
@@ -122,7 +115,7 @@ def _profile_edit(rest: list[str], values: dict[str, str], console: Console) -> 
     if key.startswith("env."):
         from node.jobs.plan.profile_keys import value_text
 
-        found: Any = call(console.home, "profile.show", {"cwd": _folder()})
+        found: Any = call(console.home, "profile.show", {"cwd": current_folder()})
         variables = next(row["used"] for row in found["keys"] if row["key"] == "env") | {key[4:]: value}
         key, value = "env", value_text({name: one for name, one in variables.items() if one or name != key[4:]})
     return [key, value, *flags]
@@ -131,7 +124,7 @@ def _profile_edit(rest: list[str], values: dict[str, str], console: Console) -> 
 def _of_this_repository(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     from node.sessions.transcripts.workspace import read_place
 
-    place = read_place(_folder())
+    place = read_place(current_folder())
     return rest if "--project" in rest or not place.top or not place.project else [*rest, "--project", place.project]
 
 

@@ -11,6 +11,7 @@ from mesh.base.clock import parse_duration_s
 from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.folder import current_folder
 from node.cli.table import Column, local_time, print_table
 
 _OPTIONS = {"mode": "--mode", "life": "--for", "wait": "--wait", "why": "--why", "session": "--session"}
@@ -51,16 +52,9 @@ def _seconds(option: str, text: str | None, least_s: int) -> int | None:
     return seconds
 
 
-def _folder() -> str:
-    try:
-        return os.getcwd()
-    except OSError:
-        raise Usage("the current folder does not exist any more", hint="change to the repository") from None
-
-
 def _take(arguments: argparse.Namespace, console: Console) -> int:
     request = {
-        "paths": arguments.words, "cwd": _folder(), "mode": arguments.mode, "why": arguments.why, "session": arguments.session,
+        "paths": arguments.words, "cwd": current_folder(), "mode": arguments.mode, "why": arguments.why, "session": arguments.session,
         "life_s": _seconds("--for", arguments.life, 60), "wait_s": _seconds("--wait", arguments.wait, 0),
     }  # fmt: skip
     found: Any = call(console.home, "claim.take", request, timeout_s=None, on_event=console.show_event)
@@ -122,4 +116,4 @@ def _free(console: Console, text: str) -> int:
 def _keeper(console: Console, node: str | None) -> int:
     from node.cli.coordination.keeper import show_keeper
 
-    return show_keeper(console, _folder(), node)
+    return show_keeper(console, current_folder(), node)

@@ -12,6 +12,7 @@ from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError, Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.folder import current_folder
 from node.config.settings import load_settings
 from node.gate.call import input_for
 from node.gate.check import check_call
@@ -40,18 +41,6 @@ def declare_question(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--agent", choices=("claude", "codex"), default="claude", help="the agent that calls; default: claude")
     parser.add_argument("--session", metavar="ID", help="whole id of a session, whose cost, errors and repositories then count")
     parser.set_defaults(act=_ask)
-
-
-def current_folder() -> str:
-    """Return the working folder.
-
-    Raises:
-        Usage: It was deleted.
-    """
-    try:
-        return os.getcwd()
-    except OSError:
-        raise Usage("the current folder no longer exists", hint="change to another one") from None
 
 
 def compiled_rules(console: Console) -> dict[str, Any] | None:

@@ -94,7 +94,8 @@ def _print_score(console: Console, found: Any) -> None:
 
 
 def _advise(arguments: argparse.Namespace, console: Console) -> int:
-    from node.cli.gate.ask import compiled_rules, current_folder
+    from node.cli.folder import current_folder
+    from node.cli.gate.ask import compiled_rules
     from node.gate.call import input_for
     from node.gate.check import check_call
     from node.learning.observe.languages import languages_of

@@ -18,6 +18,7 @@ from hive.unit import FILES_MAX, TEXT_BYTES_MAX, path_problem
 from mesh.base.errors import Usage
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted
+from node.cli.folder import current_folder
 from node.cli.imports.anthrex_files import (
     LESSONS_MAX,
     PROTECTED,
@@ -32,7 +33,6 @@ from node.cli.imports.anthrex_files import (
     settings_of,
 )
 from node.cli.imports.plan import Item, Plan, setting_item
-from node.cli.jobs.profile import current_folder
 from node.config.settings import load_settings
 from node.home.lock import lock_holder
 from node.jobs.plan.profile_keys import KEYS, model_rows, value_text

@@ -9,7 +9,7 @@ from typing import Any
 from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
-from node.cli.jobs.profile import current_folder
+from node.cli.folder import current_folder
 
 _READ_BYTES_MAX = (256 << 10) + 1
 

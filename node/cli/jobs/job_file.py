@@ -14,6 +14,7 @@ from msgspec import to_builtins
 
 from mesh.base.errors import OurFault, Refused, Usage
 from node.cli.console import Console, counted, shown
+from node.cli.folder import current_folder
 from node.cli.table import print_table
 from node.jobs.plan.document import LETTER_BYTES_MAX
 from node.jobs.plan.errors import quoted
@@ -60,18 +61,6 @@ class PlanFile(NamedTuple):
     folder: str
 
 
-def working_folder() -> str:
-    """Return the current folder.
-
-    Raises:
-        Usage: It was deleted.
-    """
-    try:
-        return os.getcwd()
-    except FileNotFoundError:
-        raise Usage("the current directory no longer exists", hint="change to another directory") from None
-
-
 def read_file(path: str) -> bytes:
     """Read a file, or stdin for ``-``; of one that is too large for a plan, one byte more than that.
 
@@ -94,7 +83,7 @@ def load_plan(data: bytes, path: str, console: Console) -> PlanFile:
     Raises:
         PlanError: With all its problems.
     """
-    folders = _Folders(working_folder())
+    folders = _Folders(current_folder())
     notes: list[str] = []
     name = "stdin" if path == "-" else path
     plan = parse_plan_untrusted(data, name, profile=Profile(), resolve=folders.resolve, notes=notes)

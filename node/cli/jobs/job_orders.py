@@ -127,8 +127,8 @@ def discard(arguments: argparse.Namespace, console: Console) -> int:
 
 def change(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job change``."""
-    from node.cli.jobs.job_edits import apply_edits_untrusted
     from node.cli.jobs.job_file import read_file
+    from node.jobs.plan.edits import apply_edits_untrusted
 
     data, job = read_file(arguments.file), _job(console, arguments.id)
     gate = job["gate"] if job["gate"] and job["gate"]["kind"] == "plan" else None

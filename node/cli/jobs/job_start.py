@@ -16,7 +16,8 @@ from mesh.base.errors import Usage
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
 from node.cli.entry import GlobalOptions
-from node.cli.jobs.job_file import PlanFile, load_plan, read_file, show_dry_run, working_folder
+from node.cli.folder import current_folder
+from node.cli.jobs.job_file import PlanFile, load_plan, read_file, show_dry_run
 from node.cli.jobs.job_follow import follow, report_end
 from node.cli.jobs.job_text import check_lead, lacks_profile, print_document, read_text, short
 from node.jobs.plan.errors import PlanError
@@ -59,7 +60,7 @@ def start(arguments: argparse.Namespace, console: Console) -> int:
         return _start_plan(load_plan(read_file(arguments.plan), arguments.plan, console), args, arguments, console)
     if arguments.dry_run:
         raise Usage("a goal has no steps yet that --dry-run could show", hint="to see its plan and run nothing, use --plan-only")
-    return _start(args | {"cwd": working_folder(), "text": read_text(arguments.text, arguments, console)}, None, arguments, console)
+    return _start(args | {"cwd": current_folder(), "text": read_text(arguments.text, arguments, console)}, None, arguments, console)
 
 
 def _start_plan(found: PlanFile, args: dict[str, object], arguments: argparse.Namespace, console: Console) -> int:

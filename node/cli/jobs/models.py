@@ -7,7 +7,7 @@ from typing import Any
 
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.cli.jobs.profile import current_folder
+from node.cli.folder import current_folder
 from node.cli.table import Column, print_table
 
 _ROLE = "lead, writer.small, writer.medium, writer.hard, reviewer, helper or brainstorm"

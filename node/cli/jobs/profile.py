@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import argparse
-import os
 import time
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Refused
 from node.cli.client import call
 from node.cli.console import Console, age, shown
+from node.cli.folder import current_folder
 
 TAIL_LINES = 12
 """Lines of a failed command's output that are printed, the last; ``--json`` has more."""
@@ -38,14 +38,6 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     edit.add_argument("value", metavar="VALUE", help='a command, patterns with commas, or NAME=VALUE for env; "" removes it')
     edit.add_argument("--anyway", action="store_true", help="store a command without running it")
     edit.set_defaults(act=_edit)
-
-
-def current_folder() -> str:
-    """Return the folder whose repository is meant."""
-    try:
-        return os.getcwd()
-    except OSError:
-        raise Usage("the current directory does not exist any more", hint="change to the repository") from None
 
 
 def _call(console: Console, word: str, **args: object) -> Any:

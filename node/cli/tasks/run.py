@@ -9,6 +9,7 @@ import shlex
 from mesh.base.errors import Usage
 from node.cli.client import NodeError, call, stream
 from node.cli.console import Console, shown
+from node.cli.folder import current_folder
 from node.cli.tasks.follow import end, follow
 from node.cli.tasks.status_line import LiveLine
 from node.cli.tasks.task_id import add_task_id, task_id
@@ -95,7 +96,7 @@ def start(verb: str, work: dict[str, object], arguments: argparse.Namespace, con
     args: dict[str, object] = {
         **work,
         "node": arguments.node,
-        "cwd": _working_folder(),
+        "cwd": current_folder(),
         "tree": not arguments.no_tree,
         "detach": arguments.detach,
         "yes": console.yes,
@@ -146,13 +147,6 @@ def variables_of(task: str, console: Console) -> dict[str, object]:
     found: Any = call(console.home, "task", {"task": task})
     names = found.get("env")
     return {"env": [f"{name}={value_here(name, console)}" for name in names]} if names else {}
-
-
-def _working_folder() -> str:
-    try:
-        return os.getcwd()
-    except FileNotFoundError:
-        raise Usage("the current directory no longer exists", hint="change to another directory") from None
 
 
 def begin(console: Console, verb: str, args: dict[str, object]) -> int:

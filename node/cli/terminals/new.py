@@ -10,6 +10,7 @@ from typing import Any
 from mesh.base.errors import Usage
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
+from node.cli.folder import current_folder
 from node.control.protocol import PROMPT_BYTES_MAX
 
 _QUESTIONS = {"untracked": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
@@ -82,7 +83,7 @@ def _open(arguments: argparse.Namespace, console: Console) -> Any:
     args: dict[str, object] = {name: value for name in _TEXTS if (value := getattr(arguments, name))}
     if arguments.node and arguments.dir and f"{arguments.dir}/".startswith(f"{(home := os.path.expanduser('~'))}/"):
         args["dir"] = "~" + arguments.dir.removeprefix(home)  # The user's shell has expanded a ~ that means the home there.
-    args |= {"cwd": _working_folder(), "there": arguments.there, "no_setup": arguments.no_setup, "yes": console.yes, "prompt": _prompt(arguments.prompt)}
+    args |= {"cwd": current_folder(), "there": arguments.there, "no_setup": arguments.no_setup, "yes": console.yes, "prompt": _prompt(arguments.prompt)}
     if size := next((os.get_terminal_size(fd) for fd in (1, 2, 0) if os.isatty(fd)), None):
         args |= {"cols": min(size.columns, 1000), "rows": min(size.lines, 1000)}
     while True:
@@ -93,13 +94,6 @@ def _open(arguments: argparse.Namespace, console: Console) -> Any:
             if not agreed or agreed in args or console.yes or not console.may_ask() or not console.ask(f"{shown(refusal.message).rstrip('.')}. {question}"):
                 raise
             args[agreed] = True
-
-
-def _working_folder() -> str:
-    try:
-        return os.getcwd()
-    except FileNotFoundError:
-        raise Usage("the current directory no longer exists", hint="change to another directory") from None
 
 
 def _prompt(given: str | None) -> str | None:

@@ -9,7 +9,7 @@ from typing import Any, ClassVar
 from textual import events
 
 from node.cli.console import counted
-from node.cli.jobs.profile import current_folder
+from node.cli.folder import current_folder
 from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import DIM, YELLOW, Line

@@ -10,7 +10,7 @@ from textual import events
 from mesh.base.errors import Usage
 from node.agents.roles import check_field
 from node.cli.console import counted
-from node.cli.jobs.profile import current_folder
+from node.cli.folder import current_folder
 from node.cli.table import Column, table_lines
 from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ClosePane

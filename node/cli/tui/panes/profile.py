@@ -11,7 +11,8 @@ from typing import Any, ClassVar
 from textual import events
 
 from node.cli.client import NodeError
-from node.cli.jobs.profile import current_folder, proof_text, status_text, value_text
+from node.cli.folder import current_folder
+from node.cli.jobs.profile import proof_text, status_text, value_text
 from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.lessons import WAITING

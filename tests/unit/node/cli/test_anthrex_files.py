@@ -15,8 +15,8 @@ from node.cli.imports.anthrex_files import (
     read_lessons_untrusted,
     settings_of,
 )
-from node.cli.jobs.job_edits import apply_edits_untrusted
 from node.config.file import read_keys
+from node.jobs.plan.edits import apply_edits_untrusted
 from node.jobs.plan.errors import PlanError
 from tests.fakes.anthrex_files import CONFIG, LESSONS, PROFILE, write_files
 from tests.fakes.commands import call_here

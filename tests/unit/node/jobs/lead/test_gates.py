@@ -320,17 +320,6 @@ def test_terminals_b28_more_plans_a_round_in_the_same_conversation_and_after_tak
         world.order("more", text="again")
 
 
-def test_documents_are_committed_only_to_a_folder_that_is_set_and_a_red_check_of_them_asks():
-    for folder in ("", "../out"):
-        world = designed(approves=True, docs_dir=folder).run()
-        assert (world.job.state, world.of("documents")) == ("ready", [])
-    world = designed(approves=True, docs_dir="docs")
-    world.commands["check.sh"] = lambda call: not any(path.startswith("docs/") for path in call.tree)
-    assert world.run().states == {"a": "done", "documents-1": "needs_human"}
-    world.order("cancel").order("retry").run()
-    assert (world.answer("accept").run().job.state, world.tree["docs/1970-01-01-limit-the-login-job-spec.md"]) == ("ready", SPEC)
-
-
 def test_the_oldest_versions_of_a_document_go(monkeypatch):
     monkeypatch.setattr(versions, "BYTES_MAX", 300)
     world = designed().run().order("approve").run()

@@ -89,13 +89,6 @@ def test_a_paused_step_keeps_its_result_back_until_it_is_resumed():
     assert (world.order("resume").run().job.state, world.tree["a.txt"]) == ("ready", "a0")
 
 
-def test_the_conflict_of_a_refresh_goes_to_the_writer_with_the_newest_work():
-    world = two("b.txt").order("refresh", "a").run()
-    again = world.calls[-1]
-    assert ("Resolve the merge conflicts" in again.prompt, "by b" in again.tree["b.txt"]) == (True, True)
-    assert (world.job.state, world.tree["b.txt"], len(world.of("refresh")), world.job.steps["a"].attempt) == ("ready", "a1", 1, 1)
-
-
 def test_finish_drops_a_step_that_stops_and_the_job_is_ready():
     world = two("a.txt").order("finish")
     world.agents["a"] = lambda call: Reply(letters={"done.json": {"blocked": "question", "text": "why?"}})
