@@ -281,7 +281,7 @@ class Replica:
     def revise_all(self) -> None:
         """Change all revisions, because the members or the keys that decrypt their records have changed."""
         self._common_revision += 1
-        self.wake({kinds.LESSON, kinds.ACCEPTANCE})
+        self.wake({kinds.LESSON, kinds.ACCEPTANCE, kinds.SESSION, kinds.WAITING})
 
     def entries(self, kind: int, author: NodeId | None = None) -> list[Entry]:
         """List the valid, unexpired records of one kind by current members, or by one of them, greatest version first."""

@@ -12,7 +12,7 @@ import trio.testing
 from mesh.base.codec import encode
 from mesh.link.messages import KEYS_MAX
 from mesh.records.certificates import Expulsion
-from mesh.records.kinds import EXPULSION
+from mesh.records.kinds import EXPULSION, SESSION, WAITING
 from mesh.records.network_keys import FULL_MAX, network_key_commitment
 from mesh.replica.group_keys import group_key_commitment, group_key_number
 from tests.fakes.overlays import Clock, founder, open_machine, open_two, until
@@ -70,6 +70,14 @@ async def test_two_keys_gained_at_once_are_both_handed_on(tmp_path: Path):
         for key in keys:
             one.keyring._note_gain([key], [])
         assert one.keyring.recent == tuple(network_key_commitment(key) for key in reversed(keys[2:]))
+
+
+async def test_a_new_group_key_wakes_the_readers_of_sessions_and_waiting_items(tmp_path: Path):
+    """Their records may have arrived before the key, and nothing else tells roles, mail and notices that they can be read now."""
+    async with open_machine(tmp_path / "one", founder()) as one:
+        watchers = [one.replica.changes({kind}) for kind in (SESSION, WAITING)]
+        one.keyring._note_gain([], [os.urandom(32)])
+        assert [watcher.statistics().current_buffer_used for watcher in watchers] == [1, 1]
 
 
 def test_the_number_of_a_group_key_is_never_that_of_the_first():
