@@ -79,7 +79,7 @@ def _split_options(old: list[str], takes: Takes, console: Console) -> list[list[
         rest, taken = _take(rest, {"--brain-lite": True})
         if rest:
             raise Usage("--brain-lite goes with no other command")
-        return [*lines, *modes, *lite_lines("".join(taken[1:]).lower(), console)]
+        return _removals_first([*lines, *modes, *lite_lines("".join(taken[1:]).lower(), console)])
     view = None if (others := _take(rest, _FILTERS)[0]) else _view(rest, console)
     if not others or "--headless" in others:
         _warn_of_rules(console)
@@ -92,6 +92,11 @@ def _split_options(old: list[str], takes: Takes, console: Console) -> list[list[
     if rest and mode and not takes(rest, "--brain"):
         return [*lines, mode, rest]
     return [*lines, old] if old or not lines else lines
+
+
+def _removals_first(lines: list[list[str]]) -> list[list[str]]:
+    """Put the removals of rules first, the last rule first: their numbers are those from before any change."""
+    return sorted(lines, key=lambda line: -int(line[2]) if line[:2] == ["rules", "remove"] else 0)
 
 
 def _standing(old: list[str], console: Console) -> tuple[list[str], list[list[str]]]:
