@@ -30,7 +30,7 @@ def advance(turn: Turn) -> None:
     for step, _ in starved:
         step.reason = NO_MONEY
     for step in job.steps.values():
-        if step.is_paused and step.state != "needs_human":
+        if step.is_paused and step.state not in ("needs_human", "skipped"):
             step.reason = "pauses after this turn" if step.state == "running" else PAUSED
     if starved and changes == turn.changes and not is_working(job):
         _ask_for_money(turn, starved)

@@ -93,3 +93,8 @@ def test_finish_drops_a_step_that_stops_and_the_job_is_ready():
     world = two("a.txt").order("finish")
     world.agents["a"] = lambda call: Reply(letters={"done.json": {"blocked": "question", "text": "why?"}})
     assert (world.run().job.state, world.states, world.asks) == ("ready", {"a": "cancelled", "b": "done"}, [])
+
+
+def test_a_paused_step_that_is_skipped_says_why():
+    world = World(Plan(steps=(StepPlan("a", "Write a."), StepPlan("b", "Write b.", after=("a",))))).order("pause", "b").order("cancel", "a")
+    assert (world.states["b"], world.job.steps["b"].reason) == ("skipped", "a is not done")
