@@ -164,12 +164,13 @@ class TaskContext:
         """Return the context for the tasks of a cluster, or this one for an empty name.
 
         It has the sandbox that the probe found in one of the cluster's jobs. Agents get no tools there, which need a socket of this machine.
+        The values of ``tasks.check_env`` stay on this machine.
         """
         if not name:
             return self
         probe, cluster = SandboxProbe(self.probe.look), self.clusters.named.get(name)
         probe.found = cluster.sandbox if cluster else Sandbox(reason="there is no such cluster")
-        return replace(self, probe=probe, read_settings=lambda: replace(self.settings, tools=False))
+        return replace(self, probe=probe, read_settings=lambda: replace(self.settings, tools=False, check_env=()))
 
     def is_mine(self, node: NodeId) -> bool:
         """Return whether a machine belongs to the owner of this machine."""

@@ -2,7 +2,9 @@
 
 import os
 import subprocess
+from dataclasses import fields
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -25,6 +27,7 @@ from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.policy.decide import Allow, Ask, Deny, decide
 from node.tasks.policy.settings import RunSettings
 from node.tasks.state.clusters import Cluster, ClusterTable
+from node.tasks.state.context import TaskContext
 from tests.unit.node.tasks.policy.test_decide import member
 
 FIRST, SECOND = ("hivemesh-1111111111111111", 0), ("hivemesh-2222222222222222", 3)
@@ -115,3 +118,9 @@ def test_a_purge_waits_for_a_clusters_tasks_and_then_deletes_their_folders(tmp_p
     (folder / name / "exit").touch()
     purge_home(find_home(str(home), {}))
     assert (list(folder.iterdir()), home.exists()) == ([], False)
+
+
+def test_a_check_in_a_cluster_gets_no_token_of_the_gateway():
+    used = {"read_settings": lambda: RunSettings(check_env=("NPM_TOKEN",)), "probe": SimpleNamespace(look=None), "clusters": ClusterTable()}
+    context = TaskContext(**{one.name: used.get(one.name) for one in fields(TaskContext)})
+    assert [context.in_cluster(name).settings.check_env for name in ("", "hpc")] == [("NPM_TOKEN",), ()]
