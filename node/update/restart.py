@@ -67,7 +67,7 @@ def up_options(overrides: Mapping[str, Value]) -> list[str]:
         value = overrides.get(key, [])
         words += [f"{option}={one}" for one in (value if isinstance(value, list) else [value])]
     for key, value in overrides.items():
-        if key not in _OPTIONS and (key, value) not in (("discovery", False), ("git.enabled", False)):
+        if (key not in _OPTIONS or value == []) and (key, value) not in (("discovery", False), ("git.enabled", False)):
             words.append(f"--set={key}={','.join(value) if isinstance(value, list) else value}")
     return words
 

@@ -269,10 +269,13 @@ class Inbox:
         return Answered(True, "", escaped_exactly(reply.detail), escaped_exactly(reply.note))
 
     async def _send(self, node: NodeId, answer: Answer) -> object:
+        channel = None
         with trio.move_on_after(CONFIRM_S):
             channel = await self._context.channels.open_channel(node, PURPOSE_ANSWER, TASK_MESSAGES.encode(answer))
             async with closing(channel):
                 return await receive_message(channel)
+        if channel is None:
+            raise Unreachable("there is no link to that machine now", hint="see hivemesh peers")
         raise Unreachable("no reply came in time; the answer may still arrive there", hint="see hivemesh inbox")
 
     def check_answer_untrusted(self, answer: Answer, peer: NodeId) -> tuple[AnswerBody, Member] | AnswerRejected:

@@ -47,7 +47,7 @@ def test_a_restart_keeps_every_option_of_up() -> None:
     assert (found["name"], found["listen"], found["api"]) == ("-a b", [":1", ":2"], "off")
     assert [name for name, value in found.items() if not value] == ["detach", "api_token_file"], "the token goes by a file"
     assert up_options({}) == []
-    others = {"tasks.env": ["A", "B"], "bell.done": True, "git.enabled": True, "jobs.parallel": 3, "jobs.docs_dir": ""}
+    others = {"tasks.env": ["A", "B"], "bell.done": True, "git.enabled": True, "jobs.parallel": 3, "jobs.docs_dir": "", "advertise": []}
     pairs = (pair.split("=", 1) for pair in parser.parse_args(up_options(others)).set)
     assert {key: parse_setting(key, text) for key, text in pairs} == others
 
