@@ -283,6 +283,7 @@ TYPED = {
     "text": "studio", "line": "C-a", "addresses": "192.0.2.1:9", "address or off": "127.0.0.1:9", "folders": "/srv/a,/srv/b",
     "paths": "/srv/data", "places": "db.invalid:5432", "policy": "deny role=member", "rules": 'deny command="a, b"', "variables": "COLOUR",
     "machines": "studio", "names": "dist", "words": "technique", "url": "http://127.0.0.1:9/v1", "file": "/srv/file",
+    "program": "/srv/bin/agent", "colour": "#89b4fa", "folder of a tree": "docs/plans",
 }  # fmt: skip
 """A value that is not the default, for each kind of setting that is typed."""
 
