@@ -18,7 +18,7 @@ from node.claims.claim import LIFE_S_MAX, Claim
 from node.claims.paths import is_valid_path
 from node.messages.claims import CLAIM_MESSAGES, ClaimRow, ClaimsEnd, ClaimsRequest
 from node.messages.purposes import PURPOSE_CLAIMS
-from node.peers.on_demand import whom_to_ask
+from node.peers.on_demand import LINK_S, whom_to_ask
 from node.roles.party import Party
 from node.sessions.sharing.session_records import remote_bodies_untrusted
 from node.sessions.status.summary import CLAIMED_MAX, CLAIMED_PATHS_MAX, ClaimedBody, SessionBody
@@ -29,7 +29,7 @@ RECORD_BYTES_MAX = 512
 ROWS_MAX = 10_000
 """Claims that one machine sends; further ones are left out."""
 ASK_S = 3.0
-"""Seconds that a machine has to send its claims; then those of its records stand in."""
+"""Seconds that a machine has to send its claims, besides the time to connect to it; then those of its records stand in."""
 KEPT_S = 10.0
 """Seconds for which the gate uses a machine's answer, unless records change."""
 GATE_S = 0.3
@@ -145,7 +145,7 @@ class Elsewhere:
     async def ask(self, member: Member, free: str = "") -> list[Claim] | None:
         """Ask a machine for its claims, or to end one; None if it does not answer."""
         found: list[Claim] = []
-        with suppress(MeshError), trio.move_on_after(ASK_S):
+        with suppress(MeshError), trio.move_on_after(ASK_S + LINK_S * (not member.linked)):
             channel = await self._channels.open_channel(member.node, PURPOSE_CLAIMS, CLAIM_MESSAGES.encode(ClaimsRequest(free)))
             async with closing(channel):
                 origin = base32(member.node), member.name, self._replica.now_ms()

@@ -34,7 +34,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--runs", metavar="mine|ask|off", help="tasks of your other machines: run them, ask you first, or refuse them")
     parser.add_argument("--no-git", action="store_true", help="do not read the branch and uncommitted work of checkouts")
     parser.add_argument("--log-level", metavar="LEVEL", help="debug, info, warning or error")
-    parser.add_argument("--set", metavar="KEY=VALUE", action="append", default=[], help="any other setting, for this run only; repeatable")
+    parser.add_argument("--set", metavar="SETTING=VALUE", action="append", default=[], help="any other setting, for this run only; repeatable")
     parser.add_argument("--api", metavar="HOST:PORT|off", help="address of the page and the HTTP interface")
     parser.add_argument("--api-token-file", metavar="FILE", help="take the token for scripts from a file instead of making one")
     parser.set_defaults(act=_up)
@@ -70,7 +70,7 @@ def _settings(pairs: list[str], console: Console) -> dict[str, Value]:
     found: dict[str, Value] = {}
     for key, equals, text in (pair.partition("=") for pair in pairs):
         if not equals or key in ("rules", "policy"):
-            raise Usage("--set takes KEY=VALUE, of any setting but rules and policy", hint="the settings: hivemesh config show")
+            raise Usage("--set takes SETTING=VALUE, of any setting but rules and policy", hint="the settings: hivemesh config show")
         found[key] = parse_setting(key, text)
     if found:
         refuse_agents_here("up --set", console.home, creates=False)

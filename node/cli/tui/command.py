@@ -114,6 +114,8 @@ def run_tui(console: Console, named: str | None = None, key_table: str = "hiveme
     app = FleetApp(NodeClient(console.home), state, options, _current_folder())
     app.key_table, app.first = TABLES[key_table], first
     app.view.status, app.view.focus, app.view.search = filters
+    if recorder:
+        recorder.take_first_picture(app)
     gc.freeze()
     gc.enable()
     os.write(2, _SAVE_TITLE)

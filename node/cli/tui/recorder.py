@@ -42,6 +42,10 @@ class Recorder:
         """True if later changes were left out."""
         return len(self._shots) >= FRAMES_MAX
 
+    def take_first_picture(self, app: App[Any]) -> None:
+        """Copy the first picture as it is drawn; on a busy machine the user may leave before :meth:`watch` has its turn."""
+        app.post_display_hook = lambda: None if self._shots else self._look(app)  # type: ignore[method-assign]
+
     async def watch(self, pilot: Pilot[Any]) -> None:
         """Look at the screen until it is left."""
         app, start_s = pilot.app, time.monotonic()
