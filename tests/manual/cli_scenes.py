@@ -122,7 +122,7 @@ def sessions(read: Reader) -> None:
     event = {"session_id": session.session, "cwd": session.cwd, "tool_name": "Bash", "tool_input": {"command": "git push --force"}}
     (laptop.shop / "event.json").write_text(json.dumps(event))
     assert '"ask"' in read.run("hook")
-    read.run("--follow", keys=[("", CTRL_C)], code=130)
+    read.run("--follow", keys=[('"event"', CTRL_C)], code=130)
 
 
 @scene("CLI.md", "Terminals", needs=AGENTS)
