@@ -101,7 +101,7 @@ def _passed(console: Console) -> dict[str, str]:
     from node.tasks.policy.environment import why_never_sent
 
     for name in listed:
-        # What is no name may be a value.
+        # An entry that is not a variable name may be a secret, so it is not printed.
         if why := why_never_sent(name):
             console.warn(f"warning: ANTHREX_CHECK_ENV_PASS cannot pass {name if name.isidentifier() and name.isupper() else 'one of its entries'}: {why}")
     names = [name for name in listed if not why_never_sent(name) and name in console.environ]

@@ -1,4 +1,4 @@
-"""What a commit status may say about a job's tree."""
+"""The commit status of a job's tree: success only for checks that have passed."""
 
 from __future__ import annotations
 
