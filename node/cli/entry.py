@@ -143,8 +143,8 @@ def _help_columns() -> int:
 class _HelpFormatter(argparse.HelpFormatter):
     """Formats help for the width of the terminal, and breaks lines between words and never inside a command."""
 
-    def __init__(self, prog: str) -> None:
-        super().__init__(prog, max_help_position=28, width=_help_columns())
+    def __init__(self, prog: str, **options: Any) -> None:
+        super().__init__(prog, max_help_position=28, width=_help_columns(), **options)
 
     def _split_lines(self, text: str, width: int) -> list[str]:
         from node.cli.text_width import wrapped
@@ -168,8 +168,10 @@ class _Subcommands(argparse._SubParsersAction):  # type: ignore[type-arg]  # gen
 class ArgumentParser(argparse.ArgumentParser):
     """An argument parser that reports a usage error in one line, like every other error."""
 
-    def __init__(self, prog: str, description: str | None = None) -> None:
-        super().__init__(prog=prog, description=description, epilog=GLOBAL_HELP, formatter_class=_HelpFormatter, allow_abbrev=False)
+    def __init__(self, prog: str, description: str | None = None, **inherited: Any) -> None:
+        # Since Python 3.14 a subcommand's parser gets further options of its parent, and help has colours, which our line breaks would count as text.
+        options = {**inherited, "formatter_class": _HelpFormatter, **({"color": False} if sys.version_info >= (3, 14) else {})}
+        super().__init__(prog=prog, description=description, epilog=GLOBAL_HELP, allow_abbrev=False, **options)
         self.register("action", "parsers", _Subcommands)
         self.advice = f"{prog} --help"
 

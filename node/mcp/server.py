@@ -24,6 +24,7 @@ from node.mcp.protocol import (
 )
 from node.mcp.tools import INSTRUCTIONS
 from node.system.fast_json import dumps
+from node.system.optional_calls import open_pidfd
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -94,8 +95,8 @@ class Server:
 
     def _watch_parent(self) -> bool:
         try:
-            self._poller.register(os.pidfd_open(self._parent), select.POLLIN)
-        except (AttributeError, OSError):
+            self._poller.register(open_pidfd(self._parent), select.POLLIN)
+        except OSError:
             return False
         return True
 

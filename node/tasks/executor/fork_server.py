@@ -15,6 +15,7 @@ import os
 # Loaded here once, in place of once for each task.
 import node.tasks.executor.egress_proxy
 import node.tasks.executor.netns  # noqa: F401
+from node.system.optional_calls import lead_session
 from node.tasks.executor.main import MARK
 from node.tasks.executor.main import main as run_executor
 
@@ -34,6 +35,7 @@ def main(clone: int) -> None:
     Args:
         clone: Number of the system call ``clone``. With it an executor becomes a child of the node, which ``fork`` cannot do.
     """
+    lead_session()
     libc = ctypes.PyDLL(None)
     libc.getenv.restype = ctypes.c_void_p
     place = libc.getenv(MARK.encode())

@@ -23,6 +23,7 @@ import time
 
 from mesh.base.disk import sync_to_disk
 from node.system.open_at import open_fifo, open_file
+from node.system.optional_calls import lead_session
 from node.system.processes import LINUX, send_signal, start_time
 from node.tasks.executor.limits import ProcessLimits
 from node.tasks.executor.output_log import STDERR, STDOUT, LogWriter
@@ -266,8 +267,8 @@ def main(packed_job: list[dict[str, object]]) -> None:
     job: JobSpec = Received(packed_job)  # type: ignore[assignment]
     if job.in_pane:
         release_pane()
-    elif not LINUX:
-        os.setsid()
+    else:
+        lead_session()
     # Close all files that the node or one of its libraries left inheritable, so that no task gets them.
     os.closerange(FOLDER_FD + 1, CLOSED_FDS_MAX)
     for fd in (LOCK_FD, NEWS_FD, FOLDER_FD):

@@ -9,6 +9,7 @@ import os
 import select
 import time
 
+from node.system.optional_calls import open_pidfd
 from node.system.processes import LINUX, descendants, parents, send_signal
 from node.tasks.executor.limits import CHECK_S, ProcessLimits
 from node.tasks.executor.sandbox_status import open_command, read_status
@@ -150,8 +151,8 @@ class ProcessTree:
     def _watch_main_process(self) -> None:
         """Wake the poll when the command's process ends, where the system supports it."""
         try:
-            self._pidfd = os.pidfd_open(self.pid)
-        except (AttributeError, OSError):
+            self._pidfd = open_pidfd(self.pid)
+        except OSError:
             return
         self._poll.register(self._pidfd, select.POLLIN)
 

@@ -9,6 +9,8 @@ from __future__ import annotations
 import fcntl
 import os
 
+from node.system.optional_calls import open_pidfd
+
 _GET_INFO = 0xC040FF0B
 """PIDFD_GET_INFO with the first version of its structure, of 64 bytes: the mask is at the start, the exit status at the end."""
 _INFO_EXIT = 1 << 3
@@ -24,8 +26,8 @@ def open_command(holder: int) -> int:
         The descriptor, or -1 if the command has not started, has ended or cannot be found.
     """
     try:
-        return os.pidfd_open(_first_child(_first_child(holder)))
-    except (OSError, AttributeError, IndexError):
+        return open_pidfd(_first_child(_first_child(holder)))
+    except (OSError, IndexError):
         return -1
 
 

@@ -12,6 +12,7 @@ import errno
 import os
 import select
 
+from node.system.optional_calls import memory_file
 from node.system.processes import LINUX
 
 TYPE_CHECKING = False
@@ -204,14 +205,6 @@ def _run_egress_proxy(route: EgressRoute, info: int, ready: int) -> None:
     from node.tasks.executor.egress_proxy import run_egress_proxy
 
     run_egress_proxy(listening, route.allowed, route.closed_ports, route.credentials)
-
-
-def memory_file(content: bytes) -> int:
-    """Make a file without a name, positioned at its beginning; the caller closes the descriptor."""
-    fd = os.memfd_create("sandbox")
-    os.write(fd, content)
-    os.lseek(fd, 0, os.SEEK_SET)
-    return fd
 
 
 def _look_inside(command: JobSpec | JobStep, sandbox: SandboxLaunch, files: list[bytes]) -> int:

@@ -20,7 +20,7 @@ import trio
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT, OurFault
 from node.system.open_at import open_fifo, open_file, open_folder, read_file
-from node.system.processes import LINUX
+from node.system.optional_calls import spawn_detached
 from node.tasks.executor.job import JobSpec, packed
 from node.tasks.executor.main import MARK
 from node.tasks.executor.process_tree import widen
@@ -336,7 +336,7 @@ def _spawn(folder: Path, task: str, fds: list[int]) -> int:
     env = {"LC_ALL": "C.UTF-8", MARK: task}
     argv = [sys.executable, "-I", "-S", "-c", CODE, str(folder)]
     try:
-        return os.posix_spawn(sys.executable, argv, env, file_actions=actions, setsid=LINUX)
+        return spawn_detached(argv, env, actions)
     finally:
         for fd in high:
             os.close(fd)

@@ -12,10 +12,10 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 
+from node.system.optional_calls import memory_file, spawn_detached
 from node.system.processes import LINUX
 from node.tasks.executor.fork_server import MARK_BYTES_MAX, READY, SOCKET_FD
 from node.tasks.executor.main import MARK
-from node.tasks.executor.spawn import memory_file
 from node.tasks.launcher.bundle import FORK_SERVER_CODE, bundled
 
 ANSWER_S = 5.0
@@ -42,14 +42,14 @@ class ForkServer:
         clone = CLONE_CALLS.get(os.uname().machine)
         if self._socket is not None or not LINUX or clone is None:
             return
-        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         code = memory_file(bundled(clone))
+        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         try:
             actions = [(os.POSIX_SPAWN_DUP2, code, 0), (os.POSIX_SPAWN_DUP2, theirs.fileno(), SOCKET_FD)]
             actions += [(os.POSIX_SPAWN_OPEN, fd, os.devnull, os.O_WRONLY, 0) for fd in (1, 2)]  # type: ignore[misc]
             env = {"LC_ALL": "C.UTF-8", MARK: "-" * MARK_BYTES_MAX}
             argv = [sys.executable, "-I", "-S", "-c", FORK_SERVER_CODE]
-            self._pid = os.posix_spawn(sys.executable, argv, env, file_actions=actions, setsid=True)
+            self._pid = spawn_detached(argv, env, actions)
         except OSError:
             ours.close()
             raise

@@ -7,6 +7,7 @@ usable sandbox.
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import shutil
@@ -18,8 +19,8 @@ from pathlib import Path
 import trio
 
 from mesh.base.printable import one_line
+from node.system.optional_calls import memory_file
 from node.system.processes import DARWIN, LINUX
-from node.tasks.executor.spawn import memory_file
 from node.tasks.launcher.bwrap import SYSTEM_FOLDERS, Sandbox, SandboxSpec, build_launch, task_binds
 from node.tasks.launcher.executor_handle import OWN_FOLDERS
 from node.tasks.launcher.seccomp import seccomp_program
@@ -37,6 +38,8 @@ true > made && true > "$TMPDIR/made" && true > /dev/shm/made && true > /run/made
 """
 _NAMESPACES = ("user", "pid", "ipc", "uts", "net")
 _DISABLE_USERNS = (0, 8)
+
+_log = logging.getLogger(__name__)
 
 
 class SandboxProbe:
@@ -72,6 +75,14 @@ async def probe_sandbox(environ: Mapping[str, str], folder: Path, machine: str) 
 
     If cancelled: all processes of the probe end; its folder may remain.
     """
+    try:
+        return await _probe(environ, folder, machine)
+    except* Exception:  # A failing probe must not stop the node.
+        _log.exception("the sandbox probe failed unexpectedly")
+    return Sandbox(reason="the test of the sandbox failed with an unexpected error of HiveMesh", mend="to report it: hivemesh debug bundle")
+
+
+async def _probe(environ: Mapping[str, str], folder: Path, machine: str) -> Sandbox:
     if DARWIN:
         from node.tasks.launcher import seatbelt
 

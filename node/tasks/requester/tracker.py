@@ -19,7 +19,7 @@ import trio
 
 from mesh.base.codec import decode_untrusted, encode
 from mesh.base.crypto import Context
-from mesh.base.errors import PeerFault, Refused, Unreachable
+from mesh.base.errors import OurFault, PeerFault, Refused, Unreachable
 from mesh.base.names import base32
 from mesh.base.ports import Channel
 from node.messages.steps import ParcelChunk, WantParcel
@@ -49,6 +49,7 @@ from node.tasks.requester.send_pack import PackSender
 from node.tasks.requester.tree_refs import stored_tree_refs
 from node.tasks.state.brakes import NODE_STARTING, Wait
 from node.tasks.state.channels import closing, receive_message
+from node.tasks.state.containment import contained
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.events import (
     Action,
@@ -207,12 +208,13 @@ class TaskTracker:
             event.set()
 
     async def _track(self, key: Key) -> None:
-        """Track one task. An unusable task directory ends that task, never the node."""
-        try:
+        """Track one task. An unusable task directory or an unforeseen error ends that task, never the node."""
+        with contained(f"task {base32(key.task)}") as failure:
             if key not in self._logs:
                 await self._track_until_final(key)
-        except OSError as error:
-            _log.warning("task %s: %s", base32(key.task), error)
+        if failure.unforeseen:
+            await self._context.advance_requested(key, TaskLost(OurFault.kind, f"{failure.unforeseen} on this machine; the task may have run"))
+        elif failure.happened:
             await self._context.advance_requested(key, TaskLost("log", "the directory for the output was replaced or damaged on this machine; the task may have run"))
 
     async def _track_until_final(self, key: Key) -> None:

@@ -10,6 +10,7 @@ import trio
 from mesh.base.errors import OurFault, PeerFault
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Directory, Incoming
 from node.messages.tasks import TASK_MESSAGES
+from node.tasks.state.containment import contained
 
 
 async def serve_channels(
@@ -30,7 +31,8 @@ async def serve_channels(
 
     async def handle(one: Incoming, mine: bool) -> None:
         try:
-            await serve(one)
+            with contained("a request of another machine"):
+                await serve(one)
         finally:
             open_of[mine] -= 1
 

@@ -11,15 +11,14 @@ from __future__ import annotations
 import dataclasses
 import logging
 import os
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 import trio
 
-from mesh.base.errors import MeshError, OurFault, Refused
+from mesh.base.errors import OurFault, Refused
 from mesh.base.names import base32
 from node.messages.tasks import has_result
 from node.system.processes import stat_fields
@@ -41,6 +40,7 @@ from node.tasks.launcher.executor_handle import (
 )
 from node.tasks.launcher.fork_server import ForkServer
 from node.tasks.launcher.kill import continue_stopped, kill_processes, lacks_modules
+from node.tasks.state.containment import contained
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import CannotStart, ExecutorLost, Exited, Overspent, Started, WorkerEvent
 from node.tasks.state.output_reader import log_end
@@ -131,12 +131,20 @@ class TaskRunner:
         await self._contain(key, self._resume)
 
     async def _contain(self, key: Key, way: Callable[[Key], Awaitable[None]]) -> None:
-        """Run or resume one task. An error that its files cause ends this task, not the node."""
-        with _logged(key), self._context.sleep_inhibitor.held():
+        """Run or resume one task. Any error on the way ends this task and its processes, not the node."""
+        what = f"task {base32(key.task)}"
+        with contained(what) as failure, self._context.sleep_inhibitor.held():
             await way(key)
+        if not failure.happened:
             return
-        with _logged(key):
-            await self._advance(key, ExecutorLost(0))
+        with contained(what):
+            task = self._context.store.get(key)
+            if not failure.unforeseen:
+                await self._advance(key, ExecutorLost(0))
+            elif task is not None and not task.final:
+                if not task.spec.cluster:
+                    await trio.to_thread.run_sync(kill_processes, self._context.folder_of(key), task.text_id, task.inode)
+                await self._advance(key, CannotStart(OurFault.kind, f"{failure.unforeseen} ended the task; to report it, there: hivemesh debug bundle"))
 
     def end_processes(self, key: Key) -> None:
         """Tell a task's executor to end all processes; an executor that is still starting gets the order once it runs."""
@@ -455,15 +463,6 @@ class TaskRunner:
         folder = self._context.folder_of(key)
         if not has_executor(folder):
             await remove_folder(folder)
-
-
-@contextmanager
-def _logged(key: Key) -> Iterator[None]:
-    """Log an error with one task's files or records, and continue after the block."""
-    try:
-        yield
-    except* (OSError, MeshError) as group:
-        _log.warning("task %s: %s", base32(key.task), "; ".join(map(str, group.exceptions)))
 
 
 def exited_event(exit_: ExitStatus, note: str = "") -> Exited:

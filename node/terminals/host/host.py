@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -41,6 +41,7 @@ from node.tasks.launcher.executor_handle import (
     reattach,
 )
 from node.tasks.launcher.kill import continue_stopped, kill_processes
+from node.tasks.state.containment import contained
 from node.tasks.state.events import CancelAsked, CannotStart, ExecutorLost, Started, WorkerEvent
 from node.tasks.state.task import WORKED, Key, Task, TerminalState, truncate, with_state
 from node.tasks.state.terminal_spec import TERMINALS_MAX, agent_of, check_name, check_terminal
@@ -105,7 +106,7 @@ class TerminalHost:
     async def _find_again(self, id_: str, resume_lost: bool) -> None:
         task = self.terminals.task(id_)
         folder = self.terminals.folder(id_)
-        with _logged(task):
+        with contained(f"terminal {task.text_id}"):
             if not task.final and (executor := reattach(folder, task.inode)) is not None:
                 if has_started(folder, task.inode):
                     await self._advance(task, Started())
@@ -199,12 +200,14 @@ class TerminalHost:
         return terminal
 
     async def _open_offered(self, task: Task) -> None:
-        with _logged(task):
+        with contained(f"terminal {task.text_id}") as failure:
             try:
                 if not (task := await self._wait_for_brakes(task)).final:
                     await self._open(task)
             except MeshError as fault:
                 await self.queue.advance(task.key, CannotStart(_reason(fault), _sentence(fault)))
+        if failure.unforeseen:
+            await self.queue.advance(task.key, CannotStart(OurFault.kind, f"{failure.unforeseen}; to report it, there: hivemesh debug bundle"))
         self._busy.discard(task.key)
 
     async def _wait_for_brakes(self, task: Task) -> Task:
@@ -317,7 +320,7 @@ class TerminalHost:
         """Wait for the end of an executor, without any timer, and record it."""
         assert task.terminal is not None
         folder = self.terminals.folder(task.text_id)
-        with _logged(task):
+        with contained(f"terminal {task.text_id}"):
             try:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._end_when_asked, task, executor)
@@ -369,14 +372,17 @@ class TerminalHost:
         post, outcome = trio.open_memory_channel[_Result | MeshError](1)
 
         async def run() -> None:
-            try:
-                post.send_nowait(await work())
-            except OSError as error:
-                post.send_nowait(OurFault(f"the terminal's files cannot be used: {error.strerror}"))
-            except MeshError as fault:
-                post.send_nowait(fault)
-            finally:
-                self._busy.discard(key)
+            with contained("an order for a terminal") as failure:
+                try:
+                    post.send_nowait(await work())
+                except OSError as error:
+                    post.send_nowait(OurFault(f"the terminal's files cannot be used: {error.strerror}"))
+                except MeshError as fault:
+                    post.send_nowait(fault)
+                finally:
+                    self._busy.discard(key)
+            if failure.happened:
+                post.send_nowait(OurFault(failure.unforeseen or "the terminal's files cannot be used", hint="to report it: hivemesh debug bundle"))
 
         self._busy.add(key)
         self.nursery.start_soon(run)
@@ -491,12 +497,3 @@ def _reason(fault: MeshError) -> str:
 
 def _sentence(fault: MeshError) -> str:
     return f"{fault.message}; {fault.hint}" if fault.hint else fault.message
-
-
-@contextmanager
-def _logged(task: Task) -> Iterator[None]:
-    """Log an error with one terminal, which must not end the node."""
-    try:
-        yield
-    except* (OSError, MeshError) as group:
-        _log.warning("terminal %s: %s", task.text_id, "; ".join(map(str, group.exceptions)))

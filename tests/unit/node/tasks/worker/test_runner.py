@@ -12,7 +12,7 @@ from mesh.base.errors import OurFault
 from mesh.base.names import TaskId, node_id
 from node.messages.tasks import TaskSpec
 from node.tasks.api import Tasks
-from node.tasks.launcher.executor_handle import ExitStatus, has_executor, prepare_folder
+from node.tasks.launcher.executor_handle import ExitStatus, has_executor, has_started, prepare_folder
 from node.tasks.policy.decide import Allow
 from node.tasks.policy.settings import RunSettings
 from node.tasks.requester.submit import RunRequest
@@ -64,6 +64,25 @@ async def test_an_executor_that_cannot_start_fails_only_its_task(tmp_path: Path,
                 patch.setattr(runner, "launch", fails)
                 over = await works.wait_final((await admit(works, offered(works, 1))).key)
                 assert (over.state, over.reason, over.exit_code) == ("failed", "our_fault", None)
+            assert (await works.wait_final((await admit(works, offered(works, 2))).key)).state == "done"
+
+
+@pytest.mark.parametrize("broken", ["build_job_spec", "enforce_budget"])
+async def test_an_unforeseen_error_before_or_after_the_start_fails_only_its_task(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, broken: str):
+    async def fails_later(*_: object) -> None:
+        await until(lambda: has_started(works._context.folder_of(task.key)))
+        raise AttributeError("a secret")
+
+    with trio.fail_after(DEADLINE_S):
+        async with worker(tmp_path, RunSettings(runs="mine", slots=1)).up() as works:
+            with monkeypatch.context() as patch:
+                patch.setattr(runner, broken, fails_later if broken == "enforce_budget" else lambda *_: "".secret)
+                task = offered(works, 1, b"sleep", b"600")
+                over = await works.wait_final((await admit(works, task)).key)
+            assert (over.state, over.reason) == ("failed", "our_fault")
+            assert "AttributeError" in over.detail
+            assert "secret" not in over.detail
+            await until(lambda: not has_executor(works._context.folder_of(task.key)))
             assert (await works.wait_final((await admit(works, offered(works, 2))).key)).state == "done"
 
 
