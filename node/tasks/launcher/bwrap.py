@@ -64,6 +64,7 @@ class Sandbox:
         links: System folders that are links here, each with its target: a link is faster to make than a mount.
         reason: Explanation for users why there is no sandbox, or what limits it; else empty.
         mend: Instruction for users how to fix that.
+        is_blocked: ``bwrap`` is installed but cannot make a sandbox, so that its user may believe tasks to be isolated.
     """
 
     program: str = ""
@@ -72,6 +73,7 @@ class Sandbox:
     links: tuple[tuple[str, str], ...] = ()
     reason: str = ""
     mend: str = ""
+    is_blocked: bool = False
 
     @property
     def works(self) -> bool:

@@ -102,11 +102,11 @@ async def _probe(environ: Mapping[str, str], folder: Path, machine: str) -> Sand
             found = Sandbox(program, seccomp, _options(await _run([program, "--version"])), _links())
             output = await _try(found, folder)
         except OSError as error:
-            return Sandbox(reason=f"{program} does not run: {error.strerror}", mend="reinstall bubblewrap, then: hivemesh doctor")
+            return Sandbox(reason=f"{program} does not run: {error.strerror}", mend="reinstall bubblewrap, then: hivemesh doctor", is_blocked=True)
         if output == _WORKS:
             return found
-        return Sandbox(reason=_reason(output), mend=_fix(output))
-    return Sandbox(reason=f"{program} did not end within {PROBE_S_MAX:.0f} s", mend="reinstall bubblewrap, then: hivemesh doctor")
+        return Sandbox(reason=_reason(output), mend=_fix(output), is_blocked=True)
+    return Sandbox(reason=f"{program} did not end within {PROBE_S_MAX:.0f} s", mend="reinstall bubblewrap, then: hivemesh doctor", is_blocked=True)
 
 
 def _options(output: bytes) -> tuple[str, ...]:
