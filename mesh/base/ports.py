@@ -54,6 +54,7 @@ class Member:
         last_seen_ms: This machine's clock when the last new record of that machine arrived, or None.
         left: True if it announced that it leaves the mesh. Its state is then ``gone``, as after a long absence.
         clusters: Names of the clusters for which it is the gateway.
+        revision: Revision of the protocol that it speaks; None if it was never heard.
     """
 
     node: NodeId
@@ -70,6 +71,7 @@ class Member:
     version: str | None
     left: bool = False
     clusters: tuple[str, ...] = ()
+    revision: int | None = None
 
     @property
     def is_in(self) -> bool:

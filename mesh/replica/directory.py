@@ -174,6 +174,7 @@ class MemberDirectory:
             version=None if heard is None else heard.presence.software,
             left=node in members.left,
             clusters=() if heard is None else heard.presence.clusters,
+            revision=None if heard is None else heard.presence.revision,
         )
 
     @property

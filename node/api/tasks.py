@@ -26,6 +26,7 @@ from node.sessions.transcripts.workspace import read_place
 from node.tasks.api import Tasks
 from node.tasks.inbox.notify import Notifier
 from node.tasks.inbox.prompt_format import QUESTION
+from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.placement import REQUIREMENTS_MAX
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.submit import RunRequest
@@ -154,6 +155,7 @@ class TaskHandlers:
             calling_agent=call.agent,
             tty=tty,
             cluster=name if gateway else "",
+            auto_setup=auto_setup_choice(call),
         )
         begun = await self.runs.start(wanted)
         if begun.untracked:
@@ -422,3 +424,10 @@ def _refuse_strangers_tree(member: Member, cwd: Path) -> None:
 def busy(runs: Tasks) -> Callable[[], int]:
     """Return a function that counts the unfinished tasks that this machine requested or runs, and its unfinished jobs."""
     return lambda: sum(not task.final for task in runs.tasks()) + runs.context.store.count_jobs()
+
+
+def auto_setup_choice(call: Call) -> AutoSetupChoice:
+    """Read the arguments of a call that concern automatic setup; an agent is never asked."""
+    answer = True if call.flag("may_install") else False if call.flag("must_not_install") else None
+    may_ask = call.flag("may_ask") and call.agent is None
+    return AutoSetupChoice(call.flag("auto_setup"), may_ask, call.flag("ask_setup"), answer)

@@ -92,7 +92,10 @@ PRIVILEGED = frozenset(
 )
 """Operations of the control socket that grant access, remove caution, change what the hive believes, or speak for the user."""
 
-_SUBMITTING = {"allow": "--allow", "env": "--env", "yes": "--yes", "may_share": "--yes", "may_send": "--yes", "may_set_up": "--yes"}
+_SUBMITTING = {
+    "allow": "--allow", "env": "--env", "yes": "--yes", "may_share": "--yes", "may_send": "--yes", "may_set_up": "--yes",
+    "may_install": "--ask-setup", "must_not_install": "--ask-setup", "ask_setup": "--ask-setup",
+}  # fmt: skip
 USER_OPTIONS: Mapping[str, Mapping[str, str]] = {
     **dict.fromkeys(("run", "run_with_input", "run_with_tty", "terminal.new", "delegate", "say", "retry"), _SUBMITTING),
     "job.start": {"yes": "--yes", "may_send": "--yes", "may_set_up": "--yes", "on": "--on", "deliver_pr": "--deliver pr"},

@@ -10,6 +10,7 @@ from typing import Annotated
 
 from mesh.base.codec import LATER, Count, Range, Registry, Size
 from node.messages.agents import AgentReport, AgentSpec
+from node.messages.auto_setup import AutoSetup
 from node.messages.inbox import ItemAdvice, SessionRequest
 from node.messages.steps import ParcelChunk, StepSpec, WantParcel
 from node.messages.terminals import Cells, TerminalSpec
@@ -141,6 +142,7 @@ class TaskSpec:
         terminal: The terminal to open, or None. ``argv`` then only names its program, and ``timeout_s`` applies only if an agent asks.
         step: Terms of a task that belongs to a job, or None.
         cluster: Name of the worker's cluster that runs it; empty for the worker itself.
+        auto_setup: Installs to run first, with the worker's toolchains and mirrors for its owner; or None.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -159,6 +161,7 @@ class TaskSpec:
     terminal: TerminalSpec | None = field(default=None, metadata=LATER)
     step: StepSpec | None = field(default=None, metadata=LATER)
     cluster: Word = field(default="", metadata=LATER)
+    auto_setup: AutoSetup | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -562,6 +565,11 @@ TASK_MESSAGES = Registry(TASK_TAGS)
 
 SETUP_PATH = ".hivemesh/setup"
 """Path of a repository's setup script, which runs in a new source tree before the command does."""
+
+
+def has_setup(spec: TaskSpec) -> bool:
+    """Return whether a task has a setup script or automatic setup, which count alike for policy, paths and cache."""
+    return bool(spec.setup) or spec.auto_setup is not None
 
 
 def has_result(spec: TaskSpec) -> bool:

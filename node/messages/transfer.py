@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Size
+from mesh.base.codec import LATER, Count, Range, Size
 
 PACK_CHUNK_BYTES_MAX = 56 * 1024
 """Bytes of a git pack sent in one message."""
@@ -21,9 +21,11 @@ class WantPack:
 
     Attributes:
         known: Commits that the worker has, with all their ancestors, newest first; only newer objects are needed.
+        understood: Optional parts of the offer that the worker will carry out; an older one ignores them and names none.
     """
 
     known: Annotated[tuple[Annotated[bytes, Size(20, 32)], ...], Count(KNOWN_COMMITS_MAX)] = ()
+    understood: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(16)] = field(default=(), metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

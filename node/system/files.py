@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from node.system.open_at import open_folder, open_inner
+from node.system.open_at import open_file, open_folder, open_inner
 
 
 @contextmanager
@@ -51,6 +51,15 @@ def inner_place(at: int, path: bytes, *, make: bool = False) -> Iterator[tuple[i
             at = open_inner(at, os.fsdecode(part))
             stack.callback(os.close, at)
         yield at, name
+
+
+def read_inner(at: int, path: bytes, bytes_max: int) -> bytes | None:
+    """Read the start of a plain file below an open directory, without following links; None if there is none."""
+    try:
+        with inner_place(at, path) as (parent, name), os.fdopen(open_file(parent, os.fsdecode(name)), "rb") as file:
+            return file.read(bytes_max)
+    except (OSError, ValueError):
+        return None
 
 
 def open_plain(path: str | os.PathLike[str], *, follow: bool = False) -> int | None:

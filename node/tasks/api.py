@@ -31,6 +31,7 @@ from node.tasks.agent.monitor import AgentMonitor
 from node.tasks.agent.session_row import session_of
 from node.tasks.agent.setup import installed
 from node.tasks.apply.apply import Results
+from node.tasks.environment.user_shell import UserShell
 from node.tasks.gc import remove_orphans, run_sweeps
 from node.tasks.git.command import Git
 from node.tasks.git.mirror import Mirrors
@@ -514,6 +515,7 @@ async def open_tasks(
         add_line=add_line,
         sleep_inhibitor=SleepInhibitor(holder_of(environment, sys.platform) if holder is None else holder, environment),
         mirrors=Mirrors(repositories),
+        shell=UserShell(dict(environment)),
         clusters=ClusterTable(folder.with_name("clusters")),
         brakes=brakes,
     )

@@ -15,7 +15,7 @@ from mesh.base.names import NodeId, base32, unbase32
 from mesh.records.kinds import TERMINAL
 from mesh.replica.replica import Replica
 from node.api.fleet_filter import FleetRow
-from node.api.tasks import UNTRACKED_SHOWN_MAX, tty_of
+from node.api.tasks import UNTRACKED_SHOWN_MAX, auto_setup_choice, tty_of
 from node.control.call import Call
 from node.control.caller import RUN_IT_YOURSELF
 from node.control.protocol import PROMPT_BYTES_MAX
@@ -112,6 +112,7 @@ class NewHandler:
         wanted = RunRequest(
             node, [spec.agent], cwd=place, tree=own_tree, setup=not call.flag("no_setup"), setup_yes=call.flag("yes") or call.flag("may_set_up"),
             yes=call.flag("yes") or call.flag("may_send"), calling_agent=call.agent, tty=tty_of(call), terminal=spec,
+            auto_setup=auto_setup_choice(call),
         )  # fmt: skip
         return await self._wait_opened(call, await self.runs.start(wanted), name)
 

@@ -429,8 +429,13 @@ def _print_missing_program(task: Mapping[str, Any], console: Console) -> None:
     if len(argv) == 1 and any(character.isspace() or character in "|&;<>$`*" for character in program):
         console.note("the whole text in quotes was taken as the name of a program. A command line for the shell needs `sh -c`:")
         console.note(f"  hivemesh run {where} -- sh -c {shown(quote(program))}")
-    elif "sandbox_read" not in str(task.get("detail")):
-        console.note(f"{shown(program)} is not installed on {where}; a script .hivemesh/setup in your repository can install it before a task")
+    elif task.get("detail") != "that program was not found on the worker.":  # The worker has named the cause.
+        return
+    elif task.get("auto_setup") is not None:
+        console.note(f"{shown(program)} is not installed on {where}, and is not among the project's dependencies")
+    else:
+        ways = "--auto-setup installs a project's dependencies first, and so can a script .hivemesh/setup"
+        console.note(f"{shown(program)} is not installed on {where}; {ways}")
 
 
 def end(task: Any, console: Console, *, tree: object = None) -> int:

@@ -7,12 +7,13 @@ import os
 import shlex
 
 from mesh.base.errors import Usage
-from node.cli.client import NodeError, call, stream
+from node.cli.client import call, stream
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.tasks.follow import end, follow
 from node.cli.tasks.status_line import LiveLine
 from node.cli.tasks.task_id import add_task_id, task_id
+from node.cli.tree_questions import add_setup_options, with_questions
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -48,7 +49,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     tree.add_argument("--ref", metavar="REV", help="send this commit instead of the work tree")
     tree.add_argument("--committed-only", action="store_const", const="HEAD", dest="ref", help="send HEAD, without uncommitted changes")
     tree.add_argument("--no-tree", action="store_true", help="send no files; the task runs in an empty directory")
-    parser.add_argument("--no-setup", action="store_true", help="do not run the setup script .hivemesh/setup")
+    add_setup_options(parser)
     parser.add_argument("--env", metavar="NAME", action="append", default=[], help="pass on the value of this variable, if the worker's tasks.env lists it; repeatable")
     parser.add_argument("--artifact", metavar="GLOB", action="append", default=[], help="also return these files, even ignored ones; repeatable")
     parser.add_argument("--detach", action="store_true", help="print the id of the task and return; the task waits if its machine is away")
@@ -103,7 +104,7 @@ def start(verb: str, work: dict[str, object], arguments: argparse.Namespace, con
     }
     if arguments.ref == "":
         raise Usage("--ref needs the name of a commit", hint="--ref main, or --committed-only for HEAD")
-    options = {"ref": arguments.ref, "no_setup": arguments.no_setup, "artifacts": arguments.artifact, "where": arguments.where}
+    options = {"ref": arguments.ref, "artifacts": arguments.artifact, "where": arguments.where}
     args |= {name: value for name, value in options.items() if value}
     if arguments.env:
         values = {name: value_here(name, console) for name in arguments.env}
@@ -117,20 +118,7 @@ def start(verb: str, work: dict[str, object], arguments: argparse.Namespace, con
 
         parse_duration_s(arguments.timeout)
         args["timeout"] = arguments.timeout
-    while True:
-        try:
-            return begin(console, verb, args)
-        except NodeError as refusal:
-            agreed, question = _QUESTIONS.get(str(refusal.reason), ("", ""))
-            if not agreed or agreed in args or console.yes or not console.may_ask():
-                raise
-            if not console.ask(f"{shown(refusal.message).rstrip('.')}. {question}"):
-                raise
-            args[agreed] = True
-
-
-_QUESTIONS = {"untracked": ("may_send", "Send it?"), "needs_yes": ("may_share", "Send it?"), "setup": ("may_set_up", "Run it?")}
-"""By the reason of a refusal: the argument that confirms it, and the question to the user."""
+    return with_questions(lambda: begin(console, verb, args), args, arguments, console)
 
 
 def value_here(name: str, console: Console) -> str:

@@ -11,10 +11,9 @@ from mesh.base.errors import Usage
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
+from node.cli.tree_questions import add_setup_options, with_questions
 from node.control.protocol import PROMPT_BYTES_MAX
 
-_QUESTIONS = {"untracked": ("may_send", "Send it?"), "setup": ("may_set_up", "Run it?")}
-"""By the reason of a refusal: the argument that confirms it, and the question to the user."""
 _TEXTS = ("node", "agent", "name", "worktree", "start", "dir", "model", "effort", "resume")
 
 
@@ -28,7 +27,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--there", action="store_true", help="start in that machine's own checkout of this repository")
     parser.add_argument("--worktree", metavar="BRANCH", help="start in a new work tree with this branch")
     parser.add_argument("--from", metavar="REV", dest="start", help="commit at which that branch begins; default: HEAD")
-    parser.add_argument("--no-setup", action="store_true", help="do not run .hivemesh/setup in a tree that goes along")
+    add_setup_options(parser)
     parser.add_argument("--model", metavar="M", help="model of the agent")
     parser.add_argument("--effort", metavar="E", help="reasoning effort of the agent")
     parser.add_argument("--prompt", metavar="TEXT|-", help="first message to the agent; - reads it from standard input")
@@ -83,17 +82,10 @@ def _open(arguments: argparse.Namespace, console: Console) -> Any:
     args: dict[str, object] = {name: value for name in _TEXTS if (value := getattr(arguments, name))}
     if arguments.node and arguments.dir and f"{arguments.dir}/".startswith(f"{(home := os.path.expanduser('~'))}/"):
         args["dir"] = "~" + arguments.dir.removeprefix(home)  # The user's shell has expanded a ~ that means the home there.
-    args |= {"cwd": current_folder(), "there": arguments.there, "no_setup": arguments.no_setup, "yes": console.yes, "prompt": _prompt(arguments.prompt)}
+    args |= {"cwd": current_folder(), "there": arguments.there, "yes": console.yes, "prompt": _prompt(arguments.prompt)}
     if size := next((os.get_terminal_size(fd) for fd in (1, 2, 0) if os.isatty(fd)), None):
         args |= {"cols": min(size.columns, 1000), "rows": min(size.lines, 1000)}
-    while True:
-        try:
-            return call(console.home, "terminal.new", args, timeout_s=None, on_event=console.show_event)
-        except NodeError as refusal:
-            agreed, question = _QUESTIONS.get(refusal.reason, ("", ""))
-            if not agreed or agreed in args or console.yes or not console.may_ask() or not console.ask(f"{shown(refusal.message).rstrip('.')}. {question}"):
-                raise
-            args[agreed] = True
+    return with_questions(lambda: call(console.home, "terminal.new", args, timeout_s=None, on_event=console.show_event), args, arguments, console)
 
 
 def _prompt(given: str | None) -> str | None:

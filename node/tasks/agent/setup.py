@@ -46,7 +46,8 @@ from node.system.files import inner_place, opened_folder
 from node.tasks.agent.conversations import earlier_task, link_earlier_trees, restore_conversation
 from node.tasks.agent.task_gate import TaskGate, build_task_gate
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
-from node.tasks.launcher.bwrap import NETWORK_ON, SYSTEM_FOLDERS, Bind, is_below
+from node.tasks.launcher.bwrap import NETWORK_ON, SYSTEM_FOLDERS
+from node.tasks.launcher.mounts import Bind, is_below
 from node.tasks.state.agent_spec import limit_budget
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task

@@ -20,7 +20,8 @@ from node.agents.catalog import GATE, HOOK, QUESTIONS, TaskTools
 from node.gate.compiled import compile_rules
 from node.gate.rules.grammar import parse_rule_untrusted
 from node.tasks.launcher.bundle import IMPORTER, collect
-from node.tasks.launcher.bwrap import SYSTEM_FOLDERS, Bind, is_below
+from node.tasks.launcher.bwrap import SYSTEM_FOLDERS
+from node.tasks.launcher.mounts import Bind, is_below
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 

@@ -22,7 +22,8 @@ from node.tasks.cluster.batch import EXPOSED, PROBED
 from node.tasks.cluster.follower import ASK_S_MAX, ASK_S_MIN, FAREWELL_S, SPARE_S, trouble_of
 from node.tasks.cluster.gateway import Gateway, hidden_paths, queued_id
 from node.tasks.cluster.ticket import PYTHON, find_ticket, names_in, write_ticket
-from node.tasks.launcher.bwrap import Sandbox, is_below
+from node.tasks.launcher.bwrap import Sandbox
+from node.tasks.launcher.mounts import is_below
 from node.tasks.launcher.probe import probe_sandbox
 from node.tasks.state.clusters import Cluster, sandbox_fields, sandbox_from
 from node.tasks.state.context import TaskContext

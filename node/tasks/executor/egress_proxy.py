@@ -6,15 +6,18 @@ starts. Each connection has a thread, and their number is limited.
 
 from __future__ import annotations
 
+import os
 import socket
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from mesh.base.errors import Refused
 from node.tasks.executor.egress_rules import (
     CREDENTIAL_HOST,
     HEAD_BYTES_MAX,
+    REFUSED_MARK,
     Destination,
     is_public,
     read_head_untrusted,
@@ -33,10 +36,12 @@ IDLE_S_MAX = 3_600.0
 """A connection through the proxy is closed after this long without data in either direction."""
 ADDRESSES_MAX = 8
 """Addresses of one host that the proxy tries; further ones are ignored."""
+NOTED_BYTES_MAX = 1_024
+"""Bytes of refused hosts that are noted for one task; further ones are not."""
 PIECE_BYTES = 1 << 16
 
 
-def run_egress_proxy(listening: int, allowed: Sequence[str], closed_ports: Sequence[int], credentials: bytes = b"") -> None:
+def run_egress_proxy(listening: int, allowed: Sequence[str], closed_ports: Sequence[int], credentials: bytes = b"", forwarded: Mapping[int, int] | None = None) -> None:
     """Run the egress proxy of one sandbox until killed.
 
     Args:
@@ -44,6 +49,7 @@ def run_egress_proxy(listening: int, allowed: Sequence[str], closed_ports: Seque
         allowed: Non-public hosts to which connections are allowed: ``HOST`` or ``HOST:PORT``.
         closed_ports: Ports of this machine's node, to which no connection is made at any address.
         credentials: Service that the task uses with a key of this machine, from ``credential_proxy.encode_credentials``; or empty.
+        forwarded: Port of this machine's loopback, by the descriptor of the sandbox's socket that leads to it.
     """
     credential_proxy = None
     if credentials:
@@ -52,11 +58,27 @@ def run_egress_proxy(listening: int, allowed: Sequence[str], closed_ports: Seque
         credential_proxy = CredentialProxy(credentials)
     slots = threading.BoundedSemaphore(CONNECTIONS_MAX)
     names, closed = frozenset(one.lower() for one in allowed), frozenset(closed_ports)
+    for fd, port in (forwarded or {}).items():
+        threading.Thread(target=_forward, args=(socket.socket(fileno=fd), port), daemon=True).start()
     listener = socket.socket(fileno=listening)
     while True:
         slots.acquire()
         peer, _ = listener.accept()
         threading.Thread(target=_serve, args=(peer, names, closed, slots, credential_proxy), daemon=True).start()
+
+
+def _forward(listener: socket.socket, port: int) -> None:
+    """Join each connection of the task with one to a port of this machine's loopback."""
+    slots = threading.BoundedSemaphore(CONNECTIONS_MAX)
+
+    def serve(peer: socket.socket) -> None:
+        with suppress(OSError), peer, socket.create_connection(("localhost", port), CONNECT_S_MAX) as there:
+            _join(peer, there)
+        slots.release()
+
+    while True:
+        slots.acquire()
+        threading.Thread(target=serve, args=(listener.accept()[0],), daemon=True).start()
 
 
 def _serve(
@@ -117,12 +139,24 @@ def _pass_on(peer: socket.socket, head: bytes, rest: bytes, allowed: frozenset[s
         else:
             peer.sendall(b"HTTP/1.1 200 Connection established\r\n\r\n")
             there.sendall(rest)
-        for side in (peer, there):
-            side.settimeout(IDLE_S_MAX)
-        back = threading.Thread(target=_pump, args=(there, peer), daemon=True)
-        back.start()
-        _pump(peer, there)
-        back.join()
+        _join(peer, there)
+
+
+def _join(peer: socket.socket, there: socket.socket) -> None:
+    for side in (peer, there):
+        side.settimeout(IDLE_S_MAX)
+    back = threading.Thread(target=_pump, args=(there, peer), daemon=True)
+    back.start()
+    _pump(peer, there)
+    back.join()
+
+
+def _note_refusal(wanted: Destination) -> None:
+    """Tell the node of a refused host, since most programs do not print a proxy's answer. Descriptor 2 is the task's file ``trouble``."""
+    host = f"[{wanted.host}]" if ":" in wanted.host else wanted.host
+    with suppress(OSError):
+        if os.fstat(2).st_size < NOTED_BYTES_MAX:
+            os.write(2, f"{REFUSED_MARK}{host}:{wanted.port}\n".encode())
 
 
 def _pump(source: socket.socket, sink: socket.socket) -> None:
@@ -150,6 +184,7 @@ def connect_out(wanted: Destination, allowed: frozenset[str], closed: frozenset[
         raise Refused(f"the host name {wanted.host} cannot be resolved", reason="unreachable") from None
     addresses = [(family, address) for family, _, _, _, address in found if named or _is_open(family, address)]
     if not addresses:
+        _note_refusal(wanted)
         raise Refused(f"{wanted.host} is not a public address; to allow it, add it to tasks.network_allow on this machine", reason="closed")
     for family, address in addresses:
         there = socket.socket(family, socket.SOCK_STREAM)

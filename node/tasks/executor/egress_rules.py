@@ -17,6 +17,8 @@ HEAD_BYTES_MAX = 16 << 10
 """Largest head of a request to the egress proxy; a longer one is refused (400)."""
 CREDENTIAL_HOST = "models.hivemesh"
 """Host name by which a task reaches the credential proxy."""
+REFUSED_MARK = "refused "
+"""Start of a line in a task's file ``trouble`` that names a host which the proxy refused."""
 _AUTHORITY = re.compile(r"(?:\[([0-9A-Fa-f:.]{2,45})\]|([A-Za-z0-9_.-]{1,253}))(?::([0-9]{1,5}))?")
 _METHOD = re.compile(r"[A-Z]{1,16}")
 _DROPPED = ("connection", "keep-alive", "proxy-", "te:", "trailer", "upgrade")

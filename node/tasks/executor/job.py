@@ -25,12 +25,14 @@ class EgressRoute:
         closed_ports: Ports that the proxy never connects to, whatever the address.
         port: Port of the proxy on the sandbox's loopback.
         credentials: Service that the task uses with a key of this machine, from ``credential_proxy.encode_credentials``; or empty.
+        forwarded: Ports of this machine's loopback that are also on the sandbox's, since programs use no proxy for ``localhost``.
     """
 
     allowed: tuple[str, ...] = ()
     closed_ports: tuple[int, ...] = ()
     port: int = EGRESS_PORT
     credentials: bytes = field(default=b"", repr=False)
+    forwarded: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

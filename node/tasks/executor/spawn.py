@@ -195,16 +195,18 @@ def _run_egress_proxy(route: EgressRoute, info: int, ready: int) -> None:
     os.closerange(3, _CLOSED_FDS)
     from node.tasks.executor.netns import listen_in_sandbox, read_sandbox_pid
 
-    listening = listen_in_sandbox(read_sandbox_pid(0), route.port)
+    sandbox = read_sandbox_pid(0)
+    listening, forwarded = listen_in_sandbox(sandbox, route.port), {listen_in_sandbox(sandbox, port): port for port in route.forwarded}
     os.write(1, b"g")
     os.close(1)
     # Loading the proxy takes as long as starting the command, and many commands never connect.
     first = select.poll()
-    first.register(listening, select.POLLIN)
+    for fd in (listening, *forwarded):
+        first.register(fd, select.POLLIN)
     first.poll()
     from node.tasks.executor.egress_proxy import run_egress_proxy
 
-    run_egress_proxy(listening, route.allowed, route.closed_ports, route.credentials)
+    run_egress_proxy(listening, route.allowed, route.closed_ports, route.credentials, forwarded)
 
 
 def _look_inside(command: JobSpec | JobStep, sandbox: SandboxLaunch, files: list[bytes]) -> int:

@@ -141,6 +141,8 @@ def _where(task: Task) -> str:
         return "in an empty directory"
     folder = f" in {os.fsdecode(spec.folder)}" if spec.folder else ""
     setup = f", after its setup script {spec.setup.hex()[:12]}" if spec.setup else ""
+    if spec.auto_setup is not None:
+        setup += "".join(f", after `{install}`" for install in spec.auto_setup.installs) + ", with automatic setup"
     return f"with the tree {spec.tree[:12]} of {spec.project or 'a repository'}{folder}{setup}"
 
 

@@ -11,16 +11,18 @@ variable of a task reaches a program outside its sandbox.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from node.tasks.executor.job import EgressRoute, SandboxLaunch
+from node.tasks.launcher.mounts import Bind, is_below, without_needless_links
+from node.tasks.launcher.system_links import linked_binds
 
 NETWORK_OFF, NETWORK_ON, NETWORK_HOST = "off", "on", "host"
 _PROXIED = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy")
 _DIRECT = "localhost,127.0.0.1,::1"
 
-SYSTEM_FOLDERS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32")
+SYSTEM_FOLDERS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store")
 SYSTEM_FILES = (
     "/etc/alternatives",
     "/etc/crypto-policies",
@@ -102,28 +104,6 @@ def sandbox_label(setting: str, network: str, found: Sandbox) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Bind:
-    """File or folder of this machine that is mounted in the sandbox.
-
-    Attributes:
-        source: Path on this machine, absolute.
-        inside: Path in the sandbox, absolute; empty for the same path.
-        writable: False mounts it read-only.
-        optional: Skip it if it does not exist; otherwise the task does not start.
-    """
-
-    source: str
-    inside: str = ""
-    writable: bool = False
-    optional: bool = False
-
-    @property
-    def target(self) -> str:
-        """Path in the sandbox."""
-        return self.inside or self.source
-
-
-@dataclass(frozen=True, slots=True)
 class SandboxSpec:
     """Everything that the processes of one command can reach.
 
@@ -185,24 +165,27 @@ def refused_path(path: str, kept: Iterable[str]) -> str:
     return ""
 
 
-def is_below(path: str, folder: str) -> bool:
-    """Check whether a path is a folder itself or lies below it; both must be absolute and normalized."""
-    return path == folder or path.startswith(folder.rstrip("/") + "/")
+def is_system(path: str) -> bool:
+    """Check whether a path lies in the system's folders, which every sandbox shows."""
+    return any(is_below(path, folder) for folder in SYSTEM_FOLDERS)
 
 
-def inside_path(path: str, roots: Iterable[str], exists: Callable[[str], bool]) -> str:
+def inside_path(path: str, roots: Iterable[str], exists: Callable[[str], bool], partial: Collection[str] = ()) -> str:
     """Filter PATH for the entries that exist in the sandbox.
 
     Args:
         path: Folders separated by colons.
         roots: Files and folders visible in the sandbox.
         exists: Checks whether a folder exists.
+        partial: Folders of which only some files are visible.
 
     Returns:
         The entries that are absolute, visible and existing, without duplicates.
     """
     seen = tuple(roots)
-    kept = [entry for entry in path.split(":") if entry.startswith("/") and any(is_below(os.path.normpath(entry), root) for root in seen)]
+    # Nix's profiles are links into its store, and lie in folders that no task sees.
+    entries = (real if "/nix/store" in seen and is_below(real := os.path.realpath(entry), "/nix/store") else entry for entry in path.split(":") if entry.startswith("/"))
+    kept = [entry for entry in entries if entry in partial or any(is_below(os.path.normpath(entry), root) for root in seen)]
     return ":".join(dict.fromkeys(entry for entry in kept if exists(entry)))
 
 
@@ -233,9 +216,10 @@ def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
     if spec.network == NETWORK_ON:
         env |= proxy_variables(spec.egress.port)
     words += _system(spec.network, dict(sandbox.links))
-    for bind in sorted(spec.binds, key=lambda bind: (bind.target.split("/"), bind.writable)):
+    binds = without_needless_links((*linked_binds(), *spec.binds), (*SYSTEM_FOLDERS, *SYSTEM_FILES))
+    for bind in sorted(binds, key=lambda bind: (bind.target.split("/"), bind.writable)):
         kind = ("" if bind.writable else "ro-") + "bind" + ("-try" if bind.optional else "")
-        words += [f"--{kind}", bind.source, bind.target]
+        words += ["--symlink", bind.link, bind.target] if bind.link else [f"--{kind}", bind.source, bind.target]
     words += ["--remount-ro", "/dev", "--remount-ro", "/", "--chdir", spec.cwd]
     for name, value in env.items():
         words += ["--setenv", name, value]

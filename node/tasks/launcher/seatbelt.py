@@ -25,13 +25,12 @@ from node.tasks.executor.job import EgressRoute, SandboxLaunch
 from node.tasks.launcher.bwrap import (
     NETWORK_HOST,
     NETWORK_ON,
-    Bind,
     Sandbox,
     SandboxSpec,
-    is_below,
     proxy_variables,
     task_binds,
 )
+from node.tasks.launcher.mounts import Bind, is_below
 
 PROGRAM = "/usr/bin/sandbox-exec"
 """Never searched in PATH: the system protects this file."""
@@ -119,9 +118,9 @@ def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
     """
     # TMPDIR names the task's own folder, and /tmp and its like stay closed.
     shared = {bind.inside for bind in task_binds("") if bind.inside}
-    binds = [bind for bind in spec.binds if bind.inside not in shared]
+    binds = [bind for bind in spec.binds if bind.inside not in shared and not bind.link]
     if any(bind.target != bind.source for bind in binds):
-        raise Refused("the sandbox of macOS runs commands and delegated agents, and no terminal, setup script, planner or reviewer", reason="sandbox")
+        raise Refused("the sandbox of macOS runs commands and delegated agents, and no terminal, setup, planner or reviewer", reason="sandbox")
     system = " ".join(f'(subpath "{path}")' for path in _SYSTEM)
     profile, words = f"{_BASE}(allow {_READ} {system})\n{_HOST_NETWORK if spec.network == NETWORK_HOST else ''}", []
     for number, (path, rules) in enumerate((*_python_rules(), *_bind_rules(binds))):

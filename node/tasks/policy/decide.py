@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from mesh.base.ports import Member
 from node.agents.catalog import KEEPS_BUDGET
-from node.messages.tasks import INPUT_KINDS, KIND_AGENT, KIND_INPUT, KIND_RUN, TaskSpec
+from node.messages.tasks import INPUT_KINDS, KIND_AGENT, KIND_INPUT, KIND_RUN, TaskSpec, has_setup
 from node.messages.terminals import SHELL, TerminalSpec
 from node.tasks.policy.environment import denied_variable
 from node.tasks.policy.rules import NO_CAPS, TaskCaps, person_text, write_line
@@ -136,7 +136,7 @@ def _decide_run(settings: RunSettings, me: Member, requester: Member, spec: Task
         # Another user's task cannot reach this machine's ports and its local network, unless the line sets network=host.
         caps = dataclasses.replace(verdict.caps, sandbox=True, network=verdict.caps.network or "on")
         verdict = dataclasses.replace(verdict, caps=caps)
-        if spec.setup and line is not None and line.agent and isinstance(verdict, Allow):
+        if has_setup(spec) and line is not None and line.agent and isinstance(verdict, Allow):
             # A setup script is a command, but the line allows only an agent.
             verdict = Ask(caps)
         if spec.agent is not None and not caps.lend_key:

@@ -13,6 +13,7 @@ import trio
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import TaskId, base32
 from node.control.caller import CallingAgent
+from node.messages.auto_setup import AutoSetup
 from node.messages.tasks import STATES, Hop
 from node.system.open_at import inode_of
 from node.system.remove import remove_folder
@@ -20,6 +21,7 @@ from node.tasks.git.bare import copy_alternates, copy_objects, make_bare
 from node.tasks.git.command import GitFailed
 from node.tasks.git.repository import find_repository
 from node.tasks.requester.agent_limits import limited_task
+from node.tasks.requester.auto_setup import find_installs
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.snapshot import setup_in
@@ -111,7 +113,10 @@ async def _continue(context: TaskContext, submitter: TaskSubmitter, tracker: Tas
     try:
         tree = await _prepare_tree(context, before, folder)
         setup = await setup_in(context.isolated_git, folder / "sent", tree) if tree and before.spec.setup else b""
-        spec = dataclasses.replace(before.spec, tree=tree, setup=setup, agent=dataclasses.replace(agent_request, prompt=follow_up.prompt, rules=rules, continues=before.key.task))
+        auto_setup = before.spec.auto_setup
+        if tree and auto_setup is not None and not before.spec.setup:  # The agent may have added a lock file.
+            auto_setup = AutoSetup(await find_installs(context, tree, folder / "sent", os.fsdecode(before.spec.folder)))
+        spec = dataclasses.replace(before.spec, tree=tree, setup=setup, auto_setup=auto_setup, agent=dataclasses.replace(agent_request, prompt=follow_up.prompt, rules=rules, continues=before.key.task))
         now_ms = context.now_ms()
         until_ms = now_ms + int(context.times.reach_s * 1000)
         hops = (Hop(STATES.index("queued"), now_ms),)

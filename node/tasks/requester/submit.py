@@ -14,6 +14,7 @@ from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
 from node.control.caller import CallingAgent
 from node.messages.agents import AgentSpec
+from node.messages.auto_setup import AutoSetup
 from node.messages.tasks import (
     FOLDER_BYTES_MAX,
     KIND_AGENT,
@@ -32,6 +33,7 @@ from node.system.open_at import inode_of
 from node.system.remove import remove_folder
 from node.tasks.git.repository import find_repository
 from node.tasks.requester.agent_limits import limited_task, limits_note
+from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup
 from node.tasks.requester.send_pack import copy_all_objects
 from node.tasks.requester.snapshot import Snapshot, take_snapshot
 from node.tasks.requester.tracker import TaskTracker
@@ -57,7 +59,7 @@ class RunRequest:
         argv: Command and arguments; surrogates stand for bytes that are not UTF-8.
         cwd: Absolute path of the user's current directory, or None.
         tree: Send the tree of the repository that contains ``cwd``.
-        setup: Run the tree's setup script first.
+        setup: Run the tree's setup script or automatic setup first.
         setup_yes: The user agrees to the content of that setup script.
         ref: Commit to send instead of the work tree; empty sends the work tree.
         timeout_s: 1 second to 30 days, or None for this machine's default; the worker's own limit applies too.
@@ -71,6 +73,7 @@ class RunRequest:
         tty: Gives a command that takes input a pseudo-terminal.
         terminal: Terminal to open; without ``tree``, the repository of ``cwd`` is only named.
         cluster: Name of the cluster of ``node`` that runs it, or empty.
+        auto_setup: The request's part in the decision on automatic setup.
     """
 
     node: NodeId
@@ -91,6 +94,7 @@ class RunRequest:
     tty: TtySpec | None = None
     terminal: TerminalSpec | None = None
     cluster: str = ""
+    auto_setup: AutoSetupChoice = field(default_factory=AutoSetupChoice)
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +135,7 @@ class TaskSubmitter:
 
         Raises:
             Usage: The command or the machine is invalid.
-            Refused: The tree cannot be sent or needs a yes (reason ``untracked`` or ``setup``); an agent has no tree
+            Refused: The tree cannot be sent or needs a yes (reason ``untracked``, ``setup`` or ``auto_setup``); an agent has no tree
                 (``no_repository``); too many tasks; the disk is full.
             OurFault: The disk cannot be written.
 
@@ -148,11 +152,10 @@ class TaskSubmitter:
         make_folder(folder)
         try:
             snapshot = await self._snapshot(run_request, folder)
-            if snapshot and snapshot.setup and run_request.setup:
-                await self._check_setup(snapshot.setup, run_request)
+            auto_setup, setup_notes = await self._agree_on_setup(run_request, snapshot, folder)
             if snapshot and run_request.detach and not self._is_linked(run_request.node):
                 await copy_all_objects(context.isolated_git, folder / "sent", snapshot.commit)
-            spec = dataclasses.replace(self._spec(run_request, command, snapshot, timeout_s), artifacts=artifacts, cluster=run_request.cluster)
+            spec = dataclasses.replace(self._spec(run_request, command, snapshot, timeout_s), artifacts=artifacts, cluster=run_request.cluster, auto_setup=auto_setup)
             if run_request.takes_input:
                 spec = dataclasses.replace(spec, kind=KIND_TTY if run_request.tty else KIND_INPUT, tty=run_request.tty)
             if run_request.terminal is not None:
@@ -167,7 +170,7 @@ class TaskSubmitter:
             raise
         context.env_values.put(key, run_request.env)
         await self._tracker.track(key)
-        notes = snapshot.notes if snapshot else ()
+        notes = (*snapshot.notes, *setup_notes) if snapshot else ()
         if run_request.agent is not None and not snapshot and not artifacts:
             notes = ("no files are sent to the agent, and files that it writes do not come back",)
         if task.agent_depth:
@@ -199,6 +202,17 @@ class TaskSubmitter:
             folder = _folder_in(repository.top, run_request.cwd)
             spec = dataclasses.replace(spec, project=repository.project, repository=repository.repository_id, folder=folder)
         return dataclasses.replace(spec, kind=KIND_TERMINAL, partition_s=0, tty=run_request.tty, terminal=run_request.terminal)
+
+    async def _agree_on_setup(self, run_request: RunRequest, snapshot: Snapshot | None, folder: Path) -> tuple[AutoSetup | None, tuple[str, ...]]:
+        """Check the consent to a tree's setup; returns its automatic setup or None, and notes for the user."""
+        if snapshot is None or run_request.cwd is None or not run_request.setup:
+            if run_request.auto_setup.is_forced:
+                raise Usage("--auto-setup needs a git repository whose files are sent", hint="run it in one, without --no-tree, --there, --dir and their like")
+            return None, ()
+        if snapshot.setup:
+            await self._check_setup(snapshot.setup, run_request)
+        start = os.fsdecode(_folder_in(snapshot.repository.top, run_request.cwd))
+        return await decide_auto_setup(self._context, run_request.auto_setup, run_request.node, snapshot, folder / "sent", start)
 
     async def _check_setup(self, setup: bytes, run_request: RunRequest) -> None:
         """Require the user's consent once per content of a setup script: it runs unasked, and the repository may be a fresh clone."""

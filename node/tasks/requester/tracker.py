@@ -22,6 +22,7 @@ from mesh.base.crypto import Context
 from mesh.base.errors import OurFault, PeerFault, Refused, Unreachable
 from mesh.base.names import base32
 from mesh.base.ports import Channel
+from node.messages.auto_setup import AUTO_SETUP
 from node.messages.steps import ParcelChunk, WantParcel
 from node.messages.tasks import (
     OFFER_LIFE_MS_MAX,
@@ -42,6 +43,7 @@ from node.messages.tasks import (
 from node.messages.transfer import ResultChunk, ResultTaken, WantPack
 from node.system.open_at import open_folder
 from node.tasks.executor.output_log import LogWriter
+from node.tasks.requester.auto_setup import too_old
 from node.tasks.requester.import_result import import_result
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
 from node.tasks.requester.send_env import send_env
@@ -373,8 +375,8 @@ class TaskTracker:
             if isinstance(reply, WantParcel):
                 await parcel.send(channel, parcel.load(self._context, task, parcel.PARCEL))
                 reply = await receive_message(channel)
-            elif isinstance(reply, WantPack) and task.spec.step is not None:
-                await self._context.advance_requested(task.key, OfferRefused("kind", "that machine is too old for jobs; update hivemesh there"))
+            elif isinstance(reply, WantPack) and (refusal := _not_understood(task, reply)) is not None:
+                await self._context.advance_requested(task.key, refusal)
                 return
             for _ in range(TREE_SENDS_MAX):
                 if isinstance(reply, WantPack):
@@ -471,3 +473,12 @@ class TaskTracker:
             raise PeerFault("the other machine reported the end of the task before it had sent the whole result")
         await download.sync()
         return await import_result(self._context, task, report.detail)
+
+
+def _not_understood(task: Task, first_reply: WantPack) -> OfferRefused | None:
+    """Return the refusal for a task of which an older worker would ignore a part."""
+    if task.spec.step is not None:
+        return OfferRefused("kind", "that machine is too old for jobs; update hivemesh there")
+    if task.spec.auto_setup is not None and AUTO_SETUP not in first_reply.understood:
+        return OfferRefused("version", f"{too_old('that machine')}; update hivemesh there, or add --no-setup")
+    return None

@@ -20,6 +20,7 @@ from node.messages.tasks import TaskSpec
 from node.system.free_space import FreeBytes
 from node.system.inhibit_sleep import SleepInhibitor
 from node.system.open_at import open_folder
+from node.tasks.environment.user_shell import UserShell
 from node.tasks.git.command import Git
 from node.tasks.git.mirror import Mirror, Mirrors
 from node.tasks.launcher.bwrap import Sandbox, sandbox_label
@@ -104,6 +105,7 @@ class TaskContext:
         sleep_inhibitor: Keeps this machine awake while a task runs.
         add_line: Inserts a line into this machine's policy, at an index from 0.
         mirrors: Repositories that cache received trees.
+        shell: The shell of this machine's user, with its toolchains.
         clusters: The clusters for which this machine is the gateway.
         env_values: Environment values of tasks that have not started.
         brakes: Reasons for which tasks wait.
@@ -133,6 +135,7 @@ class TaskContext:
     sleep_inhibitor: SleepInhibitor
     add_line: Callable[[str, int], object]
     mirrors: Mirrors
+    shell: UserShell
     clusters: ClusterTable = field(default_factory=ClusterTable)
     env_values: EnvValues = field(default_factory=EnvValues)
     brakes: Brakes = field(default_factory=Brakes)

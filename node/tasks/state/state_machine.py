@@ -308,7 +308,7 @@ def _final_state(event: Exited) -> tuple[str, str, str]:
     if event.outcome == "timed_out":
         return "timed_out", "timeout", "the time limit was reached; the processes were ended. "
     if event.outcome == "unprepared":
-        return "failed", "setup", "the setup script of the tree failed; see the output. "
+        return "failed", "setup", "the setup of the tree failed; see the output. "
     if event.outcome == "unstarted":
         missing = event.code == 127
         return "failed", *(("not_found", "that program was not found on the worker. ") if missing else ("not_executable", "that file cannot be executed on the worker. "))

@@ -196,6 +196,13 @@ def put_agreed_setup(connection: Connection, setup: bytes) -> None:
     connection.execute("INSERT INTO agreed_setup (id) VALUES (?) ON CONFLICT DO NOTHING", (setup,))
 
 
+def replace_agreed_setups(connection: Connection, old: Sequence[bytes], new: Sequence[bytes]) -> None:
+    """Forget some of the user's answers about setups, and record others."""
+    connection.executemany("DELETE FROM agreed_setup WHERE id = ?", [(id_,) for id_ in old])
+    for id_ in new:
+        put_agreed_setup(connection, id_)
+
+
 def is_agreed_setup(connection: Connection, setup: bytes) -> bool:
     """Return whether the user agreed to exactly this content of a setup script."""
     return connection.execute("SELECT 1 FROM agreed_setup WHERE id = ?", (setup,)).fetchone() is not None
@@ -481,6 +488,10 @@ class TaskStore:
     async def agree_setup(self, setup: bytes) -> None:
         """Record that the user agreed to the content of a setup script; returns once it is on disk."""
         await self._database.write(lambda connection: put_agreed_setup(connection, setup))
+
+    async def replace_agreed_setups(self, old: Sequence[bytes], new: Sequence[bytes]) -> None:
+        """Replace the user's answer about the automatic setup of a clone; returns once it is on disk."""
+        await self._database.write(lambda connection: replace_agreed_setups(connection, old, new))
 
     def has_agreed_setup(self, setup: bytes) -> bool:
         """Return whether the user agreed to exactly this content of a setup script."""

@@ -271,6 +271,7 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         "project": task.spec.project or None,
         "timeout_s": task.spec.timeout_s,
         "env": list(task.spec.env),
+        "auto_setup": [{"tool": one.tool, "folder": one.folder, "command": one.command} for one in auto_setup.installs] if (auto_setup := task.spec.auto_setup) else None,
         "cancel_requested": task.cancel_asked,
         "side": task.key.side,
         "requester": base32(task.key.requester),

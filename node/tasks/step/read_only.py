@@ -14,7 +14,8 @@ from pathlib import Path
 
 from node.gate.read_only import PROGRAMS
 from node.tasks.agent.task_gate import PYTHON
-from node.tasks.launcher.bwrap import Bind, SandboxSpec, is_below, read_binds
+from node.tasks.launcher.bwrap import SandboxSpec, read_binds
+from node.tasks.launcher.mounts import Bind, is_below
 
 PATH = "/reading"
 _FOLDERS = ("/usr/bin", "/bin", "/usr/local/bin", "/usr/sbin", "/sbin", "/usr/local/sbin", "/usr/games")

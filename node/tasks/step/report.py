@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import os
-import re
-from contextlib import closing, suppress
+from contextlib import suppress
 from dataclasses import replace
 
 import trio
@@ -20,13 +19,11 @@ from node.system.open_at import open_file
 from node.tasks.agent.conversations import CONVERSATION_BYTES_MAX, CONVERSATION_FILE
 from node.tasks.agent.monitor import AgentMonitor
 from node.tasks.state.context import TaskContext
-from node.tasks.state.output_reader import Frame, LogReader
 from node.tasks.state.task import Task, truncate
 from node.tasks.step import parcel
 
 WINDOW_TOKENS = 200_000
 """Context of a model for which neither the agent nor the price list states one."""
-_NOT_FOUND = re.compile(rb"(?m)(?:^|: )([\w./+-]{1,200}): (?:command not found|not found|No such file or directory)$")
 
 
 async def save_report(context: TaskContext, task: Task) -> None:
@@ -35,13 +32,6 @@ async def save_report(context: TaskContext, task: Task) -> None:
         with suppress(OSError):
             report = await trio.to_thread.run_sync(_build, context, task, task.spec.agent.agent, task.spec.step.letters)
             await parcel.store(context, task, parcel.REPORT, encode(report))
-
-
-def missing_programs(context: TaskContext, task: Task, output_bytes: int) -> list[str]:
-    """List the programs of which a shell or make says, at the end of a command's output, that they were not found."""
-    with context.opened(task) as at, closing(LogReader(at, max(0, output_bytes - 2048))) as reader:
-        tail = b"".join(piece.data for piece in reader.read() if isinstance(piece, Frame))
-    return [os.fsdecode(name) for name in _NOT_FOUND.findall(tail[-2048:])]
 
 
 def _build(context: TaskContext, task: Task, agent: str, names: tuple[str, ...]) -> StepReport:

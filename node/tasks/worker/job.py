@@ -5,38 +5,45 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
+import shlex
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from mesh.base.errors import Refused
 from node.agents.catalog import GATE, KNOWN, QUESTIONS
-from node.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, has_result
+from node.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, has_result, has_setup
 from node.system.files import inner_place, opened_folder
 from node.tasks.agent.setup import AgentSetup, prepare_agent
-from node.tasks.executor.job import EgressRoute, JobSpec, JobStep, SandboxLaunch
+from node.tasks.environment.toolchains import manager_variables
+from node.tasks.executor.job import EGRESS_PORT, EgressRoute, JobSpec, JobStep, SandboxLaunch
 from node.tasks.executor.limits import count_threads
 from node.tasks.launcher.bwrap import (
     NETWORK_ON,
-    SYSTEM_FOLDERS,
-    Bind,
     SandboxSpec,
     build_launch,
-    inside_path,
-    is_below,
     read_binds,
-    refused_path,
-    roots_of,
     task_binds,
 )
-from node.tasks.policy.environment import PATH_FALLBACK, task_environment
+from node.tasks.launcher.mounts import Bind, is_below
+from node.tasks.policy.environment import task_environment
 from node.tasks.policy.settings import RunSettings
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
 from node.tasks.state.task import Task
 from node.tasks.state.terminal_spec import agent_of
 from node.tasks.worker.collect_script import AUTHOR, COLLECT_S_MAX, SETTINGS, collect_command
-from node.tasks.worker.setup_cache import SetupState, project_folder
+from node.tasks.worker.project_environment import (
+    ProjectEnvironment,
+    load_environment,
+    project_folder,
+    project_path,
+    shown_binds,
+    shown_paths,
+    visible_path,
+    write_home_files,
+)
+from node.tasks.worker.setup_cache import SetupState
 from node.tasks.worker.setup_script import INSIDE_HOME, INSIDE_TREE, setup_command
 
 Prepare = Callable[[TaskContext, Task, Mapping[str, str], Path, Path, str], AgentSetup]
@@ -67,30 +74,36 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
         context.environment, task=task.text_id, home=str(folder / "home"), temporary=str(folder / "tmp"), user=context.user
     )
     memory_bytes_max = settings.memory_bytes_max or os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") * 3 // 4
-    egress = EgressRoute(settings.network_allow, settings.closed_ports)
+    project = load_environment(folder)
     after = build_collect_step(context, task, env, str(cwd)) if has_result(task.spec) else None
     variables = {**_own_variables(context, task), **take_sent_variables(context, task)}
     tree, home = (Path(_stable_tree(task)), INSIDE_HOME) if context.has_mounts else (folder / "tree", env["HOME"])
-    agent_setup = prepare(context, task, env, cwd, tree, home)
+    first = project_path(task, folder, str(tree), home, project)
+    tooled = _with_tools(context, task, project, env, home)
+    agent_setup = prepare(context, task, tooled, cwd, tree, home)
     # Sent variables and an agent's login are for the command alone, not for the setup script or the collect step.
-    own = {**env, **{name: os.fsdecode(value) for name, value in variables.items()}, **agent_setup.env, **(_READER_ENV if _only_reads(task) else {})}
+    own = {**tooled, **{name: os.fsdecode(value) for name, value in variables.items()}, **agent_setup.env, **(_READER_ENV if _only_reads(task) else {})}
     if tty := task.spec.tty if task.spec.kind == KIND_TTY else None:
         own["TERM"] = known_term(tty.term)
-    binds, network = (*task_binds(str(folder)), *agent_setup.binds), task.caps.network_of(settings.network)
+    binds, network = (*task_binds(str(folder)), *project.binds, *agent_setup.binds), task.caps.network_of(settings.network)
     if agent_setup.credentials and network != NETWORK_ON:
         message = "another user's agent can use this machine's login only through the sandbox's proxy; set network=on in the policy line that allows the task"
         raise Refused(message, reason="network")
-    sandbox_spec = SandboxSpec(binds, own, str(cwd), network, dataclasses.replace(egress, credentials=agent_setup.credentials))
-    if context.has_mounts or task.spec.setup or task.spec.terminal is not None:
+    sandbox_spec = SandboxSpec(binds, own, str(cwd), network, dataclasses.replace(_egress(context, task, project), credentials=agent_setup.credentials))
+    if context.has_mounts or has_setup(task.spec) or task.spec.terminal is not None:
         sandbox_spec = _with_stable_paths(task, folder, sandbox_spec)  # The sandbox of macOS refuses these.
     if _only_reads(task) and context.sandbox != "none":
         from node.tasks.step.read_only import restrict
 
-        sandbox_spec = restrict(sandbox_spec, folder, [os.fsdecode(word) for word in agent_setup.argv[:2] if word.startswith(b"/")], _shown(context))
-    sandbox = build_sandbox_launch(context, task, sandbox_spec)
+        sandbox_spec = restrict(sandbox_spec, folder, [os.fsdecode(word) for word in agent_setup.argv[:2] if word.startswith(b"/")], shown_paths(context))
+    sandbox = build_sandbox_launch(context, task, sandbox_spec, first)
+    own = {**own, "PATH": ":".join((*first, own["PATH"]))} if sandbox is None else dict(sandbox.env)
+    # Agents and terminals start login shells, whose /etc/profile may reset or reorder PATH.
+    profiles = (".profile", ".zprofile") if first and (task.spec.agent or task.spec.terminal) else ()
+    write_home_files(folder / "home", {**project.files, **dict.fromkeys(profiles, f"export PATH={shlex.quote(own['PATH'])}\n")})
     return JobSpec(
         argv=agent_setup.argv,
-        env=own if sandbox is None else dict(sandbox.env),
+        env=own,
         cwd=cwd,
         timeout_s=task.caps.limit_s(task.spec.timeout_s, settings.timeout_s),
         term_s=context.times.term_s,
@@ -105,10 +118,25 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
         stdin=agent_setup.stdin + (f"\n\n{lessons}".encode() if lessons else b""),
         takes_input=task.spec.kind == KIND_INPUT,
         tty_size=(tty.cols, tty.rows) if tty else None,
-        before=None if setup is None or setup.ready else build_setup_step(context, task, setup, env),
+        before=build_setup_step(context, task, setup, env) if setup is not None and setup.has_step else None,
         after=after,
         after_s=COLLECT_S_MAX,
     )
+
+
+def _with_tools(context: TaskContext, task: Task, project: ProjectEnvironment, env: Mapping[str, str], home: str) -> dict[str, str]:
+    """Add the variables of a task's project, and for the owner those of the version managers that the task can see."""
+    managers = manager_variables(context.environment, context.settings.keep) if context.is_mine(task.key.requester) else {}
+    if context.sandbox != "none":
+        managers = {name: path for name, path in managers.items() if any(is_below(path, shown) for shown in shown_paths(context))}
+    return project.variables({**env, **managers}, home)
+
+
+def _egress(context: TaskContext, task: Task, project: ProjectEnvironment) -> EgressRoute:
+    """Return the exceptions of a task's proxy: those of the settings, and this machine's package mirrors."""
+    settings, places = context.settings, (host.rpartition(":") for host in project.hosts)
+    forwarded = {int(port) for host, _, port in places if host in ("localhost", "127.0.0.1") and not task.spec.cluster}
+    return EgressRoute((*settings.network_allow, *project.hosts), settings.closed_ports, forwarded=tuple(forwarded - {EGRESS_PORT}))
 
 
 def _only_reads(task: Task) -> bool:
@@ -176,7 +204,7 @@ def _with_stable_paths(task: Task, folder: Path, sandbox_spec: SandboxSpec, home
         sandbox_spec: The sandbox to extend.
         home: Name of the home folder below the task's folder.
     """
-    if not task.spec.setup and task.spec.agent is None and task.spec.terminal is None:
+    if not has_setup(task.spec) and task.spec.agent is None and task.spec.terminal is None:
         return sandbox_spec
     tree, place = str(folder / "tree"), _stable_tree(task)
     binds = (*sandbox_spec.binds, Bind(tree, place, writable=True), Bind(str(folder / home), INSIDE_HOME, writable=True))
@@ -203,18 +231,20 @@ def _agent_setup_binds(folder: Path, task: Task, keep: Iterable[str]) -> Iterato
 
 
 def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: Mapping[str, str]) -> JobStep:
-    """Build the step that runs a tree's setup script, in the same sandbox and with the same network as the command.
+    """Build the step that runs a tree's setup script or installs, in the same sandbox and with the same network as the command.
 
     Raises:
         Refused: The task must run in a sandbox and this machine has none.
     """
     folder, settings = context.folder_of(task.key), context.settings
-    kept, egress = str(folder / "kept"), EgressRoute(settings.network_allow, settings.closed_ports)
+    kept, project = str(folder / "kept"), load_environment(folder)
     home, *others = ("guest",) if agent_of(task.spec) else ("home", "repo")
-    binds = (*task_binds(str(folder), names=("tree", "tmp", home, *others)), *_agent_setup_binds(folder, task, settings.keep), Bind(kept, writable=True))
-    sandbox_spec = SandboxSpec(binds, env, str(folder / "tree"), task.caps.network_of(settings.network), egress)
+    own = (*task_binds(str(folder), names=("tree", "tmp", home, *others)), *_agent_setup_binds(folder, task, project.keep), Bind(kept, writable=True))
+    env = _with_tools(context, task, project, env, INSIDE_HOME if context.has_mounts else env["HOME"])
+    write_home_files(folder / (home if context.has_mounts else "home"), project.files)
+    sandbox_spec = SandboxSpec((*own, *project.binds), env, str(folder / "tree"), task.caps.network_of(settings.network), _egress(context, task, project))
     sandbox = build_sandbox_launch(context, task, _with_stable_paths(task, folder, sandbox_spec, home))
-    words = setup_command(settings.keep, kept if setup.entry else "", settings.disk_bytes_max // 4)
+    words = setup_command(project.keep, kept if setup.entry and not setup.ready else "", settings.disk_bytes_max // 4, setup.again or project.installs)
     return JobStep(words, env if sandbox is None else sandbox.env, folder / "tree", sandbox)
 
 
@@ -239,13 +269,14 @@ def kernel_limits(settings: RunSettings, memory_bytes_max: int, threads: int) ->
     }
 
 
-def build_sandbox_launch(context: TaskContext, task: Task, sandbox_spec: SandboxSpec) -> SandboxLaunch | None:
+def build_sandbox_launch(context: TaskContext, task: Task, sandbox_spec: SandboxSpec, first: Iterable[str] = ()) -> SandboxLaunch | None:
     """Build the sandbox for a command of a task.
 
     Args:
         context: Shared dependencies of the task code.
         task: The task.
         sandbox_spec: What the command can reach; the files that the settings show to every task are added.
+        first: Folders that lead its PATH, and may not exist yet.
 
     Returns:
         The sandbox; None if this machine has none and the command may run without.
@@ -260,7 +291,7 @@ def build_sandbox_launch(context: TaskContext, task: Task, sandbox_spec: Sandbox
             detail = found.reason or "the setting tasks.sandbox is off"
             raise Refused(f"the task may run only in a sandbox, and this machine has none: {detail}", reason="sandbox")
         return None
-    shown, mirror, build = _shown(context), context.mirror_of(task), build_launch
+    mirror, build = context.mirror_of(task), build_launch
     packages: tuple[str, ...] = ()
     if found.is_seatbelt:
         from node.tasks.launcher import seatbelt
@@ -269,52 +300,9 @@ def build_sandbox_launch(context: TaskContext, task: Task, sandbox_spec: Sandbox
     if _only_reads(task):
         return build(found, dataclasses.replace(sandbox_spec, binds=(*read_binds([str(mirror.objects)] if mirror else []), *sandbox_spec.binds)))
     # A task's repository reads earlier objects from the mirror.
-    binds = (*read_binds([*shown, *([str(mirror.objects)] if mirror else [])]), *sandbox_spec.binds)
-    path = inside_path(sandbox_spec.env["PATH"], (*roots_of(binds), *packages), os.path.isdir) or PATH_FALLBACK
-    # A node that a service starts may lack the folders that a shell's startup files add to PATH.
-    tools = inside_path(":".join(f"{folder}:{folder}/bin" for folder in shown), shown, os.path.isdir)
-    path = ":".join(dict.fromkeys([*path.split(":"), *filter(None, tools.split(":"))]))
+    binds = (*shown_binds(context), *read_binds([str(mirror.objects)] if mirror else []), *sandbox_spec.binds)
+    path = ":".join((*first, visible_path(context, sandbox_spec.env["PATH"], binds, packages)))
     return build(found, dataclasses.replace(sandbox_spec, binds=binds, env={**sandbox_spec.env, "PATH": path}))
-
-
-def _shown(context: TaskContext) -> list[str]:
-    """List the paths of ``tasks.sandbox_read`` that a task may see."""
-    kept = (*context.settings.kept, os.path.realpath(context.folder.parent))
-    return [path for path in context.settings.sandbox_read if not refused_path(os.path.realpath(path), kept)]
-
-
-def hidden_note(context: TaskContext, task: Task, programs: Iterable[str]) -> str:
-    """Explain a "command not found" when this machine has the program but the sandbox hides it.
-
-    Args:
-        context: Shared dependencies of the task code.
-        task: A task whose command or setup script failed. Other users learn nothing about this machine's files.
-        programs: Names or paths of the programs that it starts.
-
-    Returns:
-        A sentence with the command that fixes it, or an empty string.
-    """
-    requester = context.directory.member(task.key.requester)
-    if context.sandbox == "none" or requester is None or not requester.mine:
-        return ""
-    return next(filter(None, (_hidden_program_note(context, program) for program in programs)), "")
-
-
-def _hidden_program_note(context: TaskContext, program: str) -> str:
-    folders = context.environment.get("PATH", "").split(":") if "/" not in program else [os.path.dirname(program)]
-    kept = (*context.settings.kept, os.path.realpath(context.folder.parent))
-    system = [os.path.normpath(one) for one in folders if any(is_below(os.path.normpath(one), root) for root in SYSTEM_FOLDERS)]
-    if any(os.access(os.path.join(folder, os.path.basename(program)), os.X_OK) for folder in system):
-        return ""
-    for folder in (os.path.normpath(one) for one in folders if one.startswith("/")):
-        path = os.path.join(folder, os.path.basename(program))
-        if any(is_below(folder, root) for root in SYSTEM_FOLDERS) or not (os.path.isfile(path) and os.access(path, os.X_OK)):
-            continue
-        whole = os.path.dirname(folder)
-        shown = folder if refused_path(whole, kept) else whole
-        listed = ",".join((*context.settings.sandbox_read, shown))
-        return f"{path} exists but is hidden by the sandbox; to show it, there: hivemesh config set tasks.sandbox_read {listed} "
-    return ""
 
 
 def start_folder(tree: Path, folder: bytes) -> Path:

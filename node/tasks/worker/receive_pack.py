@@ -10,6 +10,7 @@ import trio
 
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.ports import Channel
+from node.messages.auto_setup import AUTO_SETUP
 from node.messages.tasks import TASK_MESSAGES
 from node.messages.transfer import PACK_BYTES_MAX, PackChunk, PackEnd, WantPack
 from node.system.free_space import DISK_FREE_BYTES_MIN
@@ -47,7 +48,7 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task) -> No
         raise Refused("the requesting machine is no longer a member of this mesh", reason="not_a_member")
     async with nullcontext() if place is None else context.mirrors.holding(place, context.trees_in_use, sha256=len(commit) == 64) as mirror:
         known = await mirror.commits(git, commit) if mirror else ()
-        chunks = await _ask(context, channel, known)
+        chunks = await _ask(context, channel, task, known)
         try:
             await take_tree_untrusted(git, folder, commit, chunks, mirror)
         except Refused as refused:
@@ -59,14 +60,14 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task) -> No
             async for _ in chunks:
                 continue
             await remove_parts(folder, ("repo",))
-            chunks = await _ask(context, channel, ())
+            chunks = await _ask(context, channel, task, ())
             await take_tree_untrusted(git, folder, commit, chunks)
     with suppress(OSError):
         create_tree_refs(folder / "repo", chunks.end, commit)
 
 
-async def _ask(context: TaskContext, channel: Channel, known: tuple[bytes, ...]) -> _PackStream:
-    await channel.send(TASK_MESSAGES.encode(WantPack(known)))
+async def _ask(context: TaskContext, channel: Channel, task: Task, known: tuple[bytes, ...]) -> _PackStream:
+    await channel.send(TASK_MESSAGES.encode(WantPack(known, (AUTO_SETUP,) if task.spec.auto_setup else ())))
     return _PackStream(context, channel)
 
 

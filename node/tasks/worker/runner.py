@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import dataclasses
 import logging
-import os
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
@@ -19,7 +18,7 @@ from typing import TYPE_CHECKING, Protocol
 import trio
 
 from mesh.base.errors import OurFault, Refused
-from mesh.base.names import base32
+from mesh.base.names import NodeId, base32
 from node.messages.tasks import has_result
 from node.system.processes import stat_fields
 from node.system.remove import remove_folder, remove_parts
@@ -48,16 +47,18 @@ from node.tasks.state.state_machine import CANCELLED_CODE, TIMED_OUT_CODE
 from node.tasks.state.task import Key, Task, truncate
 from node.tasks.step.parcel import unpack
 from node.tasks.worker.collect_script import COLLECT_S_MAX
-from node.tasks.worker.job import build_job_spec, hidden_note
+from node.tasks.worker.hints import failure_hint, isolation_note
+from node.tasks.worker.job import build_job_spec
+from node.tasks.worker.project_environment import WRAPPERS, load_environment, prepare_environment
 from node.tasks.worker.send_result import result_bytes
-from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_setup, save_setup, setup_programs
+from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_setup, save_setup
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
 from node.tasks.worker.uncollected import WORK, is_kept, keep_uncollected
 
 if TYPE_CHECKING:
     from node.tasks.cluster.gateway import Gateway
 
-WORK_FOLDERS = ("repo", *OWN_FOLDERS)
+WORK_FOLDERS = ("repo", WRAPPERS, *OWN_FOLDERS)
 CLEANUP_WAIT_S = 120.0
 """Longest wait for the executor of a finished task to exit before its work folders are deleted; after it, the regular clean-up deletes them."""
 LOCK_POLL_S = 0.01
@@ -65,7 +66,6 @@ QUICK_END_S = 0.05
 """A command that ends within this time is never recorded as running, which saves a write."""
 NOTIFICATION_PAUSE_S = 0.002
 """Pause between two reads of an executor's notifications, since a task can write into that pipe too."""
-MISSING_CODE = 127
 TERMINATED_CODE = 143
 NOT_RUN = ("unstarted", "unprepared")
 """Outcomes of a task whose command did not run, so that it has no changes."""
@@ -114,6 +114,7 @@ class TaskRunner:
         self._cancels: dict[Key, trio.Event] = {}
         self._setups: dict[Key, SetupState | None] = {}
         self._asking: set[Key] = set()
+        self._warned: set[NodeId] = set()
         self._gateways: dict[str, Gateway] = {}
         self.in_clusters: dict[Key, str] = {}
 
@@ -166,6 +167,8 @@ class TaskRunner:
                 await check_out(context.isolated_git, folder, task.spec.tree)
                 spare = deserves_spare_tree(context, task)
                 setup = self._setups[key] = await restore_setup(context, task)
+            else:
+                await prepare_environment(context, task)
             task = context.store.get(key) or task
             if task.cancel_asked:
                 now_ms = context.now_ms()
@@ -387,18 +390,10 @@ class TaskRunner:
         folder = self._context.folder_of(task.key)
         exit_ = read_exit(folder, task.inode)
         if exit_ is not None:
-            note = ""
-            if exit_.outcome == "unstarted" and exit_.code == MISSING_CODE and task.spec.agent is None:
-                note = hidden_note(self._context, task, [os.fsdecode(task.spec.argv[0])])
-            elif exit_.outcome == "unprepared":
-                note = hidden_note(self._context, task, setup_programs(folder))
             collected_bytes = exit_.collected and result_bytes(self._context, task)
-            if has_result(task.spec) and exit_.outcome not in NOT_RUN:
-                note = keep_uncollected(self._context, task, collected=bool(collected_bytes))
-            if task.spec.step is not None and task.spec.agent is None and exit_.outcome == "exited" and exit_.code:
-                from node.tasks.step.report import missing_programs
-
-                note += hidden_note(self._context, task, missing_programs(self._context, task, exit_.output_bytes))
+            is_collectable = has_result(task.spec) and exit_.outcome not in NOT_RUN
+            note = keep_uncollected(self._context, task, collected=bool(collected_bytes)) if is_collectable else ""
+            note += await self._environment_notes(task, exit_)
             if exit_.outcome == "timed_out" and task.key in self._asking:
                 note = f"the agent was waiting for a person's answer. {note}"
             self._asking.discard(task.key)
@@ -416,6 +411,15 @@ class TaskRunner:
             killed = await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode, pid)
             _log.warning("task %s: its executor is gone; %d processes that it left were killed", task.text_id, killed)
         await self._settle(task.key, ExecutorLost(self._log_end(task)))
+
+    async def _environment_notes(self, task: Task, exit_: ExitStatus) -> str:
+        """Tell what the sandbox and the toolchains did to a task; a machine's first task also hears that a sandbox is blocked."""
+        context = self._context.in_cluster(task.spec.cluster)
+        notes = [await failure_hint(context, task, exit_), *load_environment(context.folder_of(task.key)).notes]
+        if task.key.requester not in self._warned and task.spec.step is None and (warning := isolation_note(context)):
+            self._warned.add(task.key.requester)
+            notes.insert(0, warning)
+        return "".join(notes)
 
     async def _settle(self, key: Key, event: WorkerEvent) -> None:
         """Record how a task ended, and free its disk space at the same time: on a full disk the record may have to wait for that space."""

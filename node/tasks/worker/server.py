@@ -37,6 +37,7 @@ from node.messages.tasks import (
     Output,
     OutputGap,
     TaskReport,
+    TaskSpec,
     TaskUnknown,
 )
 from node.system.free_space import DISK_FREE_BYTES_MIN
@@ -119,10 +120,21 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
         raise Malformed("the offer contains an artifact pattern with a NUL byte")
     if body.spec.tree is not None and not is_commit_id(body.spec.tree):
         raise Malformed("the offer's tree is not a commit id")
+    if not is_valid_auto_setup(body.spec):
+        raise Malformed("the offer's installs do not fit its tree")
     folder = body.spec.folder
     if folder and (not (body.spec.tree or body.spec.terminal) or b"\0" in folder or not {b"", b".", b".."}.isdisjoint(folder.split(b"/"))):
         raise Malformed("the offer's folder is not a path within its tree")
     return body
+
+
+def is_valid_auto_setup(spec: TaskSpec) -> bool:
+    """Check that automatic setup has a tree, is no part of a job, and names only plain commands and folders in the tree."""
+    if spec.auto_setup is None:
+        return True
+    installs = spec.auto_setup.installs
+    is_plain = all(f"{one.tool}{one}".isprintable() and (not one.folder or {"", ".", ".."}.isdisjoint(one.folder.split("/"))) for one in installs)
+    return is_plain and spec.tree is not None and spec.step is None and not (spec.setup and installs)
 
 
 class TaskServer:

@@ -1,7 +1,7 @@
 """Cache for files that a setup script installs, such as dependencies: saved after the first run and restored into later tasks.
 
-An entry lies in ``repos``, separate for each owner. Its name is a hash of everything that decides the content: the script, the lock files
-it names, the settings and the system. Each task gets a copy that it may change. The next copy is made in advance and only
+An entry lies in ``repos``, separate for each owner. Its name is a hash of everything that decides the content: the commands, the tree's lock files
+and manifests, the toolchains, the settings and the system. Each task gets a copy that it may change. The next copy is made in advance and only
 moved into place, so a large cache delays a task no longer than a small one (decisions/0032).
 
 The files were written by tasks and are untrusted: no path is followed through a link, and nothing in them is run.
@@ -12,42 +12,53 @@ from __future__ import annotations
 import hashlib
 import logging
 import os
+import re
 import stat
 import subprocess
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain
 from pathlib import Path
 
 import trio
 
-from mesh.base.errors import Refused, Usage
-from mesh.base.names import base32, project_name
-from node.messages.tasks import SETUP_PATH
-from node.system.files import inner_place, opened_folder
+from mesh.base.errors import Refused
+from mesh.base.names import base32
+from node.messages.auto_setup import Install
+from node.messages.tasks import SETUP_PATH, has_setup
+from node.system.files import inner_place, read_inner
 from node.system.open_at import open_file, open_folder, open_inner
 from node.system.processes import LINUX
 from node.system.remove import remove_parts
+from node.tasks.environment.installers import INSTALLERS, is_input
 from node.tasks.git.tree_check import is_git_name
+from node.tasks.launcher.mounts import is_below
 from node.tasks.policy.settings import RunSettings
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
-from node.tasks.worker.setup_script import SETUP_BYTES_MAX, blob_id, lock_files, programs_in
+from node.tasks.worker.project_environment import ProjectEnvironment, prepare_environment, project_folder
+from node.tasks.worker.setup_script import AGAIN, INSIDE_HOME, LOCKS_MAX, SETUP_BYTES_MAX, blob_id, lock_files
 
 LOCK_BYTES_MAX = 64 << 20
-"""Bytes read of each lock file that a setup script names; later changes in a longer file do not renew the cache."""
+"""Bytes read of each lock file and manifest; later changes in a longer file do not renew the cache."""
 KEPT_MAX = 1_000
 """Folders that one cache entry can hold; with more, the setup script runs for every task."""
 CARRIED_BYTES_MAX = 1 << 20
 """Bytes copied of each file in `tasks.carry`; the rest of a longer file is left out."""
 LIST_BYTES_MAX = 4 << 20
 """Bytes read of the list of folders in a cache entry."""
+UNLOCKED_MS = 7 * 86_400_000
+"""Longest use of cached dependencies that no lock file decides."""
 HALF = "half-"
 """Prefix of a copy that is not complete yet."""
 ROOT, NAMED = "root", "named"
 """Notes beside an entry that was made without a sandbox: the folder it was made in, and the files that contain that path. No setup script can write there."""
 SYSTEM_FILE = "/etc/os-release"
+INPUT_DEPTH_MAX = 32
+"""Levels of folders in which lock files and manifests count for the cache."""
+_INCLUDED = re.compile(rb"(?m)^[ \t]*(?:-r|-c|--requirement|--constraint)[ \t=]*(\S+)")
+_VENV_HOME = re.compile(rb"(?m)^home *= *(.*?)\r?$")
 
 _log = logging.getLogger(__name__)
 
@@ -59,14 +70,21 @@ class SetupState:
     Attributes:
         entry: Cache entry for what the script makes; None if the requester is no longer a member.
         ready: The cached files were restored, so the script need not run.
+        again: Installs that run on the restored files all the same.
     """
 
     entry: Path | None
     ready: bool
+    again: tuple[Install, ...] = ()
+
+    @property
+    def has_step(self) -> bool:
+        """True if something runs before the command."""
+        return not self.ready or bool(self.again)
 
 
 async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
-    """Copy this machine's ``tasks.carry`` files into a task's tree, and restore the setup cache if there is an entry for it.
+    """Copy this machine's ``tasks.carry`` files into a task's tree, work out its environment, and restore the setup cache if there is an entry for it.
 
     Args:
         context: Shared dependencies of the task code.
@@ -85,10 +103,13 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
         at = stack.enter_context(context.opened(task))
         tree = open_inner(at, "tree")
         stack.callback(os.close, tree)
-        _copy_carried_files(context, task, tree)
-        if not task.spec.setup:
+        carried = _copy_carried_files(context, task, tree)
+        project = await prepare_environment(context, task)
+        made = [*project.keep, *["*.egg-info"] * bool(project.installs)] if has_setup(task.spec) else []
+        _exclude(folder, [*(f"/{name}" if "/" in name else name for name in made if not name.startswith("~/")), *(f"/{name}" for name in carried)])
+        if not (task.spec.setup or project.installs):
             return None
-        key = await trio.to_thread.run_sync(_cache_key, context, task, tree)
+        key = await trio.to_thread.run_sync(_cache_key, context, task, tree, project)
         mirror = context.mirror_of(task)
         if mirror is None:
             return SetupState(None, False)
@@ -99,37 +120,66 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
         stack.callback(os.close, home)
         kept = open_inner(at, "kept")
         stack.callback(os.close, kept)
-        if await trio.to_thread.run_sync(restore_copy, entry, kept, folder, tree, home, context.settings.keep):
-            return SetupState(entry, True)
+        if await trio.to_thread.run_sync(restore_copy, entry, kept, folder, tree, home, project.keep):
+            return SetupState(entry, True, _again(project.installs) if read_inner(kept, f"files/{AGAIN}".encode(), 1) is not None else ())
+        await remove_parts(folder / "kept", ("files",))
         context.mirrors.drop(entry, {})
         return SetupState(entry, False)
 
 
-def _cache_key(context: TaskContext, task: Task, tree: int) -> str:
-    content = _read(tree, SETUP_PATH.encode(), SETUP_BYTES_MAX)
-    if content is None or blob_id(content, sha256=len(task.spec.setup) == 32) != task.spec.setup:
+def _again(installs: Iterable[Install]) -> tuple[Install, ...]:
+    forms = ((one, INSTALLERS[one.tool].again if one.tool in INSTALLERS else "{}") for one in installs)
+    return tuple(replace(one, command=form.format(one.command)) for one, form in forms if form)
+
+
+def _cache_key(context: TaskContext, task: Task, tree: int, project: ProjectEnvironment) -> str:
+    content = read_inner(tree, SETUP_PATH.encode(), SETUP_BYTES_MAX) if task.spec.setup else repr(project.installs).encode()
+    if content is None or (task.spec.setup and blob_id(content, sha256=len(task.spec.setup) == 32) != task.spec.setup):
         raise Refused(f"{SETUP_PATH} in the task's tree differs from the one in its offer", reason="setup")
-    return setup_key(tree, content, project_folder(task).encode(), context.settings.keep, sandboxed=context.sandbox != "none")
+    week = 0 if all(one.is_locked for one in project.installs) else context.now_ms() // UNLOCKED_MS
+    around = os.fsencode(f"{project_folder(task)}\0{project.key}\0{week}")
+    return setup_key(tree, content, around, project.keep, sandboxed=context.sandbox != "none")
 
 
 def setup_key(tree: int, content: bytes, project: bytes, keep: Iterable[str], *, sandboxed: bool) -> str:
-    """Hash everything that decides what a setup script makes in an open tree."""
+    """Hash everything that decides what a setup makes in an open tree."""
     whole = hashlib.blake2b(digest_size=16, person=b"hivemesh-setup")
-    # Read one after the other, because together they may exceed this machine's memory.
-    locks = (part for name in lock_files(content) for part in (name, _read(tree, name, LOCK_BYTES_MAX) or b""))
     rest = [project, *(name.encode() for name in keep), _system(), b"walled" if sandboxed else b"bare"]
-    for part in chain([content], locks, rest):
+    for part in chain([content], _inputs(tree, lock_files(content)), rest):
         whole.update(b"%d:" % len(part) + part)
     return base32(whole.digest())
 
 
-def setup_programs(folder: Path) -> list[str]:
-    """List the programs that the setup script of a task's tree starts by name."""
-    try:
-        with opened_folder(folder / "tree") as tree:
-            return programs_in(_read(tree, SETUP_PATH.encode(), SETUP_BYTES_MAX) or b"")
-    except OSError:
-        return []
+def _inputs(tree: int, named: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield name and content of the lock files and manifests of an open tree, one after the other: together they may exceed this machine's memory."""
+    waiting, seen = [*sorted(_find_inputs(tree, "")), *map(os.fsdecode, named)], set()
+    while waiting:
+        if (path := waiting.pop()) in seen:
+            continue
+        seen.add(path)
+        content = read_inner(tree, os.fsencode(path), LOCK_BYTES_MAX) or b""
+        yield from (os.fsencode(path), content)
+        # A link's target and the files that a list of requirements includes may have any name.
+        others = [*_INCLUDED.findall(content if path.endswith((".txt", ".in")) else b"")[:LOCKS_MAX], *_link_in(tree, path)]
+        waiting += [os.path.normpath(os.path.join(os.path.dirname(path), os.fsdecode(other))) for other in others]
+
+
+def _link_in(tree: int, path: str) -> list[bytes]:
+    with suppress(OSError, ValueError), inner_place(tree, os.fsencode(path)) as (at, name):
+        return [os.readlink(name, dir_fd=at)]
+    return []
+
+
+def _find_inputs(at: int, folder: str) -> Iterator[str]:
+    with os.scandir(at) as entries:
+        names = [(entry.name, entry.is_dir(follow_symlinks=False)) for entry in entries]
+    for name, is_folder in names:
+        if not is_folder:
+            yield from filter(is_input, [folder + name])
+        elif name not in (".git", ".venv", "node_modules") and folder.count("/") < INPUT_DEPTH_MAX:
+            with suppress(OSError), ExitStack() as stack:
+                stack.callback(os.close, inner := open_inner(at, name))
+                yield from _find_inputs(inner, f"{folder}{name}/")
 
 
 def _system() -> bytes:
@@ -139,33 +189,19 @@ def _system() -> bytes:
         return b""
 
 
-def project_folder(task: Task) -> str:
-    """Return the name of the folder that holds the tree inside a sandbox: the project's name if it is a valid one."""
-    try:
-        return project_name(task.spec.project)
-    except Usage:
-        return "project"
-
-
-def _read(tree: int, path: bytes, bytes_max: int) -> bytes | None:
-    try:
-        with inner_place(tree, path) as (at, name), os.fdopen(open_file(at, os.fsdecode(name)), "rb") as file:
-            return file.read(bytes_max)
-    except OSError:
-        return None
-
-
-def _copy_carried_files(context: TaskContext, task: Task, tree: int) -> None:
-    """Copy this machine's ``tasks.carry`` files into the tree of its owner's task, except those that the tree already has, and have git ignore them."""
-    settings, requester = context.settings, context.directory.member(task.key.requester)
-    ignored = [f"/{name}" if "/" in name else name for name in settings.keep if task.spec.setup and not name.startswith("~/")]
+def _copy_carried_files(context: TaskContext, task: Task, tree: int) -> list[str]:
+    """Copy this machine's ``tasks.carry`` files into the tree of its owner's task, except those that the tree already has, and return their names."""
     step = task.spec.step
-    if settings.carry and requester is not None and requester.mine and not (step and (step.is_unproved or step.read_only)):
-        ignored += [f"/{name}" for name in carry_files(settings, project_folder(task), tree)]
-    if ignored:
-        info = context.folder_of(task.key) / "repo" / "info"
-        info.mkdir(exist_ok=True)
-        (info / "exclude").write_text("".join(f"{line}\n" for line in ignored))
+    if not context.settings.carry or not context.is_mine(task.key.requester) or (step and (step.is_unproved or step.read_only)):
+        return []
+    return carry_files(context.settings, project_folder(task), tree)
+
+
+def _exclude(folder: Path, patterns: Collection[str]) -> None:
+    """Have git ignore some files of a task's tree, so that they are no part of its result."""
+    if patterns:
+        (folder / "repo" / "info").mkdir(exist_ok=True)
+        (folder / "repo" / "info" / "exclude").write_text("".join(f"{line}\n" for line in patterns))
 
 
 def carry_files(settings: RunSettings, project: str, tree: int) -> list[str]:
@@ -204,7 +240,22 @@ async def copy_folder(source: Path, target: Path, *, patiently: bool = False) ->
 
 def restore_copy(entry: Path, kept: int, folder: Path, tree: int, home: int, keep: Collection[str]) -> bool:
     """Adapt the copy of a cache entry in ``kept`` to its new folder and move it into a tree and a home; returns True on success."""
-    return _relocate(entry, kept, os.fsencode(folder)) and _move_into_place(kept, tree, home, keep)
+    is_bare = (entry / ROOT).exists()
+    return _relocate(entry, kept, os.fsencode(folder)) and _has_pythons(kept, str(folder / "home") if is_bare else INSIDE_HOME, is_bare=is_bare) and _move_into_place(kept, tree, home, keep)
+
+
+def _has_pythons(kept: int, home: str, *, is_bare: bool) -> bool:
+    """Check that the Python of each cached venv still exists: one that the setup downloaded lay in its home, and may not be cached."""
+    paths = (read_inner(kept, b"files/paths", LIST_BYTES_MAX) or b"").splitlines()[:KEPT_MAX]
+    cached = [home + os.fsdecode(path[1:]) for path in paths if path.startswith(b"~/")]
+    for number in range(len(paths)):
+        if not (found := _VENV_HOME.search(read_inner(kept, b"files/%d/pyvenv.cfg" % number, _START_BYTES) or b"")):
+            continue
+        python = os.fsdecode(found[1])
+        # Whether a path outside exists is not told to a sandbox.
+        if not (any(is_below(python, one) for one in cached) if is_below(python, home) else not is_bare or os.path.isdir(python)):
+            return False
+    return True
 
 
 def _relocate(entry: Path, kept: int, folder: bytes) -> bool:
@@ -255,7 +306,7 @@ def _move_into_place(kept: int, tree: int, home: int, keep: Collection[str]) -> 
     except OSError:
         return False
     try:
-        paths = (_read(files, b"paths", LIST_BYTES_MAX) or b"").splitlines()
+        paths = (read_inner(files, b"paths", LIST_BYTES_MAX) or b"").splitlines()
         for number, path in enumerate(paths[: KEPT_MAX + 1]):
             # Only this node may write the files by which git finds the tree's repository.
             if any(map(is_git_name, path.split(b"/"))) or (path.startswith(b"~/") and os.fsdecode(path) not in keep):

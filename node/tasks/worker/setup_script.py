@@ -1,4 +1,4 @@
-"""The setup script ``.hivemesh/setup`` of a repository: its identity, the lock files it depends on, and the command that runs it.
+"""The setup script ``.hivemesh/setup`` of a repository: its identity, the lock files it names, and the command that runs it or the installs in its place.
 
 It runs before the task's command, in the same place and sandbox. If it succeeds, the folders named by ``tasks.keep`` are copied to a
 cache, and later tasks with the same setup script get them in their tree (decisions/0032).
@@ -8,7 +8,10 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable
+import shlex
+from collections.abc import Iterable, Sequence
+
+from node.messages.auto_setup import Install
 
 SETUP_BYTES_MAX = 64 << 10
 """Largest setup script; a task with a longer one is refused (`setup`)."""
@@ -20,12 +23,16 @@ _LOCK_LINE = re.compile(rb"^# hivemesh: lock[ \t](.*)", re.MULTILINE)
 _FIRST_WORD = re.compile(rb"(?m)(?:^|[;&|(])[ \t]*(?:(?:exec|if|then|else|do|!|[A-Za-z_]+=[^\s;&|(]*)[ \t]+)*([A-Za-z0-9_][A-Za-z0-9_.+-]*)(?=[ \t;&|)\r]|$)")
 _PROGRAMS_MAX = 50
 
-SCRIPT = r"""
-out=$1 blocks=$2 homes=$3
+AGAIN = "again"
+"""File in a cache entry whose installs also left files in the tree, such as a compiled extension, which are not cached."""
+_START = r"""
+out=$1 blocks=$2 homes=$3 left=
 shift 3
 made() { [ $# -eq 0 ] || find . -name .git -prune -o -type d \( "$@" \) -prune -print 2>/dev/null | LC_ALL=C sort; }
 
 made "$@" >"$TMPDIR/there"
+"""
+_RUN_SCRIPT = r"""
 if [ -x .hivemesh/setup ]; then ./.hivemesh/setup; else sh .hivemesh/setup; fi
 code=$?
 if [ "$code" -ne 0 ]; then
@@ -35,6 +42,21 @@ if [ "$code" -ne 0 ]; then
     echo "hivemesh: .hivemesh/setup ended with $code" >&2
     exit "$code"
 fi
+"""
+_RUN_INSTALLS = r"""
+install() {
+    printf 'hivemesh: %%s\n' "$3" >&2
+    (cd "./$1" && sh -c "$2") </dev/null >&2 && return
+    code=$?
+    echo "hivemesh: that install ended with $code" >&2
+    [ -n "$4" ] || exit "$code"
+    out=
+}
+%s
+[ -z "$out" ] || left=$(find . \( -name .git -o -name .venv -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' \) -prune \
+    -o ! -type d -newer "$TMPDIR/there" -print 2>/dev/null | head -n 1)
+"""
+_SAVE = r"""
 [ -n "$out" ] || exit 0
 
 keep() {
@@ -43,6 +65,7 @@ keep() {
 }
 keep "$@" >"$TMPDIR/made"
 mkdir "$out/new" || exit 0
+[ -z "$left" ] || : >"$out/new/again"
 number=0
 while IFS= read -r path; do
     case $path in "~/"*) from=$HOME/${path#??} ;; *) from=$path ;; esac
@@ -53,7 +76,7 @@ done <"$TMPDIR/made"
 if [ "$number" -eq "$(wc -l <"$TMPDIR/made")" ] && [ "$(du -sk "$out/new" | cut -f 1)" -le "$blocks" ]; then
     mv "$out/new" "$out/files"
 else
-    echo "hivemesh: the folders that .hivemesh/setup made are not cached: there is not enough room" >&2
+    echo "hivemesh: the folders that the setup made are not cached: there is not enough room" >&2
 fi
 rm -f "$TMPDIR/there" "$TMPDIR/made"
 """
@@ -74,15 +97,18 @@ def programs_in(content: bytes) -> list[str]:
     return [name.decode() for name in dict.fromkeys(_FIRST_WORD.findall(content))][:_PROGRAMS_MAX]
 
 
-def setup_command(keep: Iterable[str], out: str, bytes_max: int) -> tuple[bytes, ...]:
-    """Return the command that runs a setup script; it must start at the top of the tree.
+def setup_command(keep: Iterable[str], out: str, bytes_max: int, installs: Sequence[Install] = ()) -> tuple[bytes, ...]:
+    """Return the command that runs a setup; it must start at the top of the tree.
 
     Args:
         keep: Setting ``tasks.keep``: names of folders anywhere in the tree, paths from its top, or ``~/`` and a path in the home.
         out: Folder that gets the folders to cache, as ``files``; empty caches nothing.
         bytes_max: Largest total size that is cached.
+        installs: Commands in place of the setup script; their output goes to stderr.
     """
+    calls = "\n".join(shlex.join(("install", one.folder, one.command, str(one), "may fail" * one.may_fail)) for one in installs)
+    script = _START + (_RUN_INSTALLS % calls if installs else _RUN_SCRIPT) + _SAVE
     here = [name for name in keep if not name.startswith("~/")]
     tests = [word for name in here for word in ("-o", *(("-path", f"./{name}") if "/" in name else ("-name", name)))][1:]
     homes = " ".join(name[2:] for name in keep if name.startswith("~/"))
-    return tuple(word.encode() for word in ("sh", "-c", SCRIPT, "sh", out, str(bytes_max // 1024), homes, *tests))
+    return tuple(word.encode() for word in ("sh", "-c", script, "sh", out, str(bytes_max // 1024), homes, *tests))

@@ -14,6 +14,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused
+from node.messages.tasks import has_setup
 from node.system.free_space import DISK_FREE_BYTES_MIN
 from node.system.remove import remove_parts
 from node.tasks.git.command import GitFailed
@@ -39,7 +40,7 @@ async def take_spare_tree(context: TaskContext, task: Task) -> None:
         task: A task with a received tree that is not checked out yet.
     """
     mirror, folder = context.mirror_of(task), context.folder_of(task.key)
-    if mirror is None or task.spec.setup or not (mirror.folder / SPARE).exists():
+    if mirror is None or has_setup(task.spec) or not (mirror.folder / SPARE).exists():
         return
     taken = folder / SPARE
     try:
@@ -66,7 +67,7 @@ async def _same_attributes(context: TaskContext, folder: Path, commit: str) -> b
 def deserves_spare_tree(context: TaskContext, task: Task) -> bool:
     """Check whether a task's tree, which is checked out, is large enough for a spare."""
     with suppress(OSError):
-        return not task.spec.setup and (context.folder_of(task.key) / "repo" / "index").stat().st_size >= INDEX_BYTES_MIN
+        return not has_setup(task.spec) and (context.folder_of(task.key) / "repo" / "index").stat().st_size >= INDEX_BYTES_MIN
     return False
 
 

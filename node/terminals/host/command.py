@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import json
 import os
-import pwd
 import shlex
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import Any
 
 from node.agents.catalog import CLAUDE, codex_hooks
 from node.control.caller import AGENT_MARKS, TASK_MARK
 from node.messages.terminals import TerminalSpec
+from node.system.login_shell import login_shell, start_options
 from node.tasks.launcher.kill import TERMINAL_MARK
 
 COMMAND_VARIABLE = "HIVEMESH_COMMAND"
@@ -41,15 +40,6 @@ def user_environment(own: Mapping[str, str]) -> dict[str, str]:
     return {**kept, "SHELL": login_shell(own), **({} if has_locale else {"LANG": "C.UTF-8"})}
 
 
-def login_shell(own: Mapping[str, str]) -> str:
-    """Return the user's shell."""
-    shells = [own.get("SHELL", "")]
-    with suppress(KeyError):
-        shells.append(pwd.getpwuid(os.getuid()).pw_shell)
-    usable = (one for one in shells if one.startswith("/") and os.access(one, os.X_OK) and os.path.basename(one) not in ("nologin", "false"))
-    return next(usable, "/bin/sh")
-
-
 def under_login_shell(shell: str, words: Sequence[str], path: str) -> tuple[list[str], dict[str, str]]:
     """Return the arguments and variables that start a program after the shell's start files.
 
@@ -60,9 +50,8 @@ def under_login_shell(shell: str, words: Sequence[str], path: str) -> tuple[list
         words: The program and its arguments.
         path: Folders in which it is looked for after those that the start files leave on PATH.
     """
-    options = ["-i"] if shell.endswith("csh") else ["-l", "-i"]
     script = f'unset {COMMAND_VARIABLE}; PATH="$PATH":{shlex.quote(path)}; exec {shlex.join(words)}'
-    return [shell, *options, "-c", f"""exec /bin/sh -c 'eval "${COMMAND_VARIABLE}"'"""], {COMMAND_VARIABLE: script}
+    return [shell, *start_options(shell), "-c", f"""exec /bin/sh -c 'eval "${COMMAND_VARIABLE}"'"""], {COMMAND_VARIABLE: script}
 
 
 def agent_arguments(spec: TerminalSpec, resume: str, hooks: Mapping[str, Any] | None, options: Sequence[str], *, first: bool) -> list[str]:

@@ -9,21 +9,24 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from mesh.base.errors import Refused
+from mesh.base.printable import one_line
 from node.agents.catalog import KNOWN
 from node.home.paths import Home
 from node.hooks.command import hooks_config
 from node.hooks.plugins.receipts import installed_agents
 from node.messages.terminals import SHELL
+from node.system.login_shell import login_shell
 from node.tasks.agent.setup import AgentSetup, find_executable, lack_of, program_name
 from node.tasks.executor.job import JobSpec
-from node.tasks.launcher.bwrap import SYSTEM_FOLDERS, is_below
+from node.tasks.launcher.bwrap import SYSTEM_FOLDERS
+from node.tasks.launcher.mounts import is_below
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.worker.job import build_job_spec, build_setup_step
+from node.tasks.worker.project_environment import load_environment, project_path
 from node.tasks.worker.setup_cache import SetupState
 from node.terminals.host.command import (
     agent_arguments,
-    login_shell,
     terminal_variables,
     under_login_shell,
     user_environment,
@@ -107,6 +110,8 @@ class TerminalJobs:
         found = AgentSetup((os.fsencode(shell),))
         if task.spec.terminal.agent != SHELL:
             found = prepare_sandboxed_agent(context, task, self.session_to_resume(task), cwd, tree, home)
+        if notes := "".join(load_environment(context.folder_of(task.key)).notes):
+            found = replace(found, argv=(b"/bin/sh", b"-c", b'printf "hivemesh: %s\\n" "$0"; exec "$@"', os.fsencode(one_line(notes, 1_000)), *found.argv))
         return replace(found, env={**found.env, "SHELL": shell, **terminal_variables(task.text_id)})
 
     def _as_user(self, task: Task, setup: SetupState | None, prefix: Sequence[str], resume_options: ResumeOptions) -> JobSpec:
@@ -118,7 +123,13 @@ class TerminalJobs:
             raise Refused(f"the terminal's folder {cwd} no longer exists", reason="no_folder")
         env = {**user_environment(context.environment), **terminal_variables(task.text_id), "PWD": str(cwd)}
         env |= {"HIVEMESH_HOME": self.home.data_dir} if self.home.one_folder else {}
-        words = [env["SHELL"], "-l"]
+        words, task_folder = [env["SHELL"], "-l"], context.folder_of(task.key)
+        # After the start files, which would put the user's own programs before the project's.
+        first = project_path(task, task_folder, str(task_folder / "tree"), str(task_folder / "home"), load_environment(task_folder))
+        in_project = ["/bin/sh", "-c", 'PATH="$0:$PATH" exec "$@"', ":".join(first)] if first else []
+        if spec.agent == SHELL and first:
+            words, more = under_login_shell(env["SHELL"], [*in_project, env["SHELL"], "-i"], env.get("PATH", os.defpath))
+            env |= more
         if spec.agent != SHELL:
             self.check_agent(spec.agent, sandboxed=False)
             hooks = None if spec.agent in installed_agents(self.home) else hooks_config(self.home, spec.agent)
@@ -126,10 +137,10 @@ class TerminalJobs:
             arguments = agent_arguments(spec, resume, hooks, resume_options(spec.agent, resume) if resume else (), first=state.attempt == 1)
             program = program_name(context, spec.agent)
             folder = os.path.dirname(find_executable(program, context.environment) or "/")
-            words, more = under_login_shell(env["SHELL"], [program, *arguments], f"{folder}:{env.get('PATH', os.defpath)}")
+            words, more = under_login_shell(env["SHELL"], [*in_project, program, *arguments], f"{folder}:{env.get('PATH', os.defpath)}")
             env |= more
         before = None
-        if setup is not None and not setup.ready:
+        if setup is not None and setup.has_step:
             before = build_setup_step(context, task, setup, {**env, "HOME": str(context.folder_of(task.key) / "home")})
         times = context.times
         return JobSpec(tuple(map(os.fsencode, (*prefix, *words))), env, cwd, math.inf, times.term_s, times.grace_s, 0, before=before)

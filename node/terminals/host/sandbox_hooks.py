@@ -27,7 +27,7 @@ from node.system.process_table import process_table
 from node.system.processes import descendants, start_time
 from node.tasks.launcher.executor_handle import read_main_process
 from node.tasks.state.terminal_spec import is_session_id
-from node.tasks.worker.setup_cache import project_folder
+from node.tasks.worker.project_environment import project_folder
 from node.tasks.worker.setup_script import INSIDE_TREE
 from node.terminals.host.sandboxed_agent import HOOKS_FOLDER, write_rules
 from node.terminals.service import Terminals

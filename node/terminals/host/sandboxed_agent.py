@@ -31,7 +31,7 @@ from node.tasks.agent.setup import (
 )
 from node.tasks.agent.task_gate import HOOK_MODULES, PYTHON, hook_start, python_binds, task_lines
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
-from node.tasks.launcher.bwrap import Bind
+from node.tasks.launcher.mounts import Bind
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.terminals.host.command import agent_arguments

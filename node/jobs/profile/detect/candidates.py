@@ -10,16 +10,13 @@ from typing import Any, NamedTuple
 from node.jobs.plan.profile import Profile
 from node.jobs.profile.detect.ci import parse_ci_untrusted, text_of
 from node.jobs.profile.detect.files import JUSTFILES, MAKEFILES, WORKFLOWS, Files
+from node.tasks.environment.detect import list_folders, plan_installs_untrusted
+from node.tasks.environment.installers import INSTALLERS, LOCKS
 
 FROM_CI_MAX = 3
 """Commands of CI files that are tried as the check; further ones are ignored."""
 CHECKS_MAX = 8
 """Commands that are tried as the check; further ones are ignored."""
-_LOCKS = {
-    "uv.lock": "uv sync", "poetry.lock": "poetry install", "pdm.lock": "pdm install", "pnpm-lock.yaml": "pnpm install --frozen-lockfile",
-    "yarn.lock": "yarn install", "bun.lock": "bun install", "bun.lockb": "bun install", "package-lock.json": "npm ci", "Cargo.lock": "cargo fetch",
-    "go.sum": "go mod download",
-}  # fmt: skip
 _LANGUAGES = {"python": r"pytest|unittest|\btox\b|\bnox\b", "javascript": r"\b(npm|npx|pnpm|yarn|bun|jest|vitest|mocha)\b", "rust": r"\bcargo\b", "go": r"\bgo test"}
 _PYTHON_TEST = re.compile(r"(.*/)?(test[^/]*|[^/]*_test)\.py")
 
@@ -136,7 +133,7 @@ def _from_javascript(files: Files) -> tuple[list[Check], list[OneTest]]:
     scripts = package.get("scripts")
     if not isinstance(scripts, dict):
         return [], []
-    by_lock = [_LOCKS[name].split()[0] for name in _LOCKS if name in files.names]
+    by_lock = [tool for tool, installer in INSTALLERS.items() if any(name in files.names for name in installer.locks)]
     stated = str(package.get("packageManager")).partition("@")[0]
     manager = next((name for name in (stated, *by_lock) if name in ("npm", "pnpm", "yarn", "bun")), "npm")
     names = [name for name in ("test", "test:unit", "test:ci", "check") if isinstance(scripts.get(name), str) and scripts[name] and "no test specified" not in scripts[name]]
@@ -162,7 +159,7 @@ def _from_compilers(files: Files) -> tuple[list[Check], list[OneTest]]:
 
 def _paths(files: Files) -> Profile:
     source = tuple(f"{name}**" for name in ("src/", "lib/", "app/", "cmd/", "pkg/", "internal/", "crates/", "packages/") if name in files.names)
-    return Profile(source=source, generated=tuple(name for name in _LOCKS if name in files.names))
+    return Profile(source=source, generated=tuple(name for name in LOCKS if name in files.names))
 
 
 def find_candidates_untrusted(files: Files) -> Candidates:
@@ -175,8 +172,8 @@ def find_candidates_untrusted(files: Files) -> Candidates:
     checks: dict[str, Check] = {}
     for check in found:
         checks.setdefault(check.command, check)
-    installs = [command for name, command in _LOCKS.items() if name in files.names][:1] or ["npm install"] * bool(_package(files).get("devDependencies"))
-    setup = "" if ".hivemesh/setup" in files.contents else "".join(installs)
+    installs = plan_installs_untrusted(list_folders(name for name in files.names if "/" not in name), "", files.contents)
+    setup = "" if ".hivemesh/setup" in files.contents else " && ".join(install.command for install in installs)
     return Candidates(tuple(checks.values())[:CHECKS_MAX], tuple(one for _, tests in by_language for one in tests), _paths(files), setup)
 
 

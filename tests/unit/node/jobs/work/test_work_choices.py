@@ -19,7 +19,8 @@ from node.jobs.work.options import options_of, title
 from node.jobs.work.seats import NoSeat, Offer, find_seat
 from node.messages.steps import HomeFile, Parcel, StepSpec
 from node.messages.tasks import Capacity, TaskSpec
-from node.tasks.launcher.bwrap import Bind, SandboxSpec
+from node.tasks.launcher.bwrap import SandboxSpec
+from node.tasks.launcher.mounts import Bind
 from node.tasks.requester.placement import read_requirements
 from node.tasks.state.result import TaskResult
 from node.tasks.state.task import REQUESTED, Key, Task

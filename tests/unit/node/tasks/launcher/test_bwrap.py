@@ -10,17 +10,16 @@ from node.tasks.executor.job import EGRESS_PORT, EgressRoute
 from node.tasks.launcher.bwrap import (
     NETWORK_HOST,
     SYSTEM_FOLDERS,
-    Bind,
     Sandbox,
     SandboxSpec,
     build_launch,
     inside_path,
-    is_below,
     read_binds,
     refused_path,
     roots_of,
     task_binds,
 )
+from node.tasks.launcher.mounts import Bind, is_below
 
 FOLDER = "/h/tasks/abc"
 SANDBOX = Sandbox("/usr/bin/bwrap", b"filter")

@@ -19,7 +19,8 @@ from node.system import unix_listener
 from node.system.files import opened_folder
 from node.tasks.executor.job import JobSpec
 from node.tasks.launcher import seatbelt
-from node.tasks.launcher.bwrap import Bind, Sandbox, SandboxSpec, refused_path, sandbox_label, task_binds
+from node.tasks.launcher.bwrap import Sandbox, SandboxSpec, refused_path, sandbox_label, task_binds
+from node.tasks.launcher.mounts import Bind
 from tests.fakes.launched import run_command
 from tests.unit.node.tasks.worker.test_job import prepared
 

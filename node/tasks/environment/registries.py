@@ -1,0 +1,206 @@
+"""The worker's package mirrors and root certificates for a task of its owner.
+
+The user's settings files hold logins, so none is shown. Known keys are read from them, logins are removed from the addresses, and
+new files are written into the task's home, where a project's own settings still come first.
+"""
+
+from __future__ import annotations
+
+import configparser
+import json
+import os
+import re
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from urllib.parse import urlsplit
+from xml.etree import ElementTree
+from xml.sax.saxutils import escape
+
+from node.system.files import read_plain
+from node.tasks.environment.detect import parse_toml, table
+
+SETTINGS_BYTES_MAX = 4 << 20
+"""Bytes read of one of the worker's package settings or certificate files; the rest is ignored."""
+_ADDRESS = re.compile(r"((?:sparse\+)?https?://)(?:[^/]*@)?([\w.:\[\]-]+(?:/[\w./%~+@-]*)?)(?:[?#].*)?", re.ASCII)
+_CERTIFICATES = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "NODE_EXTRA_CA_CERTS", "PIP_CERT", "CARGO_HTTP_CAINFO", "GIT_SSL_CAINFO")
+_UV_SWITCHES = ("native-tls", "system-certs")
+_GO = ("GOSUMDB", "GONOSUMDB", "GOPRIVATE", "GONOPROXY", "GOINSECURE")
+
+
+@dataclass(slots=True)
+class Registries:
+    """Package settings for one task.
+
+    Attributes:
+        files: Contents by path in the task's home.
+        env: Variables.
+        hosts: ``HOST:PORT`` of each mirror.
+        certificates: Files of root certificates on this machine.
+        python_index: Address of the mirror for uv, or empty.
+        maven_mirrors: Elements for Maven's ``settings.xml``.
+    """
+
+    files: dict[str, str] = field(default_factory=dict)
+    env: dict[str, str] = field(default_factory=dict)
+    hosts: list[str] = field(default_factory=list)
+    certificates: list[str] = field(default_factory=list)
+    python_index: str = ""
+    maven_mirrors: str = ""
+
+    def address(self, value: object) -> str:
+        """Return a mirror's address without login and query, and note its host; empty if the value is no address."""
+        found = _ADDRESS.fullmatch(value.strip().strip("\"'")) if isinstance(value, str) else None
+        if found is None:
+            return ""
+        try:
+            parts = urlsplit(found[1].removeprefix("sparse+") + found[2])
+            port = parts.port or (443 if parts.scheme == "https" else 80)
+        except ValueError:
+            return ""
+        self.hosts.append(f"[{parts.hostname}]:{port}" if ":" in (parts.hostname or "") else f"{parts.hostname}:{port}")
+        return found[1] + found[2]
+
+    def trust(self, path: object) -> str:
+        """Return the path of a file of certificates, and note it; empty for any other file, and for one with a private key."""
+        content = read_plain(path, SETTINGS_BYTES_MAX, follow=True) if isinstance(path, str) and os.path.isabs(path) else None
+        if not content or b"BEGIN CERTIFICATE" not in content or b"PRIVATE KEY" in content:
+            return ""
+        self.certificates.append(os.path.normpath(str(path)))
+        return self.certificates[-1]
+
+    def write(self, path: str, lines: Iterable[str], head: str = "") -> None:
+        """Add a file, unless it would be empty."""
+        if body := "".join(f"{line}\n" for line in lines):
+            self.files[path] = head + body
+
+
+def read_registries(own: Mapping[str, str]) -> Registries:
+    """Read the user's package settings; one that cannot be parsed counts as absent.
+
+    Args:
+        own: Variables of the user's shell.
+    """
+    found = Registries()
+    found.env |= {name: path for name in _CERTIFICATES if (path := found.trust(own.get(name)))}
+    for read in (_read_python, _read_node, _read_cargo, _read_go, _read_maven, _read_bundler):
+        read(found, own)
+    return found
+
+
+def _text(*parts: str) -> str:
+    return (read_plain(os.path.join(*parts), SETTINGS_BYTES_MAX, follow=True) or b"").decode("utf-8-sig", "replace")
+
+
+def _pairs(text: str, separator: str = "=") -> dict[str, str]:
+    """Read the lines of the form ``key = value`` that are not indented."""
+    found = (re.fullmatch(rf"([^\s#;].*?)\s*{separator}\s*(.*?)\s*", line) for line in text.splitlines() if len(line) < 4096)
+    return {one[1].strip("\"'"): one[2].strip("\"'") for one in found if one}
+
+
+def _config_home(own: Mapping[str, str]) -> str:
+    return own.get("XDG_CONFIG_HOME") or f"{own.get('HOME')}/.config"
+
+
+def _pip_settings(own: Mapping[str, str]) -> dict[str, str]:
+    home = own.get("HOME", "/")
+    found: dict[str, str] = {}
+    places = ("/etc/xdg/pip", "/etc", f"{home}/.pip", f"{home}/Library/Application Support/pip", f"{_config_home(own)}/pip")
+    for path in (*(f"{place}/pip.conf" for place in places), own.get("PIP_CONFIG_FILE", "")):
+        parser = configparser.RawConfigParser(strict=False)
+        with suppress(configparser.Error):
+            parser.read_string(_text(path))
+        found |= {key.replace("_", "-"): value for name in ("global", "install") if parser.has_section(name) for key, value in parser.items(name)}
+    return found | {name[4:].lower().replace("_", "-"): value for name, value in own.items() if name.startswith("PIP_")}
+
+
+def _read_python(found: Registries, own: Mapping[str, str]) -> None:
+    pip, uv = _pip_settings(own), parse_toml(_text(own.get("UV_CONFIG_FILE") or f"{_config_home(own)}/uv/uv.toml") or _text("/etc/uv/uv.toml"))
+    index, extra = found.address(pip.get("index-url")), " ".join(filter(None, map(found.address, pip.get("extra-index-url", "").split())))
+    trusted = " ".join(host for host in pip.get("trusted-host", "").split() if re.fullmatch(r"[\w.:-]+", host))
+    values = {"index-url": index, "extra-index-url": extra, "trusted-host": trusted, "cert": found.trust(pip.get("cert"))}
+    found.write(".config/pip/pip.conf", (f"{key} = {value}" for key, value in values.items() if value), "[global]\n")
+    listed = [table(one) for one in uv["index"]] if isinstance(uv.get("index"), list) else []
+    stated = (own.get("UV_DEFAULT_INDEX"), own.get("UV_INDEX_URL"), *(one.get("url") for one in listed if one.get("default")), uv.get("index-url"))
+    found.python_index = next(filter(None, map(found.address, stated)), "")
+    lines = [f"{key} = true" for key in _UV_SWITCHES if uv.get(key) is True or own.get(f"UV_{key.upper().replace('-', '_')}") in ("1", "true")]
+    lines += [f'[[index]]\nurl = "{url}"' for one in listed if not (one.get("default") or one.get("explicit")) and (url := found.address(one.get("url")))]
+    found.write(".config/uv/uv.toml", [*lines, *[f'[[index]]\nurl = "{found.python_index}"\ndefault = true'] * bool(found.python_index)])
+
+
+def _read_node(found: Registries, own: Mapping[str, str]) -> None:
+    home = own.get("HOME", "/")
+    variables = {name[11:].lower(): value for name, value in own.items() if name.lower().startswith("npm_config_")}
+    npm = {**_pairs(_text("/etc/npmrc")), **_pairs(_text(variables.get("userconfig") or f"{home}/.npmrc")), **variables}
+    mirrors = {key: url for key, value in npm.items() if re.fullmatch(r"(@[\w.-]+:)?registry", key) and (url := found.address(value))}
+    certificates = found.trust(npm.get("cafile"))
+    found.write(".npmrc", (f"{key}={value}" for key, value in {**mirrors, "cafile": certificates}.items() if value))
+    if certificates:
+        found.env.setdefault("NODE_EXTRA_CA_CERTS", certificates)
+    if registry := found.address(own.get("COREPACK_NPM_REGISTRY")) or mirrors.get("registry"):
+        found.env["COREPACK_NPM_REGISTRY"] = registry.rstrip("/")
+    if classic := found.address(_pairs(_text(home, ".yarnrc"), r"\s").get("registry")):
+        found.write(".yarnrc", [f'registry "{classic}"'])
+    if berry := found.address(own.get("YARN_NPM_REGISTRY_SERVER") or _pairs(_text(home, ".yarnrc.yml"), ":").get("npmRegistryServer")):
+        found.write(".yarnrc.yml", [f'npmRegistryServer: "{berry}"', *[f'unsafeHttpWhitelist: ["{urlsplit(berry).hostname}"]'] * berry.startswith("http:")])
+    stated = table(parse_toml(_text(home, ".bunfig.toml")), "install").get("registry")
+    if bun := found.address(table(stated).get("url", stated)):
+        found.write(".bunfig.toml", ["[install]", f'registry = "{bun}"'])
+
+
+def _read_cargo(found: Registries, own: Mapping[str, str]) -> None:
+    folder = own.get("CARGO_HOME") or f"{own.get('HOME')}/.cargo"
+    settings, lines = parse_toml(_text(folder, "config.toml") or _text(folder, "config")), []
+    for kind, key in (("source", "registry"), ("registries", "index")):
+        for name, entry in table(settings, kind).items():
+            values = {key: found.address(table(entry).get(key)), "replace-with": table(entry).get("replace-with")}
+            if known := [f"{one} = {json.dumps(value)}" for one, value in values.items() if value and isinstance(value, str)]:
+                lines += [f"[{kind}.{json.dumps(name)}]", *known]
+    # A replacement by a folder of this machine has no address, and so is not taken over.
+    if any(line.startswith(("registry =", "index =")) for line in lines):
+        found.write(".cargo/config.toml", lines)
+    if certificates := found.trust(table(settings, "http").get("cainfo")):
+        found.env.setdefault("CARGO_HTTP_CAINFO", certificates)
+
+
+def _read_go(found: Registries, own: Mapping[str, str]) -> None:
+    stored = _text(own.get("GOENV") or f"{_config_home(own)}/go/env") or _text(f"{own.get('HOME')}/Library/Application Support/go/env")
+    settings = {**_pairs(stored), **own}
+    proxies = (word if word in ("direct", "off") else found.address(word) for word in re.split(r"[,|]", settings.get("GOPROXY", "")))
+    values = {"GOPROXY": ",".join(filter(None, proxies)), **{name: value for name in _GO if re.fullmatch(r"[\w.,*/+-]+", value := settings.get(name, ""))}}
+    found.env |= {name: value for name, value in values.items() if value}
+
+
+def _read_maven(found: Registries, own: Mapping[str, str]) -> None:
+    for path in (f"{own.get('HOME')}/.m2/settings.xml", "/etc/maven/settings.xml"):
+        with suppress(ElementTree.ParseError):
+            for mirror in ElementTree.fromstring(_text(path)).iterfind("{*}mirrors/{*}mirror"):
+                name, replaced, url = (escape((mirror.findtext(f"{{*}}{key}") or "").strip()) for key in ("id", "mirrorOf", "url"))
+                if mirror.find("{*}blocked") is None and (url := found.address(url)):
+                    found.maven_mirrors += f"<mirror><id>{name}</id><mirrorOf>{replaced}</mirrorOf><url>{url}</url></mirror>"
+
+
+def _read_bundler(found: Registries, own: Mapping[str, str]) -> None:
+    settings = {**_pairs(_text(f"{own.get('HOME')}/.bundle/config"), r":\s"), **own}
+    mirrors = {key: url for key, value in settings.items() if re.fullmatch(r"BUNDLE_MIRROR__[\w:/.-]+", key) and (url := found.address(value))}
+    found.write(".bundle/config", (f'{key}: "{url}"' for key, url in mirrors.items()), "---\n")
+
+
+def java_settings(home: str, proxy_port: int, mirrors: str = "") -> tuple[dict[str, str], dict[str, str]]:
+    """Return the files and variables for Maven and Gradle; Java reads neither ``HOME`` nor the proxy variables.
+
+    Args:
+        home: The task's home, as it sees it.
+        proxy_port: Port of the sandbox's proxy, or 0.
+        mirrors: From :attr:`Registries.maven_mirrors`.
+    """
+    protocols = ("http", "https") if proxy_port else ()
+    direct = "localhost|127.0.0.1"
+    proxies = "".join(f"<proxy><id>{one}</id><protocol>{one}</protocol><host>127.0.0.1</host><port>{proxy_port}</port><nonProxyHosts>{direct}</nonProxyHosts></proxy>" for one in protocols)
+    properties = [f"{one}.{key}" for one in protocols for key in ("proxyHost=127.0.0.1", f"proxyPort={proxy_port}")]
+    files = {
+        ".m2/settings.xml": f"<settings><mirrors>{mirrors}</mirrors><proxies>{proxies}</proxies></settings>\n",
+        # A daemon would be ended with the task anyway, and reported as a process that was left running.
+        ".gradle/gradle.properties": "".join(f"{line}\n" for line in ("org.gradle.daemon=false", *(f"systemProp.{one}" for one in properties))),
+    }
+    return files, {"MAVEN_OPTS": " ".join(f"-D{one}" for one in (f"user.home={home}", *properties)), "GRADLE_USER_HOME": f"{home}/.gradle"}

@@ -1,0 +1,132 @@
+"""The worker's own shell: its variables after the start files, and the real programs behind its version managers.
+
+A node that a service started lacks what ``~/.bashrc`` adds, and nvm, pyenv and their like exist only there. Only the user's own programs
+are run, in the user's home and never in a task's tree. Their answers are remembered, since a shell takes up to a second to start.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+import threading
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import takewhile
+
+from node.system.login_shell import login_shell, start_options
+from node.tasks.environment.installers import NODE, PYTHON
+from node.tasks.launcher.bwrap import is_system
+
+ANSWER_S = 15.0
+"""Longest wait for the login shell or a program that is asked for its version; then the node's own variables are used, or the program is left out."""
+ANSWER_BYTES_MAX = 1 << 20
+"""Bytes read of such an answer; the rest is ignored."""
+ANSWERS_MAX = 256
+"""Answers that are remembered; with more, all are asked again."""
+PROGRAMS = {PYTHON: "python3", NODE: "node"}
+_MARK = "=hivemesh="
+_PRINT_VARIABLES = f"exec /bin/sh -c 'printf {_MARK}; exec /usr/bin/env -0'"
+_QUESTIONS = {
+    PYTHON: ("-I", "-S", "-c", "import os, sys; print('%d.%d.%d' % sys.version_info[:3], '-', os.path.realpath(sys.executable))"),
+    NODE: ("-p", "[process.versions.node, process.release.lts || '-', process.execPath].join(' ')"),
+}
+_START_FILES = (
+    ".profile", ".bash_profile", ".bash_login", ".bashrc", ".zshenv", ".zprofile", ".zshrc", ".config/fish/config.fish", ".config/fish/conf.d",
+    ".config/fish/fish_variables", ".nvm/alias/default", ".nvm/versions/node", ".pyenv/version", ".nodenv/version", ".rbenv/version",
+    ".tool-versions", ".config/mise/config.toml", ".local/share/fnm/aliases", ".volta/tools/user/platform.json", ".rustup/settings.toml",
+    ".local/bin", ".python-version",
+)  # fmt: skip
+"""Files in the home whose change may give the shell other programs."""
+
+
+@dataclass(frozen=True, slots=True)
+class Runtime:
+    """An installed Python or Node.
+
+    Attributes:
+        path: The real program, behind shims and links.
+        version: Three numbers.
+        lts: Code name of a Node release with long-term support, or empty.
+    """
+
+    path: str
+    version: str
+    lts: str = ""
+
+
+class UserShell:
+    """Answers of the user's shell and programs. Its methods block, so they run in threads.
+
+    Args:
+        own: The node's environment.
+    """
+
+    def __init__(self, own: Mapping[str, str]) -> None:
+        self._own = own
+        self.home = own.get("HOME", "/")
+        self._lock = threading.Lock()
+        self._answers: dict[tuple[object, ...], str] = {}
+
+    def variables(self) -> dict[str, str]:
+        """Return the environment after the start files.
+
+        ``/etc/profile`` may reset PATH, so what precedes the system's folders in the node's own PATH still does.
+        """
+        shell = login_shell(self._own)
+        listed = self._ask([shell, *start_options(shell), "-c", _PRINT_VARIABLES], self._own).partition(_MARK)[2]
+        found = {**self._own, **dict(entry.split("=", 1) for entry in listed.split("\0") if "=" in entry)}
+        of_shell, of_node = ([os.path.normpath(one) for one in env.get("PATH", "").split(":") if one.startswith("/")] for env in (found, self._own))
+        added = [one for folders in (of_shell, of_node) for one in takewhile(lambda folder: not is_system(folder), folders)]
+        return {**found, "PATH": ":".join(dict.fromkeys((*added, *of_shell, *of_node)))}
+
+    def ask(self, words: Sequence[str]) -> str:
+        """Run a program of the user as the shell would, and return its output; empty if it is missing or fails."""
+        env = self.variables()
+        program = shutil.which(words[0], path=env["PATH"])
+        return self._ask([program, *words[1:]], env).strip() if program else ""
+
+    def runtime(self, language: str, program: str = "") -> Runtime | None:
+        """Ask Python or Node for its version and real path; None if it does not run.
+
+        Args:
+            language: ``python`` or ``node``.
+            program: Its path; empty for the one that the shell starts.
+        """
+        words = self.ask([program or PROGRAMS[language], *_QUESTIONS[language]]).rpartition("\n")[2].split(" ", 2)
+        if len(words) != 3 or not words[0].replace(".", "").isdecimal() or not os.path.isfile(words[2]):
+            return None
+        return Runtime(words[2], words[0], words[1].strip("-"))
+
+    def _ask(self, argv: list[str], env: Mapping[str, str]) -> str:
+        key = (*argv, *map(_changed_ns, (argv[0], *(os.path.join(self.home, name) for name in _START_FILES))))
+        with self._lock:
+            if key not in self._answers:
+                if len(self._answers) >= ANSWERS_MAX:
+                    self._answers.clear()
+                self._answers[key] = _output_of(argv, env, self.home)
+            return self._answers[key]
+
+
+def _changed_ns(path: str) -> int:
+    try:
+        return os.stat(path).st_ctime_ns
+    except OSError:
+        return 0
+
+
+def _output_of(argv: list[str], env: Mapping[str, str], home: str) -> str:
+    """Run a program without a terminal. Its output goes to a file, because a start file may leave an ssh-agent that holds a pipe open."""
+    with suppress(OSError), tempfile.TemporaryFile() as output:
+        cwd = home if os.path.isdir(home) else "/"
+        with subprocess.Popen(argv, env=env, cwd=cwd, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.DEVNULL, start_new_session=True) as process:
+            try:
+                process.wait(ANSWER_S)
+            except subprocess.TimeoutExpired:
+                os.killpg(process.pid, signal.SIGKILL)
+        if process.returncode == 0:
+            return os.fsdecode(os.pread(output.fileno(), ANSWER_BYTES_MAX, 0))
+    return ""

@@ -1,0 +1,148 @@
+"""Mounts that show files of this machine in a sandbox: without the credentials among them, and with the links that lead to them.
+
+A credential is left out, not covered: a folder that holds one is mounted entry by entry. So a file that is written or replaced while
+the task runs stays hidden too.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
+
+from node.system.files import read_plain
+
+ENTRIES_MAX = 1_000
+"""Entries of a folder with credentials that are shown; further ones stay hidden."""
+LINKS_MAX = 40
+"""Links that are followed on the way to one file, as in the kernel."""
+CREDENTIALS = (
+    ".npmrc", ".yarnrc", ".yarnrc.yml", ".bunfig.toml", ".config/pnpm/rc", ".config/pnpm/auth.ini", "Library/Preferences/pnpm/rc",
+    ".pypirc", ".netrc", ".condarc", ".config/uv/uv.toml", ".local/share/uv/credentials", ".config/pip/pip.conf", ".pip/pip.conf",
+    ".config/pypoetry/auth.toml", ".config/pdm/config.toml", ".cargo/credentials", ".cargo/credentials.toml", ".m2/settings.xml",
+    ".m2/settings-security.xml", ".gradle/gradle.properties", ".gem/credentials", ".local/share/gem/credentials", ".bundle/config",
+    ".git-credentials", ".config/git/credentials", ".local/share/keyrings", ".cache/huggingface/token", ".cache/huggingface/stored_tokens",
+    ".config/composer/auth.json", ".nuget/NuGet/NuGet.Config", ".config/gcloud", ".config/hub", ".config/glab-cli",
+)  # fmt: skip
+"""Known credential files, from the user's home."""
+_IN_ANY_FOLDER = (".npmrc", ".condarc", ".netrc", ".pypirc", ".git-credentials", "credentials", "credentials.toml", "etc/npmrc", "settings-security.xml")
+_SETTINGS = (".cargo/config", ".cargo/config.toml", ".config/go/env", ".gradle/init.gradle", ".gemrc", ".config/mise/config.toml")
+_SETTINGS_IN_ANY_FOLDER = ("pip.conf", "settings.xml", "conf/settings.xml", "libexec/conf/settings.xml")
+"""These and _SETTINGS are hidden only if they hold a login."""
+_LOGIN = re.compile(rb"token|passw|passphrase|secret|api.?key|://[^/\s]*@", re.IGNORECASE)
+_XML_COMMENT = re.compile(rb"<!--.*?(-->|\Z)", re.DOTALL)
+
+
+@dataclass(frozen=True, slots=True)
+class Bind:
+    """File or folder of this machine that is mounted in the sandbox.
+
+    Attributes:
+        source: Path on this machine, absolute.
+        inside: Path in the sandbox, absolute; empty for the same path.
+        writable: False mounts it read-only.
+        optional: Skip it if it does not exist; otherwise the task does not start.
+        link: The source is a symbolic link with this content, which is made again instead of followed.
+    """
+
+    source: str
+    inside: str = ""
+    writable: bool = False
+    optional: bool = False
+    link: str = ""
+
+    @property
+    def target(self) -> str:
+        """Path in the sandbox."""
+        return self.inside or self.source
+
+
+def is_below(path: str, folder: str) -> bool:
+    """Check whether a path is a folder itself or lies below it; both must be absolute and normalized."""
+    return path == folder or path.startswith(folder.rstrip("/") + "/")
+
+
+def credentials_in(path: str, home: str) -> list[str]:
+    """List the known credential files at or below a path, as paths below it; one that contains the path counts as the path itself.
+
+    Args:
+        path: File or folder, which may lead through links.
+        home: The user's home.
+    """
+    real = os.path.realpath(path)
+    in_home, in_folder = (*CREDENTIALS, *_SETTINGS), (*_IN_ANY_FOLDER, *_SETTINGS_IN_ANY_FOLDER)
+    found = []
+    for name, top in (*((name, home) for name in in_home), *((name, real) for name in in_folder)):
+        file = os.path.join(top, name)
+        if not os.path.exists(file) or (name in (*_SETTINGS, *_SETTINGS_IN_ANY_FOLDER) and not _has_login(file)):
+            continue
+        # Both the name and, if it is a link into a folder of dotfiles, the file behind it.
+        for one in (os.path.join(os.path.realpath(os.path.dirname(file)), os.path.basename(file)), os.path.realpath(file)):
+            if is_below(one, real) or is_below(real, one):
+                found.append(path + one[len(real) :])
+    return list(dict.fromkeys(found))
+
+
+def _has_login(file: str) -> bool:
+    return _LOGIN.search(_XML_COMMENT.sub(b"", read_plain(file, 1 << 20, follow=True) or b"")) is not None
+
+
+def show(path: str, home: str, hidden: Iterable[str] = ()) -> list[Bind]:
+    """List the read-only mounts that show a file or folder without known credentials; a missing one is skipped.
+
+    Args:
+        path: Absolute and normalized.
+        home: The user's home.
+        hidden: Further paths below it to leave out.
+    """
+    return list(_without(path, {*credentials_in(path, home), *filter(os.path.lexists, hidden)}))
+
+
+def _without(path: str, hidden: Collection[str]) -> Iterator[Bind]:
+    if path in hidden:
+        return
+    if not any(is_below(one, path) for one in hidden):
+        yield Bind(path, optional=True)
+        return
+    for inner in list_folder(path):
+        if inner not in hidden and (link := _link_of(inner)):
+            yield Bind(inner, link=link)
+        else:
+            yield from _without(inner, hidden)
+
+
+def list_folder(path: str) -> list[str]:
+    """List the paths in a folder, at most ENTRIES_MAX; none if it cannot be read."""
+    try:
+        return [os.path.join(path, name) for name in sorted(os.listdir(path))[:ENTRIES_MAX]]
+    except OSError:
+        return []
+
+
+def _link_of(path: str) -> str:
+    try:
+        return os.readlink(path)
+    except OSError:
+        return ""
+
+
+def links_to(path: str) -> list[Bind]:
+    """List the symbolic links that are followed on the way from an absolute path to its real file."""
+    links: list[Bind] = []
+    here, rest = "/", path.split("/")
+    while rest and len(links) < LINKS_MAX:
+        step = os.path.normpath(os.path.join(here, rest.pop(0)))
+        if link := _link_of(step):
+            links.append(Bind(step, link=link))
+            here, rest = "/" if link.startswith("/") else here, [*link.split("/"), *rest]
+        else:
+            here = step
+    return links
+
+
+def without_needless_links(binds: Iterable[Bind], system: Iterable[str]) -> list[Bind]:
+    """Drop repeated mounts, and links that a mount already shows or that one would have to pass."""
+    listed = list(dict.fromkeys(binds))
+    mounted = [*system, *(bind.target for bind in listed if not bind.link)]
+    return [bind for bind in listed if not bind.link or not any(is_below(bind.target, one) or is_below(one, bind.target) for one in mounted)]

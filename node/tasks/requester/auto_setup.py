@@ -1,0 +1,114 @@
+"""Decides whether a task gets automatic setup: by its option, or by the answer that a person gave once for the clone.
+
+The answer is kept for the clone and not for the repository, because a fork has the same root commits and another author.
+"""
+
+from __future__ import annotations
+
+import os
+import posixpath
+from dataclasses import dataclass
+from pathlib import Path
+
+import trio
+
+from mesh.base.crypto import digest
+from mesh.base.errors import Refused
+from mesh.base.names import NodeId
+from mesh.base.printable import escaped_exactly
+from node.messages.auto_setup import AUTO_SETUP, AUTO_SETUP_REVISION, AutoSetup, Install
+from node.tasks.environment.detect import READ, find_projects, list_folders, plan_installs_untrusted
+from node.tasks.git.command import GitFailed
+from node.tasks.git.repository import Repository
+from node.tasks.requester.snapshot import LISTED_BYTES_MAX, Snapshot, explain
+from node.tasks.state.context import TaskContext
+
+MANIFEST_BYTES_MAX = 64 << 20
+"""Largest manifest or `yarn.lock` that is read to choose an install's options; a larger one counts as empty."""
+
+
+@dataclass(frozen=True, slots=True)
+class AutoSetupChoice:
+    """A request's part in that decision.
+
+    Attributes:
+        is_forced: ``--auto-setup`` is given.
+        may_ask: A person at a terminal can answer.
+        asks_again: The stored answer is forgotten first.
+        answer: That person's answer, which is stored; None without one.
+    """
+
+    is_forced: bool = False
+    may_ask: bool = False
+    asks_again: bool = False
+    answer: bool | None = None
+
+
+def too_old(worker: str) -> str:
+    """Say that a worker cannot do automatic setup."""
+    return f"{worker} runs a version that cannot install a project's dependencies"
+
+
+async def decide_auto_setup(context: TaskContext, choice: AutoSetupChoice, worker: NodeId, snapshot: Snapshot, sent: Path, start: str) -> tuple[AutoSetup | None, tuple[str, ...]]:
+    """Decide on automatic setup for a tree.
+
+    Args:
+        context: Shared dependencies of the task code.
+        choice: What the request says.
+        worker: Machine that runs the task.
+        snapshot: The tree.
+        sent: Repository that holds it.
+        start: Folder in which the command starts.
+
+    Returns:
+        The setup, or None if the task runs without; and notes for the user.
+
+    Raises:
+        Refused: A person must be asked first (``auto_setup``), or the option is given for a worker that is too old (``version``).
+    """
+    answers = {answer: _answer_id(snapshot.repository, answer) for answer in (True, False)}
+    if choice.asks_again or choice.answer is not None:
+        await context.store.replace_agreed_setups(list(answers.values()), [] if choice.answer is None else [answers[choice.answer]])
+    stored = next((answer for answer, id_ in answers.items() if context.store.has_agreed_setup(id_)), None)
+    member = context.directory.member(worker)
+    if member is not None and member.revision is not None and member.revision < AUTO_SETUP_REVISION:
+        update = f"hivemesh update {member.name}" if member.mine else "update hivemesh there"
+        if choice.is_forced:
+            raise Refused(too_old(member.name), reason="version", hint=f"leave out --auto-setup, or: {update}")
+        return None, (f"{too_old(member.name)}, so the task runs without them; to change that: {update}",) * bool(stored)
+    if choice.is_forced or stored:
+        return AutoSetup(() if snapshot.setup else await find_installs(context, snapshot.commit, sent, start)), ()
+    if stored is None and choice.may_ask and (installs := await find_installs(context, snapshot.commit, sent, start)):
+        listed = "" if snapshot.setup else "; ".join(escaped_exactly(str(install)) for install in installs)
+        what = f"can first run: {listed}. They use" if listed else "can use"
+        raise Refused(f"tasks of this clone {what} that machine's own toolchains and package mirror", reason=AUTO_SETUP, hint="add --auto-setup or --no-setup")
+    return None, ()
+
+
+def _answer_id(repository: Repository, answer: bool) -> bytes:
+    """Name an answer for a clone and all its work trees; another repository that is later put at the same path has another name."""
+    place = os.fsencode(os.path.realpath(repository.objects))
+    return (b"clone yes " if answer else b"clone no ") + digest(place + b"\0" + (repository.repository_id or b""), person=b"hivemesh-clone")
+
+
+async def find_installs(context: TaskContext, commit: str, sent: Path, start: str) -> tuple[Install, ...]:
+    """Derive the installs of a commit's tree.
+
+    Raises:
+        Refused: git cannot read the tree.
+    """
+
+    async def git(*words: str, bytes_max: int) -> bytes:
+        return await context.isolated_git.run(list(words), cwd=sent, env={"GIT_DIR": str(sent)}, stdout_bytes_max=bytes_max)
+
+    try:
+        listed = await git("ls-tree", "-r", "-z", "--name-only", commit, bytes_max=LISTED_BYTES_MAX)
+    except GitFailed as failed:
+        raise explain(failed) from failed
+    folders, contents = await trio.to_thread.run_sync(list_folders, os.fsdecode(listed).split("\0")), {}
+    for path in {posixpath.join(folder, name) for folder, _ in find_projects(folders, start) for name in READ if name in folders[folder]}:
+        try:
+            contents[path] = await git("cat-file", "blob", f"{commit}:{path}", bytes_max=MANIFEST_BYTES_MAX)
+        except (GitFailed, Refused):
+            continue
+    return await trio.to_thread.run_sync(plan_installs_untrusted, folders, start, contents)
