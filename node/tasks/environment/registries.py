@@ -19,6 +19,7 @@ from xml.sax.saxutils import escape
 
 from node.system.files import read_plain
 from node.tasks.environment.detect import parse_toml, table
+from node.tasks.launcher.mounts import list_folder
 
 SETTINGS_BYTES_MAX = 4 << 20
 """Bytes read of one of the worker's package settings or certificate files; the rest is ignored."""
@@ -26,6 +27,11 @@ _ADDRESS = re.compile(r"((?:sparse\+)?https?://)(?:[^/]*@)?([\w.:\[\]-]+(?:/[\w.
 _CERTIFICATES = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "NODE_EXTRA_CA_CERTS", "PIP_CERT", "CARGO_HTTP_CAINFO", "GIT_SSL_CAINFO")
 _UV_SWITCHES = ("native-tls", "system-certs")
 _GO = ("GOSUMDB", "GONOSUMDB", "GOPRIVATE", "GONOPROXY", "GOINSECURE")
+_GRADLE_REDIRECT = """def redirect = { all -> all.withType(MavenArtifactRepository).configureEach {
+    if (it.url?.host in ['repo.maven.apache.org', 'repo1.maven.org']) { it.url = mirror; it.allowInsecureProtocol = mirror.startsWith('http:') }
+} }
+beforeSettings { redirect(it.pluginManagement.repositories); redirect(it.dependencyResolutionManagement.repositories) }
+allprojects { redirect(it.repositories); redirect(it.buildscript.repositories) }"""
 
 
 @dataclass(slots=True)
@@ -83,7 +89,7 @@ def read_registries(own: Mapping[str, str]) -> Registries:
     """
     found = Registries()
     found.env |= {name: path for name in _CERTIFICATES if (path := found.trust(own.get(name)))}
-    for read in (_read_python, _read_node, _read_cargo, _read_go, _read_maven, _read_bundler):
+    for read in (_read_python, _read_node, _read_cargo, _read_go, _read_maven, _read_gradle, _read_bundler):
         read(found, own)
     return found
 
@@ -178,6 +184,15 @@ def _read_maven(found: Registries, own: Mapping[str, str]) -> None:
                 name, replaced, url = (escape((mirror.findtext(f"{{*}}{key}") or "").strip()) for key in ("id", "mirrorOf", "url"))
                 if mirror.find("{*}blocked") is None and (url := found.address(url)):
                     found.maven_mirrors += f"<mirror><id>{name}</id><mirrorOf>{replaced}</mirrorOf><url>{url}</url></mirror>"
+
+
+def _read_gradle(found: Registries, own: Mapping[str, str]) -> None:
+    """Gradle has no setting for a mirror, only init scripts; the first other address in them is taken for the mirror of Maven Central."""
+    folder = own.get("GRADLE_USER_HOME") or f"{own.get('HOME')}/.gradle"
+    lines = "\n".join(map(_text, (f"{folder}/init.gradle", f"{folder}/init.gradle.kts", *list_folder(f"{folder}/init.d")))).splitlines()
+    quoted = (url for line in lines if not line.lstrip().startswith(("//", "/*", "*")) for url in re.findall(r"""["'](https?://[^"']+)""", line))
+    if mirror := next(filter(None, (found.address(url) for url in quoted if not re.search(r"maven\.(apache\.)?org|gradle\.org|google\.com", url))), ""):
+        found.write(".gradle/init.d/mirror.gradle", [f"def mirror = '{mirror}'", _GRADLE_REDIRECT])
 
 
 def _read_bundler(found: Registries, own: Mapping[str, str]) -> None:

@@ -19,7 +19,7 @@ from node.tasks.launcher.mounts import Bind, is_below, without_needless_links
 from node.tasks.launcher.system_links import linked_binds
 
 NETWORK_OFF, NETWORK_ON, NETWORK_HOST = "off", "on", "host"
-_PROXIED = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy")
+_PROXIED = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "http_proxy", "https_proxy", "all_proxy", "YARN_HTTP_PROXY", "YARN_HTTPS_PROXY")
 _DIRECT = "localhost,127.0.0.1,::1"
 
 SYSTEM_FOLDERS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store")

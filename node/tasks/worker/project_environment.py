@@ -69,7 +69,8 @@ class ProjectEnvironment:
         installs: Those of the task for which this machine has the tools.
         keep: Folders that are cached after the setup.
         key: Everything of this machine that decides what the setup installs.
-        notes: Sentences for the task's user.
+        skipped: Sentences for the task's user about the other installs.
+        versions: Sentences about a Python or Node that is not the pinned or usual one.
     """
 
     path: str = ""
@@ -80,7 +81,8 @@ class ProjectEnvironment:
     installs: list[Install] = field(default_factory=list)
     keep: list[str] = field(default_factory=list)
     key: str = ""
-    notes: list[str] = field(default_factory=list)
+    skipped: list[str] = field(default_factory=list)
+    versions: list[str] = field(default_factory=list)
 
     def variables(self, env: Mapping[str, str], home: str) -> dict[str, str]:
         """Add this to a task's variables; ``home`` is its home as it sees it."""
@@ -199,7 +201,7 @@ def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> Pro
     if spec.auto_setup is not None and is_mine:
         mirrors = _add_own_tools(project, context, task, read)
     else:
-        project.notes += _version_notes(context, task, read, is_mine=is_mine)
+        project.versions += _version_notes(context, task, read, is_mine=is_mine)
     path = project.path or context.environment.get("PATH", "")
     if context.sandbox != "none":
         path = visible_path(context, path, [*project.binds, *shown_binds(context)])
@@ -237,7 +239,7 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
         (folder / WRAPPERS / name).write_bytes(os.fsencode(f'#!/bin/sh\nexec {shlex.quote(tools.programs[name])} "$@"\n'))
         (folder / WRAPPERS / name).chmod(0o755)
     project.path = ":".join((str(folder / WRAPPERS), *tools.path))
-    project.env, project.files, project.notes = {**tools.env, **registries.env}, registries.files, tools.notes
+    project.env, project.files, project.versions = {**tools.env, **registries.env}, registries.files, tools.notes
     project.hosts = [host for host in dict.fromkeys(registries.hosts) if int(host.rpartition(":")[2]) not in context.settings.closed_ports]
     project.key = repr((tools.fingerprint(), project.env, project.files, registries.maven_mirrors))
     index = registries.python_index.rstrip("/").encode()
@@ -253,7 +255,7 @@ def _add_installs(project: ProjectEnvironment, installs: Iterable[Install], path
         needed = [installer.program, *[word] * (word in ("mvn", "gradle"))] if installer else []
         if missing := next((name for name in needed if not shutil.which(name, path=path)), ""):
             advice = f"; there: {installer.get}" if installer and installer.get else ""
-            project.notes.append(f"the {install.tool} dependencies{install.folder and f' of {install.folder}'} were not installed: the task has no {missing} on {machine}{advice}. ")
+            project.skipped.append(f"the {install.tool} dependencies{install.folder and f' of {install.folder}'} were not installed: the task has no {missing} on {machine}{advice}. ")
             continue
         if "UV_NO_SYNC" in project.env and (options := install.command.removeprefix(INSTALLERS["uv"].command)) != install.command:
             install = replace(install, command=_UV_BY_MIRROR.format(options))

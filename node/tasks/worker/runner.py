@@ -415,11 +415,14 @@ class TaskRunner:
     async def _environment_notes(self, task: Task, exit_: ExitStatus) -> str:
         """Tell what the sandbox and the toolchains did to a task; a machine's first task also hears that a sandbox is blocked."""
         context = self._context.in_cluster(task.spec.cluster)
-        notes = [await failure_hint(context, task, exit_), *load_environment(context.folder_of(task.key)).notes]
+        # A warning or hint ends with a command to paste, so nothing follows it.
         if task.key.requester not in self._warned and task.spec.step is None and (warning := isolation_note(context)):
             self._warned.add(task.key.requester)
-            notes.insert(0, warning)
-        return "".join(notes)
+            return warning
+        if hint := await failure_hint(context, task, exit_):
+            return hint
+        project = load_environment(context.folder_of(task.key))
+        return "".join((*project.skipped, *(project.versions if exit_.outcome != "unstarted" else ())))
 
     async def _settle(self, key: Key, event: WorkerEvent) -> None:
         """Record how a task ended, and free its disk space at the same time: on a full disk the record may have to wait for that space."""

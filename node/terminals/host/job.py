@@ -110,7 +110,8 @@ class TerminalJobs:
         found = AgentSetup((os.fsencode(shell),))
         if task.spec.terminal.agent != SHELL:
             found = prepare_sandboxed_agent(context, task, self.session_to_resume(task), cwd, tree, home)
-        if notes := "".join(load_environment(context.folder_of(task.key)).notes):
+        project = load_environment(context.folder_of(task.key))
+        if notes := "".join((*project.skipped, *project.versions)):
             found = replace(found, argv=(b"/bin/sh", b"-c", b'printf "hivemesh: %s\\n" "$0"; exec "$@"', os.fsencode(one_line(notes, 1_000)), *found.argv))
         return replace(found, env={**found.env, "SHELL": shell, **terminal_variables(task.text_id)})
 
