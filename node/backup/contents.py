@@ -63,7 +63,7 @@ PARTS = (
     Part(Fate.LEFT, "hooks (`init` installs them)", ("plugins.json", "gate/")),
     Part(Fate.LEFT, "logs", ("log/",)),
     # Of use only on this disk and for a while; the commands do not list them.
-    Part(Fate.LEFT, "", ("run/", "restore/", "update/", "identity/", "serve/", "clusters/", "moving/", "moved/", "notices.json", "quota.json", "attendance.json", "idle.json")),
+    Part(Fate.LEFT, "", ("run/", "restore/", "update/", "identity/", "serve/", "clusters/", "moving/", "moved/", "notices.json", "quota.json", "attendance.json", "idle.json", "claude.token")),
 )
 
 SAVED_NAMES = tuple(name for part in PARTS if part.fate in (Fate.SAVED, Fate.ASKED) for name in part.names)

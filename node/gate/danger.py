@@ -277,7 +277,7 @@ def _touches_keys(access: Access, places: Places, protected: list[str]) -> bool:
         return False
     if access.use == NAMES and access.command is None:
         return False
-    patterns = (*(f"~/{name}" for name in KEYS), "//etc/shadow", *(f"/{folder}/identity" for folder in protected))
+    patterns = (*(f"~/{name}" for name in KEYS), "//etc/shadow", *(f"/{folder}/{name}" for folder in protected for name in ("identity", "claude.token")))
     from_above = access.use == READS_TREE and access.real not in _TEMPORARY
     return "/.ssh/" in access.path + "/" or any(places.reaches(pattern, access, from_above=from_above) for pattern in patterns)
 

@@ -97,6 +97,11 @@ class Home:
         return self.config_file.with_name("profiles.json")
 
     @property
+    def claude_token_file(self) -> str:
+        """The token with which delegated Claude Code logs in; not among the keys, which a join replaces."""
+        return os.path.join(self.data_dir, "claude.token")
+
+    @property
     def idle_file(self) -> str:
         """The task file for the user's absences, and its state."""
         return os.path.join(self.data_dir, "idle.json")

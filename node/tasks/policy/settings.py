@@ -45,6 +45,7 @@ class RunSettings:
         terminals: ``ask``, ``mine`` or ``off``: handling of terminals that the owner's other machines open.
         tools: Delegated agents get HiveMesh's tools and their mail.
         programs: Name or path of the program of an agent; without an entry it is the agent's name.
+        token_file: File with the token that ``config claude-token`` stores.
     """
 
     runs: str = "ask"
@@ -78,3 +79,4 @@ class RunSettings:
     terminals: str = "ask"
     tools: bool = True
     programs: Mapping[str, str] = field(default_factory=dict)
+    token_file: str = ""
