@@ -14,6 +14,7 @@ from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
 import trio
 
 from mesh.base.errors import OurFault
+from mesh.base.tls_roots import client_context
 
 POST_S = 10.0
 """Seconds from the look-up of a server's name to its reply; then the notice has failed."""
@@ -63,7 +64,7 @@ async def open_request(url: str, headers: list[str], body: bytes | None, method:
         if not parts.hostname:
             raise ValueError("no host")
         request = _request(parts, headers, body, method)
-        context = await trio.to_thread.run_sync(ssl.create_default_context) if parts.scheme == "https" else None
+        context = await trio.to_thread.run_sync(client_context) if parts.scheme == "https" else None
         async with await trio.open_tcp_stream(parts.hostname, parts.port or (443 if context else 80)) as plain:
             stream = trio.SSLStream(plain, context, server_hostname=parts.hostname, https_compatible=True) if context else plain
             await stream.send_all(request)

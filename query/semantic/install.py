@@ -14,6 +14,7 @@ from pathlib import Path
 from mesh.base.errors import Damaged, OurFault, Unreachable, Usage
 from mesh.base.printable import one_line
 from mesh.base.readonly_db import remove_leftovers
+from mesh.base.tls_roots import client_context
 from query.semantic.libraries import import_libraries
 from query.semantic.model_files import FILES, ModelFile, models_dir, replace_file, stored_path
 
@@ -53,9 +54,10 @@ def download(hub: str, file: ModelFile, progress: Callable[[int, int], None] | N
         Damaged: The hub sent other bytes than the pinned ones.
     """
     url, size = _url(hub, file), file.source.size
+    opener = urllib.request.build_opener(urllib.request.HTTPSHandler(context=client_context()))
     data, end_s = bytearray(), time.monotonic() + DOWNLOAD_S_MAX
     try:
-        with urllib.request.build_opener().open(urllib.request.Request(url, headers={"User-Agent": "hivemesh"}), timeout=SILENCE_S_MAX) as response:
+        with opener.open(urllib.request.Request(url, headers={"User-Agent": "hivemesh"}), timeout=SILENCE_S_MAX) as response:
             while len(data) <= size and (piece := response.read1(1 << 18)):
                 data += piece
                 if time.monotonic() > end_s:

@@ -15,10 +15,12 @@ import threading
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from urllib.parse import urlsplit
 
 from mesh.base.errors import Refused
+from mesh.base.tls_roots import client_context
 from node.agents.api_usage import UsageMeter
 from node.agents.pricing import PRICES
 from node.tasks.executor.egress_rules import CREDENTIAL_HOST
@@ -146,7 +148,7 @@ class CredentialProxy:
             _answer(peer, "502 Bad Gateway", b"{}")
 
     def _pass_on(self, peer: socket.socket, request: ProxyRequest, rest: bytes) -> None:
-        kind = HTTPSConnection if self._there.scheme == "https" else HTTPConnection
+        kind = partial(HTTPSConnection, context=client_context()) if self._there.scheme == "https" else HTTPConnection
         there = kind(self._there.hostname or "", self._there.port, timeout=ANSWER_S_MAX)
         try:
             _connect(there)

@@ -11,6 +11,7 @@ from ipaddress import ip_address
 
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Refused
+from mesh.base.tls_roots import client_context
 from node.system.files import read_plain
 
 FILE_BYTES_MAX = 256 * 1024
@@ -121,7 +122,7 @@ def load_certificate(certificate_file: str, key_file: str) -> Certificate:
 
 def _is_trusted(context: ssl.SSLContext) -> bool:
     """Run a handshake in memory, against the issuers that this machine trusts."""
-    trusting = ssl.create_default_context()
+    trusting = client_context()
     trusting.check_hostname = False
     up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
     client, server = trusting.wrap_bio(down, up), context.wrap_bio(up, down, server_side=True)
