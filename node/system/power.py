@@ -1,18 +1,24 @@
-"""Detects whether this machine runs on battery power; only on Linux, elsewhere the answer is always no."""
+"""Detects whether this machine runs on battery power, on Linux and macOS; elsewhere the answer is always no."""
 
 from __future__ import annotations
 
 import os
+import subprocess
 import time
 from collections.abc import Callable
 from itertools import islice
 from pathlib import Path
+
+from node.system.processes import DARWIN
 
 SUPPLIES = Path("/sys/class/power_supply")
 SUPPLIES_MAX = 64
 """Power supplies that are read; further ones are ignored."""
 LOOK_S = 30.0
 """Time for which a result is reused."""
+PMSET = "/usr/bin/pmset"
+PMSET_S = 1.0
+"""Longest wait for ``pmset``, which is short because the node waits with it; then the Mac counts as plugged in."""
 _WORD_BYTES = 32
 
 
@@ -25,6 +31,8 @@ def on_battery(supplies: Path = SUPPLIES) -> bool:
     Returns:
         False also if there is no battery, or its state is unknown.
     """
+    if DARWIN:
+        return _mac_on_battery()
     draining = False
     try:
         with os.scandir(supplies) as found:
@@ -38,6 +46,14 @@ def on_battery(supplies: Path = SUPPLIES) -> bool:
         elif kind in ("Mains", "USB") and _word(supplies / name / "online") == "1":
             return False
     return draining
+
+
+def _mac_on_battery() -> bool:
+    try:
+        done = subprocess.run([PMSET, "-g", "batt"], stdin=subprocess.DEVNULL, capture_output=True, timeout=PMSET_S, check=False)
+    except (OSError, subprocess.TimeoutExpired):
+        return False
+    return b"drawing from 'Battery Power'" in done.stdout
 
 
 def _word(path: Path) -> str:

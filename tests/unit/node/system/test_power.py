@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from node.system import power as power_module
 from node.system.power import LOOK_S, SUPPLIES_MAX, PowerState, on_battery
 
 
@@ -63,3 +64,23 @@ def test_what_was_found_holds_for_a_while():
     clock[0] += LOOK_S
     assert [power.on_battery() for _ in range(5)] == [False] * 5
     assert len(looks) == 2
+
+
+@pytest.mark.parametrize(
+    ("script", "drains"),
+    [
+        ("echo \"Now drawing from 'Battery Power'\"; echo ' -InternalBattery-0 (id=1) 87%; discharging'", True),
+        ("echo \"Now drawing from 'AC Power'\"; echo ' -InternalBattery-0 (id=1) 100%; charged'", False),
+        ("echo \"Now drawing from 'AC Power'\"", False),
+        ("exit 1", False),
+        (None, False),
+    ],
+)
+def test_a_mac_is_asked_by_pmset(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, script: str | None, drains: bool):
+    monkeypatch.setattr(power_module, "DARWIN", True)
+    monkeypatch.setattr(power_module, "PMSET", str(tmp_path / "pmset"))
+    monkeypatch.setattr(power_module, "PMSET_S", 60)
+    if script:
+        (tmp_path / "pmset").write_text(f'#!/bin/sh\n[ "$*" = "-g batt" ] || exit 2\n{script}\n')
+        (tmp_path / "pmset").chmod(0o700)
+    assert on_battery(tmp_path) is drains
