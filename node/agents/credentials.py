@@ -27,6 +27,7 @@ _PREFIX = re.compile(r"sk-[a-z]{2,8}-([a-z]{2,8}[0-9]{2}-)?")
 NOBODY, RUN_OUT = "nobody is logged in", "its login has expired"
 KEY_HELPER = "its API key comes from a program (apiKeyHelper), which tasks cannot run"
 KEYRING = "it keeps its login in the system's keyring, which tasks cannot read"
+KEYCHAIN = "tasks cannot use a login in the macOS keychain"
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +107,12 @@ def claude_settings(data: bytes) -> tuple[Mapping[str, str], bool]:
         return env, bool(found.get("apiKeyHelper"))
     except (ValueError, AttributeError, RecursionError):
         return {}, False
+
+
+def subscription_token(data: bytes) -> str:
+    """Read a token of ``claude setup-token``, which a terminal may have broken into lines; empty for anything else."""
+    found = re.fullmatch(rb"sk-ant-oat[A-Za-z0-9_-]{1,400}", b"".join(data.split()))
+    return found[0].decode() if found else ""
 
 
 def uses_keyring(data: bytes) -> bool:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import os
-import socket
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 
+from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, clean_name, unbase32
 from mesh.base.ports import Member
 from node.config.file import Value
-from node.config.settings import SETTINGS, Settings, add_to_setting, load_settings
+from node.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting
 from node.home.paths import Home
 from node.system.power import PowerState
+from node.system.processes import DARWIN
 from node.tasks.launcher.bwrap import refused_path
 from node.tasks.policy.settings import RunSettings
 
@@ -25,7 +27,14 @@ KEY_FOLDERS = ("~/.ssh", "~/.gnupg", "~/.aws", "~/.config/gh", "~/.kube", "~/.do
 
 def machine_name(settings: Settings) -> str:
     """Return this machine's name: the configured one, else its host name."""
-    return clean_name(settings.name or socket.gethostname().split(".")[0])
+    return clean_name(settings.name)
+
+
+def keep_host_name(home: Home, settings: Settings) -> None:
+    """Store the host name as the name of a new node on macOS, which takes its host name from each network that it joins."""
+    if DARWIN and "name" not in settings.stated:
+        with suppress(MeshError):  # A node also starts with settings that are read-only.
+            set_setting(home, "name", settings.name)
 
 
 def _machine_ids(machines: tuple[str, ...]) -> tuple[NodeId, ...]:
@@ -112,6 +121,7 @@ class LiveSettings:
             danger=now.danger,
             terminals=now.terminals_allow,
             programs=now.programs,
+            token_file=self._home.claude_token_file,
         )
 
     def _hidden_folders(self) -> tuple[str, ...]:

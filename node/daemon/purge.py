@@ -21,7 +21,7 @@ from node.terminals.host.server import TmuxServer
 
 _ANY = r"(?s).*"
 _DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.suspect|\.version-\d+)?"
-_OF_INIT = rf"plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
+_OF_INIT = rf"claude\.token(\.part)?|plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
 _OF_NODE = (
     r"moving|moved|\.?grants\.pepper(\.\d+\.new)?|grants\.head|notices\.json(\.\d+)?|(quota|attendance|idle)\.json(\.\w+\.tmp)?"
     rf"|\.?(mesh|hive|tasks|sessions|grants|keeper|say|mail|spend){_DATABASE}"

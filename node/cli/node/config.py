@@ -22,7 +22,7 @@ _OF_THE_HOOK = ("rules", "danger")
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``config``."""
-    inner = parser.add_subparsers(metavar="show|get|set|add|remove|reload", required=True)
+    inner = parser.add_subparsers(metavar="show|get|set|add|remove|reload|claude-token", required=True)
     inner.add_parser("show", help="list all settings").set_defaults(act=_show)
     get = inner.add_parser("get", help="show the value of a setting")
     get.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
@@ -35,6 +35,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
             change.add_argument("--if-hash", metavar="HASH", help="only if the file is unchanged since `config show --json` gave this file_hash")
         change.set_defaults(act=_change, how=how, if_hash=None)
     inner.add_parser("reload", help="make the node read config.toml again").set_defaults(act=_reload)
+    token = inner.add_parser("claude-token", help="store the token of `claude setup-token` for Claude Code in tasks; read from the terminal or stdin")
+    token.add_argument("--remove", action="store_true", help="delete the stored token")
+    token.set_defaults(act=_claude_token)
 
 
 _CHANGES = {
@@ -107,6 +110,12 @@ def _reload(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.note("applied; `listen`, `advertise`, `discovery`, `api.listen`, `sessions.*_dir`, `sessions.listed_h` and `log.*` apply at the next start")
     return 0
+
+
+def _claude_token(arguments: argparse.Namespace, console: Console) -> int:
+    from node.cli.node.claude_token import change_token
+
+    return change_token(console, remove=arguments.remove)
 
 
 def _text(value: object) -> str:

@@ -30,12 +30,14 @@ from node.agents.catalog import (
 )
 from node.agents.credentials import (
     KEY_HELPER,
+    KEYCHAIN,
     KEYRING,
     LOGIN_BYTES_MAX,
     RUN_OUT,
     Login,
     claude_settings,
     console_key,
+    subscription_token,
     task_login,
     uses_keyring,
     with_placeholder_keys,
@@ -43,6 +45,7 @@ from node.agents.credentials import (
 )
 from node.messages.agents import AgentSpec
 from node.system.files import inner_place, opened_folder
+from node.system.processes import DARWIN
 from node.tasks.agent.conversations import earlier_task, link_earlier_trees, restore_conversation
 from node.tasks.agent.task_gate import TaskGate, build_task_gate
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
@@ -71,6 +74,7 @@ RENEW_S = 20.0
 """Time an agent's program has to renew its login before it is stopped."""
 STEP_RULES = ("Bash", "Edit", "Write", "Read", "WebFetch", "WebSearch")
 """Tools that a job's agent uses without a prompt if its sandbox, or its gate for reading, limits them."""
+HERE = "this machine"
 CALLER_NOTE = 'HiveMesh: another agent submitted this task. To ask it, use the tool publish with to="caller" and kind="question"; read_inbox then waits for its answer.'
 
 
@@ -138,7 +142,13 @@ def program_of(context: TaskContext, agent: str) -> AgentProgram | None:
 
 def lack_of(context: TaskContext, agent: str, machine: str = "") -> tuple[str, str] | None:
     """Call :func:`why_unavailable` for this machine and its settings; ``machine`` replaces its name in the sentence."""
-    return why_unavailable(agent, context.environment, context.now_ms(), machine or context.directory.me.name, program_name(context, agent))
+    name = machine or context.directory.me.name
+    return why_unavailable(agent, context.environment, context.now_ms(), name, program_name(context, agent), context.settings.token_file)
+
+
+def login_here(context: TaskContext, agent: str) -> Login:
+    """Call :func:`login_of` for this machine and its settings."""
+    return login_of(agent, context.environment, context.now_ms(), context.settings.token_file)
 
 
 def _executables(name: str, folders: Iterable[str]) -> Iterator[str]:
@@ -197,17 +207,18 @@ def _interpreter(head: bytes, folder: str, own: Mapping[str, str]) -> str | None
     return next((program for program in programs if not _is_shim(program)), None)
 
 
-def login_of(agent: str, own: Mapping[str, str], now_ms: int) -> Login:
+def login_of(agent: str, own: Mapping[str, str], now_ms: int, token_file: str = "") -> Login:
     """Find the credentials for an agent's service on this machine.
 
     The user's login is preferred to an API key in the node's environment, since users who pay for both want the
     login used first. The variables in the settings of Claude Code count as environment. An expired login is not replaced by the key either: it is renewed, and until then no task runs.
-    A key with the address of an own server is preferred to both.
+    A token that the user has stored for tasks is preferred to both, and a key with the address of an own server to all.
 
     Args:
         agent: Name of the agent.
         own: Environment of the node.
         now_ms: Wall clock time.
+        token_file: File with the stored token of Claude Code; it need not exist.
     """
     known, home = KNOWN[agent], own.get("HOME", "/")
     folder = own.get(known.folder_variable) or os.path.join(home, known.folder)
@@ -215,6 +226,8 @@ def login_of(agent: str, own: Mapping[str, str], now_ms: int) -> Login:
     key = key_of(agent, {**own, **variables})
     if known.address in key:
         return Login(env=key)
+    if agent == CLAUDE and (token := subscription_token(_read(token_file))):
+        return Login(env={"CLAUDE_CODE_OAUTH_TOKEN": token})
     login_file, why_not = task_login(agent, _read(folder, known.login), now_ms)
     if login_file or why_not == RUN_OUT:
         return Login(login_file, why_not=why_not)
@@ -222,20 +235,22 @@ def login_of(agent: str, own: Mapping[str, str], now_ms: int) -> Login:
         return Login(env={"ANTHROPIC_API_KEY": own_key})
     if agent == CODEX and uses_keyring(_read(folder, "config.toml")):
         why_not = KEYRING
+    if agent == CLAUDE and DARWIN:
+        why_not = KEYCHAIN
     return Login(env=key, why_not="" if key else KEY_HELPER if has_helper else why_not)
 
 
-def _read(folder: str, name: str) -> bytes:
+def _read(*path: str) -> bytes:
     """Read a file of the user's agent; returns nothing if it is missing or exceeds LOGIN_BYTES_MAX."""
     try:
-        with open(os.path.join(folder, name), "rb") as file:
+        with open(os.path.join(*path), "rb") as file:
             data = file.read(LOGIN_BYTES_MAX + 1)
     except OSError:
         return b""
     return data if len(data) <= LOGIN_BYTES_MAX else b""
 
 
-def why_unavailable(agent: str, own: Mapping[str, str], now_ms: int, machine: str, program: str = "") -> tuple[str, str] | None:
+def why_unavailable(agent: str, own: Mapping[str, str], now_ms: int, machine: str, program: str = "", token_file: str = "") -> tuple[str, str] | None:
     """Return why an agent cannot work on this machine, as a reason code and a sentence with a remedy; None if it can."""
     if agent not in AGENTS:
         return "no_agent", f"{machine} does not know the agent {agent}; update hivemesh there"
@@ -247,7 +262,10 @@ def why_unavailable(agent: str, own: Mapping[str, str], now_ms: int, machine: st
             why = "only a shim of a version manager was found, or a script without its interpreter"
             return "no_agent", f"{known.title} cannot start on {machine}: {why}; start its node with the real programs in PATH"
         return "no_agent", f"{known.title} is not installed on {machine}; there: {known.install}"
-    why_not = login_of(agent, own, now_ms).why_not
+    why_not = login_of(agent, own, now_ms, token_file).why_not
+    if why_not == KEYCHAIN:
+        store = f"store it{'' if machine == HERE else ', there'}: hivemesh config claude-token"
+        return "no_login", f"{known.title} on {machine}: {why_not}; get a token for your subscription with `claude setup-token`, and {store}"
     if why_not == RUN_OUT:
         return "login_over", f"{known.title} on {machine}: {why_not}; run `{known.enter}` there, or `{known.leave}` to use an API key"
     if why_not:
@@ -291,7 +309,7 @@ async def check_agent(context: TaskContext, task: Task) -> tuple[str, str] | Non
     await renew_login(context, task)
     name, me = task.spec.agent.agent, context.directory.me.name
     lack = lack_of(context, name)
-    if lack is None and not context.is_mine(task.key.requester) and not works_with_placeholders(login_of(name, context.environment, context.now_ms()), name):
+    if lack is None and not context.is_mine(task.key.requester) and not works_with_placeholders(login_here(context, name), name):
         return "no_login", f"{KNOWN[name].title} on {me} uses a login that cannot be used for other people's tasks; start its node with an API key in the environment"
     return lack
 
@@ -306,7 +324,7 @@ def installed(context: TaskContext) -> dict[str, str]:
 
     An expired login counts as usable, since it can be renewed.
     """
-    lacks = {name: lack_of(context, name, "this machine") or ("", "") for name in AGENTS}
+    lacks = {name: lack_of(context, name, HERE) or ("", "") for name in AGENTS}
     return {name: "" if reason == "login_over" else sentence for name, (reason, sentence) in lacks.items() if reason != "no_agent"}
 
 
@@ -327,8 +345,8 @@ def prepare_agent(context: TaskContext, task: Task, env: Mapping[str, str], cwd:
     """
     if task.spec.agent is None:
         return AgentSetup(task.spec.argv)
-    spec, own = limit_budget(task.spec.agent, task.caps), context.environment
-    program, login = program_of(context, spec.agent), login_of(spec.agent, own, context.now_ms())
+    spec = limit_budget(task.spec.agent, task.caps)
+    program, login = program_of(context, spec.agent), login_here(context, spec.agent)
     if program is None or login.why_not:
         reason, sentence = lack_of(context, spec.agent) or ("no_agent", "the agent is no longer installed")
         raise Refused(sentence, reason=reason)

@@ -8,7 +8,7 @@ import pytest
 
 from mesh.base.errors import Damaged, Usage
 from node.config.file import Value
-from node.config.live import LiveSettings, machine_name
+from node.config.live import LiveSettings, keep_host_name, machine_name
 from node.config.settings import load_settings
 from node.home.paths import Home, find_home
 
@@ -93,3 +93,20 @@ def test_no_setting_shows_hidden_folders_to_tasks(home: Home, tmp_path: Path, mo
     warned = [path for path in paths if any(f"cannot see {path}:" in text for text in found.warnings(nobody))]
     assert warned == paths[:-1]
     assert str(user / ".ssh") in found.run_settings().kept
+
+
+@pytest.mark.parametrize(("is_mac", "text", "later"), [(True, "", "Anas-Mac-mini"), (False, "", "Mac"), (True, 'name = "mini"', "mini"), (True, 'name = ""', "Mac")])
+def test_a_new_mac_keeps_its_name_when_the_network_gives_it_another(home: Home, monkeypatch: pytest.MonkeyPatch, is_mac: bool, text: str, later: str):
+    monkeypatch.setattr("node.config.live.DARWIN", is_mac)
+    monkeypatch.setattr("socket.gethostname", lambda: "Anas-Mac-mini.local")
+    keep_host_name(home, live(home, text).current)
+    monkeypatch.setattr("socket.gethostname", lambda: "Mac.lan")
+    assert machine_name(load_settings(home, {})) == later
+
+
+def test_a_name_that_cannot_be_stored_stops_no_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("node.config.live.DARWIN", True)
+    home = find_home(str(tmp_path / "h"), {})
+    settings = load_settings(home, {})
+    (tmp_path / "h").write_text("no folder")
+    keep_host_name(home, settings)

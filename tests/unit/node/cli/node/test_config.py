@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 import json
+import time
+
+import pytest
 
 from node.config import file as configfile
 from node.config.settings import SETTINGS
 from node.home.paths import find_home
 from tests.fakes.answers import MANY
-from tests.fakes.commands import call_here
+from tests.fakes.commands import PROGRAM, call_here, environ_of
 from tests.fakes.daemon import FakeDaemon
+from tests.fakes.screens import Terminal
+
+TOKEN = "sk-ant-oat01-" + "SECRET_-" * 12
 
 
 def test_show_lists_every_setting_with_its_default_and_whether_it_is_set(tmp_path):
@@ -66,3 +72,26 @@ def test_with_a_node_the_node_changes_it(tmp_path):
     asked = [("runs", "mine", "set"), ("policy", "allow owner=ben", "add")]
     assert daemon.asked == [("config.set", {"key": key, "value": value, "how": how}) for key, value, how in asked]
     assert not (tmp_path / "config.toml").exists()
+
+
+def test_a_token_of_claude_code_is_stored_for_its_user_alone_and_never_shown(tmp_path):
+    file = tmp_path / "h/claude.token"
+    for wrong in ("", "sk-ant-api03-SECRET", f"export X={TOKEN}"):
+        ran = call_here(tmp_path / "h", "config", "claude-token", stdin=wrong)
+        assert (ran.code, "SECRET" in ran.out + ran.err, (tmp_path / "h").exists()) == (2, False, False)
+    ran = call_here(tmp_path / "h", "--json", "config", "claude-token", stdin=f"{TOKEN}\n")
+    assert (ran.out, ran.err, file.read_text(), file.stat().st_mode & 0o777) == ('{"stored":true}\n', "", f"{TOKEN}\n", 0o600)
+    for _ in range(2):
+        assert call_here(tmp_path / "h", "--json", "config", "claude-token", "--remove").out == '{"stored":false}\n'
+    assert not file.exists()
+
+
+@pytest.mark.parametrize("pieces", [[f"{TOKEN}\r"], [f"{TOKEN[:80]}\r {TOKEN[80:]}\r"], [f"{TOKEN[:80]}\r {TOKEN[80:]}", "\r"]])
+def test_a_token_that_was_copied_as_two_lines_is_read_whole_and_hidden(tmp_path, pieces):
+    with Terminal([*PROGRAM, "config", "claude-token"], environ_of(tmp_path / "h")) as screen:
+        screen.until("then Enter: ")
+        for piece in pieces:
+            screen.say(piece)
+            time.sleep(0.5)  # Longer than the pause that ends a paste.
+        assert (screen.end(), "SECRET" in screen.text) == (0, False)
+    assert (tmp_path / "h/claude.token").read_text() == f"{TOKEN}\n"

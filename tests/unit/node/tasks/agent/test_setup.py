@@ -242,3 +242,20 @@ def test_a_program_that_a_setting_names_is_never_replaced_by_the_usual_one(tmp_p
     reason, sentence = why_unavailable("claude", keyed, NOW_MS, "mini", str(wrapper)) or ("", "")
     assert (reason, "agents.claude" in sentence, "at-work" in sentence) == ("no_agent", True, False)
     assert why_unavailable("claude", keyed, NOW_MS, "mini", str(put(wrapper))) is None
+
+
+def test_on_a_mac_claude_code_needs_a_stored_token_and_no_other_login(tmp_path: Path, own: dict[str, str], monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("node.tasks.agent.setup.DARWIN", True)
+    put(tmp_path / "bin/claude")
+    put(tmp_path / "bin/codex")
+    file = str(tmp_path / "claude.token")
+    reason, sentence = why_unavailable("claude", own, NOW_MS, "mini", token_file=file) or ("", "")
+    assert (reason, "keychain" in sentence, "nobody" in sentence, "`claude setup-token`" in sentence) == ("no_login", True, False, True)
+    assert sentence.endswith("there: hivemesh config claude-token")
+    put(Path(file), b"sk-ant-oat01-secret\n")
+    assert why_unavailable("claude", own, NOW_MS, "mini", token_file=file) is None
+    login = login_of("claude", {**own, "ANTHROPIC_API_KEY": "sk-1"}, NOW_MS, file)
+    assert (login.env, login.secrets("claude")) == ({"CLAUDE_CODE_OAUTH_TOKEN": "sk-ant-oat01-secret"}, ("sk-ant-oat01-secret",))
+    gateway = {"ANTHROPIC_API_KEY": "sk-1", "ANTHROPIC_BASE_URL": "http://gateway"}
+    assert login_of("claude", own | gateway, NOW_MS, file).env == gateway, "the token goes to no other server"
+    assert login_of("codex", own, NOW_MS, file).why_not == "nobody is logged in"

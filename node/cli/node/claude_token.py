@@ -1,0 +1,89 @@
+"""``config claude-token``: stores the token with which Claude Code logs in for tasks.
+
+On macOS its own login is in the keychain, and a service gets no variables of a terminal. The token is never an argument, which
+other users and the shell's history would see.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import sys
+import termios
+from pathlib import Path
+
+from mesh.base.errors import OurFault, Usage
+from node.agents.credentials import subscription_token
+from node.cli.console import Console
+from node.control.caller import refuse_agents_here
+from node.home.lock import make_home
+from node.update.attempt import write_durably
+
+INPUT_BYTES_MAX = 4096
+"""Bytes read of the input; a token has about 110."""
+PASTE_S = 0.2
+"""Pause after a line that ends a paste. A token that was copied from a narrow window has several lines."""
+
+
+def change_token(console: Console, *, remove: bool) -> int:
+    """Store or delete the token; a running node reads it for each task.
+
+    Raises:
+        Refused: An agent or a task calls this.
+        Usage: The input is no such token.
+        OurFault: The file cannot be changed.
+    """
+    refuse_agents_here("config claude-token", console.home, creates=False)
+    file = Path(console.home.claude_token_file)
+    try:
+        if remove:
+            file.unlink(missing_ok=True)
+        else:
+            _store(console, file, _read_token())
+    except OSError as error:
+        raise OurFault(f"{file} cannot be changed: {error.strerror}", hint="check the folder's permissions and the disk") from None
+    if console.as_json:
+        console.json({"stored": not remove})
+    else:
+        console.line("no token is stored" if remove else "stored; Claude Code logs in with it in tasks that start from now on")
+    return 0
+
+
+def _store(console: Console, file: Path, token: str) -> None:
+    refuse_agents_here("config claude-token", console.home)  # Records who makes a new home.
+    make_home(console.home)
+    before = os.umask(0o077)
+    try:
+        write_durably(file, f"{token}\n".encode())
+    finally:
+        os.umask(before)
+
+
+def _read_token() -> str:
+    token = subscription_token(_read_hidden(sys.stdin.fileno()) if sys.stdin.isatty() else sys.stdin.buffer.read(INPUT_BYTES_MAX))
+    if not token:
+        raise Usage("the input is not a token that begins with sk-ant-oat; nothing was stored", hint="get one with `claude setup-token`, and paste only the token")
+    return token
+
+
+def _read_hidden(terminal: int) -> bytes:
+    """Read a paste without echo. ``getpass`` would stop at its first line."""
+    before = termios.tcgetattr(terminal)
+    hidden = [*before[:3], before[3] & ~termios.ECHO, *before[4:]]
+    termios.tcsetattr(terminal, termios.TCSAFLUSH, hidden)
+    try:
+        print("Paste the token of `claude setup-token` (hidden), then Enter: ", end="", file=sys.stderr, flush=True)
+        data = os.read(terminal, INPUT_BYTES_MAX)
+        # A terminal shows an unfinished last line only when it no longer waits for whole lines.
+        hidden[3] &= ~termios.ICANON
+        hidden[6] = [*before[6]]
+        hidden[6][termios.VMIN], hidden[6][termios.VTIME] = 1, 0
+        termios.tcsetattr(terminal, termios.TCSANOW, hidden)
+        while len(data) < INPUT_BYTES_MAX and select.select([terminal], [], [], PASTE_S if data.endswith(b"\n") or not data else None)[0]:
+            if not (piece := os.read(terminal, INPUT_BYTES_MAX)):
+                break
+            data += piece
+        return data
+    finally:
+        termios.tcsetattr(terminal, termios.TCSAFLUSH, before)
+        print(file=sys.stderr)
