@@ -1,14 +1,19 @@
-"""A launchd agent of macOS: a property list, and the calls of ``launchctl`` that use it."""
+"""A launchd agent or daemon of macOS: a property list, and the calls of ``launchctl`` that use it."""
 
 from __future__ import annotations
 
 import os
 import plistlib
+import pwd
 import re
+import subprocess
+import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from xml.parsers.expat import ExpatError
 
+from mesh.base.errors import OurFault
 from node.system.user_service import (
     Answer,
     Definition,
@@ -20,6 +25,13 @@ from node.system.user_service import (
     write_file,
 )
 
+DAEMONS = Path("/Library/LaunchDaemons")
+INSTALL_DAEMON = "hivemesh service install --system"
+LOCAL_NETWORK_MEND = f"allow Python in System Settings > Privacy & Security > Local Network, or run the node as a LaunchDaemon: {INSTALL_DAEMON}"
+"""Advice where macOS may keep the node from the local network, which it does to agents and not to daemons (Apple's TN3179)."""
+NEEDS_SUDO = "run the command on a terminal, as a user who may use sudo"
+_WRITE = 'umask 022 && cat > "$1.new" && mv "$1.new" "$1"'
+
 
 class LaunchdService:
     """An agent of launchd, which runs while the user is logged in.
@@ -30,6 +42,7 @@ class LaunchdService:
     """
 
     manager = "launchd"
+    _launchctl: tuple[str, ...] = ("launchctl",)
 
     def __init__(self, name: str, environ: Mapping[str, str]) -> None:
         self.label = name
@@ -70,11 +83,11 @@ class LaunchdService:
 
     def start(self) -> Answer:
         """Load the agent, which also starts it; it must be stopped."""
-        return call_manager("launchctl", "bootstrap", self.domain, str(self.file))
+        return call_manager(*self._launchctl, "bootstrap", self.domain, str(self.file))
 
     def stop(self) -> Answer:
         """Stop and unload the agent until the next login."""
-        return call_manager("launchctl", "bootout", f"{self.domain}/{self.label}")
+        return call_manager(*self._launchctl, "bootout", f"{self.domain}/{self.label}")
 
     def remove(self) -> None:
         """Stop the agent, and delete its property list.
@@ -90,7 +103,61 @@ class LaunchdService:
         return None
 
 
-def render_agent(comment: str, label: str, command: Sequence[str], environ: Mapping[str, str]) -> bytes:
+class LaunchDaemon(LaunchdService):
+    """A daemon of launchd, which runs as this user from boot on. Only root may change or start it, so that goes through ``sudo``.
+
+    Args:
+        name: Name of the service; the label has the user's id too, since all users share the folder of daemons.
+        environ: Environment of the command.
+    """
+
+    _launchctl = ("sudo", "-n", "launchctl")
+
+    def __init__(self, name: str, environ: Mapping[str, str]) -> None:
+        self.label = f"{name}.{os.getuid()}"
+        self.domain = "system"
+        self.file = DAEMONS / f"{self.label}.plist"
+        self._home = environ.get("HOME") or str(Path.home())
+
+    def available(self) -> Answer:
+        """Have ``sudo`` ask for the password if there is a terminal; it then allows the other calls for some minutes."""
+        if sys.stdin.isatty():
+            with suppress(OSError):
+                subprocess.run(["sudo", "-p", "Password of %p, for the node's LaunchDaemon: ", "true"], stdout=2, check=False)
+        return call_manager("sudo", "-n", "true")
+
+    def register(self, command: Sequence[str], environ: Mapping[str, str]) -> bool:
+        """As for an agent, but at boot."""
+        environ = {**environ, "HOME": self._home}
+        check_words([*command, *environ.values()])
+        content = render_agent("Written by HiveMesh; deleted by 'hivemesh service remove'.", self.label, command, environ, pwd.getpwuid(os.getuid()).pw_name)
+        if content == read_file(self.file):
+            return False
+        # Through a pipe: another process of this user could change a file of ours before root copies it.
+        self._as_root("written", "/bin/sh", "-c", _WRITE, "sh", str(self.file), text=content.decode())
+        return True
+
+    def remove(self) -> None:
+        """Stop the daemon, and delete its property list.
+
+        Raises:
+            OurFault: ``sudo`` refuses.
+        """
+        self.available()
+        self._as_root("deleted", "/bin/rm", "-f", str(self.file))
+        self.stop()
+
+    def lingers(self) -> bool | None:
+        """Return True: a daemon needs no login."""
+        return True
+
+    def _as_root(self, done: str, *words: str, text: str = "") -> None:
+        answer = call_manager("sudo", "-n", *words, text=text)
+        if not answer.works:
+            raise OurFault(f"{self.file} cannot be {done}: {answer.text}", hint=NEEDS_SUDO)
+
+
+def render_agent(comment: str, label: str, command: Sequence[str], environ: Mapping[str, str], user: str = "") -> bytes:
     """Write a property list; see launchd.plist(5).
 
     Args:
@@ -98,9 +165,11 @@ def render_agent(comment: str, label: str, command: Sequence[str], environ: Mapp
         label: Name of the agent.
         command: The program's absolute path with its arguments.
         environ: Variables to set for it.
+        user: For a daemon, the user as whom it runs.
     """
     content = {
         "Label": label,
+        **({"UserName": user} if user else {}),
         "ProgramArguments": list(command),
         "EnvironmentVariables": dict(environ),
         "RunAtLoad": True,

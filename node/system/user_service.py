@@ -163,14 +163,15 @@ class Answer(NamedTuple):
     text: str
 
 
-def call_manager(*words: str) -> Answer:
+def call_manager(*words: str, text: str = "") -> Answer:
     """Run a program of the service manager, such as ``systemctl``.
 
     Args:
         words: The command line.
+        text: Its standard input.
     """
     try:
-        done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", timeout=MANAGER_S, check=False)
+        done = subprocess.run(words, input=text, capture_output=True, encoding="utf-8", errors="replace", timeout=MANAGER_S, check=False)
     except FileNotFoundError:
         return Answer(False, f"{words[0]} is not installed")
     except (OSError, subprocess.TimeoutExpired) as error:

@@ -1,4 +1,4 @@
-"""``service``: starts this machine's node at login, as a systemd user service or a launchd agent."""
+"""``service``: starts this machine's node at login, as a systemd user service or a launchd agent; or at boot, as a launchd daemon."""
 
 from __future__ import annotations
 
@@ -8,12 +8,11 @@ import hashlib
 import os
 import shutil
 import subprocess
-import sys
 import time
 from collections.abc import Mapping
 from typing import Any
 
-from mesh.base.errors import MeshError, OurFault
+from mesh.base.errors import MeshError, OurFault, Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.node.daemonize import READY_S, run_in_background, stop_node
@@ -22,7 +21,8 @@ from node.control.caller import refuse_agents_here
 from node.control.checks import Check
 from node.home.lock import lock_holder, make_home, write_note
 from node.home.paths import Home
-from node.system.launchd import LaunchdService
+from node.system.launchd import INSTALL_DAEMON, LOCAL_NETWORK_MEND, NEEDS_SUDO, LaunchDaemon, LaunchdService
+from node.system.processes import DARWIN
 from node.system.program import installed_command
 from node.system.systemd import SystemdService
 from node.system.user_service import Definition, service_environment
@@ -31,6 +31,8 @@ Service = SystemdService | LaunchdService
 
 SPAWN_S = 3.0
 """Seconds in which the service manager must have started the node's process; later the service counts as failed."""
+LINKS_S = 15.0
+"""Seconds in which a node that launchd has taken over must have its direct links again; else the command warns."""
 TOOLS = ("git", "bwrap", "claude", "codex", "node", "python3", "uv", "cargo", "go")
 """Programs that tasks often need. ``doctor`` warns if a terminal finds one of them and the service does not."""
 LINGER = "loginctl enable-linger"
@@ -39,7 +41,9 @@ LINGER = "loginctl enable-linger"
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``service``."""
     inner = parser.add_subparsers(metavar="install|remove|status", required=True)
-    inner.add_parser("install", help="start the node at login, and run it as a service from now on").set_defaults(act=_install)
+    install = inner.add_parser("install", help="start the node at login, and run it as a service from now on")
+    install.add_argument("--system", action="store_true", help="macOS: start it at boot, without a login, as a LaunchDaemon; asks for sudo")
+    install.set_defaults(act=_install)
     inner.add_parser("remove", help="no longer start the node at login").set_defaults(act=_remove)
     inner.add_parser("status", help="show whether the node starts at login").set_defaults(act=_status)
 
@@ -51,24 +55,34 @@ def find_service(home: Home, environ: Mapping[str, str]) -> Service:
         home: The node's folders; each home that ``--home`` names has a service of its own.
         environ: Environment of the command.
     """
-    name = "hivemesh"
-    if home.one_folder:
-        name += "-" + hashlib.blake2b(os.fsencode(os.path.realpath(home.data_dir)), digest_size=4).hexdigest()
-    return LaunchdService(name, environ) if sys.platform == "darwin" else SystemdService(name, environ)
+    if not DARWIN:
+        return SystemdService(_name(home), environ)
+    daemon = LaunchDaemon(_name(home), environ)
+    return daemon if daemon.file.exists() else LaunchdService(_name(home), environ)
+
+
+def _name(home: Home) -> str:
+    if not home.one_folder:
+        return "hivemesh"
+    return "hivemesh-" + hashlib.blake2b(os.fsencode(os.path.realpath(home.data_dir)), digest_size=4).hexdigest()
 
 
 def _install(arguments: argparse.Namespace, console: Console) -> int:
-    _show(console, install_service(console))
+    _show(console, install_service(console, system=arguments.system))
     return 0
 
 
-def install_service(console: Console) -> Service:
-    """Start the node at login, and by its service now.
+def install_service(console: Console, *, system: bool = False) -> Service:
+    """Start the node at login, or with ``system`` at boot, and by its service now.
 
     Raises:
         MeshError: This user has no service manager, or the service cannot be written.
     """
-    service = find_service(console.home, console.environ)
+    if system and not DARWIN:
+        raise Usage("--system is for macOS; here the usual service starts at boot if you let it linger", hint="hivemesh service install")
+    if system and os.getuid() == 0 and "SUDO_USER" in console.environ:
+        raise Usage("with sudo this would be a node of root", hint=f"run it without sudo; it asks for the password: {INSTALL_DAEMON}")
+    service = LaunchDaemon(_name(console.home), console.environ) if system else find_service(console.home, console.environ)
     _set_up(console, service)
     if lock_holder(console.home) is None and _run_by_service(console, service) is None:
         console.warn("warning: the service did not start the node; `hivemesh up -d` shows why")
@@ -79,18 +93,59 @@ def install_service(console: Console) -> Service:
 def _set_up(console: Console, service: Service) -> None:
     """Write and register the service; a node that runs already is restarted by it."""
     refuse_agents_here("service install", console.home, creates=False)
-    found = service.available()
-    if not found.works:
-        raise OurFault(
-            f"{service.manager} does not manage services of this user here: {found.text}",
-            hint="log in directly (not with su or sudo), or have another program run `hivemesh up` at boot",
-        )
+    _require(service)
     home = ["--home", console.home.data_dir] if console.home.one_folder else []
     changed = service.register([*installed_command(), *home, "up"], service_environment(console.environ))
     pid = lock_holder(console.home)
-    if pid is not None and (changed or pid != service.state().pid):
+    restarts = pid is not None and (changed or pid != service.state().pid)
+    before = _status_of(console.home) if restarts else {}
+    if restarts:
         stop_node(console.home)
+    if isinstance(service, LaunchDaemon) and (agent := LaunchdService(_name(console.home), console.environ)).file.exists():
+        agent.remove()
+    if restarts:
         _run_anyhow(console, service)
+        _warn_of_losses(console, service, before)
+
+
+def _require(service: Service) -> None:
+    """Raise OurFault unless this command can change the service."""
+    found = service.available()
+    if found.works:
+        return
+    if isinstance(service, LaunchDaemon):
+        raise OurFault(f"a LaunchDaemon needs sudo: {found.text}", hint=NEEDS_SUDO)
+    hint = "log in directly (not with su or sudo), or have another program run `hivemesh up` at boot"
+    if isinstance(service, LaunchdService):
+        hint = f"log in at the screen, or start the node at boot: {INSTALL_DAEMON}"
+    raise OurFault(f"{service.manager} does not manage services of this user here: {found.text}", hint=hint)
+
+
+def _status_of(home: Home) -> Any:
+    try:
+        return call(home, "status")
+    except MeshError:
+        return {}
+
+
+def _linked(status: Mapping[str, Any]) -> dict[str, str]:
+    return {link["node"]: link["name"] or link["node"] for link in status.get("links", ()) if link["kind"] == "direct"}
+
+
+def _warn_of_losses(console: Console, service: Service, before: Mapping[str, Any]) -> None:
+    """Name what the node lost by becoming a service: logins that came from the terminal's variables, and under launchd the local network."""
+    after = _status_of(console.home)
+    for agent, why_not in after.get("agents", {}).items():
+        if why_not and before.get("agents", {}).get(agent) == "":
+            console.warn(f"warning: the service does not get this terminal's keys and tokens. {shown(why_not)}")
+    end_s = time.monotonic() + LINKS_S
+    while isinstance(service, LaunchdService) and (lost := [name for node, name in _linked(before).items() if node not in _linked(after)]):
+        if time.monotonic() >= end_s:
+            mend = "`hivemesh doctor` shows why" if isinstance(service, LaunchDaemon) else f"macOS may deny it the local network; {LOCAL_NETWORK_MEND}"
+            console.warn(f"warning: as a service the node has no direct link to {shown(', '.join(lost))}, which it had before. {mend}")
+            return
+        time.sleep(0.5)
+        after = _status_of(console.home)
 
 
 def _run_anyhow(console: Console, service: Service) -> dict[str, Any]:
@@ -143,6 +198,9 @@ def start_in_background(console: Console, overrides: Mapping[str, Value]) -> dic
     service = find_service(console.home, console.environ)
     if overrides or lock_holder(console.home) is not None or not service.file.exists():
         return run_in_background(console, overrides)
+    if isinstance(service, LaunchDaemon) and not service.available().works:
+        console.warn("warning: starting the LaunchDaemon needs sudo, so the node runs in the background until the next boot")
+        return run_in_background(console, overrides)
     return _run_anyhow(console, service)
 
 
@@ -170,6 +228,8 @@ def offer_service(console: Console) -> None:
 
 def _keep_after_logout(console: Console, service: Service) -> None:
     """Offer to let the user's services run without a login, where they end at logout."""
+    if isinstance(service, LaunchdService) and not service.lingers():
+        console.note(f"for a Mac that works without a login at its screen, such as a Mac mini: {INSTALL_DAEMON}")
     if service.lingers() is not False or not (console.yes or console.may_ask()):
         return
     if not console.ask(f"The node and its tasks end when you log out. Keep them running, and start them at boot ({LINGER})?", default=True):
@@ -187,6 +247,8 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
     refuse_agents_here("service remove", console.home, creates=False)
     service = find_service(console.home, console.environ)
     if service.file.exists():
+        if isinstance(service, LaunchDaemon):
+            _require(service)
         pid = lock_holder(console.home)
         by_service = pid is not None and pid == service.state().pid
         if by_service:
@@ -195,9 +257,9 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
         if by_service:
             run_in_background(console, {})
             console.note("the node continues in the background; to stop it: hivemesh down")
-        if service.lingers():
+        if isinstance(service, SystemdService) and service.lingers():
             console.note("your other services still run while you are logged out; to end that: loginctl disable-linger")
-    _show(console, service)
+    _show(console, find_service(console.home, console.environ))
     return 0
 
 

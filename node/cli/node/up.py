@@ -18,6 +18,7 @@ from node.config.file import Value
 from node.config.settings import parse_setting
 from node.control.caller import refuse_agents_here
 from node.home.lock import lock_holder
+from node.system.launchd import LaunchDaemon
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -122,6 +123,6 @@ def _down(arguments: argparse.Namespace, console: Console) -> int:
         console.json({"stopped": True, "pid": pid})
     else:
         console.line("stopped")
-        if find_service(console.home, console.environ).file.exists():
-            console.note("the node starts again at the next login; to change that: hivemesh service remove")
+        if (service := find_service(console.home, console.environ)).file.exists():
+            console.note(f"the node starts again at the next {'boot' if isinstance(service, LaunchDaemon) else 'login'}; to change that: hivemesh service remove")
     return 0

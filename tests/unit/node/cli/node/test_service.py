@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import plistlib
+import pwd
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -16,9 +17,10 @@ import pytest
 from node.cli.node import service
 from node.home.lock import lock_holder
 from node.home.paths import find_home
+from node.system import launchd
 from node.system.launchd import LaunchdService
 from node.system.systemd import parse_unit
-from tests.fakes.commands import PROGRAM, PYTHONPATH, call_here
+from tests.fakes.commands import PROGRAM, PYTHONPATH, Ran, call_here
 from tests.fakes.daemon import FakeDaemon
 from tests.fakes.screens import Terminal
 from tests.fakes.service_managers import ServiceManagers
@@ -245,4 +247,76 @@ def test_an_agent_neither_installs_nor_removes_the_service(machine):
     here.environ["CLAUDECODE"] = "1"
     for word in ("install", "remove"):
         assert here.ask("service", word, code=5)["error"]["reason"] == "agent_caller"
+    assert here.ask("config", "claude-token", "--remove", code=5)["error"]["reason"] == "agent_caller"
     assert here.managers.calls() == []
+
+
+class Mac:
+    """A Mac whose folder of daemons is a temporary one; its ``sudo`` runs a command as this user while the file ``allowed`` exists."""
+
+    def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch, **managers: Any) -> None:
+        self.managers = ServiceManagers(folder / "managers", **managers)
+        self.user, self.daemons, self.allowed, self.home = (folder / name for name in ("user", "daemons", "allowed", "h"))
+        self.daemons.mkdir()
+        self.allowed.touch()
+        (sudo := self.managers.folder / "sudo").write_text(
+            f'#!/bin/sh\n[ -e {self.allowed} ] || {{ echo "sudo: a password is required" >&2; exit 1; }}\n'
+            f'shift; [ "$1" != launchctl ] || printf "sudo " >> {self.managers.folder}/calls; exec "$@"\n'
+        )
+        sudo.chmod(0o700)
+        monkeypatch.setattr(service, "DARWIN", True)
+        monkeypatch.setattr(launchd, "DAEMONS", self.daemons)
+        monkeypatch.delenv("SUDO_USER", raising=False)
+
+    def run(self, *words: str, **environ: str) -> Ran:
+        return call_here(self.home, *words, environ={"HOME": str(self.user), "PATH": self.managers.path, **environ})
+
+
+def test_a_daemon_of_launchd_runs_as_the_user_and_replaces_the_agent(tmp_path, quick, monkeypatch):
+    mac = Mac(tmp_path, monkeypatch)
+    assert "service install --system" in mac.run("service", "install").err
+    mac.managers.calls()
+    found = json.loads(mac.run("--json", "service", "install", "--system", GITHUB_TOKEN="secret").out)
+    (file,) = mac.daemons.iterdir()
+    assert (found["file"], found["linger"], file.stat().st_mode & 0o777, list(tmp_path.glob("user/**/*.plist"))) == (str(file), True, 0o644, [])
+    job = plistlib.loads(file.read_bytes())
+    assert (job["UserName"], job["EnvironmentVariables"]["HOME"], b"secret" in file.read_bytes()) == (pwd.getpwuid(os.getuid()).pw_name, str(mac.user), False)
+    assert mac.managers.calls()[1:] == [f"sudo launchctl bootout system/{job['Label']}", f"sudo launchctl bootstrap system {file}"]
+    ran = mac.run("service", "install")
+    assert (ran.out.splitlines()[0], "--system" in ran.err) == ("the node starts at boot", False), "it stays a daemon"
+    mac.allowed.unlink()
+    assert (mac.run("service", "status").code, mac.run("service", "remove").code, file.exists()) == (0, 1, True)
+    monkeypatch.setattr(service, "run_in_background", lambda *_: {"name": "mini", "fingerprint": "", "listen": [], "advertise": [], "warnings": []})
+    assert "needs sudo, so the node runs in the background" in mac.run("up", "-d").err
+    mac.allowed.touch()
+    ran = mac.run("service", "remove")
+    assert (ran.code, "loginctl" in ran.err, file.exists()) == (0, False, False)
+
+
+def test_a_daemon_is_offered_without_a_login_and_refused_where_it_cannot_be(tmp_path, quick, monkeypatch):
+    mac = Mac(tmp_path, monkeypatch, works=False)
+    assert "service install --system" in mac.run("service", "install").err
+    mac.allowed.unlink()
+    ran = mac.run("service", "install", "--system")
+    assert (ran.code, "a password is required" in ran.err) == (1, True)
+    monkeypatch.setattr(os, "getuid", lambda: 0)
+    assert mac.run("service", "install", "--system", SUDO_USER="ana").code == 2
+    monkeypatch.setattr(service, "DARWIN", False)
+    assert mac.run("service", "install", "--system").code == 2
+    assert list(mac.daemons.iterdir()) == []
+
+
+@pytest.mark.parametrize(("kind", "why_not"), [("direct", ""), ("circuit", ""), ("direct", "Claude Code on this machine: nobody is logged in")])
+def test_install_names_the_links_and_logins_that_the_service_lacks(tmp_path, quick, monkeypatch, kind, why_not):
+    mac = Mac(tmp_path, monkeypatch)
+    status = {"links": [{"node": "a", "name": "tower", "kind": "direct"}], "agents": {"claude": "", "codex": "nobody is logged in"}}
+
+    def restart(*_: object) -> None:
+        nonlocal status
+        status = {"links": [{"node": "a", "name": "tower", "kind": kind}], "agents": status["agents"] | {"claude": why_not}}
+
+    for name, value in {"LINKS_S": 0, "lock_holder": lambda _: 4711, "stop_node": lambda _: None, "_run_anyhow": restart, "call": lambda *_: status}.items():
+        monkeypatch.setattr(service, name, value)
+    said = mac.run("service", "install").err
+    assert ("no direct link to tower" in said, "Local Network" in said) == (kind == "circuit", kind == "circuit")
+    assert said.count("nobody is logged in") == bool(why_not)
