@@ -3,16 +3,31 @@
 from __future__ import annotations
 
 import os
+import shutil
 from pathlib import Path
 
 import pytest
 import trio
 
-from node.tasks.launcher import probe
+from node.tasks.launcher import bwrap, probe
 from node.tasks.launcher.bwrap import Sandbox
-from node.tasks.launcher.probe import SandboxProbe, probe_sandbox
+from node.tasks.launcher.probe import EXPLANATION_CHARS_MAX, SandboxProbe, probe_sandbox
 
 MACHINE = os.uname().machine
+
+
+@pytest.fixture(autouse=True)
+def apparmor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The kernel's switch by which Ubuntu restricts user namespaces; it does not exist until a test writes it."""
+    monkeypatch.setattr(probe, "APPARMOR_SWITCH", tmp_path / "apparmor")
+
+
+@pytest.fixture
+async def real(tmp_path: Path) -> dict[str, str]:
+    """An environment with the real ``bwrap``."""
+    if not (found := await probe_sandbox(os.environ, tmp_path, MACHINE)).works:
+        pytest.skip(f"needs a sandbox: {found.reason}")
+    return dict(os.environ)
 
 
 def program(folder: Path, script: str) -> dict[str, str]:
@@ -73,3 +88,49 @@ async def test_the_probe_runs_again_on_request():
     assert (await probe.look()).reason == "no"
     assert (await probe.look()).works
     assert probe.found.works
+
+
+@pytest.mark.parametrize(
+    ("error", "switch", "is_apparmor"),
+    [
+        ("loopback: Failed RTM_NEWADDR: Operation not permitted", "", True),
+        ("setting up uid map: Permission denied", "1", True),
+        ("No permissions to create new namespace" + ", likely" * 50, "1", True),
+        ("No permissions to create new namespace" + ", likely" * 50, "0", False),
+        ("Can't find source path /usr", "1", False),
+    ],
+)
+async def test_only_a_refusal_by_apparmor_gets_the_commands_for_ubuntu(tmp_path: Path, error: str, switch: str, is_apparmor: bool):
+    (tmp_path / "apparmor").write_text(f"{switch}\n")
+    found = await probe_sandbox(program(tmp_path, f'echo "bwrap: {error}" >&2; exit 1'), tmp_path, MACHINE)
+    assert (found.is_blocked, found.reason.startswith(f"bwrap: {error[:53]}")) == (True, True)
+    assert ("sudo apparmor_parser -r /etc/apparmor.d/bwrap-userns-restrict" in found.mend) is is_apparmor
+    assert ("/usr/bin/bwrap" in found.mend) is is_apparmor, "the profile does not cover a bwrap that lies elsewhere"
+    assert len(found.reason + found.mend) <= EXPLANATION_CHARS_MAX < 330
+
+
+async def test_readlink_is_taken_from_the_nodes_path_as_on_nixos(tmp_path: Path, real: dict[str, str], monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(probe, "SYSTEM_PATH", "/nowhere")
+    (profile := tmp_path / "profile").mkdir()
+    (profile / "bwrap").symlink_to(shutil.which("bwrap"))
+    found = await probe_sandbox({"PATH": str(profile)}, tmp_path, MACHINE)
+    assert (found.works, "readlink" in found.reason) == (False, True), "namespaces that were not compared do not count as tested"
+    (profile / "readlink").symlink_to(shutil.which("readlink"))
+    assert (await probe_sandbox({"PATH": str(profile)}, tmp_path, MACHINE)).works
+
+
+async def test_certificates_that_only_the_sandbox_lacks_limit_it_until_they_are_shown(tmp_path: Path, real: dict[str, str], monkeypatch: pytest.MonkeyPatch):
+    """As on Arch, where the files of /etc/ssl/certs are links into another folder."""
+    for name in ("certs", "extracted"):
+        (tmp_path / name).mkdir()
+    (bundle := tmp_path / "certs/bundle.crt").symlink_to("../extracted/bundle.pem")
+    monkeypatch.setattr(probe, "BUNDLES", (str(bundle),))
+    monkeypatch.setattr(probe, "roots_of", lambda _: (str(bundle.parent),))
+    monkeypatch.setattr(probe, "task_binds", lambda folder: (*bwrap.task_binds(folder), bwrap.Bind(str(bundle.parent))))
+    assert (await probe_sandbox(real, tmp_path, MACHINE)).reason == "", "a machine without certificates loses none"
+    (tmp_path / "extracted/bundle.pem").write_text("certificates")
+    found = await probe_sandbox(real, tmp_path, MACHINE)
+    assert (found.works, found.is_blocked, "TLS certificates" in found.reason) == (True, False, True)
+    assert found.mend == f"hivemesh config add tasks.sandbox_read {tmp_path}/extracted"
+    found = await probe_sandbox(real, tmp_path, MACHINE, ["/", f"{tmp_path}/extracted"])
+    assert (found.works, found.reason, found.mend) == (True, "", "")
