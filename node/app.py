@@ -80,7 +80,7 @@ from node.api.tasks import TaskHandlers, busy
 from node.api.terminals.compose import open_terminals
 from node.config.addresses import Endpoint
 from node.config.file import Value
-from node.config.live import LiveSettings, machine_name
+from node.config.live import LiveSettings, keep_host_name, machine_name
 from node.config.settings import Settings, load_settings
 from node.control.caller import CallerGuard
 from node.control.server import Admit, VerbHandler, open_control_socket, run_control
@@ -202,6 +202,7 @@ def _identity(home: Home, settings: Settings) -> tuple[Identity, Database]:
     data_dir = Path(home.data_dir)
     finish_move(data_dir)
     if is_fresh(data_dir):
+        keep_host_name(home, settings)
         now = read_clock()
         credentials = founding(name=machine_name(settings), owner_name=clean_name(getpass.getuser()), entropy=secrets.token_bytes, now=now)
         decide_move(data_dir, credentials, now.wall_ms)

@@ -333,8 +333,8 @@ class Tasks:
         """Return how tasks run on this machine, for ``status``: sandbox, reasons for its absence or for a sleeping machine, and installed agents."""
         context = self._context
         word, found = context.sandbox, context.probe.found
-        off = "the setting tasks.sandbox is off" if found.works and word == "none" else ""
-        return {"sandbox": word, "sandbox_reason": found.reason or off or None, "sleep_reason": context.sleep_inhibitor.reason or None, "agents": installed(context)}
+        off = "the setting tasks.sandbox is off" if found.works and context.settings.sandbox == "off" else ""
+        return {"sandbox": word, "sandbox_reason": off or found.reason or None, "sleep_reason": context.sleep_inhibitor.reason or None, "agents": installed(context)}
 
     async def refresh_sandbox(self) -> Sandbox:
         """Detect again which sandbox this machine supports; later tasks use the new answer."""
@@ -510,7 +510,7 @@ async def open_tasks(
         isolated_git=Git(environment, time_limit_s=times.git_s, trusted_home=False),
         started_ms=clock().wall_ms,
         me=directory.me.node,
-        probe=SandboxProbe(look or partial(probe_sandbox, environment, folder, os.uname().machine)),
+        probe=SandboxProbe(look or (lambda: probe_sandbox(environment, folder, os.uname().machine, read_settings().sandbox_read))),
         add_line=add_line,
         sleep_inhibitor=SleepInhibitor(holder_of(environment, sys.platform) if holder is None else holder, environment),
         mirrors=Mirrors(repositories),

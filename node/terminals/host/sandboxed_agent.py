@@ -26,7 +26,7 @@ from node.tasks.agent.setup import (
     has_credential_proxy,
     instruction_files,
     lack_of,
-    login_of,
+    login_here,
     program_of,
 )
 from node.tasks.agent.task_gate import HOOK_MODULES, PYTHON, hook_start, python_binds, task_lines
@@ -58,10 +58,10 @@ def prepare_sandboxed_agent(context: TaskContext, task: Task, resume: str, cwd: 
         Refused: The agent is no longer installed or logged in.
         OurFault, OSError: Its files cannot be written.
     """
-    spec, state, own, folder = task.spec.terminal, task.terminal, context.environment, context.folder_of(task.key)
+    spec, state, folder = task.spec.terminal, task.terminal, context.folder_of(task.key)
     assert spec is not None
     assert state is not None
-    program, login, known = program_of(context, spec.agent), login_of(spec.agent, own, context.now_ms()), KNOWN[spec.agent]
+    program, login, known = program_of(context, spec.agent), login_here(context, spec.agent), KNOWN[spec.agent]
     if program is None or login.why_not:
         reason, sentence = lack_of(context, spec.agent) or ("no_agent", "the agent is no longer installed")
         raise Refused(sentence, reason=reason)
