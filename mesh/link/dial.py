@@ -8,9 +8,11 @@ like one it had sent directly.
 
 from __future__ import annotations
 
+import errno
 import ipaddress
 import math
 import os
+import sys
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Protocol
@@ -49,6 +51,9 @@ NOT_TRIED = "is not tried now"
 """End of the message for an address that the policy does not allow at present."""
 RESOLVED_MAX = 4
 """Maximum number of addresses of one host name that are tried, one after the other."""
+MAY_BE_DENIED = "no route to host, or macOS denies access to the local network"
+"""Message for an error that has both meanings since macOS 15 (Apple's technical note TN3179)."""
+_DARWIN = sys.platform == "darwin"
 
 
 class HandshakeInitiator(Protocol):
@@ -277,7 +282,7 @@ async def _resolve(host: str, port: int) -> list[str]:
         try:
             found = await trio.socket.getaddrinfo(host, port, type=trio.socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
-            raise Unreachable(f"{_shown(host, port)}: {_why(error)}") from None
+            raise Unreachable(f"{_shown(host, port)}: {_why(error, host)}") from None
         return list(dict.fromkeys(str(entry[4][0]) for entry in found))[:RESOLVED_MAX]
     return [host]
 
@@ -316,17 +321,31 @@ async def _connect(host: str, port: int) -> trio.SocketStream:
     try:
         stream = await trio.open_tcp_stream(host, port)
     except (OSError, UnicodeError) as error:
-        raise Unreachable(f"{_shown(host, port)}: {_why(error)}") from None
+        raise Unreachable(f"{_shown(host, port)}: {_why(error, host)}") from None
     tune(stream)
     return stream
 
 
-def _why(error: BaseException) -> str:
+def may_be_denied(failure: MeshError | None) -> bool:
+    """Return whether a connection may have failed because macOS keeps this process from the local network."""
+    return failure is not None and MAY_BE_DENIED in failure.message
+
+
+def _is_local(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_private
+    except ValueError:
+        return "." not in host or host.endswith(".local")
+
+
+def _why(error: BaseException, host: str) -> str:
     """Describe why a connection failed; trio hides the system's message in an exception group."""
     cause = error.__cause__ or error
     while isinstance(cause, BaseExceptionGroup):
         cause = cause.exceptions[0]
     number = getattr(cause, "errno", None)
+    if _DARWIN and number == errno.EHOSTUNREACH and _is_local(host):
+        return MAY_BE_DENIED
     text = os.strerror(number) if number and number > 0 else getattr(cause, "strerror", None) or str(cause)
     return str(text).lower() or "no connection"
 

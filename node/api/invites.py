@@ -35,6 +35,7 @@ from mesh.replica.join_credentials import JoinCredentials
 from mesh.replica.replica import Replica
 from node.config.addresses import Endpoint
 from node.control.call import AfterReply, Call
+from node.daemon.diagnosis import denial_hint
 
 if TYPE_CHECKING:
     from mesh.discovery.discovery import Discovery
@@ -393,7 +394,7 @@ def _code_failure(failures: list[MeshError], code: Code) -> MeshError:
     detail = f" ({failures[-1].message})" if failures else ""
     return Unreachable(
         f"the machine that created this code was not found at {where}{detail}",
-        hint="check that hivemesh runs there, and try again; the code is still valid. Across networks use the invite link",
+        hint=denial_hint(*failures) or "check that hivemesh runs there, and try again; the code is still valid. Across networks use the invite link",
     )
 
 
@@ -409,6 +410,7 @@ def _join_failure(failures: list[MeshError], invite: InviteBody) -> MeshError:
     detail = f" ({failures[-1].message})" if failures else ""
     return Unreachable(
         f"the machine that created this invite was not reached at {where}{detail}",
-        hint="check that hivemesh runs there, and try again; the invite was not used. Across networks, get an invite from an admin machine that this one can reach; "
+        hint=denial_hint(*failures)
+        or "check that hivemesh runs there, and try again; the invite was not used. Across networks, get an invite from an admin machine that this one can reach; "
         "or give the inviting machine a reachable address, restart its node and invite again, there: hivemesh config set advertise HOST:PORT",
     )

@@ -12,6 +12,7 @@ from mesh.base.errors import Refused, Unreachable
 from mesh.base.names import NodeId, base32, fingerprint_text
 from mesh.base.ports import Member
 from mesh.discovery.announcements import Sighting
+from mesh.link.dial import MAY_BE_DENIED
 from mesh.overlay.overlay import Overlay
 from mesh.records.certificates import RENEW_GRACE_S
 from mesh.records.offline_root import FILE_BYTES_MAX, read_file_untrusted
@@ -22,6 +23,7 @@ from mesh.replica.keystore import Identity
 from mesh.replica.replica import Replica
 from node.config.addresses import MESH_PORT, Endpoint, parse_endpoint
 from node.control.call import Call
+from node.daemon.diagnosis import denial_hint
 from node.daemon.machine_names import GONE, find_gone, find_other, namesakes, title
 from node.daemon.offline_root import apply_records
 
@@ -175,12 +177,16 @@ class MachineHandlers:
         return self.replica.members_now.certificates[member.node].not_after_s or 0
 
     async def peers(self, call: Call) -> object:
-        """List the other machines. If this machine is no member any more, an event has the reason."""
+        """List the other machines. Events say if this machine is no member any more, or if macOS may keep it from them."""
         now = self.read_clock()
         if self.replica.me.state != "live":
             for warning in self._standing():
                 await call.event({"kind": "warning", "text": warning})
-        return [self._peer(member, now) for member in self._listed()]
+        listed = self._listed()
+        hints = [(member, denial_hint(self.overlay.dial_failure(member.node))) for member in listed if member.state in ("stale", "gone")]
+        if denied := next(((member, hint) for member, hint in hints if hint), None):
+            await call.event({"kind": "warning", "text": f"{denied[0].name} is not reached: {MAY_BE_DENIED}; {denied[1]}"})
+        return [self._peer(member, now) for member in listed]
 
     def _listed(self) -> list[Member]:
         """List the other machines without forgotten ones."""
@@ -304,7 +310,7 @@ class MachineHandlers:
         except Unreachable as error:
             raise Unreachable(
                 f"{title(member)} was not reached: {error.message}",
-                hint="check the address, and that hivemesh runs there",
+                hint=denial_hint(error) or "check the address, and that hivemesh runs there",
             ) from None
         return {"node": base32(link.peer), "name": member.name, "address": str(endpoint), "rtt_ms": _rounded(link.rtt_ms)}
 

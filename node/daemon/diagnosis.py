@@ -7,11 +7,14 @@ from collections.abc import Mapping, Sequence
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import Member
+from mesh.link.dial import may_be_denied
 from mesh.records.certificates import LIFE_S, Certified
 from node.config.addresses import MESH_PORT
 from node.control.checks import Check
 from node.daemon.peer_clocks import Lead
 from node.system.build import compare, takes_updates
+from node.system.launchd import LOCAL_NETWORK_MEND
+from node.tasks.launcher.bwrap import Sandbox
 
 CLOCKS_APART_MS = 2 * 60 * 1000
 """Difference between two machines' clocks from which ``doctor`` warns."""
@@ -80,6 +83,8 @@ def judge_absence(member: Member, name: str, failure: MeshError | None) -> Check
     if isinstance(failure, Refused):
         mend = failure.hint or "compare `date` on both machines, which may differ by 36 h at most; then there: hivemesh doctor"
         return Check("links", "warn", found, mend, "refused")
+    if hint := denial_hint(failure):
+        return Check("links", "warn", found, hint, "local network")
     if "did not answer" in why:
         # The addresses are that machine's own words, of which only a number may become advice.
         port = next(filter(str.isdecimal, (address.rpartition(":")[2] for address in member.addresses)), MESH_PORT)
@@ -88,6 +93,11 @@ def judge_absence(member: Member, name: str, failure: MeshError | None) -> Check
         return Check("links", "warn", found, f"start its node, there: hivemesh up -d; if it has moved: {connect}", "unreachable")
     gone = f"; if it is gone for good: hivemesh peers forget {name}" if member.state == "gone" else ""
     return Check("links", "warn", found, f"see that it runs, and name an address that leads to it: {connect}{gone}", "unreachable")
+
+
+def denial_hint(*failures: MeshError | None) -> str:
+    """Return the advice for connections that macOS may have denied; empty for other failures."""
+    return f"if that machine is on, {LOCAL_NETWORK_MEND}" if any(map(may_be_denied, failures)) else ""
 
 
 def judge_versions(members: Mapping[str, Member], my_name: str, software: str) -> list[Check]:
@@ -114,6 +124,28 @@ def judge_certificate(own: Certified, name: str, now_s: int) -> list[Check]:
         return []
     found = f"this machine's certificate ends in {(own.not_after_s - now_s) / 86_400:.0f} days, and no admin machine has renewed it"
     return [Check("certificate", "warn", found, f"start an admin machine, which renews it once they are linked; at once, there: hivemesh mesh renew {name}", "certificate")]
+
+
+def unprotected(found: Sandbox, setting: str, runs: str) -> str:
+    """Say what becomes of tasks where bubblewrap is installed but may not run; empty elsewhere, and if no sandbox is wanted.
+
+    Args:
+        found: The result of the probe.
+        setting: Setting ``tasks.sandbox``.
+        runs: Setting ``runs``.
+    """
+    if not found.is_blocked or "off" in (setting, runs):
+        return ""
+    return f"tasks are {'refused' if setting == 'require' else 'not isolated'}: bubblewrap is installed but cannot make a sandbox ({found.reason})"
+
+
+def judge_sandbox(found: Sandbox, setting: str, runs: str, working: str) -> Check:
+    """Make a check of the probe's result; ``working`` describes a sandbox without a fault, the rest is as for :func:`unprotected`."""
+    if not found.works:
+        return Check("sandbox", "warn", unprotected(found, setting, runs) or found.reason, found.mend, "sandbox")
+    if found.mend and found.is_used(setting):
+        return Check("sandbox", "warn", found.reason, found.mend)
+    return Check("sandbox", "ok", working if found.mend else found.reason or working)
 
 
 def judge_warning(text: str) -> Check:

@@ -21,7 +21,7 @@ from node.hooks.replies import TESTED
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.ports import free_port
 from tests.fakes.service_managers import ServiceManagers
-from tests.process.nodes import ROOT, Node, until
+from tests.process.nodes import ROOT, Node, repository, until
 from tests.process.test_nodes_disk import on_disk, private_disk
 from tests.process.troubles import (
     SYSTEM_PATH,
@@ -33,6 +33,7 @@ from tests.process.troubles import (
     pid_of,
     program,
     rows,
+    rows_of_node,
     start,
     without,
 )
@@ -263,6 +264,40 @@ def test_o_c3_missing_programs(mini: Node):
         assert "install" in row["mend"]
         (mini.user / "bin" / name).symlink_to(shutil.which(name))
     gone(mini, "git", "tmux", "sandbox")
+
+
+def test_a_bubblewrap_that_may_not_run_is_named_by_up_status_and_doctor(mini: Node):
+    """As on Ubuntu 24.04."""
+    stand_in = program(mini, "bwrap", "echo 'bwrap: loopback: Failed RTM_NEWADDR: Operation not permitted' >&2; exit 1")
+    assert "sudo apparmor_parser" in named(mini, "sandbox", "tasks are not isolated")["mend"]
+    for words in (("up", "-d"), ("status",)):
+        said = mini.run(*words).err
+        assert (said.count("warning: tasks are not isolated"), "sudo apt install apparmor-profiles" in said) == (1, True)
+    assert [row["trouble"] for row in rows(mini) if "not isolated" in row["found"]] == ["sandbox"]
+    for key, value, words in (("runs", "off", []), ("runs", "ask", ["not isolated"]), ("tasks.sandbox", "off", []), ("tasks.sandbox", "require", ["refused"])):
+        mini.run("config", "set", key, value)
+        for said in (mini.run("status").err, " ".join(row["found"] for row in rows_of_node(mini))):
+            assert re.findall("tasks are (not isolated|refused)", said) == words
+    stand_in.unlink()
+    if not [row for row in rows(mini) if row["trouble"] == "sandbox"]:
+        assert "tasks are" not in mini.run("status").err, "`doctor` has made the node look again"
+
+
+def test_a_stored_token_logs_claude_code_in_without_a_restart(mini: Node):
+    token, seen = "sk-ant-oat01-" + "SECRET" * 16, mini.user / "seen"
+    program(mini, "claude", f'[ "$1" = --version ] || echo "$CLAUDE_CODE_OAUTH_TOKEN" | tee {seen} >&2')
+    mini.run("config", "set", "tasks.sandbox", "off")
+    start(laptop := patient(mini.network, "laptop"), mini)
+    mini.network.pair(laptop, mini)
+    until("both are linked", lambda: laptop.sees(mini))
+    named(mini, "login", "Claude Code")
+    mini.run("config", "claude-token", stdin=token)
+    assert mini.ask("status")["agents"]["claude"] == ""
+    ran = laptop.run("delegate", "mini", "hello", cwd=repository(laptop), code=None)
+    assert seen.exists(), ran
+    assert (seen.read_text(), "SECRET" in ran.out + ran.err) == (f"{token}\n", False)
+    mini.run("down")
+    assert [path.name for path in mini.home.rglob("*") if path.is_file() and path.suffix in (".log", ".db", ".token") and b"SECRET" in path.read_bytes()] == ["claude.token"]
 
 
 @contextmanager

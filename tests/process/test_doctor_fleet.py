@@ -153,3 +153,26 @@ def test_o_c3_a_node_of_another_version_here_and_there(network: Network):
     gone(mini, "outdated")
     until("they are linked again", lambda: laptop.sees(mini))
     soon_gone(laptop, "version")
+
+
+DENIED = """
+import errno, sys, trio, mesh.link.dial
+from node.cli.entry import main
+async def denied(*_): raise OSError(errno.EHOSTUNREACH, "No route to host")
+trio.open_tcp_stream, mesh.link.dial._DARWIN = denied, True
+sys.exit(main())
+"""
+"""A node whose connections fail as they do on a Mac that denies it the local network."""
+
+
+def test_a_mac_that_is_denied_the_local_network_says_so(network: Network):
+    start(laptop := patient(network, "laptop"), mini := patient(network, "mini"))
+    network.pair(laptop, mini)
+    until("both are linked", lambda: laptop.sees(mini))
+    for node in (laptop, mini):
+        node.run("down")
+    (script := laptop.user / "denied.py").write_text(DENIED)
+    laptop.up(through=(str(script),))
+    assert "service install --system" in soon_named(laptop, "local network", "mini is not reached", "macOS denies")["mend"]
+    assert "Local Network" in laptop.run("peers").err
+    assert "Local Network" in laptop.fault("connect", "mini", "127.0.0.1:1", code=4)["hint"]

@@ -6,7 +6,7 @@ import trio
 
 from mesh.base.names import fingerprint_text
 from node.api.operate.backup import start_backup
-from node.api.operate.doctor import start_doctor
+from node.api.operate.doctor import sandbox_warnings, start_doctor
 from node.api.operate.metrics import start_metrics
 from node.api.operate.parts import OperateParts
 from node.api.operate.phone import start_phone
@@ -30,5 +30,5 @@ def start_facts(parts: OperateParts) -> dict[str, object]:
         "listen": list(machines.listening),
         "advertise": list(machines.advertised()),
         "api": next(iter(machines.api), None),
-        "warnings": list(parts.api_warnings),
+        "warnings": [*parts.api_warnings, *sandbox_warnings(parts.node)],
     }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import trio
@@ -20,8 +21,10 @@ from node.daemon.diagnosis import (
     judge_absence,
     judge_certificate,
     judge_clocks,
+    judge_sandbox,
     judge_versions,
     judge_warning,
+    unprotected,
 )
 from node.daemon.machine_names import title
 from node.daemon.peer_clocks import measure_leads, run_answers
@@ -31,8 +34,16 @@ from node.system.build import software
 async def start_doctor(parts: OperateParts, nursery: trio.Nursery) -> None:
     """Add the handler of ``doctor``, and answer other machines' questions for the clock."""
     parts.verbs["doctor"] = DoctorHandler(parts.node, parts.machines, software()).doctor
+    parts.warnings.append(partial(sandbox_warnings, parts.node))
     nursery.start_soon(run_answers, parts.machines.overlay, parts.machines.read_clock)
     await trio.lowlevel.checkpoint()
+
+
+def sandbox_warnings(node: NodeParts) -> list[str]:
+    """Return the warning of ``up`` and ``status`` about a bubblewrap that may not run, if there is one."""
+    context = node.runs.context
+    text = unprotected(context.probe.found, context.settings.sandbox, context.settings.runs)
+    return [f"{text}; to fix: {context.probe.found.mend}"] if text else []
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,14 +62,15 @@ class DoctorHandler:
         """Return the checks."""
         sandbox = await self.node.runs.refresh_sandbox()
         status: Any = await self.machines.status(call)
-        found = sandbox.reason or str(status["sandbox_reason"] or status["sandbox"])
+        settings = self.node.runs.context.settings
         checks = [self._discovery(), *await self._members(), self._sessions()]
-        checks.append(Check("sandbox", "ok", found) if sandbox.works else Check("sandbox", "warn", found, sandbox.mend, "sandbox"))
+        checks.append(judge_sandbox(sandbox, settings.sandbox, settings.runs, "the setting tasks.sandbox is off" if settings.sandbox == "off" else status["sandbox"]))
         for agent, why_not in status["agents"].items():
             why, _, mend = why_not.partition("; ")
             checks.append(Check("work", "warn", why, mend, "login") if why else Check("work", "ok", f"other machines can delegate to {agent} here"))
         checks += [*self._admins(), *self._root()]
-        checks += [judge_warning(text) for text in status["warnings"] if not text.startswith("discovery is off")]
+        said = ("discovery is off", *sandbox_warnings(self.node))
+        checks += [judge_warning(text) for text in status["warnings"] if not text.startswith(said)]
         return [check._asdict() for check in checks]
 
     def _discovery(self) -> Check:

@@ -118,7 +118,7 @@ def _check_all(console: Console) -> list[Check]:
         checks += run("agent", partial(check_agents, settings, environ), PROGRAMS_S)
         checks += run("plugin", partial(check_hooks, console, settings), PROGRAMS_S)
         checks += run("model", partial(_check_model, console, settings), PROGRAMS_S) if settings.brain_url else []
-    checks = _merged(checks, run("node", partial(check_node, home, environ), PROGRAMS_S))
+    checks = _merged(checks, run("node", partial(check_node, home, environ, next(iter(loaded), None)), PROGRAMS_S))
     return checks + run("service", partial(check_service, console), PROGRAMS_S)
 
 

@@ -19,6 +19,8 @@ from node.config.settings import Settings
 from node.control.checks import Check
 from node.home.paths import Home
 from node.system.inotify import FolderWatches
+from node.system.optional_calls import memory_file
+from node.system.processes import LINUX
 from node.terminals.tmux import INSTALL_HINT, VERSION_MIN, find_tmux
 
 DISK_FAIL_BYTES = 100 << 20
@@ -32,8 +34,13 @@ _WATCHES_WANTED = {"fs.inotify.max_user_watches": 1_048_576, "fs.inotify.max_use
 
 
 def check_python() -> Check:
-    """Report the version of Python."""
+    """Report the version of Python, and try the system call that some of its builds lack and no sandbox starts without."""
     found = f"{sys.version_info[0]}.{sys.version_info[1]}.{sys.version_info[2]} at {sys.executable}"
+    try:
+        if LINUX:
+            os.close(memory_file(b""))
+    except (OSError, ImportError):
+        return Check("python", "warn", f"{found} cannot call memfd_create, which the sandbox needs", "install HiveMesh with another Python, such as the system's")
     return Check("python", "ok", found)
 
 
@@ -54,6 +61,8 @@ def check_tmux(environ: Mapping[str, str]) -> Check:
 
 def check_git() -> Check:
     """Check git, which sends and receives the trees of tasks."""
+    from node.tasks.apply.merge import MERGE_SINCE
+
     program = shutil.which("git")
     if program is None:
         return Check("git", "fail", "not found on PATH", "install git", "git")
@@ -63,8 +72,11 @@ def check_git() -> Check:
         numbers = tuple(int(part) for part in version.split(".")[:2])
     except (OSError, subprocess.SubprocessError, IndexError, ValueError):
         return Check("git", "fail", f"{program} does not run", "reinstall git", "git")
+    mend = f"install git {MERGE_SINCE} or newer"
     if numbers < GIT_OLDEST:
-        return Check("git", "fail", f"{version} at {program}", f"install git {GIT_OLDEST[0]}.{GIT_OLDEST[1]} or newer", "git")
+        return Check("git", "fail", f"{version} at {program}", mend, "git")
+    if numbers < tuple(map(int, MERGE_SINCE.split("."))):
+        return Check("git", "warn", f"{version} at {program} is too old for jobs, and to merge a result into a changed work tree", mend, "git")
     return Check("git", "ok", f"{version} at {program}")
 
 
@@ -151,17 +163,17 @@ def check_watches() -> list[Check]:
     return [Check("inotify", "warn", f"the system's limit {watches.limit} is reached", mend, "inotify")]
 
 
-def check_sandbox(environ: Mapping[str, str]) -> Check:
-    """Create a sandbox as for a task; used while no node of this home runs."""
+def check_sandbox(environ: Mapping[str, str], settings: Settings | None) -> Check:
+    """Create a sandbox as for a task; used while no node of this home runs. Without valid settings the defaults count."""
     import tempfile
     from functools import partial
 
     import trio
 
+    from node.daemon.diagnosis import judge_sandbox
     from node.tasks.launcher.probe import probe_sandbox
 
+    setting, runs, shown = (settings.tasks_sandbox, settings.runs, settings.tasks_sandbox_read) if settings else ("auto", "ask", ())
     with tempfile.TemporaryDirectory() as folder:
-        found = trio.run(partial(probe_sandbox, environ, Path(folder), os.uname().machine))
-    if found.works:
-        return Check("sandbox", "ok", found.reason or f"{found.program} works", found.mend)
-    return Check("sandbox", "warn", found.reason, found.mend, "sandbox")
+        found = trio.run(partial(probe_sandbox, environ, Path(folder), os.uname().machine, shown))
+    return judge_sandbox(found, setting, runs, f"{found.program} works")

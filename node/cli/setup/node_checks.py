@@ -83,14 +83,14 @@ def _why_taken(endpoint: Endpoint) -> str:
     return ""
 
 
-def check_node(home: Home, environ: Mapping[str, str]) -> list[Check]:
+def check_node(home: Home, environ: Mapping[str, str], settings: Settings | None) -> list[Check]:
     """Get the checks of the running node; if none runs, say why, and check whether one could start."""
     pid = lock_holder(home)
     if pid is None:
         from node.home.preflight import faults_of
 
         faults = [Check("start", "fail", fault.message, fault.hint) for fault in faults_of(home)]
-        return [_stopped(home), *faults, check_sandbox(environ)]
+        return [_stopped(home), *faults, check_sandbox(environ, settings)]
     try:
         status: Any = call(home, "status", timeout_s=STATUS_S)
         found: Any = call(home, "doctor", timeout_s=CHECKS_S)

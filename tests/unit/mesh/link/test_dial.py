@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import gc
 import socket
 import struct
@@ -14,7 +15,7 @@ import pytest
 import trio
 
 from mesh.base.errors import Refused, Unreachable, Usage
-from mesh.link.dial import is_usable, open_join, parse_address, run_dial
+from mesh.link.dial import is_usable, may_be_denied, open_join, parse_address, run_dial
 from mesh.link.handshake import HandshakeRefused
 from tests.fakes.links import HOST, Machines, open_port
 
@@ -286,3 +287,28 @@ async def test_addresses_without_a_proved_key_are_reported_to_the_policy():
             assert link.remote == port.address
             link.close_nowait("done")
         assert wary.failures == [closed]
+
+
+@pytest.mark.parametrize(
+    ("platform", "address", "number", "denied"),
+    [
+        ("darwin", "192.168.1.5:9847", errno.EHOSTUNREACH, True),
+        ("darwin", "[fe80::1%en0]:9847", errno.EHOSTUNREACH, True),
+        ("darwin", "mini.local:9847", errno.EHOSTUNREACH, True),
+        ("darwin", "100.64.0.5:9847", errno.EHOSTUNREACH, False),
+        ("darwin", "mini.example.org:9847", errno.EHOSTUNREACH, False),
+        ("darwin", "192.168.1.5:9847", errno.ECONNREFUSED, False),
+        ("linux", "192.168.1.5:9847", errno.EHOSTUNREACH, False),
+    ],
+)
+async def test_no_route_to_the_local_network_may_be_a_refusal_by_macos(monkeypatch: pytest.MonkeyPatch, platform: str, address: str, number: int, denied: bool) -> None:
+    async def fail(host: str, port: int) -> None:
+        await trio.lowlevel.checkpoint()
+        raise OSError("all attempts failed") from ExceptionGroup("", [OSError(number, "")])
+
+    monkeypatch.setattr(trio, "open_tcp_stream", fail)
+    monkeypatch.setattr("mesh.link.dial._DARWIN", platform == "darwin")
+    with pytest.raises(Unreachable) as caught:
+        async with open_join(address):
+            pass
+    assert may_be_denied(caught.value) is denied

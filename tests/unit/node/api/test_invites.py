@@ -15,6 +15,7 @@ from mesh.base.errors import Unreachable
 from mesh.discovery.discovery import Sighting
 from mesh.join.pake import CodeIssuer
 from mesh.join.short_code import read_code_untrusted, slot_payload, write_code
+from mesh.link.dial import MAY_BE_DENIED
 from mesh.records.invite import BadInvite, InviteBody, write_link
 from node.api.invites import JOIN_TIMEOUT_S, TRIES_MAX, InviteHandlers
 from tests.fakes.meshes import NOW
@@ -141,3 +142,14 @@ async def test_join_tries_for_a_while_to_reach_a_machine_that_is_down(autojump_c
 async def test_the_issuer_is_found_behind_one_that_guesses():
     lan = Lan(None, honest_at=1)
     assert await opened(lan) == {"link": LINK, "address": "10.0.0.2:9847"}
+
+
+async def test_join_explains_a_connection_that_macos_may_have_denied(autojump_clock: trio.testing.MockClock) -> None:
+    class Denied(Issuer):
+        async def dial(self, address: str, converse: Any) -> None:
+            await trio.lowlevel.checkpoint()
+            raise Unreachable(f"{address}: {MAY_BE_DENIED}")
+
+    with pytest.raises(Unreachable, match="macOS denies") as failed:
+        await Denied(0).join()
+    assert "Local Network" in failed.value.hint

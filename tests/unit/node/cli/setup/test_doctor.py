@@ -7,6 +7,7 @@ import os
 import pty
 import socket
 import subprocess
+import sys
 import threading
 
 import pytest
@@ -118,7 +119,7 @@ def test_a_clock_that_went_back_is_seen(home):
     assert machine_checks.check_clock(home).state == "warn"
 
 
-@pytest.mark.parametrize(("script", "state"), [("echo git version 2.47.1", "ok"), ("echo git version 2.11.0", "fail"), ("exit 1", "fail"), (None, "fail")])
+@pytest.mark.parametrize(("script", "state"), [("echo git version 2.47.1", "ok"), ("echo git version 2.38.0", "ok"), ("echo git version 2.34.1", "warn"), ("echo git version 2.11.0", "fail"), ("exit 1", "fail"), (None, "fail")])
 def test_git_is_found_and_old_enough(tmp_path, monkeypatch, script, state):
     if script is not None:
         (tmp_path / "git").write_text(f"#!/bin/sh\n{script}\n")
@@ -142,3 +143,12 @@ def test_checks_that_pass_are_one_row_unless_all_are_asked_for(tmp_path):
         return [line.split()[0] for line in call_here(tmp_path / "h", "doctor", *options, environ={"HOME": str(tmp_path), "PATH": "/usr/bin:/bin"}).out.splitlines()]
 
     assert ("python" in shown(), "python" in shown("-v")) == (False, True)
+
+
+def test_python_is_ok_only_if_it_can_make_the_calls_that_tasks_need(monkeypatch):
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
+    assert machine_checks.check_python().state == "ok", "conda-forge's build, which makes them by ctypes"
+    monkeypatch.setitem(sys.modules, "ctypes", None)
+    check = machine_checks.check_python()
+    assert (check.state, "memfd_create" in check.found, "another Python" in check.mend) == ("warn", True, True)
