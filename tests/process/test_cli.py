@@ -93,7 +93,8 @@ def test_a_node_from_its_first_start_to_its_end(machine):
     checks = {check["check"]: check for check in machine.json("doctor")}
     assert {check["state"] for check in checks.values()} <= {"ok", "warn"}
     assert status["sandbox"] == ("none" if status["sandbox_reason"] else "bwrap, network on")
-    assert (checks["sandbox"]["state"], checks["sandbox"]["found"]) == (("warn", status["sandbox_reason"]) if status["sandbox_reason"] else ("ok", "bwrap, network on"))
+    reason = next((text.partition("; to fix")[0] for text in status["warnings"] if text.startswith("tasks are not isolated")), status["sandbox_reason"])
+    assert (checks["sandbox"]["state"], checks["sandbox"]["found"]) == (("warn", reason) if status["sandbox_reason"] else ("ok", "bwrap, network on"))
     assert f"sandbox {status['sandbox']}" in machine("status").out
     assert machine("connect", "nobody", "10.0.0.1", code=2).out == ""
     machine("down")
