@@ -30,12 +30,12 @@ from node.tasks.launcher.bwrap import (
     Sandbox,
     SandboxSpec,
     build_launch,
-    is_below,
     read_binds,
     roots_of,
     task_binds,
 )
 from node.tasks.launcher.executor_handle import OWN_FOLDERS
+from node.tasks.launcher.mounts import is_below
 from node.tasks.launcher.seccomp import seccomp_program
 
 PROBE_S_MAX = 20.0

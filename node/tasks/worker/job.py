@@ -288,7 +288,7 @@ def build_sandbox_launch(context: TaskContext, task: Task, sandbox_spec: Sandbox
     if not found.is_used(settings.sandbox):
         requester = context.directory.member(task.key.requester)
         if settings.sandbox == "require" or task.caps.sandbox or requester is None or not requester.mine:
-            detail = found.reason or "the setting tasks.sandbox is off"
+            detail = found.reason if settings.sandbox != "off" else "the setting tasks.sandbox is off"
             raise Refused(f"the task may run only in a sandbox, and this machine has none: {detail}", reason="sandbox")
         return None
     mirror, build = context.mirror_of(task), build_launch
