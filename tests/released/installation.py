@@ -12,10 +12,31 @@ import sysconfig
 import venv
 from pathlib import Path
 
+import pytest
+
 from tests.process.nodes import ROOT, Node
 
-RELEASED = sorted(Path(__file__).parent.glob("*/*.whl"))
-"""The released versions, each in a folder that is named by its commit."""
+
+def version_of(wheel: Path) -> str:
+    """Read the version from a wheel's name."""
+    return wheel.name.split("-")[1]
+
+
+RELEASED = sorted(Path(__file__).parent.glob("*/*.whl"), key=lambda wheel: [int(number) for number in version_of(wheel).split(".")])
+"""The released versions, oldest first, each in a folder that is named by its commit."""
+V0_1_0, V0_2_0 = RELEASED[:2]
+"""For tests of what one version has or lacks."""
+
+
+def _skip_where_it_cannot_run(wheel: Path) -> None:
+    """Another interpreter would not help: the compiled dependencies are those of this one."""
+    if wheel not in (V0_1_0, V0_2_0):
+        return
+    if sys.version_info >= (3, 14):
+        pytest.skip(f"hivemesh {version_of(wheel)} needs Python 3.13 or older: its parser refuses argparse's option color")
+    # The setsid of posix_spawn is older in the C library than memfd_create, so no build lacks only that.
+    if sys.platform == "linux" and not hasattr(os, "memfd_create"):
+        pytest.skip(f"hivemesh {version_of(wheel)} needs a Python with os.memfd_create and the setsid of posix_spawn, which conda-forge's builds lack")
 
 
 def build(folder: Path) -> Path:
@@ -25,7 +46,7 @@ def build(folder: Path) -> Path:
 
 
 class Installation:
-    """A virtual environment with one version of the program.
+    """A virtual environment with one version of the program. Skips the test if that version does not run on this Python.
 
     Args:
         folder: Where it is made.
@@ -34,6 +55,7 @@ class Installation:
     """
 
     def __init__(self, folder: Path, wheel: Path, *, compiles: bool = True) -> None:
+        _skip_where_it_cannot_run(wheel)
         self._options = [] if compiles else ["--no-compile"]
         self._python = folder / "bin" / "python"
         self.program = folder / "bin" / "hivemesh"

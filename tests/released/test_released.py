@@ -24,7 +24,7 @@ from node.home.paths import find_home
 from node.sessions.sample import write_sample
 from tests.process.nodes import PROGRAM, ROOT, Network, Node, git, open_network, repository, until
 from tests.process.test_nodes_fleet import ask_over_http
-from tests.released.installation import RELEASED, Installation, build
+from tests.released.installation import RELEASED, V0_1_0, Installation, build
 
 AGENT = """#!/bin/sh
 # Stands in for Claude Code: it keeps its conversation where that does, and says all of it.
@@ -49,7 +49,7 @@ class Fleet:
     """Machines of one person; all but ``tower`` begin with the released program.
 
     Attributes:
-        version: The commit of the released program.
+        wheel: The released program.
         laptop: Goes on with the checkout's program before the first test.
         mini: Keeps the released one.
         tower: Was let in by the released laptop.
@@ -59,7 +59,7 @@ class Fleet:
         formats: The number of each database's format then.
     """
 
-    version: str
+    wheel: Path
     network: Network
     released: Installation
     laptop: Node
@@ -162,7 +162,7 @@ def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         laptop.program = PROGRAM
         laptop.environ["PYTHONPATH"] = str(ROOT)
         laptop.up("--runs", "mine")
-        yield Fleet(request.param.parent.name, network, released, laptop, mini, tower, shop, tasks, said, token, formats)
+        yield Fleet(request.param, network, released, laptop, mini, tower, shop, tasks, said, token, formats)
 
 
 def test_a_released_home_opens_whole(fleet: Fleet) -> None:
@@ -263,19 +263,29 @@ def test_released_and_new_machines_are_one_fleet(fleet: Fleet) -> None:
         assert (folder / "a.txt").read_text() == "changed\n"
         asking.ask("apply", task, "--undo")
         assert (folder / "a.txt").read_text() == "not committed\n"
+    for other in (laptop, mini):
+        until("its sessions are seen", lambda: sessions(laptop, other) == sessions(mini, other) != {})
+    for node in (laptop, mini, fleet.tower, attic):
+        until("the lessons of all are known", lambda: decisions(node) == 4 * own)
+
+
+def test_what_came_with_0_2_0_is_refused_for_0_1_0_and_works_from_then_on(fleet: Fleet) -> None:
+    laptop, mini = fleet.laptop, fleet.mini
+    until("they are linked", lambda: laptop.sees(mini))
+    if fleet.wheel != V0_1_0:
+        assert laptop.run("run", "-i", "mini", "--no-tree", "--", "cat", stdin="x").out == "x"
+        laptop.ask("mesh", "promote", "mini", "--yes")
+        until("mini is an admin", lambda: "admin" in laptop.peer(mini)["roles"] and (mini.home / "identity" / "owner.key").exists())
+        return
     refused = laptop.run("--json", "run", "-i", "mini", "--", "cat", code=125, stdin="x").out
     assert '"reason":"kind"' in refused
     assert "update hivemesh there" in refused
     assert laptop.fault("mesh", "promote", "mini", "--yes", code=5)["hint"] == "update hivemesh there"
     assert "admin" not in laptop.peer(mini)["roles"]
     assert not (mini.home / "identity" / "owner.key").exists()
-    for other in (laptop, mini):
-        until("its sessions are seen", lambda: sessions(laptop, other) == sessions(mini, other) != {})
     with pytest.raises(MeshError, match="mini runs a version without messages"):
         call(find_home(str(laptop.home), {}), "session.say", {"node": "mini", "agent": "claude", "session": "s", "text": "go on"})
     assert laptop.ask("say", "list") == []
-    for node in (laptop, mini, fleet.tower, attic):
-        until("the lessons of all are known", lambda: decisions(node) == 4 * own)
 
 
 def marked(node: Node, mark: str) -> Path:
@@ -302,7 +312,7 @@ def test_tasks_outlive_an_update_of_the_program_under_them(fleet: Fleet, tmp_pat
     laptop.run("wait", running)
     assert laptop.run("logs", running).out == "before\nafter\n"
     assert "+more\n" in laptop.run("diff", running).out
-    if fleet.version == "b149e15" and mini.ask("status")["sandbox"] != "none":
+    if fleet.wheel == V0_1_0 and mini.ask("status")["sandbox"] != "none":
         assert laptop.run("wait", preparing, code=125).err.endswith(f" retry {preparing}\n")
         until("its tree is removed", lambda: not in_setup.exists())
         preparing = laptop.ask("retry", preparing)["task"]

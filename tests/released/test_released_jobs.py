@@ -1,4 +1,4 @@
-"""A released machine in a fleet with jobs: it takes none, lists their items, and can answer them."""
+"""A machine of version 0.1.0 in a fleet with jobs: it takes none, lists their items, and can answer them."""
 
 from __future__ import annotations
 
@@ -8,15 +8,14 @@ import pytest
 
 from tests.process.nodes import open_network, repository, until
 from tests.process.terminals import ask
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("wheel", RELEASED, ids=lambda wheel: wheel.parent.name)
-def test_a_released_machine_is_not_harmed_by_jobs(tmp_path: Path, wheel: Path) -> None:
+def test_a_machine_of_0_1_0_is_not_harmed_by_jobs(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop = network.node("laptop").up("--runs", "mine")
-        old = Installation(tmp_path / "installed", wheel).given_to(network.node("old")).up("--runs", "mine")
+        old = Installation(tmp_path / "installed", V0_1_0).given_to(network.node("old")).up("--runs", "mine")
         network.pair(laptop, old)
         shop, plan = repository(laptop), tmp_path / "tasks.toml"
         plan.write_text(f'[[task]]\nname = "one"\nrun = "test -e {tmp_path}/mended"\nmax_retries = 0\n')

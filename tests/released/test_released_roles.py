@@ -1,4 +1,4 @@
-"""A released machine in a fleet that uses roles."""
+"""A machine of version 0.1.0 in a fleet that uses roles."""
 
 from __future__ import annotations
 
@@ -9,14 +9,13 @@ import pytest
 
 from tests.process.coordination import Fleet, operate
 from tests.process.nodes import open_network, repository, until
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("released", RELEASED, ids=lambda wheel: wheel.parent.name)
-def test_a_released_machine_lists_a_session_with_a_role_and_is_named_as_too_old_for_one(tmp_path: Path, released: Path) -> None:
+def test_a_machine_of_0_1_0_lists_a_session_with_a_role_and_is_named_as_too_old_for_one(tmp_path: Path) -> None:
     with open_network(tmp_path) as network, ExitStack() as stack:
-        laptop, mini = network.node("laptop"), Installation(tmp_path / "installed", released).given_to(network.node("mini"))
+        laptop, mini = network.node("laptop"), Installation(tmp_path / "installed", V0_1_0).given_to(network.node("mini"))
         for node in (laptop, mini):
             (node.user / ".claude/projects").mkdir(parents=True)
             node.up()
