@@ -27,7 +27,7 @@ from tests.fakes.ports import free_port
 from tests.fakes.service_managers import ServiceManagers
 from tests.process.nodes import Node, open_network, until
 from tests.process.ssh_host import SshHost
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 from tests.released.updates import (
     MIGRATING,
     WAIT_S,
@@ -71,22 +71,22 @@ def test_o_b8_a_version_that_crashes_is_taken_back_with_its_databases_and_a_soun
         laptop, mini = pair.laptop, pair.mini
         task, build, formats = begin_task(pair, tmp_path), pair.build(), versions(mini)
 
-        back = pair.offer(variant("0.3.0", MIGRATING, CRASHING))
+        back = pair.offer(variant("7.0.0", MIGRATING, CRASHING))
         assert back["state"] == "taken_back"
         assert back["reason"].endswith("RuntimeError: on purpose; mesh.db, tasks.db went back too")
         assert (pair.build(), versions(mini), pair.leftovers()) == (build, formats, [])
         for node in (laptop, mini):
             assert any("was taken back" in warning for warning in status(node)["warnings"])
 
-        good = variant("0.3.0", MIGRATING)
+        good = variant("7.0.0", MIGRATING)
         assert pair.offer(good)["state"] == "updated"
         now = status(mini)
-        assert (now["node"]["version"], now["node"]["build"], now["update"]["state"], now["runs"]) == ("0.3.0", good.build, "updated", "mine")
+        assert (now["node"]["version"], now["node"]["build"], now["update"]["state"], now["runs"]) == ("7.0.0", good.build, "updated", "mine")
         assert mini.process is not None
         assert pid_of(mini) == mini.process.pid
-        until("the laptop knows the version", lambda: laptop.peer(mini)["version"] == f"hivemesh 0.3.0+{good.build[:8]}")
+        until("the laptop knows the version", lambda: laptop.peer(mini)["version"] == f"hivemesh 7.0.0+{good.build[:8]}")
         until("no warning is left", lambda: status(laptop)["warnings"] == status(mini)["warnings"] == [])
-        assert [path.name for path in pair.root.parent.glob("hivemesh*") if path != pair.root] == ["hivemesh-0.3.0.dist-info"]
+        assert [path.name for path in pair.root.parent.glob("hivemesh*") if path != pair.root] == ["hivemesh-7.0.0.dist-info"]
         end_task(pair, tmp_path, task)
 
 
@@ -115,7 +115,7 @@ def test_next_13_only_a_person_on_the_machine_accepts_an_offer(tmp_path: Path) -
         until("the laptop has heard of it", lambda: '"declined"' in laptop.run("--json", "events", "--since", "1h").out)
         assert (pair.build(), list(mini.home.glob("update/offer*"))) == (before, [])
 
-        replaced = pair.offer(variant("0.3.0"))["item"]
+        replaced = pair.offer(variant("7.0.0"))["item"]
         item = laptop.ask("update", "mini")["machines"][0]["item"]
         assert mini.run("allow", replaced, code=None).code != 0
         mini.end()
@@ -234,7 +234,7 @@ def test_a_kill_at_any_point_leaves_one_whole_version(killed: Pair, point: str) 
     build, formats = killed.build(), versions(mini)
     scripts = [f"CREATE TABLE later{one} (x)" for one in range(number + 1)]
     migrating = dict.fromkeys(MIGRATING, lambda text: f"{text}\nSCHEMA = (*SCHEMA, *{scripts})\n")
-    wheel = variant(f"0.3.{number}", *mortal(), migrating, CRASHING if point.startswith("restor") else {})
+    wheel = variant(f"7.0.{number}", *mortal(), migrating, CRASHING if point.startswith("restor") else {})
     (mini.user / point).touch()
     until("they are linked", lambda: killed.laptop.sees(mini))
     with ThreadPoolExecutor() as threads:
@@ -257,7 +257,7 @@ def test_commands_wait_for_a_trial_and_hooks_do_not(tmp_path: Path, number: int)
         mini, build = pair.mini, pair.build()
         (mini.user / ".claude").mkdir()
         mini.run("init", "--yes")
-        offered = threads.submit(pair.offer, variant("0.3.0", MIGRATING, HANGING))
+        offered = threads.submit(pair.offer, variant("7.0.0", MIGRATING, HANGING))
         until("the new version has migrated", lambda: list(mini.home.glob("tasks.db.version-*")), WAIT_S)
         hanging = pid_of(mini)
         assert hook_verdict(mini) == "ask"
@@ -299,8 +299,8 @@ def test_o_v4_a_daemon_or_service_keeps_its_process_terminals_and_hooks(tmp_path
             mini.run("type", terminal, "kept=42", "--enter")
             token = (mini.home / "run/api.token").read_text()
             managers.calls()
-            assert pair.offer(variant("0.3.0", CRASHING))["state"] == "taken_back"
-            assert pair.offer(variant("0.3.0"))["state"] == "updated"
+            assert pair.offer(variant("7.0.0", CRASHING))["state"] == "taken_back"
+            assert pair.offer(variant("7.0.0"))["state"] == "updated"
             assert (pid_of(mini), managers.calls(), hook_verdict(mini)) == (pid, [], "ask")
             assert (mini.home / "run/api.token").read_text() == token
             assert how == "daemon" or mini.ask("service", "status")["pid"] == pid
@@ -319,7 +319,7 @@ def test_a_second_home_of_the_installation_follows(tmp_path: Path) -> None:
         twin = pair.network.node("twin")
         twin.program, twin.environ = pair.mini.program, pair.mini.environ | {"HOME": str(twin.user)}
         pair.network.pair(pair.laptop, twin.up("--runs", "mine"))
-        wheel = variant("0.3.0", MIGRATING)
+        wheel = variant("7.0.0", MIGRATING)
         assert [pair.offer(wheel, to=name)["state"] for name in ("mini", "twin")] == ["updated", "same"]
         assert twin.process is not None
         assert (status(twin)["node"]["build"], status(twin)["runs"], pid_of(twin)) == (wheel.build, "mine", twin.process.pid)
@@ -362,15 +362,15 @@ def test_each_installer_brings_new_dependencies_from_its_own_index_and_can_unins
     with open_pair(tmp_path, install=install) as pair:
         site, boot = pair.root.parent, status(pair.mini)["node"]["boot"]
         others = {path.name for path in site.iterdir() if not path.name.startswith("hivemesh")}
-        failed = pair.offer(variant("0.3.0", requires="not-there"))
+        failed = pair.offer(variant("7.0.0", requires="not-there"))
         assert (failed["state"], "not-there" in failed["reason"]) == ("failed", True), failed
         assert (status(pair.mini)["node"]["boot"], pair.leftovers()) == (boot, [])
-        assert pair.offer(variant("0.3.0", needing, requires="only-new>=1"))["state"] == "updated"
+        assert pair.offer(variant("7.0.0", needing, requires="only-new>=1"))["state"] == "updated"
         shutil.rmtree(index)
-        assert pair.offer(variant("0.4.0", needing, requires="only-new>=1"))["state"] == "updated"
-        assert pair.mini.run("--version").out == "hivemesh 0.4.0\n"
-        assert {path.name for path in site.iterdir()} == {*others, "hivemesh", "hivemesh-0.4.0.dist-info"}
-        assert "file://" in (site / "hivemesh-0.4.0.dist-info/direct_url.json").read_text()
+        assert pair.offer(variant("7.1.0", needing, requires="only-new>=1"))["state"] == "updated"
+        assert pair.mini.run("--version").out == "hivemesh 7.1.0\n"
+        assert {path.name for path in site.iterdir()} == {*others, "hivemesh", "hivemesh-7.1.0.dist-info"}
+        assert "file://" in (site / "hivemesh-7.1.0.dist-info/direct_url.json").read_text()
     subprocess.run([*start, "uninstall", *(["--yes"] * (tool == "pip")), "hivemesh"], env=environ, check=True, capture_output=True)
     assert not list(site.glob("hivemesh*"))
     assert not os.path.lexists(pair.mini.program[0])
@@ -380,7 +380,7 @@ def test_each_installer_brings_new_dependencies_from_its_own_index_and_can_unins
 def test_the_first_release_is_told_apart_and_updated_over_ssh(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop = network.node("laptop").up()
-        installed = Installation(tmp_path / "installed", RELEASED[0])
+        installed = Installation(tmp_path / "installed", V0_1_0)
         network.pair(laptop, installed.given_to(network.node("old")).up())
         assert " update --ssh USER@old\n" in laptop.run("update", "--all", code=5).out
         host = SshHost(laptop, tmp_path / "mini")
