@@ -21,13 +21,14 @@ import pytest
 
 from mesh.base.db import read_schema_version
 from node import VERSION
+from node.system.build import compare
 from node.system.processes import parents, stat_fields
 from node.system.wheel import build_wheel
 from tests.fakes.ports import free_port
 from tests.fakes.service_managers import ServiceManagers
 from tests.process.nodes import Node, open_network, until
 from tests.process.ssh_host import SshHost
-from tests.released.installation import V0_1_0, Installation
+from tests.released.installation import RELEASED, V0_1_0, Installation, version_of
 from tests.released.updates import (
     MIGRATING,
     WAIT_S,
@@ -374,6 +375,26 @@ def test_each_installer_brings_new_dependencies_from_its_own_index_and_can_unins
     subprocess.run([*start, "uninstall", *(["--yes"] * (tool == "pip")), "hivemesh"], env=environ, check=True, capture_output=True)
     assert not list(site.glob("hivemesh*"))
     assert not os.path.lexists(pair.mini.program[0])
+
+
+@pytest.mark.parametrize("wheel", RELEASED, ids=version_of)
+def test_the_version_is_later_than_every_released_one(wheel: Path) -> None:
+    """With a released number, ``doctor`` takes the checkout for that release, and the release replaces it without ``--older``."""
+    assert compare(VERSION, version_of(wheel)) == "newer"
+
+
+@pytest.mark.parametrize("wheel", [wheel for wheel in RELEASED if wheel != V0_1_0], ids=lambda wheel: wheel.parent.name)
+def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path) -> None:
+    """The released code checks, tries and installs the checkout's wheel."""
+    with open_network(tmp_path) as network:
+        mini = Installation(tmp_path / "installed", wheel, compiles=False).given_to(network.node("mini"))
+        mini.settings = f'updates = "mine"\n{mini.settings}'
+        laptop = network.node("laptop").up()
+        network.pair(laptop, mini.up())
+        (updated,) = json.loads(laptop.run("--json", "update", "mini", timeout_s=WAIT_S).out)["machines"]
+        assert (updated["from"].partition("+")[0], updated["state"]) == (version_of(wheel), "updated")
+        now = until("mini answers", lambda: status(mini))
+        assert (now["node"]["version"], now["node"]["build"], now["update"]["state"]) == (VERSION, build_wheel().build, "updated")
 
 
 @pytest.mark.soak
