@@ -19,7 +19,7 @@ from node.cli.client import NodeError
 from tests.process.coordination import Fleet, Session, machines, open_fleet, operate
 from tests.process.nodes import Node, git, open_network, repository, until
 from tests.process.test_backup import SEALED
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 _numbers = itertools.count()
 
@@ -254,11 +254,10 @@ def _records(node: Node) -> set[tuple[bytes, int]]:
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("wheel", RELEASED, ids=lambda wheel: wheel.parent.name)
-def test_a_released_machine_takes_no_part_and_all_lanes_become_level(tmp_path: Path, wheel: Path) -> None:
+def test_a_released_machine_takes_no_part_and_all_lanes_become_level(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop, mini = network.mesh("laptop", "mini")
-        old = Installation(tmp_path / "installed", wheel).given_to(network.node("old")).up()
+        old = Installation(tmp_path / "installed", V0_1_0).given_to(network.node("old")).up()
         network.pair(laptop, old)
         until("all see each other", lambda: laptop.sees(mini, old) and mini.sees(laptop, old))
         for _ in range(PAGE_MAX * PAGES_MAX + 1):

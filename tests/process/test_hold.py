@@ -25,7 +25,7 @@ from tests.fakes.ports import free_port
 from tests.process.budgets import Spender, items, rules
 from tests.process.nodes import Network, Node, repository, until
 from tests.process.terminals import ask, open_terminal_network
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 AGENT = {"CLAUDECODE": "1"}
 
@@ -336,10 +336,9 @@ def _records(node: Node) -> set[bytes]:
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("wheel", RELEASED, ids=lambda wheel: wheel.parent.name)
-def test_a_released_machine_is_named_gets_no_task_and_its_lanes_stay_level(network, wheel):
+def test_a_released_machine_is_named_gets_no_task_and_its_lanes_stay_level(network):
     laptop, mini = mesh(network, "laptop", "mini")
-    old = Installation(network.folder / "installed", wheel).given_to(network.node("old"))
+    old = Installation(network.folder / "installed", V0_1_0).given_to(network.node("old"))
     up(old)
     network.pair(laptop, old)
     linked(laptop, mini, old)

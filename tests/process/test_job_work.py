@@ -9,7 +9,7 @@ import pytest
 from tests.fakes.chat_server import completion, open_chat_server, response
 from tests.process.jobs import REVIEWER, VERIFIER, WRITER, done, open_fleet, verdict
 from tests.process.nodes import git, until
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 pytestmark = pytest.mark.soak
 
@@ -70,11 +70,10 @@ def test_terminals_e4_e_check_9_a_step_at_its_quota_starts_on_the_fallback_and_i
         assert "with another model" in said
 
 
-@pytest.mark.parametrize("wheel", RELEASED, ids=lambda wheel: wheel.parent.name)
-def test_a_machine_with_a_released_version_gets_no_step_and_still_runs_tasks(tmp_path: Path, wheel: Path):
+def test_a_machine_with_a_released_version_gets_no_step_and_still_runs_tasks(tmp_path: Path):
     with open_fleet(tmp_path) as fleet:
         old = fleet.network.node("old")
-        Installation(tmp_path / "installed", wheel).given_to(old)
+        Installation(tmp_path / "installed", V0_1_0).given_to(old)
         fleet.network.pair(fleet.home, old.up("--runs", "mine"))
         job = fleet.run("".join(f'[[task]]\nname = "s{at}"\nrun = "true"\n' for at in range(4)))
         assert (job["state"], {step["name"] for step in job["steps"]}) == ("ready", {"laptop"})

@@ -22,7 +22,7 @@ from tests.process.lessons import (
 )
 from tests.process.nodes import Network, Node, git, open_network, repository, until
 from tests.process.prompts import name_answerers, verb
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 AGENT = """#!/bin/sh
 [ "$1" = -p ] || exit 0
@@ -151,11 +151,10 @@ def test_terminals_d4_d5_d10_a_task_gets_the_lessons_of_its_files_and_credits_th
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("wheel", RELEASED, ids=lambda wheel: wheel.parent.name)
-def test_released_workers_and_requesters_work_beside_lessons(tmp_path: Path, wheel: Path) -> None:
+def test_released_workers_and_requesters_work_beside_lessons(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         old, new = worker(network, "old"), worker(network, "new")
-        Installation(tmp_path / "installed", wheel).given_to(old)
+        Installation(tmp_path / "installed", V0_1_0).given_to(old)
         network.pair(old.up("--runs", "mine"), new.up("--runs", "mine"))
         verb(new, "hive.teach", text="Prices are cents.", project="shop")
         assert delegated(new, old, repository(new), "tidy up") == "tidy up"

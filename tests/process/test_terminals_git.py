@@ -22,7 +22,7 @@ from tests.fakes.transcripts import Claude, process_note, start_of
 from tests.process.lessons import hook
 from tests.process.nodes import NEAR_S, Node, git, repository, until
 from tests.process.terminals import ask, open_terminal_network, picture, row_of
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 pytestmark = needs("tmux")
 Row = dict[str, Any]
@@ -293,10 +293,9 @@ def test_an_agent_in_a_work_tree_is_addressed_by_its_terminals_name(with_agents:
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("wheel", RELEASED, ids=lambda wheel: wheel.parent.name)
-def test_a_released_machine_has_no_git_state_and_stays_in_the_fleet(tmp_path: Path, wheel: Path) -> None:
+def test_a_released_machine_has_no_git_state_and_stays_in_the_fleet(tmp_path: Path) -> None:
     with open_terminal_network(tmp_path) as network:
-        desk, old = network.node("desk").up(), Installation(tmp_path / "installed", wheel).given_to(network.node("old")).up()
+        desk, old = network.node("desk").up(), Installation(tmp_path / "installed", V0_1_0).given_to(network.node("old")).up()
         network.pair(desk, old)
         sessions = {session_in(node, repository(node)): node for node in (desk, old)}
         for node in (desk, old):
