@@ -15,7 +15,7 @@ import pytest
 from tests.fakes.agents import DIALOG, Agents, Terminal, needs, open_agents
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 pytestmark = needs("claude", "codex", "tmux")
 
@@ -148,7 +148,7 @@ def test_next_33_a_session_without_hooks_is_listed_with_its_prompt_and_as_a_prob
 @pytest.mark.soak
 def test_a_prompt_on_a_released_machine_is_listed(desk: Desk, tmp_path: Path) -> None:
     network = desk.laptop.network
-    old = Installation(tmp_path / "released", RELEASED[0]).given_to(network.node("old"))
+    old = Installation(tmp_path / "released", V0_1_0).given_to(network.node("old"))
     with open_agents(old) as agents:
         network.pair(desk.laptop, old.up())
         shop = repository(old, "behind")

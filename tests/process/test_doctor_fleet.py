@@ -22,7 +22,7 @@ from tests.process.troubles import (
     soon_named,
     start,
 )
-from tests.released.installation import RELEASED, Installation, build
+from tests.released.installation import V0_1_0, Installation, build
 
 DAY_S = 86_400
 
@@ -77,7 +77,7 @@ def test_o_c3_the_majority_says_whose_clock_is_wrong(network: Network):
 @pytest.mark.parametrize(("error_s", "said"), [(240, "4 min ahead of"), (-240, "4 min behind"), (3600, "ahead of"), (-3600, "behind")])
 def test_the_clock_of_a_released_machine_is_read_from_its_presence(network: Network, error_s: int, said: str):
     laptop, mini = patient(network, "laptop"), patient(network, "mini")
-    released = Installation(network.folder / "released", RELEASED[0])
+    released = Installation(network.folder / "released", V0_1_0)
     set_clock(released.given_to(mini), error_s, released.program)
     start(laptop, mini)
     network.pair(laptop, mini)
@@ -144,7 +144,7 @@ def test_o_c3_a_copied_home(network: Network):
 @pytest.mark.soak
 def test_o_c3_a_node_of_another_version_here_and_there(network: Network):
     laptop, mini = patient(network, "laptop"), patient(network, "mini")
-    installation = Installation(network.folder / "released", RELEASED[0])
+    installation = Installation(network.folder / "released", V0_1_0)
     start(laptop, installation.given_to(mini))
     network.pair(laptop, mini)
     assert soon_named(laptop, "version", "mini runs hivemesh 0.1.0")["mend"] == "hivemesh update --ssh USER@HOST"

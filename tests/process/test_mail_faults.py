@@ -13,7 +13,7 @@ from mesh.base.errors import MeshError
 from node.sessions.sample import write_sample
 from tests.process.coordination import open_fleet, operate
 from tests.process.nodes import Node, repository, until
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 pytestmark = pytest.mark.soak
 
@@ -95,7 +95,7 @@ def test_mail_survives_new_keys_of_both_machines(tmp_path):
 
 def test_a_session_on_a_released_machine_is_refused_with_the_way_to_update(tmp_path):
     with open_fleet(tmp_path, "laptop") as fleet:
-        (laptop,), mini = fleet.nodes, Installation(tmp_path / "installed", RELEASED[0]).given_to(fleet.network.node("mini"))
+        (laptop,), mini = fleet.nodes, Installation(tmp_path / "installed", V0_1_0).given_to(fleet.network.node("mini"))
         write_sample(mini.user / ".claude", mini.user / ".codex", int(time.time() * 1000))
         fleet.network.pair(laptop, mini.up("--runs", "mine"))
         session = until("its sessions are seen", lambda: laptop.ask("fleet", "--all"))[0]["session"]

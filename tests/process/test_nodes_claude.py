@@ -12,7 +12,7 @@ from node.cli.client import call
 from node.home.paths import find_home
 from tests.fakes.agents import needs, open_agents
 from tests.process.nodes import Node, open_network, repository, until
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 
 def save(node: Node, name: str, text: str) -> Path:
@@ -58,7 +58,7 @@ def test_an_offer_survives_a_kill_and_only_a_person_there_accepts_those_bytes(tm
     with open_network(tmp_path) as network:
         laptop, mini = network.mesh("laptop", "mini")
         network.pair(laptop, network.node("ben").up(), "--for", "ben")
-        network.pair(laptop, Installation(tmp_path / "installed", RELEASED[0]).given_to(network.node("old")).up())
+        network.pair(laptop, Installation(tmp_path / "installed", V0_1_0).given_to(network.node("old")).up())
         settings = save(mini, "settings.json", '{"model": "x"}')
         save(laptop, "settings.json", '{"permissions": {"allow": ["Read"]}}')
         for name in ("SKILL.md", "more.md"):

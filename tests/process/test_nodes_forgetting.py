@@ -31,7 +31,7 @@ from node.sessions.sample import write_sample
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import Session, answer, proposals, reply, verb
 from tests.process.test_nodes_review import answered, learn
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 CANARY = "the customer is called Quokkaberg"
 
@@ -119,7 +119,7 @@ def test_a_released_machine_sees_only_permissions_and_forgets_once_it_is_updated
     with open_network(tmp_path) as network:
         laptop, mini = network.node("laptop").up(), with_sessions(network.node("mini"))
         program, environ = mini.program, dict(mini.environ)
-        Installation(tmp_path / "installed", RELEASED[0]).given_to(mini).up().ask("hive", "learn")
+        Installation(tmp_path / "installed", V0_1_0).given_to(mini).up().ask("hive", "learn")
         network.pair(laptop, mini)
         before = counts(mini)
         until("the laptop has them", lambda: counts(laptop) == before)

@@ -16,7 +16,7 @@ from node.hooks.protocol import hooks_address
 from tests.fakes.transcripts import Claude
 from tests.process.nodes import NEAR_S, Node, open_network, repository, until
 from tests.process.prompts import Session, answer, decisions, name_answerers, proposals, reply, verb
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 ALLOWED = {"behavior": "allow"}
 
@@ -143,7 +143,7 @@ def test_agents_d3_modes_and_lines_outlive_a_kill_and_leave_the_rules_alone(node
 @pytest.mark.soak
 def test_a_released_machine_lists_advised_prompts_and_can_only_deny_a_proposal(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
-        laptop, old = network.node("laptop").up(), Installation(tmp_path / "released", RELEASED[0]).given_to(network.node("old")).up()
+        laptop, old = network.node("laptop").up(), Installation(tmp_path / "released", V0_1_0).given_to(network.node("old")).up()
         network.pair(laptop, old)
         name_answerers(laptop, old)
         session = Session(laptop, repository(laptop))

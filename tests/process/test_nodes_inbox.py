@@ -14,7 +14,7 @@ from node.inbox.answers import DENIED
 from tests.fakes.screens import Terminal
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import NOWHERE, Session, answer, name_answerers, relayed, reply, verb
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 ALLOWED = {"behavior": "allow"}
 TOKEN = "ghp_" + "a1B2c3" * 6
@@ -214,7 +214,7 @@ def test_items_of_an_unreachable_machine_say_so_and_die_with_its_restart(nodes: 
 @pytest.mark.soak
 def test_next_1_a_released_machine_answers_by_the_same_rules(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
-        laptop, old = network.node("laptop").up(), Installation(tmp_path / "released", RELEASED[0]).given_to(network.node("old")).up()
+        laptop, old = network.node("laptop").up(), Installation(tmp_path / "released", V0_1_0).given_to(network.node("old")).up()
         network.pair(laptop, old)
         session = Session(laptop, repository(laptop))
         hook = session.prompt(command="make")

@@ -14,7 +14,7 @@ from mesh.records.kinds import ACCEPTANCE, GRANT, LESSON
 from tests.process.nodes import Network, Node, open_network, until
 from tests.process.test_nodes_circuits import held_in_memory
 from tests.process.test_nodes_share import is_restored, op, records
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 PROJECT = "canary-project"
 FIELDS = ("lesson", "scope", "category", "class", "tool", "pattern", "stance", "positive", "negative", "last_observed")
@@ -81,7 +81,7 @@ def test_the_preview_is_what_arrives_and_a_file_brings_only_suggestions(network:
 @pytest.mark.soak
 def test_a_released_node_of_a_third_person_carries_lessons_and_their_end_while_the_author_is_off(network: Network, tmp_path: Path) -> None:
     laptop, desk = two_people(network)
-    mini, old = network.node("mini").up(), Installation(tmp_path / "installed", RELEASED[0]).given_to(network.node("old")).up()
+    mini, old = network.node("mini").up(), Installation(tmp_path / "installed", V0_1_0).given_to(network.node("old")).up()
     network.pair(laptop, mini)
     network.pair(laptop, old, "--for", "cy")
     until("all are linked", lambda: desk.sees(old, mini) and mini.sees(old))
@@ -105,7 +105,7 @@ def test_a_released_node_of_a_third_person_carries_lessons_and_their_end_while_t
 
 @pytest.mark.soak
 def test_an_own_released_node_gets_permissions_until_a_setting_excludes_them(network: Network, tmp_path: Path) -> None:
-    laptop, old = network.node("laptop").up(), Installation(tmp_path / "installed", RELEASED[0]).given_to(network.node("old")).up()
+    laptop, old = network.node("laptop").up(), Installation(tmp_path / "installed", V0_1_0).given_to(network.node("old")).up()
     lesson = teach(laptop, "first")
     teach(laptop, "language", project=None, language="python")
     network.pair(laptop, old)

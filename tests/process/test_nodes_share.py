@@ -24,7 +24,7 @@ from tests.fakes.transcripts import claude_usage
 from tests.process.nodes import Network, Node, git, open_network, repository, until
 from tests.process.test_nodes_circuits import NOWHERE, circuit, held_in_memory
 from tests.process.test_nodes_view import Agent, on_terminal
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
 
@@ -278,7 +278,7 @@ def test_a_relay_sees_nothing_a_namesake_gets_nothing_and_expulsion_ends_it(fres
 @pytest.mark.soak
 def test_a_released_version_is_named_and_carries_the_end_of_a_share(fresh: World, tmp_path: Path) -> None:
     laptop, old = fresh.laptop, fresh.laptop.network.node("old")
-    Installation(tmp_path / "installed", RELEASED[0]).given_to(old)
+    Installation(tmp_path / "installed", V0_1_0).given_to(old)
     laptop.network.pair(laptop, old.up())
     assert "an older version runs on old" in laptop.run("share", PROJECT, "--with", "ben").err
     assert laptop.fault("query", "ask", PROJECT, QUESTION, "--node", "old", code=5)["reason"] == "version"
@@ -300,7 +300,7 @@ def test_a_released_version_is_named_and_carries_the_end_of_a_share(fresh: World
 
 @pytest.mark.soak
 def test_a_released_version_lists_and_revokes_grants_and_has_their_names_until_a_person_is_invited(tmp_path: Path) -> None:
-    released = Installation(tmp_path / "installed", RELEASED[0])
+    released = Installation(tmp_path / "installed", V0_1_0)
     with open_network(tmp_path) as network:
         laptop, old, desk = network.node("laptop").up(), released.given_to(network.node("old")).up(), network.node("desk").up()
         grant = laptop.ask("access", "grant", PROJECT, "--no-index", "--label", "canary-label")["grant"]

@@ -25,7 +25,7 @@ from tests.fakes.agents import needs, open_agents
 from tests.fakes.screens import Screen, Terminal
 from tests.fakes.transcripts import Claude, process_note, stamp, start_of
 from tests.process.nodes import ROOT, Node, git, open_network, repository, until
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
 
@@ -247,7 +247,7 @@ def test_wait_after_say_returns_only_when_the_turn_for_the_message_is_over(world
 def test_a_released_machine_carries_the_look_and_its_sessions_are_shown_as_published(world: World, tmp_path: Path) -> None:
     laptop = world.laptop
     old = laptop.network.node("old")
-    Installation(tmp_path / "installed", RELEASED[0]).given_to(old)
+    Installation(tmp_path / "installed", V0_1_0).given_to(old)
     agent = Agent(old, "released", repository(old), "old times")
     on_terminal(laptop, "fleet")
     laptop.network.pair(laptop, old.up())

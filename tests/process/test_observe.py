@@ -13,7 +13,7 @@ from tests.fakes.agents import needs, open_agents
 from tests.fakes.transcripts import Claude, Codex
 from tests.process.nodes import Network, Node, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
-from tests.released.installation import RELEASED, Installation, build
+from tests.released.installation import V0_1_0, Installation, build
 
 pytestmark = pytest.mark.soak
 
@@ -127,7 +127,7 @@ def test_terminals_d1_the_ends_of_tasks_count_once_on_their_requester(nodes: Net
 
 
 def test_an_upgrade_learns_from_old_transcripts_and_counts_no_decision_again(nodes: Network, tmp_path: Path) -> None:
-    installation = Installation(tmp_path / "released", RELEASED[0])
+    installation = Installation(tmp_path / "released", V0_1_0)
     node, at_ms = installation.given_to(nodes.node("old")), int(time.time() * 1000) - 5 * 86_400_000
     for number in range(60):
         made = Claude(f"s{number}", at_ms=at_ms)

@@ -14,7 +14,7 @@ import pytest
 from query.indexing.indexer import index_repository
 from tests.fakes.indexes import commit, git, search
 from tests.process.nodes import ROOT, open_network, until
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 HALTING = """
 import pathlib, sys
@@ -119,7 +119,7 @@ def test_a_released_index_answers_and_changes_only_when_its_owner_says_so(node, 
     folder = tmp_path / "shop"
     first = commit(folder, page("vinegar"))
     program, environ = node.program, dict(node.environ)
-    Installation(tmp_path / "old", RELEASED[0]).given_to(node).ask("query", "index", str(folder))
+    Installation(tmp_path / "old", V0_1_0).given_to(node).ask("query", "index", str(folder))
     node.program, node.environ = program, environ
     node.up()
     ask = serve(node)

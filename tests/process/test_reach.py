@@ -29,7 +29,7 @@ from tests.fakes.transcripts import Claude, fake_uuid, process_note, start_of
 from tests.fakes.windows import PLAIN, UserTmux, Window, open_user_tmux, open_window
 from tests.process.nodes import Node, repository, until
 from tests.process.terminals import open_terminal_network
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 pytestmark = needs("tmux")
 HOSTILE = "x\" & do shell script \"touch canary'; touch canary; $(touch canary) `touch canary` #(touch canary)  \\"
@@ -357,7 +357,7 @@ def test_a_node_stops_cleanly_under_open_connections(stopped: str, tmp_path: Pat
 @pytest.mark.soak
 def test_a_session_of_a_released_machine_is_reached_by_ssh(tmp_path: Path):
     with open_terminal_network(tmp_path) as network, open_window(["cat"]) as window:
-        mini = Installation(tmp_path / "installed", RELEASED[0]).given_to(network.node("mini"))
+        mini = Installation(tmp_path / "installed", V0_1_0).given_to(network.node("mini"))
         (mini.user / ".claude/sessions").mkdir(parents=True)
         network.pair(laptop := network.node("laptop").up(), mini.up())
         session = Fleet(laptop, mini, "", UserTmux("", {})).session("old", window.process.pid)

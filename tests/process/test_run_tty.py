@@ -16,7 +16,7 @@ from node.home.paths import find_home
 from tests.fakes.agents import needs
 from tests.fakes.windows import Window, open_window
 from tests.process.nodes import Node, git, open_network, repository, until
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 
 @dataclass
@@ -147,7 +147,7 @@ def test_tree_setup_script_and_result_are_those_of_any_run(either: Fleet, tmp_pa
 @pytest.mark.soak
 def test_a_released_worker_refuses_clearly(tmp_path: Path):
     with open_network(tmp_path) as network:
-        laptop, mini = network.node("laptop").up(), Installation(tmp_path / "installed", RELEASED[0]).given_to(network.node("mini"))
+        laptop, mini = network.node("laptop").up(), Installation(tmp_path / "installed", V0_1_0).given_to(network.node("mini"))
         network.pair(laptop, mini.up("--runs", "mine"))
         with Fleet(laptop, mini).run("true") as window:
             assert window.end() == 125

@@ -13,7 +13,7 @@ import pytest
 from tests.fakes.transcripts import Claude, claude_usage
 from tests.process.nodes import PROGRAM, ROOT, Node, open_network, repository, until
 from tests.process.prompts import verb
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 AGENT = """#!/bin/sh
 [ "$1" = -p ] || exit 0
@@ -121,7 +121,7 @@ def test_counts_outlive_restarts_and_deleted_transcripts(fleet: tuple[Node, Node
 @pytest.mark.soak
 def test_a_released_machine_is_named_and_counts_after_its_update(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
-        laptop, attic = network.node("laptop"), Installation(tmp_path / "installed", RELEASED[0]).given_to(network.node("attic"))
+        laptop, attic = network.node("laptop"), Installation(tmp_path / "installed", V0_1_0).given_to(network.node("attic"))
         for day in range(10):
             spend(laptop, f"s{day}", "shop", 1, hours_ago=24 * day + 0.01)
         spend(attic, "old", "blog", 2)

@@ -27,7 +27,7 @@ from tests.process.nodes import ROOT, Node, git, repository, until
 from tests.process.prompts import Session, name_answerers, reply
 from tests.process.terminals import ask, enter, needs_tmux, open_terminal_network, row_of
 from tests.process.tui import open_window
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 
 pytestmark = needs_tmux
 
@@ -227,7 +227,7 @@ def test_an_older_node_is_named_and_the_fewer_fields_of_an_agent_are_shown(tmp_p
         write_sample(desk.user / ".claude", desk.user / ".codex", int(time.time() * 1000))
         words = ["env", *["CLAUDECODE=1"] * (case == "agent"), f"PYTHONPATH={ROOT}", *desk.words("tui")]
         if case == "older node":
-            Installation(tmp_path / "old", RELEASED[0]).given_to(desk)
+            Installation(tmp_path / "old", V0_1_0).given_to(desk)
         network.pair(desk.up(), other.up())
         other.run("run", "desk", "--no-tree", "--detach", "--", "true")
         until("all is listed", lambda: ask(desk, "inbox") and ask(desk, "fleet"))

@@ -26,7 +26,7 @@ from tests.process.test_work import (
     said,
     submit,
 )
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, Installation
 from tests.unit.node.mail.machines import Machine, level
 from tests.unit.node.mail.machines import session as session_on
 
@@ -149,7 +149,7 @@ def test_a_released_worker_runs_the_task_of_a_session(tmp_path: Path):
         mini.first_line()
         mini.end()
         shutil.rmtree(mini.home)
-        fleet.network.pair(laptop, Installation(tmp_path / "installed", RELEASED[0]).given_to(mini).up())
+        fleet.network.pair(laptop, Installation(tmp_path / "installed", V0_1_0).given_to(mini).up())
         session.call("role.bind", role="impl")
         session.run("claim", "a.txt")
         session.run("claim", "b.txt", "--mode", "exclusive")
