@@ -24,6 +24,7 @@ from node.home.paths import find_home
 from node.sessions.sample import write_sample
 from tests.process.nodes import PROGRAM, ROOT, Network, Node, git, open_network, repository, until
 from tests.process.test_nodes_fleet import ask_over_http
+from tests.released.comparison import lost
 from tests.released.installation import RELEASED, V0_1_0, Installation, build
 
 AGENT = """#!/bin/sh
@@ -101,16 +102,6 @@ def lasting(node: Node) -> dict[str, Any]:
         "grants": {one["grant"]: one for one in node.ask("access", "list")},
         "answers": node.ask("query", "ask", "shop", QUESTION)["answers"],
     }
-
-
-def lost(before: object, now: object, where: str = "") -> list[str]:
-    """Name what is gone or different; what was added since is no loss, and neither is another wording."""
-    if isinstance(before, dict) and isinstance(now, dict):
-        same = [name for name in before if name not in ("detail", "score")]
-        return [found for name in same for found in lost(before[name], now.get(name, "nothing"), f"{where}/{name}")]
-    if isinstance(before, list) and isinstance(now, list) and len(before) == len(now):
-        return [found for number, pair in enumerate(zip(before, now, strict=True)) for found in lost(*pair, f"{where}/{number}")]
-    return [] if before == now else [f"{where}: {before!r} is {now!r}"]
 
 
 @pytest.fixture(scope="module", params=RELEASED, ids=lambda wheel: wheel.parent.name)
