@@ -105,6 +105,8 @@ class PipeLost(Unreachable):
 
 
 _TCP_INFO_BYTES = 168
+_TCP_NOTSENT_LOWAT = 25
+_UNSENT_BYTES_MAX = 16 * 1024
 
 
 class _Wire(trio.abc.Stream):
@@ -336,7 +338,7 @@ def keep_freed_memory() -> None:
 
 
 def tune(stream: trio.SocketStream) -> None:
-    """Set the socket options that detect a lost peer. trio itself sets TCP_NODELAY and a TCP_NOTSENT_LOWAT of 16 KiB.
+    """Set the socket options that detect a lost peer and keep the kernel's queue short. trio itself sets TCP_NODELAY.
 
     Without TCP_USER_TIMEOUT, a peer that vanished is noticed only after many minutes of retransmission.
     """
@@ -348,6 +350,10 @@ def tune(stream: trio.SocketStream) -> None:
         if hasattr(socket, option):
             with suppress(OSError):
                 stream.setsockopt(level, getattr(socket, option), value)
+    if sys.platform == "linux":
+        # trio sets this too, but only where Python knows the name, which conda-forge's and uv's builds do not.
+        with suppress(OSError):
+            stream.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)
 
 
 def remote_of(stream: trio.SocketStream) -> str:

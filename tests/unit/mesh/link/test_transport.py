@@ -338,6 +338,15 @@ async def test_the_system_watches_the_connection_for_us() -> None:
             assert near.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 30_000
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="the option's number is that of Linux")
+async def test_the_kernels_queue_is_short_also_where_trio_cannot_see_to_it() -> None:
+    notsent_lowat = 25
+    async with sockets() as (near, _):
+        near.setsockopt(socket.IPPROTO_TCP, notsent_lowat, 0)
+        tune(near)
+        assert near.getsockopt(socket.IPPROTO_TCP, notsent_lowat) == 16 * 1024
+
+
 FAULTS = """
 import resource
 from mesh.link.transport import keep_freed_memory
