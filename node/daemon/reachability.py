@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import logging
 from collections.abc import Callable, Sequence
 
 import trio
@@ -18,6 +19,8 @@ STATED_MAX = 4
 """Addresses that this machine announces; further ones, ranked lower, are left out."""
 STATED_BYTES_MAX = 80
 """Bytes of an announced address; the node does not start if the setting ``advertise`` has a longer one."""
+
+_log = logging.getLogger(__name__)
 
 
 class Reachability:
@@ -47,7 +50,11 @@ class Reachability:
         self.bound = tuple(dict.fromkeys(bound))
         self._advertise = tuple(advertise)
         self._look = look
-        self._own = choose_announced(look())
+        try:
+            self._own = choose_announced(look())
+        except OSError as error:
+            _log.warning("this machine's addresses cannot be read: %s", error)
+            self._own = choose_announced([])
 
     @property
     def port(self) -> int:
@@ -93,7 +100,10 @@ class Reachability:
         """
         while True:
             await trio.sleep_until(next_tick(LOOK_S))
-            own = choose_announced(await trio.to_thread.run_sync(self._look))
+            try:
+                own = choose_announced(await trio.to_thread.run_sync(self._look))
+            except OSError:  # As when no file can be opened for a moment; the known addresses stay.
+                continue
             if own != self._own:
                 self._own = own
                 changed()

@@ -100,3 +100,24 @@ async def test_a_change_of_addresses_is_reported_once(monkeypatch: pytest.Monkey
         nursery.cancel_scope.cancel()
     assert told == 1
     assert reach.addresses() == ("100.100.2.3:9847",)
+
+
+async def test_a_look_that_the_system_refuses_changes_nothing(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(room, "LOOK_S", 0.01)
+    answers, told = [None, [LOOP, WIFI], None, [LOOP, TAILNET]], []
+
+    def look() -> list[LocalAddress]:
+        if (answer := answers.pop(0)) is None:
+            raise OSError(24, "Too many open files")
+        return answer
+
+    def changed() -> None:
+        told.append(reach.addresses())
+        if not answers:
+            scope.cancel()
+
+    reach = Reachability([Endpoint("0.0.0.0", 9847)], [], look)
+    assert reach.addresses() == ()
+    with trio.fail_after(30), trio.CancelScope() as scope:
+        await reach.run_look(changed)
+    assert told == [(f"{WIFI.host}:9847",), (f"{TAILNET.host}:9847",)]
