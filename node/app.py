@@ -197,13 +197,20 @@ async def _run_signals(ending: trio.Event, *, task_status: trio.TaskStatus[None]
             return
 
 
+def _user_name() -> str:
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):  # An account without a name, as in a container; KeyError before Python 3.13.
+        return f"user{os.getuid()}"
+
+
 def _identity(home: Home, settings: Settings) -> tuple[Identity, Database]:
     """Finish an interrupted join, create a mesh in a new home, and read this machine's identity."""
     data_dir = Path(home.data_dir)
     finish_move(data_dir)
     if is_fresh(data_dir):
         now = read_clock()
-        credentials = founding(name=machine_name(settings), owner_name=clean_name(getpass.getuser()), entropy=secrets.token_bytes, now=now)
+        credentials = founding(name=machine_name(settings), owner_name=clean_name(_user_name()), entropy=secrets.token_bytes, now=now)
         decide_move(data_dir, credentials, now.wall_ms)
         finish_move(data_dir)
     database = Database(home.mesh_db, store.SCHEMA)
@@ -462,7 +469,7 @@ async def _open_runs(base: _Base, journal: Journal) -> AsyncIterator[tuple[Tasks
             folder=home.tasks_dir,
             repositories=home.repos_dir,
             environment=os.environ,
-            user=getpass.getuser(),
+            user=_user_name(),
             clock=read_clock,
             entropy=secrets.token_bytes,
             ended=notices.notify,
