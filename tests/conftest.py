@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, is_hypothesis_test, settings
 
+from tests.fakes.plain_machine import hide_settings
 from tests.process import preloaded
 
 AGENTS = {
@@ -32,10 +33,7 @@ ORDER = ("sim", "released", "lan", "browser", "process", "house", "fuzz", "unit/
 settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("untimed")
 
-# readline exports the first two to pytest's workers, where they would override the size of a test's terminal. With the last one,
-# every command that a test starts would compile its modules again.
-for name in ("COLUMNS", "LINES", "PYTHONDONTWRITEBYTECODE"):
-    os.environ.pop(name, None)
+hide_settings()
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # A shell starts background jobs so, and every command that a test starts would ignore Ctrl-C too.
@@ -52,8 +50,6 @@ def _own_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
             (home / kept).symlink_to(Path.home() / kept)
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("HOME", str(home))
-        for name in ("CLAUDE_CONFIG_DIR", "CODEX_HOME", "GEMINI_CLI_HOME", "HIVEMESH_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME"):
-            patch.delenv(name, raising=False)
         yield
 
 

@@ -43,3 +43,9 @@ def test_the_users_configuration_counts_only_where_asked(tmp_path: Path) -> None
     own = {"PATH": os.environ["PATH"], "HOME": str(tmp_path)}
     assert git(tmp_path, git_environment(own, {}, with_user_config=True), "config", "user.name") == "Ana"
     assert git(tmp_path, git_environment(own, {}, with_user_config=False), "config", "user.name") == ""
+
+
+def test_the_tests_git_does_not_read_this_machines_configuration(tmp_path: Path) -> None:
+    (tmp_path / "system").write_text("[user]\n\tname = Root\n")
+    environment = git_environment({"PATH": os.environ["PATH"], "HOME": str(tmp_path)}, {}, with_user_config=True)
+    assert git(tmp_path, environment | {"GIT_CONFIG_SYSTEM": str(tmp_path / "system")}, "config", "user.name") == ""
