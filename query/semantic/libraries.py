@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import os
+import sys
 from types import ModuleType
 from typing import NamedTuple
 
@@ -34,6 +35,8 @@ def import_libraries() -> Libraries:
         found = Libraries(*map(importlib.import_module, Libraries._fields))
     except (ImportError, OSError, RuntimeError) as error:
         hint = "install HiveMesh again with that extra, as 'hivemesh[semantic]' or, in its source folder, '.[semantic]'"
+        if sys.version_info >= (3, 15):
+            hint += "; where onnxruntime has no build for this Python, with an older one: uv tool install --python 3.14 '.[semantic]'"
         raise OurFault(f"the extra 'semantic' is missing or broken ({one_line(str(error), 200)})", hint=hint) from None
     found.onnxruntime.disable_telemetry_events()
     found.onnxruntime.set_default_logger_severity(3)

@@ -15,6 +15,7 @@ import trio
 from node.messages.share import AskIndex
 from node.share.search import search_index
 from query.semantic.models import Models
+from tests.fakes.onnx import needs_onnx
 from tests.fakes.query_server import ROOT, index_files, running
 
 DOCS = {
@@ -38,6 +39,7 @@ def first(answer):
     return next((one["citation"]["path"] for one in json.loads(answer)["answers"]), None)
 
 
+@needs_onnx
 def test_install_names_source_and_size_and_connects_only_after_a_yes(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as hub:
         url = f"http://127.0.0.1:{hub.getsockname()[1]}"
@@ -66,6 +68,7 @@ def home(tmp_path_factory):
     return home
 
 
+@needs_onnx
 @pytest.mark.soak
 def test_the_converted_cross_encoder_gives_the_scores_of_its_model_card(home):
     """Checks query.semantic.convert, whose result the installation has compared with its pinned hash."""
@@ -74,6 +77,7 @@ def test_the_converted_cross_encoder_gives_the_scores_of_its_model_card(home):
     assert [models.relevance("How many people live in Berlin?", text) for text in texts] == pytest.approx([8.607, -4.320], abs=0.5)
 
 
+@needs_onnx
 @pytest.mark.soak
 def test_ask_eval_stdio_and_the_search_for_other_nodes_find_a_paraphrase(home, tmp_path):
     assert first(query(home, "ask", "kettle", PARAPHRASE, "--json").stdout) == "refunds.md"
@@ -85,6 +89,7 @@ def test_ask_eval_stdio_and_the_search_for_other_nodes_find_a_paraphrase(home, t
     assert "refund the full" in query(home, "stdio", "kettle", given=json.dumps(call) + "\n").stdout
 
 
+@needs_onnx
 @pytest.mark.soak
 def test_the_server_answers_by_meaning_and_all_its_threads_are_locked_up(home):
     expected = {PARAPHRASE: "refunds.md", "お湯を保温するには?": "ja.md", "boil_fast": "use.md", "what is the capital of Mongolia?": None}
@@ -98,6 +103,7 @@ def test_the_server_answers_by_meaning_and_all_its_threads_are_locked_up(home):
             assert all("NoNewPrivs:\t1" in path.read_text() for path in Path(f"/proc/{server.process.pid}/task").glob("*/status"))
 
 
+@needs_onnx
 @pytest.mark.soak
 def test_indexing_damage_repair_and_removal(home, tmp_path):
     other, repository = tmp_path / "home", tmp_path / "kettle"

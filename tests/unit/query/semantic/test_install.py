@@ -12,6 +12,7 @@ from mesh.base.errors import Damaged, Unreachable, Usage
 from query.semantic.extra import load_reranker
 from query.semantic.install import HUB, download, find_in, hub_of, missing_files, remove_models, store
 from query.semantic.model_files import FILES, ModelFile, Pin
+from tests.fakes.onnx import needs_onnx
 
 DATA = b"weights"
 FILE = ModelFile("maker/model", "abc", Pin("onnx/model.onnx", len(DATA), hashlib.sha256(DATA).hexdigest()))
@@ -69,7 +70,8 @@ def test_a_folder_is_searched_for_the_pinned_content(tmp_path):
     assert find_in(tmp_path, FILE) == DATA
 
 
-def test_a_damaged_model_or_a_missing_library_is_reported_and_no_installation_is_not(tmp_path, monkeypatch):
+@needs_onnx
+def test_a_damaged_model_is_reported_and_no_installation_is_not(tmp_path, monkeypatch):
     index_dir, said = tmp_path / "index", []
     monkeypatch.setenv("ORT_DISABLE_TELEMETRY", "")
     assert load_reranker(index_dir, said.append) is None
@@ -79,8 +81,14 @@ def test_a_damaged_model_or_a_missing_library_is_reported_and_no_installation_is
     assert load_reranker(index_dir, said.append) is None
     assert "damaged; run: hivemesh query semantic install" in said.pop()
     assert os.environ["ORT_DISABLE_TELEMETRY"] == "1"
+
+
+def test_a_missing_library_is_reported_with_the_python_that_has_it(tmp_path, monkeypatch):
+    index_dir, said = tmp_path / "index", []
+    store(index_dir, dict.fromkeys(FILES.values(), b"damaged"))
     monkeypatch.setitem(sys.modules, "onnxruntime", None)
     assert load_reranker(index_dir, said.append) is None
-    assert "hivemesh[semantic]" in said.pop()
+    assert "hivemesh[semantic]" in said[0]
+    assert ("--python 3.14" in said[0]) is (sys.version_info >= (3, 15))
     remove_models(index_dir)
     assert not list(tmp_path.iterdir())
