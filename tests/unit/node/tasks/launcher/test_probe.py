@@ -73,3 +73,11 @@ async def test_the_probe_runs_again_on_request():
     assert (await probe.look()).reason == "no"
     assert (await probe.look()).works
     assert probe.found.works
+
+
+async def test_an_unforeseen_error_of_the_probe_means_no_sandbox(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture):
+    monkeypatch.setattr(probe, "build_launch", lambda *_, **__: "".secret)
+    found = await probe_sandbox(program(tmp_path, "echo bubblewrap 0.8.0"), tmp_path, MACHINE)
+    assert not found.works
+    assert "unexpected error" in found.reason
+    assert "AttributeError" in caplog.text

@@ -30,6 +30,7 @@ from node.messages.transfer import PackEnd, WantPack
 from node.tasks.api import Tasks
 from node.tasks.executor.output_log import SEGMENTS_MAX
 from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.tracker import TaskTracker
 from node.tasks.state.output_reader import Frame, Gap, Piece
 from node.tasks.state.task import Task, folder_name
 from tests.fakes.machines import Fleet, Machine
@@ -89,6 +90,19 @@ async def test_malformed_replies_and_closed_channels_are_retried(tmp_path: Path)
         over = await s.asks.wait_final(task.key)
         assert (over.state, over.exit_code) == ("failed", 9)
         assert await s.pieces(task) == [Frame(0, 1, b"one"), Frame(3, 2, b"two")]
+
+
+async def test_an_unforeseen_error_ends_only_the_task_that_is_tracked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    async with scripted(tmp_path) as s:
+        with monkeypatch.context() as patch:
+            patch.setattr(TaskTracker, "_track_until_final", lambda *_: "".secret)
+            over = await s.asks.wait_final((await s.start()).key)
+        assert (over.state, over.reason) == ("lost", "our_fault")
+        assert "AttributeError" in over.detail
+        assert "secret" not in over.detail
+        task = await s.start()
+        await s.reply(PURPOSE_OFFER, report(task, "done", 0, 0))
+        assert (await s.asks.wait_final(task.key)).state == "done"
 
 
 async def test_a_refusal_that_ends_the_transfer_of_a_tree_is_read(tmp_path: Path):
