@@ -134,7 +134,7 @@ def read_notice_untrusted(headers: Iterable[tuple[bytes, bytes]]) -> bytes:
     """Find the encrypted record of a leaving in the headers of a 404; empty if there is none."""
     text = next((value for name, value in headers if name.lower() == LEFT_HEADER.lower().encode()), b"")
     try:
-        return urlsafe_b64decode(text + b"=" * (-len(text) % 4)) if len(text) <= HEAD_BYTES_MAX else b""
+        return urlsafe_b64decode(text + b"=" * (-len(text) % 4)) if len(text) <= HEAD_BYTES_MAX and re.fullmatch(rb"[A-Za-z0-9_=-]+", text) else b""
     except (binascii.Error, ValueError):
         return b""
 

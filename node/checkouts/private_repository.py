@@ -183,8 +183,9 @@ def _fill(folder: Path, tree: WorkTree, commits: list[str], sha256: bool) -> Non
     with (folder / "info/attributes").open("ab") as file:
         file.write(b"\n* -filter\n")
     _copy_index(f"{tree.git_dir}/index", folder / "index")
-    for part in islice(Path(tree.git_dir).glob("sharedindex.*"), SHARED_INDEXES_MAX):
-        (folder / part.name).symlink_to(part)
+    with suppress(ValueError):  # A NUL in the path, which glob ignores in older Pythons.
+        for part in islice(Path(tree.git_dir).glob("sharedindex.*"), SHARED_INDEXES_MAX):
+            (folder / part.name).symlink_to(part)
 
 
 def _empty(folder: Path) -> None:

@@ -183,6 +183,14 @@ class ArgumentParser(argparse.ArgumentParser):
         """
         raise Usage(f"{self.prog.removeprefix('hivemesh ')}: {_masked(message)}", hint=self.advice)
 
+    def format_help(self) -> str:
+        """Return the help; newer Pythons keep the dots behind the subcommands on their line even if it gets too long."""
+        lines, columns = super().format_help().split("\n"), _help_columns()
+        for at, line in enumerate(lines):
+            if len(line) > columns and line.endswith(" ..."):
+                lines[at] = f"{line[:-4]}\n{' ' * (len(line) - len(line.lstrip()))}..."
+        return "\n".join(lines)
+
     def print_help(self, file: IO[str] | None = None) -> None:  # type: ignore[override]  # the base takes less than a file
         """Print the help; unlike argparse, report if it cannot be written.
 

@@ -44,7 +44,7 @@ def _tensors(data: bytes) -> dict[str, NDArray[np.float32]]:
 def _quantized(matrix: NDArray[np.float32], steps: int) -> tuple[NDArray[np.int8], NDArray[np.float32]]:
     """Round each row to integers, and return them with the factor of each row."""
     scales = np.abs(matrix).max(axis=1, keepdims=True) / np.float32(steps)
-    return np.rint(matrix / scales).astype(np.int8), scales
+    return np.rint(matrix / scales).astype(np.int8), scales.astype(np.float32)
 
 
 class _Graph:

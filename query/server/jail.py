@@ -35,6 +35,7 @@ class _Ruleset(ctypes.Structure):
 
 
 class _PathRule(ctypes.Structure):
+    _layout_ = "ms"  # Python 3.14 wants it named beside _pack_; without bit fields it is the kernel's layout too.
     _pack_ = 1
     _fields_ = [("rights", ctypes.c_uint64), ("folder", ctypes.c_int32)]
 

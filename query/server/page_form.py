@@ -44,7 +44,8 @@ class FormReader:
             fields = parse_form_untrusted(body)
             arguments = parse_form_untrusted(fields.get("go", "").encode())
             ticket = fields.get("ticket") or self._issue(fields.get("token", "").strip(), wall_s)
-            plain = unseal(self._key, base64.urlsafe_b64decode(ticket))
+            # Not urlsafe_b64decode, which since Python 3.15 prints a warning for a stranger's "+".
+            plain = unseal(self._key, base64.b64decode(ticket.replace("-", "+").replace("_", "/")))
         except (BadQuestion, BadSeal, ValueError):
             return Submission()
         question = fields.get("question", "")

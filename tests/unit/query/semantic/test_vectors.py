@@ -2,7 +2,7 @@
 
 import hashlib
 import shutil
-from contextlib import closing
+from contextlib import closing, suppress
 
 import pytest
 
@@ -48,7 +48,8 @@ def ask(folder, reranker, text, kinds=None):
 
 
 def reranker_of(folder, faults, models=None, is_timed=False):
-    import_libraries()
+    with suppress(OurFault):  # It sets NumPy's variables; the stand-in needs no onnxruntime, which Python 3.15 lacks.
+        import_libraries()
     from query.semantic.reranker import SemanticReranker
 
     return SemanticReranker(folder, models or StandIn(), faults.append, is_timed=is_timed)
