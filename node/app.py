@@ -6,7 +6,6 @@ the machine joins another mesh or gets a new key.
 
 from __future__ import annotations
 
-import getpass
 import logging
 import os
 import secrets
@@ -110,6 +109,7 @@ from node.sessions.watcher import Watcher
 from node.share.client import ShareClient
 from node.share.lessons import LessonSharing
 from node.share.table import ShareTable
+from node.system.account import user_name
 from node.system.build import software
 from node.system.port_owner import port_taken
 from node.tasks.api import Tasks, open_tasks
@@ -197,20 +197,13 @@ async def _run_signals(ending: trio.Event, *, task_status: trio.TaskStatus[None]
             return
 
 
-def _user_name() -> str:
-    try:
-        return getpass.getuser()
-    except (KeyError, OSError):  # An account without a name, as in a container; KeyError before Python 3.13.
-        return f"user{os.getuid()}"
-
-
 def _identity(home: Home, settings: Settings) -> tuple[Identity, Database]:
     """Finish an interrupted join, create a mesh in a new home, and read this machine's identity."""
     data_dir = Path(home.data_dir)
     finish_move(data_dir)
     if is_fresh(data_dir):
         now = read_clock()
-        credentials = founding(name=machine_name(settings), owner_name=clean_name(_user_name()), entropy=secrets.token_bytes, now=now)
+        credentials = founding(name=machine_name(settings), owner_name=clean_name(user_name()), entropy=secrets.token_bytes, now=now)
         decide_move(data_dir, credentials, now.wall_ms)
         finish_move(data_dir)
     database = Database(home.mesh_db, store.SCHEMA)
@@ -469,7 +462,7 @@ async def _open_runs(base: _Base, journal: Journal) -> AsyncIterator[tuple[Tasks
             folder=home.tasks_dir,
             repositories=home.repos_dir,
             environment=os.environ,
-            user=_user_name(),
+            user=user_name(),
             clock=read_clock,
             entropy=secrets.token_bytes,
             ended=notices.notify,

@@ -43,6 +43,7 @@ def test_tasks_run_with_and_without_a_sandbox_on_a_python_without_the_optional_n
     ],
 )
 def test_a_node_starts_where_a_look_at_the_system_fails(tmp_path, code):
+    """Tests node.daemon.reachability and node.system.account."""
     with open_network(tmp_path) as network:
         mini = network.node("mini")
         mini.environ = {name: value for name, value in mini.environ.items() if name not in ("LOGNAME", "USER", "LNAME", "USERNAME")}
