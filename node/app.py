@@ -6,7 +6,6 @@ the machine joins another mesh or gets a new key.
 
 from __future__ import annotations
 
-import getpass
 import logging
 import os
 import secrets
@@ -110,6 +109,7 @@ from node.sessions.watcher import Watcher
 from node.share.client import ShareClient
 from node.share.lessons import LessonSharing
 from node.share.table import ShareTable
+from node.system.account import user_name
 from node.system.build import software
 from node.system.port_owner import port_taken
 from node.tasks.api import Tasks, open_tasks
@@ -204,7 +204,7 @@ def _identity(home: Home, settings: Settings) -> tuple[Identity, Database]:
     if is_fresh(data_dir):
         keep_host_name(home, settings)
         now = read_clock()
-        credentials = founding(name=machine_name(settings), owner_name=clean_name(getpass.getuser()), entropy=secrets.token_bytes, now=now)
+        credentials = founding(name=machine_name(settings), owner_name=clean_name(user_name()), entropy=secrets.token_bytes, now=now)
         decide_move(data_dir, credentials, now.wall_ms)
         finish_move(data_dir)
     database = Database(home.mesh_db, store.SCHEMA)
@@ -463,7 +463,7 @@ async def _open_runs(base: _Base, journal: Journal) -> AsyncIterator[tuple[Tasks
             folder=home.tasks_dir,
             repositories=home.repos_dir,
             environment=os.environ,
-            user=getpass.getuser(),
+            user=user_name(),
             clock=read_clock,
             entropy=secrets.token_bytes,
             ended=notices.notify,
