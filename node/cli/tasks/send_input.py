@@ -80,17 +80,14 @@ class InputSender(threading.Thread):
         self._sent, self._said_end, self._unsent, self._answers = -1, False, b"", b""
         while True:
             self._next_piece()
-            poll = select.poll()
-            poll.register(connection, select.POLLIN | (select.POLLOUT if self._unsent else 0))
-            if not self._at_end and len(self._kept) < KEPT_BYTES_MAX:
-                poll.register(0, select.POLLIN)
-            ready = dict(poll.poll())
-            if 0 in ready:
+            node, wants_input = connection.fileno(), not self._at_end and len(self._kept) < KEPT_BYTES_MAX
+            # Not poll(), which on macOS misses the end of a named FIFO.
+            readable, writable, _ = select.select([node, 0] if wants_input else [node], [node] if self._unsent else [], [])
+            if 0 in readable:
                 self._read()
-            events = ready.get(connection.fileno(), 0)
-            if events & select.POLLOUT:
+            if writable:
                 self._unsent = self._unsent[connection.send(self._unsent) :]
-            if events & ~select.POLLOUT and not self._read_answers(connection.recv(DATA_BYTES_MAX)):
+            if node in readable and not self._read_answers(connection.recv(DATA_BYTES_MAX)):
                 return
 
     def _next_piece(self) -> None:
