@@ -11,6 +11,14 @@ if TYPE_CHECKING:
     from types import ModuleType
 
 
+def start_code(entry: str) -> str:
+    """Return code for ``python -c`` that reads a bundle and an order from standard input, and calls ``main`` of a module with the order."""
+    return (
+        "import marshal, os; modules, order = marshal.loads(b''.join(iter(lambda: os.read(0, 1 << 20), b''))); "
+        f"exec(marshal.loads(modules['node.tasks.executor.importer'][1])); use(modules); from {entry} import main; main(order)"
+    )
+
+
 class BundleImporter:
     """Imports modules from memory.
 
@@ -20,6 +28,10 @@ class BundleImporter:
 
     def __init__(self, modules: dict[str, tuple[bool, bytes]]) -> None:
         self._modules = modules
+
+    def bundled(self, order: tuple[tuple[str, ...], tuple[int, ...], bytes]) -> bytes:
+        """Serialize the modules and the order of an egress proxy, as :func:`start_code` expects them."""
+        return marshal.dumps((self._modules, order))
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         """Return the import spec of a module, or None if it is not in the bundle."""

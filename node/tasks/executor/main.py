@@ -7,8 +7,8 @@ It holds a lock on the file ``lock`` for all of its life. The node opens and loc
 node can tell for certain whether the executor still runs: unlike a pid file, a held lock cannot be stale, forged or reused.
 
 It communicates with the node through FIFOs in the task's folder, which work with any path length and need no socket module:
-``orders`` (the node writes ``c`` to cancel), ``news`` (``s``: started, ``+``: more output, end of file: ended) and ``input``
-(``node.tasks.executor.command_input`` or ``pseudo_terminal``). A missed
+``orders`` (the node writes ``c`` to cancel), ``news`` (``s``: started, ``+``: more output, ``.``: about to end, end of file: ended) and
+``input`` (``node.tasks.executor.command_input`` or ``pseudo_terminal``). A missed
 notification does no harm, because the log and the file ``exit`` hold the state.
 
 It imports little, because a user waits for its start. On Linux it is a subreaper: processes that the command leaves
@@ -29,6 +29,7 @@ from node.tasks.executor.limits import ProcessLimits
 from node.tasks.executor.output_log import STDERR, STDOUT, LogWriter
 from node.tasks.executor.process_tree import ProcessTree, now_s
 from node.tasks.executor.received_job import Received
+from node.tasks.executor.spawn import uses_bwrap
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -36,9 +37,12 @@ if TYPE_CHECKING:
 
     from node.tasks.executor.command_input import CommandInput
     from node.tasks.executor.job import JobSpec, JobStep
+    from node.tasks.executor.pane import Pane
 
 MARK = "HIVEMESH_TASK"
 """Environment variable that marks all processes of a task, including its executor."""
+LAST_WORD = b"."
+"""Last notification of an executor, since macOS does not wake the reader of a named FIFO at its end."""
 EXIT_BYTES = 4_096
 EXIT_TRIES = 600
 PANE_FD, LOCK_FD, NEWS_FD, FOLDER_FD = 1, 3, 4, 5
@@ -47,7 +51,7 @@ CLOSED_FDS_MAX = 1 << 16
 CANCELLED_AFTER_S = 30.0
 """Longest time to collect the result of a cancelled task; after it the collection is stopped and there is no result."""
 
-_SIGHUP, _SIGKILL = 1, 9
+_SIGKILL = 9
 _PASSING = (errno.ENOSPC, errno.EDQUOT, errno.EIO)
 _PR_SET_CHILD_SUBREAPER = 36
 
@@ -60,16 +64,6 @@ def become_subreaper() -> None:
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
-def release_pane() -> None:
-    """Give up the pane as controlling terminal, so that the command can lead a session on it, as in any terminal window."""
-    import _signal  # type: ignore[import-not-found]
-    import fcntl
-    import termios
-
-    _signal.signal(_SIGHUP, _signal.SIG_IGN)
-    fcntl.ioctl(PANE_FD, termios.TIOCNOTTY)
-
-
 class Executor:
     """Runs one task until its end.
 
@@ -77,9 +71,11 @@ class Executor:
         folder: Descriptor of the task's folder, which contains ``orders``.
         job: The job.
         news: Writing end of the folder's ``news``.
+        pane: Terminal of a job that runs in one.
     """
 
-    def __init__(self, folder: int, job: JobSpec, news: int) -> None:
+    def __init__(self, folder: int, job: JobSpec, news: int, pane: Pane | None = None) -> None:
+        self._pane = pane
         self._folder = folder
         self._job = job
         self._log = LogWriter(folder, job.output_bytes_max)
@@ -131,7 +127,7 @@ class Executor:
         self._write_birth(tree.pid)
         self._notify(b"s")
         tree.wait(due_s)
-        if self._job.in_pane and tree.outcome == "exited" and not os.isatty(PANE_FD):
+        if self._pane is not None and tree.outcome == "exited" and self._pane.is_hung_up:
             tree.outcome = "hung_up"
         self._finish(started_ms, tree.outcome, 0, tree, self._collect(tree))
 
@@ -139,7 +135,9 @@ class Executor:
         """Prepare a command. In a job with a terminal, all output of pipes counts as stderr, so that a viewer can tell it from the terminal's."""
         job = self._job
         write = (lambda stream, data: self._write(STDERR, data)) if job.tty_size else self._write
-        return ProcessTree(command, job.limits, self._control, self._limits, job.term_s, job.grace_s, write, lambda: self._notify(b"+"))
+        tree = ProcessTree(command, job.limits, self._control, self._limits, job.term_s, job.grace_s, write, lambda: self._notify(b"+"))
+        tree.pane = self._pane if self._pane is not None and self._pane.is_kept else None
+        return tree
 
     def _start_on_terminal(self, tree: ProcessTree, size: tuple[int, int]) -> int:
         from node.tasks.executor.pseudo_terminal import PseudoTerminal
@@ -231,8 +229,9 @@ class Executor:
         text = "".join(f"{name} {value}\n" for name, value in lines.items()).encode()
         for _ in range(EXIT_TRIES):
             if self._try_finish(text):
-                return
+                break
             time.sleep(1)
+        self._notify(LAST_WORD)
 
     def _try_finish(self, text: bytes) -> bool:
         """Write the complete exit file or nothing, and return True if trying again would not help.
@@ -265,8 +264,11 @@ def main(packed_job: list[dict[str, object]]) -> None:
     the writing end of ``news``. Descriptor 5 is the task's folder, since its path may later lead elsewhere.
     """
     job: JobSpec = Received(packed_job)  # type: ignore[assignment]
+    pane = None
     if job.in_pane:
-        release_pane()
+        from node.tasks.executor.pane import Pane
+
+        pane = Pane(PANE_FD, keep=not any(step is not None and uses_bwrap(step) for step in (job.before, job)))
     else:
         lead_session()
     # Close all files that the node or one of its libraries left inheritable, so that no task gets them.
@@ -276,4 +278,4 @@ def main(packed_job: list[dict[str, object]]) -> None:
     os.set_blocking(NEWS_FD, False)
     os.umask(0o022)
     become_subreaper()
-    Executor(FOLDER_FD, job, NEWS_FD).run()
+    Executor(FOLDER_FD, job, NEWS_FD, pane).run()

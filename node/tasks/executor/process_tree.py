@@ -13,7 +13,7 @@ from node.system.optional_calls import open_pidfd
 from node.system.processes import LINUX, descendants, parents, send_signal
 from node.tasks.executor.limits import CHECK_S, ProcessLimits
 from node.tasks.executor.sandbox_status import open_command, read_status
-from node.tasks.executor.spawn import spawn
+from node.tasks.executor.spawn import spawn, uses_bwrap
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from node.tasks.executor.command_input import CommandInput
     from node.tasks.executor.job import JobSpec, JobStep
+    from node.tasks.executor.pane import Pane
     from node.tasks.executor.pseudo_terminal import PseudoTerminal
 
 READ_BYTES = 240 * 1024
@@ -69,6 +70,7 @@ class ProcessTree:
         leftovers: Processes that still ran when the command had ended, and were ended.
         unkillable: Processes that could not be ended.
         terminal: Terminal of the command that is served while it runs, and closed at its end; or None.
+        pane: Controlling terminal of the executor, in whose foreground the command runs; or None.
 
     Args:
         command: The command.
@@ -90,7 +92,9 @@ class ProcessTree:
         self.outcome = "exited"
         self.leftovers = self.unkillable = 0
         self.terminal: PseudoTerminal | None = None
+        self.pane: Pane | None = None
         self._command = command
+        self._in_bwrap = uses_bwrap(command)
         self._limits = limits
         self._control = control
         self._task_limits = task_limits
@@ -117,7 +121,7 @@ class ProcessTree:
         Args:
             kept: Descriptor of a file for its standard output, in place of ``on_output``; -1 for none.
             given: Its standard input; None for the one in the job, or none.
-            tty: Terminal that belongs to no session, for all three streams and as its controlling terminal; -1 for none.
+            tty: Terminal of the executor's session or of none, for all three streams and as its controlling terminal; -1 for none.
 
         Returns:
             0, or the error number that explains why it did not start.
@@ -188,6 +192,8 @@ class ProcessTree:
         if self._looks_inside:
             self._sandboxed = open_command(self.pid)
         self._reap()
+        if self.pane is not None and self.status is None:
+            self.pane.pass_on_hang_up(self.pid)
         if self._stage == RUNNING and now_s() >= self._check_s:
             self._check_limits()
         if now_s() >= self._due:
@@ -201,10 +207,6 @@ class ProcessTree:
             self.outcome = f"over_{over}"
             self._stage, self._give_up_s = KILLING, now_s() + UNKILLABLE_S
             self._kill_all()
-
-    @property
-    def _in_bwrap(self) -> bool:
-        return self._command.sandbox is not None and bool(self._command.sandbox.seccomp)
 
     @property
     def _looks_inside(self) -> bool:
@@ -240,23 +242,30 @@ class ProcessTree:
         """Collect all ended children; the end of the main one starts the grace period for the others."""
         while True:
             try:
-                pid, status = os.waitpid(-1, os.WNOHANG)
+                pid, status = os.waitpid(-1, os.WNOHANG | (os.WUNTRACED if self.pane else 0))
             except ChildProcessError:
                 if self._childless_s is None:
                     self._childless_s = now_s()
                 return
             if pid == 0:
                 return
-            if pid == self.pid:
-                own = read_status(self._sandboxed) if self._sandboxed >= 0 else None
-                self.status = status if own is None else own
-                if self._proxy:
-                    send_signal(self._proxy, _SIGKILL)
-                if self._pidfd >= 0:
-                    self._poll.unregister(self._pidfd)
-                    os.close(self._pidfd)
-                if self._stage == RUNNING:
-                    self._stage, self._due = LINGERING, now_s() + self._grace_s
+            if pid == self.pid and self.pane is not None and os.WIFSTOPPED(status):
+                self.pane.on_stopped(pid, os.WSTOPSIG(status))
+            elif pid == self.pid:
+                self._on_main_ended(status)
+
+    def _on_main_ended(self, status: int) -> None:
+        own = read_status(self._sandboxed) if self._sandboxed >= 0 else None
+        self.status = status if own is None else own
+        if self.pane is not None:
+            self.pane.on_ended()
+        if self._proxy:
+            send_signal(self._proxy, _SIGKILL)
+        if self._pidfd >= 0:
+            self._poll.unregister(self._pidfd)
+            os.close(self._pidfd)
+        if self._stage == RUNNING:
+            self._stage, self._due = LINGERING, now_s() + self._grace_s
 
     def _is_over(self) -> bool:
         """Check whether all processes have ended and the output is complete, or is held open by another process for too long."""

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 
     from node.tasks.executor.job import EgressRoute, JobSpec, JobStep, SandboxLaunch
 
-_IGNORED_BY_PYTHON = (13, 25)
-_SIGHUP = 1
+_IGNORED = (1, 2, 3, 13, 22, 25)
+"""Signals that Python or the executor may ignore, and a command must not: HUP, INT, QUIT, PIPE, TTOU and XFSZ."""
 _TAKE_TTY = (b"setsid", b"-c")
 """Words before a command in a sandbox, where ``bwrap`` leads the session and takes no controlling terminal."""
 _ARGUMENTS_FD, _SECCOMP_FD, _INFO_FD, _BLOCK_FD = 3, 4, 5, 6
@@ -41,6 +41,11 @@ def search(command: bytes, path: bytes) -> list[bytes]:
     return [entry + b"/" + command for entry in path.split(b":") if entry.startswith(b"/")]
 
 
+def uses_bwrap(command: JobSpec | JobStep) -> bool:
+    """Check whether a command runs in the sandbox of Linux."""
+    return command.sandbox is not None and bool(command.sandbox.seccomp)
+
+
 def spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: int, stdin: int = -1, *, on_tty: bool = False) -> tuple[int, int, int]:
     """Start a command in a process group of its own.
 
@@ -50,7 +55,7 @@ def spawn(command: JobSpec | JobStep, limits: Mapping[str, int], out: int, err: 
         out: Descriptor for its standard output.
         err: Descriptor for its standard error.
         stdin: Descriptor for its standard input; -1 for the input in the job, or none.
-        on_tty: All three are a terminal, on which it leads a session of its own.
+        on_tty: All three are a terminal, in whose foreground it runs.
 
     Returns:
         The pid of the command, the pid of its egress proxy or 0, and 0. If it did not start: 0, 0 and the error number.
@@ -132,7 +137,7 @@ def _spawn_with_profile(command: JobSpec | JobStep, sandbox: SandboxLaunch, limi
     """Start ``sandbox-exec``, whose last arguments are the profile and ``--``; both it and the variables get the proxy's real port."""
     program, (*words, profile, last), env, proxy = os.fsencode(sandbox.program), sandbox.arguments, command.env, 0
     if (route := sandbox.egress) is not None:
-        proxy, port = _fork_loopback_proxy(route)
+        proxy, port = _start_loopback_proxy(route)
         profile = profile.replace(b'"localhost:%d"' % route.port, b'"localhost:%d"' % port)
         env = {name: f"http://127.0.0.1:{port}" if value == f"http://127.0.0.1:{route.port}" else value for name, value in env.items()}
     pid, worst = _fork(limits, [program], [program, *words, profile, last, *command.argv], env, fds, on_tty)
@@ -142,34 +147,31 @@ def _spawn_with_profile(command: JobSpec | JobStep, sandbox: SandboxLaunch, limi
     return pid, 0 if worst else proxy, worst
 
 
-def _fork_loopback_proxy(route: EgressRoute) -> tuple[int, int]:
-    """Fork an egress proxy on a free port of this machine's loopback, and return its pid and the port.
+def _start_loopback_proxy(route: EgressRoute) -> tuple[int, int]:
+    """Start an egress proxy on a free port of this machine's loopback, and return its pid and the port.
 
     It ends with the executor, which alone holds the other end of its pipe. The executor keeps the socket, so that no other program
     can take the port that the task may reach.
     """
     import _socket
+    import sys
+
+    from node.tasks.executor.importer import start_code
+    from node.tasks.executor.loopback_proxy import ALIVE_FD, LISTENING_FD
 
     listener = _socket.socket(_socket.AF_INET, _socket.SOCK_STREAM)
     listener.bind(("127.0.0.1", 0))
     listener.listen()
-    port, listening, (alive, _) = listener.getsockname()[1], listener.detach(), os.pipe()
-    if pid := os.fork():
-        os.close(alive)
-        return pid, port
-    try:
-        import _thread
-
-        os.setpgid(0, 0)
-        for place, fd in _apart({0: alive, 1: listening}).items():
-            os.dup2(fd, place)
-        os.closerange(3, _CLOSED_FDS)
-        _thread.start_new_thread(lambda: os._exit(len(os.read(0, 1))), ())
-        from node.tasks.executor.egress_proxy import run_egress_proxy
-
-        run_egress_proxy(1, route.allowed, route.closed_ports, route.credentials)
-    finally:
-        os._exit(1)
+    port, listening, (alive, _), (reading, writing) = listener.getsockname()[1], listener.detach(), os.pipe(), os.pipe()
+    argv = [*map(os.fsencode, (sys.executable, "-I", "-S", "-c", start_code("node.tasks.executor.loopback_proxy")))]
+    pid, error = _fork({}, argv[:1], argv, os.environ, {0: reading, LISTENING_FD: listening, ALIVE_FD: alive})
+    os.close(reading)
+    os.close(alive)
+    with open(writing, "wb") as order:
+        if error:
+            raise OSError(error, "the egress proxy cannot be started")
+        order.write(__spec__.loader.bundled((route.allowed, route.closed_ports, route.credentials)))  # type: ignore[union-attr]
+    return pid, port
 
 
 def _fork_egress_proxy(route: EgressRoute, info: int, ready: int) -> int:
@@ -281,10 +283,10 @@ def _exec_child(
 
     worst = errno.ENOENT
     try:
-        _lead_session(fds[0]) if on_tty else os.setpgid(0, 0)
+        _take_terminal(fds[0]) if on_tty else os.setpgid(0, 0)
         for place, fd in _apart(fds).items():
             os.dup2(fd, place)
-        for number in (_SIGHUP, *_IGNORED_BY_PYTHON):
+        for number in _IGNORED:
             _signal.signal(number, _signal.SIG_DFL)
         _limit(limits)
         for file in files:
@@ -301,13 +303,21 @@ def _exec_child(
         os._exit(127)
 
 
-def _lead_session(tty: int) -> None:
-    """Begin a session with a controlling terminal."""
+def _take_terminal(tty: int) -> None:
+    """Become the foreground of a terminal: as a process group if it is the executor's controlling terminal, else as a new session."""
+    import _signal
     import fcntl
     import termios
 
-    os.setsid()
-    fcntl.ioctl(tty, termios.TIOCSCTTY, 0)
+    try:
+        os.tcgetpgrp(tty)
+    except OSError:
+        os.setsid()
+        fcntl.ioctl(tty, termios.TIOCSCTTY, 0)
+    else:
+        os.setpgid(0, 0)
+        _signal.signal(_signal.SIGTTOU, _signal.SIG_IGN)  # The call would stop a process of the background.
+        os.tcsetpgrp(tty, os.getpid())
 
 
 def _apart(fds: dict[int, int]) -> dict[int, int]:

@@ -12,19 +12,13 @@ from importlib.util import find_spec
 from types import CodeType
 from typing import Any
 
+from node.tasks.executor.importer import start_code
+
 ENTRY = "node.tasks.executor.main"
 IMPORTER = "node.tasks.executor.importer"
 FORK_SERVER = "node.tasks.executor.fork_server"
 
-
-def _start_code(entry: str) -> str:
-    return (
-        "import marshal, os; modules, order = marshal.loads(b''.join(iter(lambda: os.read(0, 1 << 20), b''))); "
-        f"exec(marshal.loads(modules[{IMPORTER!r}][1])); use(modules); from {entry} import main; main(order)"
-    )
-
-
-CODE = _start_code(ENTRY)
+CODE = start_code(ENTRY)
 """First code that an executor's interpreter runs."""
 PANE_CODE = (
     "import _socket, fcntl, os, sys; node = _socket.socket(_socket.AF_UNIX); node.connect(sys.argv[1]); "
@@ -32,7 +26,7 @@ PANE_CODE = (
     "[*map(os.dup2, [fcntl.fcntl(fd, fcntl.F_DUPFD_CLOEXEC, 16) for fd in sent], (0, 2, 3, 4, 5))]; "
 ) + CODE
 """First code of an executor that tmux starts: it fetches its descriptors from the socket that its argument names."""
-FORK_SERVER_CODE = _start_code(FORK_SERVER)
+FORK_SERVER_CODE = start_code(FORK_SERVER)
 """First code that the fork server's interpreter runs."""
 
 

@@ -22,7 +22,7 @@ from mesh.base.errors import EXIT_OF_RUN_FAULT, OurFault
 from node.system.open_at import open_fifo, open_file, open_folder, read_file
 from node.system.optional_calls import spawn_detached
 from node.tasks.executor.job import JobSpec, packed
-from node.tasks.executor.main import MARK
+from node.tasks.executor.main import LAST_WORD, MARK
 from node.tasks.executor.process_tree import widen
 from node.tasks.launcher.bundle import CODE, bundled
 from node.tasks.launcher.fork_server import ForkServer
@@ -30,6 +30,8 @@ from node.tasks.launcher.fork_server import ForkServer
 EXIT_BYTES_MAX = 4_096
 """Bytes read of a task's exit file; the rest is ignored. A file without all its fields counts as missing, and the task as `lost`."""
 NEWS_BYTES = 4_096
+LOOK_S, FIRST_LOOK_S = 1.0, 0.001
+"""Pause between two reads of a silent executor's ``news``, and the first one after its last word."""
 START_S = 5.0
 """Longest time for a new executor to read its job."""
 FIRST_FREE_FD = 16
@@ -99,14 +101,28 @@ class ExecutorHandle:
         self._at = at
         self.pid = pid
         self._news = trio.lowlevel.FdStream(news)
+        self._look_s = LOOK_S
 
     async def wait_notification(self) -> bytes | None:
         """Wait for a notification from the executor.
 
+        On macOS the end of a named FIFO is no event, and only a read finds it (xnu: ``filt_vnode_common``, ``fifo_read``). So the
+        read is repeated: soon after the last word, and regularly for an executor that is killed or of a version without that word.
+        The word itself proves nothing, since a task can write it too.
+
         Returns:
-            Bytes ``s`` and ``+``, or None when the executor has ended.
+            Words of ``news``, or None when the executor has ended.
         """
-        return bytes(await self._news.receive_some(NEWS_BYTES)) or None
+        while True:
+            with trio.move_on_after(self._look_s) as look:
+                news = bytes(await self._news.receive_some(NEWS_BYTES))
+            if look.cancelled_caught:
+                self._look_s = min(LOOK_S, 2 * self._look_s)
+                continue
+            if LAST_WORD in news:
+                self._look_s = FIRST_LOOK_S
+            if news != LAST_WORD:
+                return news or None
 
     def cancel(self) -> None:
         """Tell the executor to end all processes; further calls change nothing."""

@@ -317,7 +317,7 @@ class TerminalHost:
         return (await self.terminals.context.advance_worked(task.key, event)).task
 
     async def _follow(self, task: Task, executor: ExecutorHandle, setup: SetupState | None) -> None:
-        """Wait for the end of an executor, without any timer, and record it."""
+        """Wait for the end of an executor, however long it runs, and record it."""
         assert task.terminal is not None
         folder = self.terminals.folder(task.text_id)
         with contained(f"terminal {task.text_id}"):

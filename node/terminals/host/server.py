@@ -1,7 +1,7 @@
 """The private tmux server of a home, with one session for each terminal.
 
 It starts with the first terminal and ends with the last. It has no key bindings and reads none of the user's settings.
-Tried with tmux 3.3a: a pane's process may give up its controlling terminal, and the pane still closes when that process ends.
+Tried with tmux 3.3a: a pane's process may give up its controlling terminal, as it does for a sandbox, and the pane still closes when that process ends.
 """
 
 from __future__ import annotations

@@ -78,7 +78,8 @@ class TerminalSessions:
         return next((running[one] for one in reversed(self.reported(terminal.id)) if one in running), None)
 
     def _leader(self, terminal: Terminal) -> int:
-        return read_main_process(self.terminals.folder(terminal.id))[0]
+        """Return the leader of a terminal's process session, or 0: its executor, or its program if a released version started it."""
+        return _leader_of(read_main_process(self.terminals.folder(terminal.id))[0]) or 0
 
 
 async def _cancel_at(event: trio.Event, scope: trio.CancelScope) -> None:

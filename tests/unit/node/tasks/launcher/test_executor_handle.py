@@ -10,8 +10,11 @@ import pytest
 import trio
 
 from mesh.base.errors import OurFault
+from node.system.open_at import open_fifo, open_folder
 from node.tasks.executor.job import JobSpec
+from node.tasks.executor.main import LAST_WORD
 from node.tasks.launcher.executor_handle import (
+    ExecutorHandle,
     has_executor,
     has_started,
     launch,
@@ -20,6 +23,7 @@ from node.tasks.launcher.executor_handle import (
     reattach,
 )
 from node.tasks.launcher.kill import kill_processes
+from tests.fakes.apple_rules import as_kqueue
 
 DEADLINE_S = 20
 
@@ -27,6 +31,36 @@ DEADLINE_S = 20
 def job(folder: Path, script: str) -> JobSpec:
     env = {"PATH": os.environ["PATH"], "HIVEMESH_TASK": folder.name}
     return JobSpec((b"sh", b"-c", script.encode()), env, folder / "tree", 60, 0.3, 0.3, 1 << 24)
+
+
+@pytest.mark.parametrize(("last", "late_s"), [(LAST_WORD, 0.1), (b"", 1.0)], ids=["with the last word", "killed or of a released version"])
+async def test_an_end_is_seen_where_the_end_of_a_fifo_is_no_event(tmp_path: Path, monkeypatch, autojump_clock, last: bytes, late_s: float):
+    monkeypatch.setattr(trio.lowlevel, "wait_readable", as_kqueue(trio.lowlevel.wait_readable))
+    prepare_folder(tmp_path / "t")
+    at = open_folder(tmp_path / "t")
+    executor, words = ExecutorHandle(at, open_fifo(at, "news", os.O_RDONLY)), open_fifo(at, "news", os.O_WRONLY)
+
+    async def end() -> None:
+        os.write(words, LAST_WORD)  # As a task can; it ends nothing.
+        await trio.sleep_until(59.995)
+        os.write(words, last)
+        await trio.sleep_until(60)
+        os.close(words)
+
+    with trio.fail_at(60 + late_s):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(end)
+            assert await executor.wait_notification() is None
+            assert trio.current_time() >= 60
+    await executor.aclose()
+
+
+async def test_an_executor_says_a_last_word(tmp_path: Path):
+    prepare_folder(folder := tmp_path / "t")
+    executor = await launch(folder, job(folder, "true"))
+    await executor.reap()
+    assert await executor.wait_notification() == b"s" + LAST_WORD
+    await executor.aclose()
 
 
 async def test_a_running_executor_is_found_again_and_can_be_cancelled(tmp_path: Path):
