@@ -80,7 +80,7 @@ def choose_control_address(home: Home, environ: Mapping[str, str]) -> str:
         folders.insert(0, os.path.join(environ["XDG_RUNTIME_DIR"], "hivemesh"))
     for folder in folders:
         address = os.path.join(folder, name)
-        if len(os.fsencode(address)) <= CONTROL_ADDRESS_BYTES_MAX and _own_folder(folder):
+        if len(os.fsencode(address)) <= CONTROL_ADDRESS_BYTES_MAX and is_own_folder(folder):
             write_note(os.path.join(run_dir, "control.at"), address)
             return address
     raise Refused(
@@ -90,7 +90,7 @@ def choose_control_address(home: Home, environ: Mapping[str, str]) -> str:
     )
 
 
-def _own_folder(folder: str) -> bool:
+def is_own_folder(folder: str) -> bool:
     """Create a folder with mode 0700, or check that an existing one is no link and only this user can access it."""
     try:
         os.mkdir(folder, 0o700)
