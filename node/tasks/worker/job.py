@@ -29,6 +29,7 @@ from node.tasks.launcher.bwrap import (
     roots_of,
     task_binds,
 )
+from node.tasks.launcher.temporary import temporary_folder
 from node.tasks.policy.environment import PATH_FALLBACK, task_environment
 from node.tasks.policy.settings import RunSettings
 from node.tasks.state.context import TaskContext
@@ -63,9 +64,8 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
     """
     folder, settings = context.folder_of(task.key), context.settings
     cwd = start_folder(folder / "tree", task.spec.folder)
-    env = task_environment(
-        context.environment, task=task.text_id, home=str(folder / "home"), temporary=str(folder / "tmp"), user=context.user
-    )
+    temporary = str(folder / "tmp") if task.spec.cluster else temporary_folder(folder)
+    env = task_environment(context.environment, task=task.text_id, home=str(folder / "home"), temporary=temporary, user=context.user)
     memory_bytes_max = settings.memory_bytes_max or os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") * 3 // 4
     egress = EgressRoute(settings.network_allow, settings.closed_ports)
     after = build_collect_step(context, task, env, str(cwd)) if has_result(task.spec) else None

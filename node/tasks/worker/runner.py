@@ -40,6 +40,7 @@ from node.tasks.launcher.executor_handle import (
 )
 from node.tasks.launcher.fork_server import ForkServer
 from node.tasks.launcher.kill import continue_stopped, kill_processes, lacks_modules
+from node.tasks.launcher.temporary import drop_unused_links
 from node.tasks.state.containment import contained
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import CannotStart, ExecutorLost, Exited, Overspent, Started, WorkerEvent
@@ -457,6 +458,7 @@ class TaskRunner:
             if (setup := self._setups.pop(key, None)) is not None:
                 save_setup(folder, setup, sandboxed=self._context.sandbox != "none")
             await remove_parts(folder, [name for name in WORK_FOLDERS if name not in WORK or not is_kept(folder)], inode)
+            drop_unused_links()
 
     async def discard(self, key: Key) -> None:
         """Delete the whole folder of a task that is not recorded."""
