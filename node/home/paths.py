@@ -225,6 +225,14 @@ class Home:
         return self._data("tokens")
 
 
+def mac_folders(own: str) -> tuple[str, str]:
+    """Return the folder in which the first releases made a home on macOS, and the usual one, given the user's folder.
+
+    Tasks run below the home at their real paths, and the space in the first one breaks Makefiles (``node.daemon.relocate``).
+    """
+    return os.path.join(own, "Library", "Application Support", "hivemesh"), os.path.join(own, ".local", "share", "hivemesh")
+
+
 def find_home(option: str | None, environ: Mapping[str, str]) -> Home:
     """Determine which home a command uses.
 
@@ -241,9 +249,10 @@ def find_home(option: str | None, environ: Mapping[str, str]) -> Home:
         return Home(folder, folder, os.path.join(folder, "log"), one_folder=True)
     own = environ.get("HOME") or os.path.expanduser("~")
     if sys.platform == "darwin":
-        library = os.path.join(own, "Library")
-        folder = os.path.join(library, "Application Support", "hivemesh")
-        return Home(folder, folder, os.path.join(library, "Logs", "hivemesh"), one_folder=False)
+        first, usual = mac_folders(own)
+        is_moved = os.path.isdir(usual) and (os.path.islink(first) or not os.path.isdir(os.path.join(first, "identity")))
+        folder = first if os.path.isdir(first) and not is_moved else usual
+        return Home(folder, folder, os.path.join(own, "Library", "Logs", "hivemesh"), one_folder=False)
 
     def place(variable: str, *default: str) -> str:
         stated = environ.get(variable, "")

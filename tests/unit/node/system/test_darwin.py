@@ -204,8 +204,8 @@ def test_psutils_name_of_claude_code_is_corrected(mac: Mac):
     assert table.name(CLAUDE) == "claude"
 
 
-def test_the_home_is_in_the_library_and_its_socket_fits(monkeypatch: pytest.MonkeyPatch):
+def test_the_home_has_no_space_and_its_socket_fits(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(sys, "platform", "darwin")
     home = find_home(None, {"HOME": "/Users/ana", "XDG_DATA_HOME": "/elsewhere"})
-    assert (str(home.config_file), str(home.log_dir)) == ("/Users/ana/Library/Application Support/hivemesh/config.toml", "/Users/ana/Library/Logs/hivemesh")
-    assert control_address(home) == "/Users/ana/Library/Application Support/hivemesh/run/control.sock"
+    assert (str(home.config_file), str(home.log_dir)) == ("/Users/ana/.local/share/hivemesh/config.toml", "/Users/ana/Library/Logs/hivemesh")
+    assert control_address(home) == "/Users/ana/.local/share/hivemesh/run/control.sock"
