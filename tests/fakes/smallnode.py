@@ -15,6 +15,7 @@ import trio
 
 from mesh.base.errors import Refused
 from node.cli.entry import main
+from node.cli.node import daemonize
 from node.config.file import Value
 from node.config.settings import Settings
 from node.control.call import AfterReply, Call
@@ -67,4 +68,5 @@ if __name__ == "__main__":
     room = types.ModuleType("node.app")
     room.run_node = run_node  # type: ignore[attr-defined]
     sys.modules["node.app"] = room
-    sys.exit(main())
+    daemonize.DAEMON = (sys.executable, "-m", "tests.fakes.smallnode", "daemon")
+    sys.exit(daemonize.run_daemon(sys.argv[2]) if sys.argv[1] == "daemon" else main())

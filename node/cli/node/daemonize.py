@@ -7,6 +7,7 @@ import gc
 import json
 import logging
 import os
+import resource
 import select
 import signal
 import sys
@@ -29,6 +30,8 @@ from node.home.last_run import CRASHED, FAILED, HINT, STACKS_FILE, STARTING, STO
 from node.home.lock import lock_holder, lock_home, make_home
 from node.home.log import open_log
 from node.home.paths import Home
+from node.system.processes import DARWIN
+from node.system.program import PACKAGES
 
 READY_S = 30.0
 """Longest wait for a start in the background; then the command fails, while the node may still start."""
@@ -38,6 +41,11 @@ STACKS_BYTES_MAX = 256 * 1024
 """Size from which a start empties the file of stacks."""
 DOWN_S = 15.0
 """Longest wait for the end of a stopped node; then the command fails."""
+FILES_MIN = 4_096
+"""A lower soft limit of open files, such as the 256 of macOS, is raised to this for the node and its tasks, as far as the hard limit allows."""
+_DAEMON_CODE = "import sys; sys.path[:] = [sys.argv[2], *sys.path, sys.argv[3]]; from node.cli.node.daemonize import run_daemon; run_daemon(sys.argv[4])"
+DAEMON = (sys.executable, "-E", "-P", "-c", _DAEMON_CODE, "hivemesh up", str(PACKAGES), str(PACKAGES.parent.parent))
+"""Command line of the daemon, with a name for ``ps`` and the module path of the launcher (``node.__main__``)."""
 
 Ready = Callable[[dict[str, object]], None]
 
@@ -56,7 +64,7 @@ def run_in_foreground(console: Console, overrides: Mapping[str, Value], on_ready
         OurFault: The home, the log or a socket cannot be used.
     """
     check_overrides(console, overrides)
-    _be_node(console, overrides, agents_behind_me(), on_ready, detached=False)
+    _be_node(console, console.home, overrides, agents_behind_me(), on_ready, detached=False)
 
 
 def run_in_background(console: Console, overrides: Mapping[str, Value]) -> dict[str, Any]:
@@ -80,7 +88,7 @@ def run_in_background(console: Console, overrides: Mapping[str, Value]) -> dict[
     console.flush()
     child = os.fork()
     if child == 0:
-        _become_daemon(console, overrides, behind, writing)
+        _detach(console.home, overrides, behind, writing)
     os.close(writing)
     os.waitpid(child, 0)
     return _read_report(console, reading)
@@ -150,15 +158,31 @@ def _read_report(console: Console, reading: int) -> dict[str, Any]:
     return ready
 
 
-def _become_daemon(console: Console, overrides: Mapping[str, Value], behind: frozenset[ProcessKey], writing: int) -> NoReturn:
-    """Detach from the caller's session and run the node; this forked process never returns to the command's code."""
-    code = 1
+def _detach(home: Home, overrides: Mapping[str, Value], behind: frozenset[ProcessKey], writing: int) -> NoReturn:
+    """Leave the caller's session and execute the daemon; this forked process never returns to the command's code.
+
+    The daemon is a new interpreter, because macOS's resolver may crash in a process that was only forked.
+    """
     try:
         os.setsid()
         if os.fork():
             os._exit(0)
         os.chdir("/")
         _leave_files(writing)
+        os.set_inheritable(writing, True)
+        order = {"home": [home.config_dir, home.data_dir, home.log_dir], "one_folder": home.one_folder, "overrides": dict(overrides), "behind": list(behind), "report": writing}
+        os.execv(DAEMON[0], [*DAEMON, json.dumps(order)])
+    finally:
+        os._exit(1)
+
+
+def run_daemon(text: str) -> NoReturn:
+    """Run the node in the process that :func:`_detach` has executed, and report its start to the command."""
+    code = 1
+    try:
+        order = json.loads(text)
+        home, writing = Home(*order["home"], one_folder=order["one_folder"]), order["report"]
+        os.set_inheritable(writing, False)
 
         def report(found: Mapping[str, object]) -> None:
             nonlocal writing
@@ -169,7 +193,8 @@ def _become_daemon(console: Console, overrides: Mapping[str, Value], behind: fro
                 writing = -1
 
         try:
-            _be_node(console, overrides, behind, lambda facts: report({"ready": facts}), detached=True)
+            behind = frozenset(ProcessKey(*key) for key in order["behind"])
+            _be_node(Console(None, os.environ), home, order["overrides"], behind, lambda facts: report({"ready": facts}), detached=True)
             code = 0
         except MeshError as error:
             from node.control.call import error_line
@@ -192,15 +217,20 @@ def _leave_files(writing: int) -> None:
 
 
 def _be_node(
-    console: Console, overrides: Mapping[str, Value], behind: frozenset[ProcessKey], on_ready: Ready, *, detached: bool
+    console: Console, home: Home, overrides: Mapping[str, Value], behind: frozenset[ProcessKey], on_ready: Ready, *, detached: bool
 ) -> None:
     """Lock the home, load the settings and run the node."""
-    home = console.home
     os.umask(0o077)
+    _raise_files_limit()
     os.environ.pop("HIVEMESH_PASSPHRASE", None)  # Left from a restore in this shell; every terminal and agent would inherit it.
     warnings = make_home(home)
     with lock_home(home):
         finish_restore(home)
+        if DARWIN:
+            from node.daemon.relocate import relocate
+
+            home, obstacles = relocate(home, console.environ.get("HOME") or os.path.expanduser("~"))
+            warnings += obstacles
         if detached:
             _keep_stderr(home)
         fresh = not home.identity_dir.exists()
@@ -223,6 +253,13 @@ def _be_node(
 
         console.flush()
         restart_if_asked(home, overrides, as_json=console.as_json)
+
+
+def _raise_files_limit() -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if 0 <= soft < FILES_MIN:
+        with suppress(ValueError, OSError):  # The kernel may allow less than the hard limit.
+            resource.setrlimit(resource.RLIMIT_NOFILE, (hard if 0 <= hard < FILES_MIN else FILES_MIN, hard))
 
 
 def _keep_name(home: Home, overrides: Mapping[str, Value]) -> dict[str, Value]:
