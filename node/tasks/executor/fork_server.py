@@ -50,6 +50,7 @@ def main(clone: int) -> None:
         if pid == 0:
             ctypes.memset(place, 0, MARK_BYTES_MAX)
             ctypes.memmove(place, mark, len(mark))
+            os.environb[MARK.encode()] = mark  # Python has a copy, which an executed proxy gets.
             _become_executor(files)
         for fd in files:
             os.close(fd)
