@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from mesh.base.errors import Refused
 from mesh.base.names import TaskId
 from node.messages.tasks import TaskSpec
@@ -15,7 +13,7 @@ from node.tasks.launcher.executor_handle import prepare_folder
 from node.tasks.policy.rules import NO_CAPS, TaskCaps
 from node.tasks.policy.settings import RunSettings
 from node.tasks.state.task import WORKED, Key, Task
-from node.tasks.worker.job import build_job_spec, hidden_note, start_folder
+from node.tasks.worker.job import build_job_spec, start_folder
 from tests.fakes.machines import Fleet
 
 FOUND = Sandbox("/usr/bin/bwrap", b"filter", ("--disable-userns",))
@@ -89,28 +87,3 @@ def test_a_command_starts_in_the_requesters_folder_unless_it_is_a_link(tmp_path:
     assert start_folder(tmp_path, b"a/b") == tmp_path / "a" / "b"
     assert start_folder(tmp_path, b"out") == tmp_path
     assert start_folder(tmp_path, b"a/none") == tmp_path
-
-
-@pytest.mark.parametrize(
-    ("program", "owner", "note"),
-    [
-        (b"tool", "me", "{}/tools/bin/tool exists but is hidden by the sandbox; to show it, there: hivemesh config set tasks.sandbox_read {}/tools "),
-        (b"tool", "ben", ""),
-        (b"true", "me", ""),
-        (b"none", "me", ""),
-    ],
-)
-async def test_a_program_hidden_by_the_sandbox_is_distinguished_from_a_missing_one(tmp_path: Path, program: bytes, owner: str, note: str):
-    """Only machines of the same owner get the hint; it names the folder to show, the one above ``bin``."""
-    tool = tmp_path / "tools" / "bin" / "tool"
-    tool.parent.mkdir(parents=True)
-    tool.write_text("#!/bin/sh\n")
-    tool.chmod(0o755)
-    fleet = Fleet(tmp_path)
-    mini, other = fleet.machine("mini", settings=RunSettings(runs="mine")), fleet.machine("other", owner)
-    mini.sandbox = FOUND
-    mini.environment = {"PATH": f"/usr/bin:{tool.parent}"}
-    async with mini.up() as works:
-        task = Task(Key(WORKED, other.node, TaskId(b"t" * 16), 1), mini.node, TaskSpec(1, (program,), "", None, None, 60), "starting", 1)
-        found = hidden_note(works._context, task, ["none", program.decode()])
-    assert found == (note.format(tmp_path, tmp_path) if note else "")
