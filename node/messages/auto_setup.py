@@ -29,6 +29,7 @@ class Install:
         command: Line for ``sh``.
         is_locked: A lock file decides the versions.
         may_fail: The task's command runs even if this fails.
+        is_repeated: It builds the project into the cached folders, so that part runs for every task.
     """
 
     tool: Annotated[str, Size(1, 32)]
@@ -36,6 +37,7 @@ class Install:
     command: Annotated[str, Size(1, INSTALL_BYTES_MAX)]
     is_locked: bool = True
     may_fail: bool = False
+    is_repeated: bool = False
 
     def __str__(self) -> str:
         return f"{self.command} (in {self.folder})" if self.folder else self.command

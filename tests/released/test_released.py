@@ -279,6 +279,17 @@ def test_what_came_with_0_2_0_is_refused_for_0_1_0_and_works_from_then_on(fleet:
     assert laptop.ask("say", "list") == []
 
 
+def test_a_released_worker_refuses_automatic_setup_and_runs_the_task_without(fleet: Fleet) -> None:
+    laptop, shop = fleet.laptop, repository(fleet.laptop, "with-a-lock-file")
+    (shop / "go.mod").write_text("module shop\n")
+    until("they are linked", lambda: laptop.sees(fleet.mini))
+    assert laptop.fault("run", "mini", "--auto-setup", "--", "true", cwd=shop, code=125)["reason"] == "version"
+    notes: list[Any] = []
+    asked = {"node": "mini", "argv": ["cat", "go.mod"], "cwd": str(shop), "tree": True, "may_install": True}
+    task: Any = call(find_home(str(laptop.home), {}), "run", asked, timeout_s=None, on_event=notes.append)
+    assert (task["state"], task["auto_setup"], "so the task runs without them" in str(notes)) == ("done", None, True)
+
+
 def marked(node: Node, mark: str) -> Path:
     """Wait until a task there has made this file in its tree; it goes on once there is a file ``go`` beside it."""
     return until(f"a task on {node.name} has made {mark}", lambda: next(node.home.glob(f"tasks/*/tree/{mark}"), None))

@@ -13,6 +13,7 @@ from mesh.base.errors import EXIT_OF_RUN_FAULT, NotRunning, OurFault
 from node.cli.client import Conversation, NodeGone, stream
 from node.cli.console import Console, counted, shown, size
 from node.cli.tasks.status_line import LiveLine, status_text
+from node.control.protocol import NOTE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -434,7 +435,7 @@ def _print_missing_program(task: Mapping[str, Any], console: Console) -> None:
     elif task.get("auto_setup") is not None:
         console.note(f"{shown(program)} is not installed on {where}, and is not among the project's dependencies")
     else:
-        ways = "--auto-setup installs a project's dependencies first, and so can a script .hivemesh/setup"
+        ways = "--auto-setup installs a project's dependencies first; --ask-setup does that from now on, after a question"
         console.note(f"{shown(program)} is not installed on {where}; {ways}")
 
 
@@ -453,6 +454,10 @@ def end(task: Any, console: Console, *, tree: object = None) -> int:
     if console.as_json:
         console.json(task)
         return code
+    detail, has_remarks, remarks = str(task.get("detail") or "").partition(NOTE)
+    if has_remarks:
+        console.note(f"note: {shown(remarks)}")
+        task = {**task, "detail": detail.strip() or None}
     _print_result(task, console)
     if tree and not task.get("tree") and task.get("state") in ("done", "failed"):
         console.note("no files were sent, because this directory is not in a git repository")

@@ -18,6 +18,12 @@ READ = ("pyproject.toml", "package.json", "yarn.lock", "setup.py")
 """Files whose contents refine a command."""
 DEPTH_MAX = 2
 """Levels of folders below the start folder in which lock files and manifests are looked for."""
+TOML_CHARS_MAX = 256 << 10
+"""Longest TOML manifest that is parsed; a longer one counts as empty."""
+DOTS_MAX = 256
+"""Dots in one line of TOML, since tomllib's time and memory grow with the square of a key's parts; with more the file counts as empty."""
+_BUILDS_ITSELF = re.compile(r'"postinstall"\s*:|scikit_build|mesonpy')
+"""Signs of a project that generates code into the cached folders."""
 _NOT_PROJECTS = re.compile(r"\..*|_*(examples?|samples?|fixtures?|vendor|third_party|node_modules|docs?|tests?|testdata|bench(marks?)?|templates?|fuzz)_*", re.IGNORECASE)
 _REQUIREMENTS = re.compile(r"requirements(?:[-_./](\w+))?\.txt|(\w+)[-_]requirements\.txt")
 _BASE, _TEST, _DEV = ("", "base", "common"), ("test", "tests", "testing"), ("dev", "develop", "development")
@@ -55,8 +61,10 @@ def find_projects(folders: Folders, start: str) -> list[tuple[str, str]]:
     inner = sorted((folder for folder in folders if _is_near_below(folder, start)), key=lambda folder: (folder.count("/"), folder))
     for language in dict.fromkeys(installer.language for installer in INSTALLERS.values()):
         if found := _choose(folders, upwards(start), language):
-            above.append((found[-1] if _tools(folders[found[0]], language)[0] in _OF_WHOLE_BUILD else found[0], language))
-            continue
+            is_locked = bool(_locked(folders[found[0]], language))
+            above.append((found[-1] if not is_locked and _tools(folders[found[0]], language)[0] in _OF_WHOLE_BUILD else found[0], language))
+            if is_locked or language != PYTHON:  # A pyproject.toml may hold only the settings of tools.
+                continue
         found = _choose(folders, inner, language)
         below += [(folder, language) for folder in found if not any(folder.startswith(f"{outer}/") for outer in found)]
     return [*above, *below][:INSTALLS_MAX]
@@ -91,13 +99,14 @@ def plan_installs_untrusted(folders: Folders, start: str, contents: Mapping[str,
         start: Folder in which the task's command starts.
         contents: The files of :data:`READ` in the folders of :func:`find_projects`, by path.
     """
-    installs = []
+    installs: list[Install] = []
     for folder, language in find_projects(folders, start):
         texts = {name: contents.get(posixpath.join(folder, name), b"").decode("utf-8-sig", "replace") for name in READ}
         has_source = any(other.startswith(posixpath.join(folder, "src")) for other in folders)
         tool, command, is_locked = _install(folders[folder], language, texts, has_source=has_source)
-        if command:
-            installs.append(Install(tool, folder, command, is_locked, INSTALLERS[tool].may_fail))
+        if command and not any(INSTALLERS[one.tool].language == language and one.folder in upwards(start) for one in installs):
+            is_repeated = _BUILDS_ITSELF.search(texts["package.json" if language == NODE else "pyproject.toml"]) is not None
+            installs.append(Install(tool, folder, command, is_locked, INSTALLERS[tool].may_fail, is_repeated))
     # Beside a project that contains the start folder, one below it is a side project, such as a web site.
     has_main = any(one.folder in upwards(start) for one in installs)
     return tuple(replace(one, may_fail=True) if has_main and one.folder not in upwards(start) else one for one in installs)
@@ -169,7 +178,9 @@ def _pip_command(names: Collection[str], project: Mapping[str, Any], setup_py: s
 
 
 def parse_toml(text: str) -> dict[str, Any]:
-    """Parse TOML; a broken file is empty."""
+    """Parse TOML; a broken file is empty, and so is one on which the parser would spend too long."""
+    if len(text) > TOML_CHARS_MAX or any(line.count(".") > DOTS_MAX for line in text.split("\n")):
+        return {}
     try:
         return tomllib.loads(text)
     except (ValueError, RecursionError):

@@ -95,7 +95,7 @@ _INPUTS = frozenset(
         "composer.json", "composer.lock", "mix.exs", "mix.lock",
     )
 )  # fmt: skip
-_INPUT_PATH = re.compile(r"(requirements|constraints)[^/]*(/[^/]*)?\.(txt|in)$|(^|/)patches/[^/]*\.patch$|\.gemspec$|(^|/)\.cargo/config(\.toml)?$")
+_INPUT_PATH = re.compile(r"(requirements|constraints)[^/]*(/[^/]*)?\.(txt|in)$|(^|/)patches/[^/]*\.patch$|\.(gemspec|prisma|whl|tgz)$|(^|/)\.cargo/config(\.toml)?$")
 
 
 def is_input(path: str) -> bool:

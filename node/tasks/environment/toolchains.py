@@ -45,11 +45,11 @@ _VERSIONS = {
 }  # fmt: skip
 _WHICH = {".pyenv": "pyenv", ".rbenv": "rbenv", ".nodenv": "nodenv", ".asdf": "asdf", "mise": "mise", ".volta": "volta"}
 """The program that resolves the shims in a folder, by the name of the folder above."""
-_SIGNS = ("pyvenv.cfg", "conda-meta", "lib/python3*/os.py", "include/node", "lib/node_modules", "pkg/tool", "release", "bin/m2.conf", "lib/gradle-*", "lib/ruby", "share/cmake-*")
+_SIGNS = ("pyvenv.cfg", "conda-meta", "lib/python3*/os.py", "include/node", "lib/node_modules", "pkg/tool", "release", "bin/m2.conf", "lib/gradle-*", "lib/ruby", "lib/cli.js", "share/cmake-*")
 """Files by which the folder above a ``bin`` is known to be one installation."""
 _NOT_SHOWN = ("conda-meta", "envs", "pkgs", "var", "init.d")
-_BUNDLED = re.compile(r"(.*)/Cellar/|(.*?/node_modules)/")
-"""Homebrew's prefix and npm's folder of packages, whose programs need their neighbours."""
+_BUNDLED = re.compile(r"(.*)/Cellar/|(.*/pnpm/(?:\.tools|global))/|(.*?/node_modules)/")
+"""Homebrew's prefix and pnpm's and npm's folders of packages, whose programs need their neighbours."""
 
 
 @dataclass(slots=True)
@@ -200,13 +200,17 @@ def _binds_of(program: str, home: str, *, is_interpreter: bool = False) -> Itera
     venv = os.path.dirname(os.path.dirname(program))
     if is_interpreter and os.path.isfile(f"{venv}/pyvenv.cfg"):
         yield from (bind for name in ("pyvenv.cfg", "lib", "bin") for bind in show(os.path.realpath(f"{venv}/{name}"), home))
-    if not is_interpreter and (first := re.match(rb"#![ \t]*(/\S+)", read_plain(real, 256) or b"")):
+    head = b"" if is_interpreter else read_plain(real, 8192) or b""
+    if first := re.match(rb"#![ \t]*(/\S+)", head):
         yield from _binds_of(os.path.normpath(os.fsdecode(first[1])), home, is_interpreter=True)
+    # pnpm installs itself and global packages as scripts that start a file beside them.
+    for target in re.findall(rb'"\$basedir/([^"$\n]+)"[ \t]+"\$@"', head)[-1:] if first else ():
+        yield from _binds_of(os.path.normpath(os.path.join(os.path.dirname(real), os.fsdecode(target))), home, is_interpreter=True)
 
 
 def _add_homes(found: Toolchains, own: Mapping[str, str]) -> None:
     """Add the folders that programs find by a variable: Rust's toolchains, the JDK, and Python's packages of the user."""
-    home, rustup = own.get("HOME", "/"), folder_of("RUSTUP_HOME", own)
+    home, rustup = own.get("HOME", "/"), os.path.realpath(folder_of("RUSTUP_HOME", own))
     if "rustup" in found.programs and os.path.isdir(f"{rustup}/toolchains"):
         found.env |= {"RUSTUP_HOME": rustup, "RUSTUP_AUTO_INSTALL": "0"}
         found.binds += _show_all((f"{rustup}/toolchains", f"{rustup}/settings.toml", f"{own.get('CARGO_HOME') or f'{home}/.cargo'}/bin"), home)

@@ -6,12 +6,14 @@ are run, in the user's home and never in a task's tree. Their answers are rememb
 
 from __future__ import annotations
 
+import math
 import os
 import shutil
 import signal
 import subprocess
 import tempfile
 import threading
+import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -23,6 +25,8 @@ from node.tasks.launcher.bwrap import is_system
 
 ANSWER_S = 15.0
 """Longest wait for the login shell or a program that is asked for its version; then the node's own variables are used, or the program is left out."""
+RETRY_S = 60.0
+"""Time after which one that failed is asked again."""
 ANSWER_BYTES_MAX = 1 << 20
 """Bytes read of such an answer; the rest is ignored."""
 ANSWERS_MAX = 256
@@ -69,19 +73,26 @@ class UserShell:
         self._own = own
         self.home = own.get("HOME", "/")
         self._lock = threading.Lock()
-        self._answers: dict[tuple[object, ...], str] = {}
+        self._answers: dict[tuple[object, ...], tuple[str, float]] = {}
 
     def variables(self) -> dict[str, str]:
         """Return the environment after the start files.
 
         ``/etc/profile`` may reset PATH, so what precedes the system's folders in the node's own PATH still does.
         """
-        shell = login_shell(self._own)
-        listed = self._ask([shell, *start_options(shell), "-c", _PRINT_VARIABLES], self._own).partition(_MARK)[2]
+        listed = self._listed()
         found = {**self._own, **dict(entry.split("=", 1) for entry in listed.split("\0") if "=" in entry)}
         of_shell, of_node = ([os.path.normpath(one) for one in env.get("PATH", "").split(":") if one.startswith("/")] for env in (found, self._own))
         added = [one for folders in (of_shell, of_node) for one in takewhile(lambda folder: not is_system(folder), folders)]
         return {**found, "PATH": ":".join(dict.fromkeys((*added, *of_shell, *of_node)))}
+
+    def answers(self) -> bool:
+        """Check whether the shell got through its start files."""
+        return bool(self._listed())
+
+    def _listed(self) -> str:
+        shell = login_shell(self._own)
+        return self._ask([shell, *start_options(shell), "-c", _PRINT_VARIABLES], self._own).partition(_MARK)[2]
 
     def ask(self, words: Sequence[str]) -> str:
         """Run a program of the user as the shell would, and return its output; empty if it is missing or fails."""
@@ -104,11 +115,12 @@ class UserShell:
     def _ask(self, argv: list[str], env: Mapping[str, str]) -> str:
         key = (*argv, *map(_changed_ns, (argv[0], *(os.path.join(self.home, name) for name in _START_FILES))))
         with self._lock:
-            if key not in self._answers:
+            if time.monotonic() >= self._answers.get(key, ("", -math.inf))[1]:
                 if len(self._answers) >= ANSWERS_MAX:
                     self._answers.clear()
-                self._answers[key] = _output_of(argv, env, self.home)
-            return self._answers[key]
+                answer = _output_of(argv, env, self.home)
+                self._answers[key] = answer, math.inf if answer else time.monotonic() + RETRY_S
+            return self._answers[key][0]
 
 
 def _changed_ns(path: str) -> int:

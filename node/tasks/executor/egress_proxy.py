@@ -19,6 +19,7 @@ from node.tasks.executor.egress_rules import (
     HEAD_BYTES_MAX,
     REFUSED_MARK,
     Destination,
+    is_metadata,
     is_public,
     read_head_untrusted,
 )
@@ -184,6 +185,8 @@ def connect_out(wanted: Destination, allowed: frozenset[str], closed: frozenset[
         raise Refused(f"the host name {wanted.host} cannot be resolved", reason="unreachable") from None
     addresses = [(family, address) for family, _, _, _, address in found if named or _is_open(family, address)]
     if not addresses:
+        if any(is_metadata(str(address[0])) for *_, address in found):
+            raise Refused(f"{wanted.host} is not a public address", reason="closed")
         _note_refusal(wanted)
         raise Refused(f"{wanted.host} is not a public address; to allow it, add it to tasks.network_allow on this machine", reason="closed")
     for family, address in addresses:

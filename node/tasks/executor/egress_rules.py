@@ -108,6 +108,11 @@ def is_public(address: str) -> bool:
     return found in _OPEN_V6 and found not in _TEREDO
 
 
+def is_metadata(address: str) -> bool:
+    """Check whether an address is one at which clouds hand out a machine's credentials; libraries try them unasked."""
+    return address.startswith(("169.254.", "::ffff:169.254.", "fe80:", "fd00:ec2:", "fd20:ce:")) or address in ("100.100.100.200", "192.0.0.192")
+
+
 def is_place(text: str) -> bool:
     """Check whether a text is a host, or a host and a port."""
     found = _AUTHORITY.fullmatch(text)

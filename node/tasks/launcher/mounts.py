@@ -10,6 +10,7 @@ import os
 import re
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
+from glob import glob
 
 from node.system.files import read_plain
 
@@ -26,11 +27,12 @@ CREDENTIALS = (
     ".config/composer/auth.json", ".nuget/NuGet/NuGet.Config", ".config/gcloud", ".config/hub", ".config/glab-cli",
 )  # fmt: skip
 """Known credential files, from the user's home."""
-_IN_ANY_FOLDER = (".npmrc", ".condarc", ".netrc", ".pypirc", ".git-credentials", "credentials", "credentials.toml", "etc/npmrc", "settings-security.xml")
-_SETTINGS = (".cargo/config", ".cargo/config.toml", ".config/go/env", ".gradle/init.gradle", ".gemrc", ".config/mise/config.toml")
+_IN_ANY_FOLDER = (".npmrc", ".condarc", ".netrc", ".pypirc", ".git-credentials", "credentials", "credentials.toml", "settings-security.xml")
+_BELOW_ANY_FOLDER = ("*/credentials.toml", "etc/npmrc", "*/etc/npmrc", "node/*/etc/npmrc", "versions/node/*/etc/npmrc")
+_SETTINGS = (".cargo/config", ".cargo/config.toml", ".config/go/env", ".gradle/init.gradle", ".gradle/init.gradle.kts", ".gemrc", ".config/mise/config.toml")
 _SETTINGS_IN_ANY_FOLDER = ("pip.conf", "settings.xml", "conf/settings.xml", "libexec/conf/settings.xml")
 """These and _SETTINGS are hidden only if they hold a login."""
-_LOGIN = re.compile(rb"token|passw|passphrase|secret|api.?key|://[^/\s]*@", re.IGNORECASE)
+_LOGIN = re.compile(rb"token|passw|passphrase|secret|api.?key|authoriz|bearer|://[^/\s]*@", re.IGNORECASE)
 _XML_COMMENT = re.compile(rb"<!--.*?(-->|\Z)", re.DOTALL)
 
 
@@ -71,7 +73,8 @@ def credentials_in(path: str, home: str) -> list[str]:
         home: The user's home.
     """
     real = os.path.realpath(path)
-    in_home, in_folder = (*CREDENTIALS, *_SETTINGS), (*_IN_ANY_FOLDER, *_SETTINGS_IN_ANY_FOLDER)
+    in_home = (*CREDENTIALS, *_SETTINGS, *filter(_has_login, list_folder(f"{home}/.gradle/init.d")))
+    in_folder = (*_IN_ANY_FOLDER, *_SETTINGS_IN_ANY_FOLDER, *(name for pattern in _BELOW_ANY_FOLDER for name in glob(pattern, root_dir=real)))
     found = []
     for name, top in (*((name, home) for name in in_home), *((name, real) for name in in_folder)):
         file = os.path.join(top, name)

@@ -120,7 +120,7 @@ def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
     shared = {bind.inside for bind in task_binds("") if bind.inside}
     binds = [bind for bind in spec.binds if bind.inside not in shared and not bind.link]
     if any(bind.target != bind.source for bind in binds):
-        raise Refused("the sandbox of macOS runs commands and delegated agents, and no terminal, setup, planner or reviewer", reason="sandbox")
+        raise Refused("the sandbox of macOS runs commands and delegated agents, and no terminal, setup, planner or reviewer; --no-setup runs a task without its setup", reason="sandbox")
     system = " ".join(f'(subpath "{path}")' for path in _SYSTEM)
     profile, words = f"{_BASE}(allow {_READ} {system})\n{_HOST_NETWORK if spec.network == NETWORK_HOST else ''}", []
     for number, (path, rules) in enumerate((*_python_rules(), *_bind_rules(binds))):

@@ -71,12 +71,12 @@ def _folder_to_show(real: str, root: str) -> str:
 
 
 def _private(path: str, depth: int) -> Iterator[str]:
-    """Yield the files and folders that not every user may read, and those named as passwords."""
+    """Yield the files and folders that not every user may read, and those that are meant for passwords."""
     try:
         mode = os.lstat(path).st_mode
     except OSError:
         return
-    if not mode & stat.S_IROTH or path.endswith(".password"):
+    if not mode & stat.S_IROTH or path.endswith((".password", "/settings.xml")):
         yield path
     elif stat.S_ISDIR(mode) and depth:
         for inner in list_folder(path):

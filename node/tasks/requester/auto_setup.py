@@ -79,8 +79,8 @@ async def decide_auto_setup(context: TaskContext, choice: AutoSetupChoice, worke
     if choice.is_forced or stored:
         return AutoSetup(() if snapshot.setup else await find_installs(context, snapshot.commit, sent, start)), ()
     if stored is None and choice.may_ask and (installs := await find_installs(context, snapshot.commit, sent, start)):
-        listed = "" if snapshot.setup else "; ".join(escaped_exactly(str(install)) for install in installs)
-        what = f"can first run: {listed}. They use" if listed else "can use"
+        listed = "" if snapshot.setup else ", ".join(f"`{escaped_exactly(one.command)}`{one.folder and f' in {escaped_exactly(one.folder)}'}" for one in installs)
+        what = f"can first run {listed}, with" if listed else "can use"
         raise Refused(f"tasks of this clone {what} that machine's own toolchains and package mirror", reason=AUTO_SETUP, hint="add --auto-setup or --no-setup")
     return None, ()
 

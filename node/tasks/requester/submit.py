@@ -206,8 +206,8 @@ class TaskSubmitter:
     async def _agree_on_setup(self, run_request: RunRequest, snapshot: Snapshot | None, folder: Path) -> tuple[AutoSetup | None, tuple[str, ...]]:
         """Check the consent to a tree's setup; returns its automatic setup or None, and notes for the user."""
         if snapshot is None or run_request.cwd is None or not run_request.setup:
-            if run_request.auto_setup.is_forced:
-                raise Usage("--auto-setup needs a git repository whose files are sent", hint="run it in one, without --no-tree, --there, --dir and their like")
+            if run_request.auto_setup.is_forced or run_request.auto_setup.asks_again:
+                raise Usage("there is nothing to set up, because no files are sent", hint="--auto-setup and --ask-setup need a git repository whose files go along")
             return None, ()
         if snapshot.setup:
             await self._check_setup(snapshot.setup, run_request)

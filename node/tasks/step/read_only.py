@@ -14,8 +14,8 @@ from pathlib import Path
 
 from node.gate.read_only import PROGRAMS
 from node.tasks.agent.task_gate import PYTHON
-from node.tasks.launcher.bwrap import SandboxSpec, read_binds
-from node.tasks.launcher.mounts import Bind, is_below
+from node.tasks.launcher.bwrap import SandboxSpec
+from node.tasks.launcher.mounts import Bind, is_below, show
 
 PATH = "/reading"
 _FOLDERS = ("/usr/bin", "/bin", "/usr/local/bin", "/usr/sbin", "/sbin", "/usr/local/sbin", "/usr/games")
@@ -23,7 +23,7 @@ _HELPERS = ("sh", "bash", "env", "mkdir", "mv", "rm", "sleep", "date", "uname", 
 """Programs that the agents' shells and the hook for questions need."""
 
 
-def restrict(spec: SandboxSpec, folder: Path, agent: Sequence[str], readable: Iterable[str]) -> SandboxSpec:
+def restrict(spec: SandboxSpec, folder: Path, agent: Sequence[str], readable: Iterable[str], home: str) -> SandboxSpec:
     """Restrict a sandbox to reading.
 
     Args:
@@ -31,6 +31,7 @@ def restrict(spec: SandboxSpec, folder: Path, agent: Sequence[str], readable: It
         folder: The task's folder; the replacements of the system's folders are made in its ``kept``.
         agent: Paths of the agent's program and its runtime.
         readable: Further paths that tasks may read; only those with the agent stay, since it may need their libraries.
+        home: The user's home, whose credentials stay hidden in them.
 
     Raises:
         OSError: The replacements cannot be written.
@@ -50,7 +51,7 @@ def restrict(spec: SandboxSpec, folder: Path, agent: Sequence[str], readable: It
         (hidden[os.path.dirname(path)] / os.path.basename(path)).touch()
     own = (replace(bind, writable=False) if bind.source == str(folder / "tree") else bind for bind in spec.binds)
     programs = (*(Bind(str(empty), path) for path, empty in hidden.items()), *(Bind(real, path) for path, real in shown.items()))
-    around = read_binds(path for path in readable if any(is_below(program, os.path.realpath(path)) for program in agent))
+    around = [bind for path in readable if any(is_below(program, os.path.realpath(path)) for program in agent) for bind in show(os.path.normpath(path), home)]
     return replace(spec, binds=(*around, *own, *programs, Bind(str(links), PATH)), env={**spec.env, "PATH": PATH})
 
 

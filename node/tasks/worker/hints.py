@@ -11,6 +11,7 @@ from contextlib import closing
 
 import trio
 
+from node.messages.tasks import has_setup
 from node.system.open_at import read_file
 from node.tasks.environment.toolchains import KNOWN, installation_of, is_shim
 from node.tasks.executor.egress_rules import REFUSED_MARK, is_place
@@ -20,12 +21,20 @@ from node.tasks.launcher.mounts import credentials_in
 from node.tasks.state.context import TaskContext
 from node.tasks.state.output_reader import Frame, LogReader
 from node.tasks.state.task import Task
-from node.tasks.worker.project_environment import hidden_folders, load_environment, shown_binds, visible_path
+from node.tasks.worker.project_environment import (
+    has_manifest,
+    hidden_folders,
+    load_environment,
+    shown_binds,
+    visible_path,
+)
 
 MISSING_CODE = 127
 TAIL_BYTES = 2_048
 """Bytes at the end of a failed task's output that are searched for the cause."""
 _NOT_FOUND = re.compile(rb"(?m)(?:^|: )['\xe2\x80\x98]*([\w./+-]{1,200})['\xe2\x80\x99]*: (?:command not found|not found|No such file or directory)\r?$")
+_NO_MODULE = re.compile(rb"No module named|Cannot find (module|package)|MODULE_NOT_FOUND|: not found|command not found")
+_REFUSED = re.compile(rb"(?i)\bE?403\b|tunnel|proxy")
 _NEEDS_LOGIN = re.compile(rb"(?i)\bE401\b|\b401\b.{0,20}unauthori[sz]ed|unauthori[sz]ed.{0,20}\b401\b|ENEEDAUTH|authentication (is )?required|User for \S+:")
 
 
@@ -38,12 +47,15 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
     with context.opened(task) as at, closing(LogReader(at, max(0, exit_.output_bytes - TAIL_BYTES))) as reader:
         tail = b"".join(piece.data for piece in reader.read() if isinstance(piece, Frame))[-TAIL_BYTES:]
         refused = re.findall(rf"(?m)^{REFUSED_MARK}(\S+)$", read_file(at, "trouble", TAIL_BYTES).decode("ascii", "replace"))
-    if host := next(filter(is_place, refused), ""):
+    # A refusal is the cause only if the output speaks of one: many programs try a host and go on without.
+    if host := next((one for one in refused if is_place(one) and (one.rpartition(":")[0].encode() in tail or _REFUSED.search(tail))), ""):
         return f"the sandbox's proxy refused {host}, which is not public; to allow it, there: hivemesh config add tasks.network_allow {shlex.quote(host)} "
     if task.spec.agent is not None and exit_.outcome == "exited":
         return ""
     if hint := await hidden_note(context, task, map(os.fsdecode, _NOT_FOUND.findall(tail))):
         return hint
+    if _NO_MODULE.search(tail) and not has_setup(task.spec) and task.spec.step is None and has_manifest(context, task):
+        return "the project's dependencies were not installed; --auto-setup installs them first. "
     if exit_.outcome == "unprepared" and context.sandbox != "none" and task.caps.network_of(context.settings.network) == NETWORK_OFF:
         return f"the task has no network there, by {'its line of the policy' if task.caps.network else 'the setting tasks.network'}. "
     if exit_.outcome == "unprepared" and _NEEDS_LOGIN.search(tail):

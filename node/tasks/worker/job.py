@@ -36,13 +36,13 @@ from node.tasks.state.terminal_spec import agent_of
 from node.tasks.worker.collect_script import AUTHOR, COLLECT_S_MAX, SETTINGS, collect_command
 from node.tasks.worker.project_environment import (
     ProjectEnvironment,
+    add_to_home_file,
     load_environment,
     project_folder,
     project_path,
     shown_binds,
     shown_paths,
     visible_path,
-    write_home_files,
 )
 from node.tasks.worker.setup_cache import SetupState
 from node.tasks.worker.setup_script import INSIDE_HOME, INSIDE_TREE, setup_command
@@ -95,12 +95,14 @@ def build_job_spec(context: TaskContext, task: Task, setup: SetupState | None = 
     if _only_reads(task) and context.sandbox != "none":
         from node.tasks.step.read_only import restrict
 
-        sandbox_spec = restrict(sandbox_spec, folder, [os.fsdecode(word) for word in agent_setup.argv[:2] if word.startswith(b"/")], shown_paths(context))
+        sandbox_spec = restrict(sandbox_spec, folder, [os.fsdecode(word) for word in agent_setup.argv[:2] if word.startswith(b"/")], shown_paths(context), context.shell.home)
     sandbox = build_sandbox_launch(context, task, sandbox_spec, first)
     own = {**own, "PATH": ":".join((*first, own["PATH"]))} if sandbox is None else dict(sandbox.env)
     # Agents and terminals start login shells, whose /etc/profile may reset or reorder PATH.
-    profiles = (".profile", ".zprofile") if first and (task.spec.agent or task.spec.terminal) else ()
-    write_home_files(folder / "home", {**project.files, **dict.fromkeys(profiles, f"export PATH={shlex.quote(own['PATH'])}\n")})
+    for name in (".profile", ".zprofile") if first and (task.spec.agent or task.spec.terminal) else ():
+        add_to_home_file(folder / "home", name, f"export PATH={shlex.quote(own['PATH'])}\n")
+    for name, text in project.files.items():
+        add_to_home_file(folder / "home", name, text, if_absent=True)
     return JobSpec(
         argv=agent_setup.argv,
         env=own,
@@ -241,7 +243,8 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
     home, *others = ("guest",) if agent_of(task.spec) else ("home", "repo")
     own = (*task_binds(str(folder), names=("tree", "tmp", home, *others)), *_agent_setup_binds(folder, task, project.keep), Bind(kept, writable=True))
     env = _with_tools(context, task, project, env, INSIDE_HOME if context.has_mounts else env["HOME"])
-    write_home_files(folder / (home if context.has_mounts else "home"), project.files)
+    for name, text in project.files.items():
+        add_to_home_file(folder / (home if context.has_mounts else "home"), name, text, if_absent=True)
     sandbox_spec = SandboxSpec((*own, *project.binds), env, str(folder / "tree"), task.caps.network_of(settings.network), _egress(context, task, project))
     sandbox = build_sandbox_launch(context, task, _with_stable_paths(task, folder, sandbox_spec, home))
     words = setup_command(project.keep, kept if setup.entry and not setup.ready else "", settings.disk_bytes_max // 4, setup.again or project.installs)

@@ -11,7 +11,7 @@ import posixpath
 import re
 import shlex
 import shutil
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
@@ -25,9 +25,10 @@ from node.gate.read_only import PROGRAMS as READING_PROGRAMS
 from node.messages.auto_setup import Install
 from node.messages.tasks import SETUP_PATH, has_setup
 from node.system.files import inner_place, opened_folder, read_inner, read_plain
+from node.system.open_at import open_file
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.installers import INSTALLERS, NODE, PROJECT_PROGRAMS, PYTHON
-from node.tasks.environment.pins import find_pin_untrusted
+from node.tasks.environment.pins import PIN_FILES, find_pin_untrusted
 from node.tasks.environment.registries import java_settings, read_registries
 from node.tasks.environment.toolchains import PROGRAMS_OF, TITLES, find_toolchains, pin_note
 from node.tasks.environment.user_shell import PROGRAMS
@@ -162,20 +163,26 @@ async def prepare_environment(context: TaskContext, task: Task) -> ProjectEnviro
     read = partial(_read_tree, folder)
     if task.spec.step is not None and task.spec.step.read_only:
         return ProjectEnvironment()
-    if not (has_setup(task.spec) or _builds_java(context, task, read) or any(_uses(language, task, read) for language in TITLES)):
+    exists = partial(_read_tree, folder, bytes_max=1)
+    if not (has_setup(task.spec) or _builds_java(context, task, exists) or any(_uses(language, task, exists) for language in TITLES)):
         return ProjectEnvironment()
     return await trio.to_thread.run_sync(_prepare, context, task, read, context.is_mine(task.key.requester), abandon_on_cancel=True)
 
 
-def _read_tree(folder: Path, path: str) -> bytes:
+def _read_tree(folder: Path, path: str, bytes_max: int = READ_BYTES_MAX) -> bytes:
     with suppress(OSError), opened_folder(folder / "tree") as tree:
-        return read_inner(tree, os.fsencode(path), READ_BYTES_MAX) or b""
+        return read_inner(tree, os.fsencode(path), bytes_max) or b""
     return b""
 
 
-def _has_file(task: Task, read: Read, tools: Iterable[str]) -> bool:
-    names = [name for tool in tools for name in INSTALLERS[tool].manifests]
+def _has_file(task: Task, read: Read, names: Sequence[str]) -> bool:
     return task.spec.tree is not None and any(read(posixpath.join(folder, name)) for folder in upwards(os.fsdecode(task.spec.folder)) for name in names)
+
+
+def has_manifest(context: TaskContext, task: Task) -> bool:
+    """Check whether a task starts in a project of Python or Node, whose tools do not fetch dependencies by themselves."""
+    exists = partial(_read_tree, context.folder_of(task.key), bytes_max=1)
+    return _has_file(task, exists, (*INSTALLERS["pip"].manifests, *INSTALLERS["npm"].manifests))
 
 
 def _uses(language: str, task: Task, read: Read) -> bool:
@@ -184,7 +191,7 @@ def _uses(language: str, task: Task, read: Read) -> bool:
         return True
     if task.spec.tree is None or os.fsdecode(b"".join(task.spec.argv[:1])) in (*READING_PROGRAMS, "sleep", "uname"):
         return False
-    return _has_file(task, read, ["pip" if language == PYTHON else "npm"]) or find_pin_untrusted(language, os.fsdecode(task.spec.folder), read) is not None
+    return _has_file(task, read, (*INSTALLERS["pip" if language == PYTHON else "npm"].manifests, *PIN_FILES[language]))
 
 
 def _builds_java(context: TaskContext, task: Task, read: Read) -> bool:
@@ -192,7 +199,7 @@ def _builds_java(context: TaskContext, task: Task, read: Read) -> bool:
     if context.sandbox == "none" and task.spec.auto_setup is None:
         return False
     tools = [install.tool for install in task.spec.auto_setup.installs] if task.spec.auto_setup else []
-    return bool({"maven", "gradle"} & set(tools) or _JAVA_BUILD.search(b" ".join(task.spec.argv))) or _has_file(task, read, ("maven", "gradle"))
+    return bool({"maven", "gradle"} & set(tools) or _JAVA_BUILD.search(b" ".join(task.spec.argv))) or _has_file(task, read, (*INSTALLERS["maven"].manifests, *INSTALLERS["gradle"].manifests))
 
 
 def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> ProjectEnvironment:
@@ -240,6 +247,8 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
         (folder / WRAPPERS / name).chmod(0o755)
     project.path = ":".join((str(folder / WRAPPERS), *tools.path))
     project.env, project.files, project.versions = {**tools.env, **registries.env}, registries.files, tools.notes
+    if not shell.answers():
+        project.versions.append(f"the login shell on {context.directory.me.name} did not answer, so the task has only the tools on the node's PATH. ")
     project.hosts = [host for host in dict.fromkeys(registries.hosts) if int(host.rpartition(":")[2]) not in context.settings.closed_ports]
     project.key = repr((tools.fingerprint(), project.env, project.files, registries.maven_mirrors))
     index = registries.python_index.rstrip("/").encode()
@@ -292,15 +301,17 @@ def _link_guarded(folder: Path, path: str) -> None:
                 (folder / GUARDED / name).symlink_to(found)
 
 
-def write_home_files(home: Path, files: Mapping[str, str]) -> None:
-    """Write files into a task's home, in place of those of an earlier start or of the setup cache; links are not followed.
+def add_to_home_file(home: Path, path: str, text: str, *, if_absent: bool = False) -> None:
+    """Append a text to a file in a task's home unless it is there already. What the task has put in the way stays, and links are not followed.
 
-    Raises:
-        OSError: The home cannot be written.
+    Args:
+        home: The task's home.
+        path: Path in it.
+        text: Whole lines.
+        if_absent: A file that exists stays as it is, since it may be one that a setup script has cached.
     """
-    for path, text in files.items():
-        with opened_folder(home) as top, inner_place(top, path.encode(), make=True) as (at, name):
-            with suppress(FileNotFoundError):
-                os.unlink(name, dir_fd=at)
-            with os.fdopen(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=at), "wb") as file:
+    with suppress(OSError), opened_folder(home) as top, inner_place(top, path.encode(), make=True) as (at, name):
+        flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | (os.O_EXCL if if_absent else 0)
+        with os.fdopen(open_file(at, os.fsdecode(name), flags), "r+b") as file:
+            if os.fsencode(text) not in file.read(READ_BYTES_MAX):
                 file.write(os.fsencode(text))

@@ -19,6 +19,7 @@ import trio
 
 from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId, base32
+from node.control.protocol import NOTE
 from node.messages.tasks import has_result
 from node.system.processes import stat_fields
 from node.system.remove import remove_folder, remove_parts
@@ -416,14 +417,12 @@ class TaskRunner:
     async def _environment_notes(self, task: Task, exit_: ExitStatus) -> str:
         """Tell what the sandbox and the toolchains did to a task; a machine's first task also hears that a sandbox is blocked."""
         context = self._context.in_cluster(task.spec.cluster)
-        # A warning or hint ends with a command to paste, so nothing follows it.
+        project = load_environment(context.folder_of(task.key))
+        notes = "".join((*project.skipped, *(project.versions if exit_.outcome != "unstarted" else ())))
         if task.key.requester not in self._warned and task.spec.step is None and (warning := isolation_note(context)):
             self._warned.add(task.key.requester)
             return warning
-        if hint := await failure_hint(context, task, exit_):
-            return hint
-        project = load_environment(context.folder_of(task.key))
-        return "".join((*project.skipped, *(project.versions if exit_.outcome != "unstarted" else ())))
+        return await failure_hint(context, task, exit_) + (notes and NOTE + notes)
 
     async def _settle(self, key: Key, event: WorkerEvent) -> None:
         """Record how a task ended, and free its disk space at the same time: on a full disk the record may have to wait for that space."""

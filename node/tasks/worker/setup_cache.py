@@ -18,7 +18,7 @@ import subprocess
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
-from itertools import chain
+from itertools import chain, islice
 from pathlib import Path
 
 import trio
@@ -121,7 +121,8 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
         kept = open_inner(at, "kept")
         stack.callback(os.close, kept)
         if await trio.to_thread.run_sync(restore_copy, entry, kept, folder, tree, home, project.keep):
-            return SetupState(entry, True, _again(project.installs) if read_inner(kept, f"files/{AGAIN}".encode(), 1) is not None else ())
+            has_left_files = read_inner(kept, f"files/{AGAIN}".encode(), 1) is not None
+            return SetupState(entry, True, _again(one for one in project.installs if has_left_files or one.is_repeated))
         await remove_parts(folder / "kept", ("files",))
         context.mirrors.drop(entry, {})
         return SetupState(entry, False)
@@ -160,7 +161,7 @@ def _inputs(tree: int, named: Iterable[bytes]) -> Iterator[bytes]:
         content = read_inner(tree, os.fsencode(path), LOCK_BYTES_MAX) or b""
         yield from (os.fsencode(path), content)
         # A link's target and the files that a list of requirements includes may have any name.
-        others = [*_INCLUDED.findall(content if path.endswith((".txt", ".in")) else b"")[:LOCKS_MAX], *_link_in(tree, path)]
+        others = [*(found[1] for found in islice(_INCLUDED.finditer(content if path.endswith((".txt", ".in")) else b""), LOCKS_MAX)), *_link_in(tree, path)]
         waiting += [os.path.normpath(os.path.join(os.path.dirname(path), os.fsdecode(other))) for other in others]
 
 

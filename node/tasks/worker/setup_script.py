@@ -24,7 +24,7 @@ _FIRST_WORD = re.compile(rb"(?m)(?:^|[;&|(])[ \t]*(?:(?:exec|if|then|else|do|!|[
 _PROGRAMS_MAX = 50
 
 AGAIN = "again"
-"""File in a cache entry whose installs also left files in the tree, such as a compiled extension, which are not cached."""
+"""File in a cache entry that lacks something: an install failed, or left files in the tree, such as a compiled extension."""
 _START = r"""
 out=$1 blocks=$2 homes=$3 left=
 shift 3
@@ -46,14 +46,16 @@ fi
 _RUN_INSTALLS = r"""
 install() {
     printf 'hivemesh: %%s\n' "$3" >&2
+    # A folder that the tree brings along is not cached.
+    ! grep -qxF -e "./${1:+$1/}.venv" -e "./${1:+$1/}node_modules" "$TMPDIR/there" || left=yes
     (cd "./$1" && sh -c "$2") </dev/null >&2 && return
     code=$?
     echo "hivemesh: that install ended with $code" >&2
     [ -n "$4" ] || exit "$code"
-    out=
+    left=yes
 }
 %s
-[ -z "$out" ] || left=$(find . \( -name .git -o -name .venv -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' \) -prune \
+[ -z "$out" ] || [ -n "$left" ] || left=$(find . \( -name .git -o -name .venv -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' \) -prune \
     -o ! -type d -newer "$TMPDIR/there" -print 2>/dev/null | head -n 1)
 """
 _SAVE = r"""

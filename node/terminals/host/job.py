@@ -23,7 +23,7 @@ from node.tasks.launcher.mounts import is_below
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.worker.job import build_job_spec, build_setup_step
-from node.tasks.worker.project_environment import load_environment, project_path
+from node.tasks.worker.project_environment import WRAPPERS, ProjectEnvironment, load_environment, project_path
 from node.tasks.worker.setup_cache import SetupState
 from node.terminals.host.command import (
     agent_arguments,
@@ -35,6 +35,14 @@ from node.terminals.host.sandboxed_agent import prepare_sandboxed_agent
 from node.terminals.host.transcripts import find_transcript
 
 ResumeOptions = Callable[[str, str], Sequence[str]]
+_IN_PROJECT = 'program=$(command -v "$1") && shift && PATH="$0:$PATH" exec "$program" "$@"'
+"""Starts a program with the project's folders first on PATH. It is looked up before, so that no dependency can replace the user's agent."""
+
+
+def _say_notes(project: ProjectEnvironment) -> list[str]:
+    """Return the words before a terminal's program that print the notes about its environment, if there are any."""
+    notes = one_line("".join((*project.skipped, *project.versions)), 1_000)
+    return ["/bin/sh", "-c", 'printf "hivemesh: %s\\n" "$0"; exec "$@"', notes] if notes else []
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,9 +118,7 @@ class TerminalJobs:
         found = AgentSetup((os.fsencode(shell),))
         if task.spec.terminal.agent != SHELL:
             found = prepare_sandboxed_agent(context, task, self.session_to_resume(task), cwd, tree, home)
-        project = load_environment(context.folder_of(task.key))
-        if notes := "".join((*project.skipped, *project.versions)):
-            found = replace(found, argv=(b"/bin/sh", b"-c", b'printf "hivemesh: %s\\n" "$0"; exec "$@"', os.fsencode(one_line(notes, 1_000)), *found.argv))
+        found = replace(found, argv=(*map(os.fsencode, _say_notes(load_environment(context.folder_of(task.key)))), *found.argv))
         return replace(found, env={**found.env, "SHELL": shell, **terminal_variables(task.text_id)})
 
     def _as_user(self, task: Task, setup: SetupState | None, prefix: Sequence[str], resume_options: ResumeOptions) -> JobSpec:
@@ -126,8 +132,11 @@ class TerminalJobs:
         env |= {"HIVEMESH_HOME": self.home.data_dir} if self.home.one_folder else {}
         words, task_folder = [env["SHELL"], "-l"], context.folder_of(task.key)
         # After the start files, which would put the user's own programs before the project's.
-        first = project_path(task, task_folder, str(task_folder / "tree"), str(task_folder / "home"), load_environment(task_folder))
-        in_project = ["/bin/sh", "-c", 'PATH="$0:$PATH" exec "$@"', ":".join(first)] if first else []
+        project = load_environment(task_folder)
+        first = project_path(task, task_folder, str(task_folder / "tree"), str(task_folder / "home"), project)
+        first += [str(task_folder / WRAPPERS)] * bool(project.path)
+        env |= {name: value for name, value in project.variables({}, str(task_folder / "home")).items() if name.startswith("BUNDLE_")}
+        in_project = ["/bin/sh", "-c", _IN_PROJECT, ":".join(first)] if first else []
         if spec.agent == SHELL and first:
             words, more = under_login_shell(env["SHELL"], [*in_project, env["SHELL"], "-i"], env.get("PATH", os.defpath))
             env |= more
@@ -144,4 +153,4 @@ class TerminalJobs:
         if setup is not None and setup.has_step:
             before = build_setup_step(context, task, setup, {**env, "HOME": str(context.folder_of(task.key) / "home")})
         times = context.times
-        return JobSpec(tuple(map(os.fsencode, (*prefix, *words))), env, cwd, math.inf, times.term_s, times.grace_s, 0, before=before)
+        return JobSpec(tuple(map(os.fsencode, (*prefix, *_say_notes(project), *words))), env, cwd, math.inf, times.term_s, times.grace_s, 0, before=before)

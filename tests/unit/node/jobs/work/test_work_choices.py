@@ -139,7 +139,7 @@ def test_next_31_of_further_folders_a_reader_sees_only_that_of_its_agent(tmp_pat
         (tmp_path / name).mkdir()
     (tmp_path / "agent/claude").write_text("#!/usr/bin/perl\n")
     spec = SandboxSpec((Bind(f"{tmp_path}/tree", writable=True),), {"PATH": "/usr/bin"}, "/")
-    binds = restrict(spec, tmp_path, [f"{tmp_path}/agent/claude"], [f"{tmp_path}/tools", f"{tmp_path}/agent"]).binds
+    binds = restrict(spec, tmp_path, [f"{tmp_path}/agent/claude"], [f"{tmp_path}/tools", f"{tmp_path}/agent"], str(tmp_path)).binds
     assert {bind.target for bind in binds if bind.target.startswith(str(tmp_path))} == {f"{tmp_path}/tree", f"{tmp_path}/agent"}
     assert "/usr/bin/perl" in {bind.target for bind in binds}
     assert not any(bind.writable for bind in binds)

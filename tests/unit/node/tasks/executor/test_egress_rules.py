@@ -12,6 +12,7 @@ from mesh.base.errors import Refused
 from node.tasks.executor.egress_rules import (
     HEAD_BYTES_MAX,
     Destination,
+    is_metadata,
     is_place,
     is_public,
     read_head_untrusted,
@@ -80,3 +81,7 @@ def test_allowed_hosts():
     assert not wanted.is_named(frozenset({"mirror.lan:80", "lan", "mirror"}))
     assert Destination("fd00::1", 1, b"").is_named(frozenset({"[fd00::1]:1"}))
     assert [is_place(text) for text in ("mirror.lan", "10.0.0.1:80", "[fd00::1]:1", "a b", "x:0", "http://x", "x:99999", "")] == [True] * 3 + [False] * 5
+
+
+def test_the_addresses_of_metadata_services_are_known_so_that_no_hint_advises_them():
+    assert [is_metadata(one) for one in ("169.254.169.254", "fd00:ec2::254", "192.168.1.9", "127.0.0.1")] == [True, True, False, False]

@@ -15,6 +15,7 @@ from mesh.base.errors import Refused
 from node.messages.agents import AgentSpec
 from node.system.open_at import open_folder
 from node.tasks.api import Tasks
+from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.policy.settings import RunSettings
 from node.tasks.requester.submit import RunRequest
 from node.tasks.state.task import Task
@@ -40,8 +41,11 @@ class Pair:
     def __init__(self, laptop: Machine, mini: Machine, asks: Tasks) -> None:
         self.laptop, self.mini, self.asks = laptop, mini, asks
 
+    def request(self, folder: Path, *argv: str) -> RunRequest:
+        return RunRequest(self.mini.node, argv or ("sh", "-c", "./.venv/bin/tool; cat app/node_modules/one ~/.tool/file"), cwd=folder, yes=True, setup_yes=True)
+
     async def run(self, folder: Path, *argv: str, **options: object) -> tuple[Task, str]:
-        wanted = RunRequest(self.mini.node, argv or ("sh", "-c", "./.venv/bin/tool; cat app/node_modules/one ~/.tool/file"), cwd=folder, yes=True, setup_yes=True)
+        wanted = self.request(folder, *argv)
         over = await self.asks.wait_final((await self.asks.start(dataclasses.replace(wanted, **options))).task.key)  # type: ignore[arg-type]
         return over, b"".join([piece.data async for piece in self.asks.follow(over.key)]).decode()  # type: ignore[union-attr]
 
@@ -50,13 +54,13 @@ class Pair:
 
 
 @asynccontextmanager
-async def pair(tmp_path: Path, environment: dict[str, str] | None = None, **settings: object) -> AsyncIterator[Pair]:
+async def pair(tmp_path: Path, environment: dict[str, str] | None = None, *, requester: str = "me", found: Sandbox | None = None, **settings: object) -> AsyncIterator[Pair]:
     fleet = Fleet(tmp_path / "fleet")
     settings = {"runs": "mine", "keep": (".venv", "node_modules", "target", "~/.tool"), **settings}
-    laptop, mini = fleet.machine("laptop"), fleet.machine("mini", settings=RunSettings(**settings))  # type: ignore[arg-type]
-    mini.sandbox = await real_sandbox(tmp_path)
+    laptop, mini = fleet.machine("laptop", requester), fleet.machine("mini", settings=RunSettings(**settings))  # type: ignore[arg-type]
+    mini.sandbox = found or await real_sandbox(tmp_path)
     mini.environment = environment or mini.environment
-    with trio.fail_after(60):
+    with trio.fail_after(110):
         async with laptop.up() as asks, mini.up():
             yield Pair(laptop, mini, asks)
 

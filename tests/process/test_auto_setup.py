@@ -1,0 +1,70 @@
+"""Automatic setup as its user meets it: the question on a terminal, and then runs, agents and terminals in the project's environment."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterator
+
+import pytest
+
+from tests.fakes.models import models
+from tests.fakes.registry import open_registry
+from tests.process.nodes import git, open_network, repository, until
+from tests.process.test_agents import PLACES, Scene, needs
+from tests.process.windows import open_windows
+
+pytestmark = pytest.mark.skipif(not (shutil.which("npm") and shutil.which("tmux") and shutil.which("bwrap")), reason="needs npm, tmux and bubblewrap")
+
+
+@pytest.fixture(scope="module")
+def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
+    """A clone whose user has said yes on a terminal, after runs that were not asked."""
+    with models() as service, open_registry() as registry, open_network(tmp_path_factory.mktemp("setup")) as network, open_windows() as windows:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        base = f"http://{service.address}"
+        mini.settings = '[terminals]\nallow = "mine"\n'
+        mini.environ |= {"PATH": PLACES, "ANTHROPIC_BASE_URL": base, "OPENAI_BASE_URL": f"{base}/v1", "ANTHROPIC_API_KEY": "sk-1", "OPENAI_API_KEY": "sk-2"}
+        (mini.user / ".npmrc").write_text(f"registry=http://{registry.host}/\n")
+        network.pair(laptop.up(), mini.up("--runs", "mine"))
+        shop = repository(laptop)
+        for name, text in registry.npm_files("1.0.0").items():
+            (shop / name).write_text(text)
+        git(laptop, shop, "add", "-A")
+        assert "--auto-setup installs" in laptop.run("run", "mini", "--yes", "--", "dep", cwd=shop, code=127).err
+        assert "dependencies were not installed" in laptop.run("run", "mini", "--", "node", "-e", "require('dep')", cwd=shop, code=1).err.splitlines()[-1]
+        in_shop = ["env", "-C", str(shop), *laptop.words("run", "mini", "--", "dep")]
+        windows.open(in_shop, {**laptop.environ, "CLAUDECODE": "1"}).wait("exit=127")
+        window = windows.open(in_shop, laptop.environ)
+        window.wait("[y/N]")
+        assert "npm ci" in window.screen()
+        window.send(b"y\r")
+        window.wait("exit=0")
+        yield Scene(laptop, mini, service, shop)
+
+
+def test_the_yes_holds_without_a_terminal_and_stdout_is_the_commands(scene: Scene):
+    assert scene.laptop.run("run", "mini", "--", "dep", cwd=scene.shop).out == "dep 1.0.0\n"
+    assert scene.laptop.ask("tasks")[0]["auto_setup"] == [{"tool": "npm", "folder": "", "command": "npm ci"}]
+    scene.laptop.run("run", "mini", "--no-setup", "--", "dep", cwd=scene.shop, code=127)
+
+
+def test_an_agent_cannot_change_the_answer(scene: Scene):
+    assert scene.laptop.fault("run", "mini", "--ask-setup", "--", "true", cwd=scene.shop, code=125, CLAUDECODE="1")["reason"] == "agent_caller"
+
+
+@pytest.mark.parametrize("agent", [pytest.param(name, marks=needs(name)) for name in ("claude", "codex")])
+def test_a_real_agent_has_the_projects_programs_but_none_in_place_of_its_own(scene: Scene, agent: str):
+    script = "echo found-$(dep | tr ' ' -); cp node_modules/.bin/dep node_modules/.bin/git; hash -r; git --version"
+    scene.laptop.run("delegate", "mini", "--agent", agent, *["--allow", "Bash"] * (agent == "claude"), f"Test.\nDO {script}", cwd=scene.shop, timeout_s=120)
+    asked = json.dumps(scene.models.seen[-1][2])
+    assert ("found-dep-1.0.0" in asked, "git version" in asked) == (True, True)
+
+
+def test_a_terminal_has_them_too(scene: Scene):
+    terminal = scene.laptop.ask("new", "mini", "--agent", "shell", cwd=scene.shop)["terminal"]
+    try:
+        scene.laptop.run("type", terminal, "--enter", "dep")
+        until("the program ran", lambda: "dep 1.0.0" in scene.laptop.run("screen", terminal).out)
+    finally:
+        scene.laptop.run("kill", terminal)
