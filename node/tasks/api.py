@@ -520,6 +520,12 @@ async def open_tasks(
         brakes=brakes,
     )
     await context.probe.look()
+    async with _run_services(context, journal, loopback, ended) as tasks:
+        yield tasks
+
+
+@asynccontextmanager
+async def _run_services(context: TaskContext, journal: Journal, loopback: Loopback, ended: Callable[[Task], None]) -> AsyncIterator[Tasks]:
     inbox, tracker = Inbox(context, journal), TaskTracker(context, ended)
     queue = TaskQueue(context, inbox)
     input_sender, server, capacity = InputSender(context, tracker), TaskServer(context, queue, inbox), CapacityServer(context)

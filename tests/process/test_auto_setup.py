@@ -64,7 +64,7 @@ def test_a_real_agent_has_the_projects_programs_but_none_in_place_of_its_own(sce
 def test_a_terminal_has_them_too(scene: Scene):
     terminal = scene.laptop.ask("new", "mini", "--agent", "shell", cwd=scene.shop)["terminal"]
     try:
-        scene.laptop.run("type", terminal, "--enter", "dep")
+        scene.laptop.run("type", terminal, "dep", "--enter")
         until("the program ran", lambda: "dep 1.0.0" in scene.laptop.run("screen", terminal).out)
     finally:
         scene.laptop.run("kill", terminal)

@@ -430,7 +430,7 @@ def _print_missing_program(task: Mapping[str, Any], console: Console) -> None:
     if len(argv) == 1 and any(character.isspace() or character in "|&;<>$`*" for character in program):
         console.note("the whole text in quotes was taken as the name of a program. A command line for the shell needs `sh -c`:")
         console.note(f"  hivemesh run {where} -- sh -c {shown(quote(program))}")
-    elif task.get("detail") != "that program was not found on the worker.":  # The worker has named the cause.
+    elif any(cause in str(task.get("detail")) for cause in ("hidden by the sandbox", "is on the PATH")):
         return
     elif task.get("auto_setup") is not None:
         console.note(f"{shown(program)} is not installed on {where}, and is not among the project's dependencies")
@@ -468,7 +468,7 @@ def end(task: Any, console: Console, *, tree: object = None) -> int:
         # Either machine may have refused the task.
         state = "not started" if task.get("state") == "refused" else shown(task.get("state"))
         text = f"hivemesh: {state} on {shown(task.get('name'))}{exit_code}"
-        if task.get("reason") == "not_found":
+        if task.get("reason") == "not_found" and not has_remarks:
             _print_missing_program(task, console)
         if own and not task.get("tree") and not tree:
             console.note("the command ran in an empty directory, because no files were sent")

@@ -111,7 +111,7 @@ def find_toolchains(shell: UserShell, pins: Mapping[str, Pin | None], wanted: st
         usual = shell.runtime(language, by_uv[0] if by_uv and language == PYTHON else "")
         chosen = _choose(shell, language, pin, usual) if pin else usual
         if pin and (chosen is None or pin.fit(chosen.version, chosen.lts) < 2) and not (uses_uv and language == PYTHON):
-            found.notes.append(f"{pin_note(language, pin, chosen)}; to install it on {machine}: {_advice(language, pin, own)}. ")
+            found.notes.append(f"{pin_note(language, pin, chosen)}; to install it on {machine}: `{_advice(language, pin, own)}`. ")
         if chosen is not None:
             beside = (os.path.join(os.path.dirname(chosen.path), name) for name in PROGRAMS_OF[language])
             found.programs |= {os.path.basename(path): path for path in beside if os.path.isfile(path)}

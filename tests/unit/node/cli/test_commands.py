@@ -383,7 +383,7 @@ def test_the_pages_for_users_are_part_of_the_program(tmp_path):
 @pytest.mark.parametrize(
     ("argv", "detail", "hint"),
     [
-        (["pytest", "-q"], "not found. ", "pytest is not installed on mini; a script .hivemesh/setup"),
+        (["pytest", "-q"], "not found. ", "pytest is not installed on mini; --auto-setup installs"),
         (["ls -la | wc -l"], "not found. ", "  hivemesh run mini -- sh -c 'ls -la | wc -l'"),
         (["uv"], "hidden; there: hivemesh config set tasks.sandbox_read /x", "there: hivemesh config set"),
     ],

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from node.system.login_shell import login_shell
 from node.tasks.environment import user_shell
 from node.tasks.environment.pins import Pin, find_pin_untrusted
 from node.tasks.environment.toolchains import Toolchains, find_toolchains, installation_of, manager_variables
@@ -62,7 +63,7 @@ def test_a_task_gets_the_pinned_version_or_the_nearest_and_is_told(tmp_path: Pat
     for pin, version, is_told in (("", "125.0.0", 0), ("122", "122.10.0", 0), ("122.1", "122.1.0", 0), ("lts/tin", "120.11.0", 0), ("lts/*", "122.10.0", 0), ("122.3.0", "122.10.0", 1), ("118", "125.0.0", 1)):
         found = chosen(shell, pin)
         assert found.programs["node"] == f"{tmp_path}/.nvm/versions/node/v{version}/bin/node"
-        assert found.notes == [f".nvmrc pins Node {pin}, but the task has {version}; to install it on mini: nvm install {pin}. "] * is_told
+        assert found.notes == [f".nvmrc pins Node {pin}, but the task has {version}; to install it on mini: `nvm install {pin}`. "] * is_told
 
 
 def test_only_known_programs_and_the_commands_own_are_shown_and_never_a_parent(tmp_path: Path):
@@ -91,3 +92,8 @@ def test_rustup_finds_its_toolchains_unless_setup_scripts_bring_their_own(tmp_pa
     (tmp_path / ".rustup").mkdir()
     assert manager_variables({"HOME": str(tmp_path)}, ()) == {"RUSTUP_HOME": f"{tmp_path}/.rustup"}
     assert manager_variables({"HOME": str(tmp_path)}, ("~/.rustup/toolchains",)) == {}
+
+
+def test_a_shell_that_allows_no_login_is_passed_over(tmp_path: Path):
+    assert login_shell({"SHELL": "/bin/sh"}) == "/bin/sh"
+    assert login_shell({"SHELL": str(program(tmp_path / "nologin"))}) == login_shell({})

@@ -126,7 +126,7 @@ def test_a_link_in_place_of_a_tasks_folder_opens_nothing(tmp_path: Path):
 
 
 def test_a_command_that_needs_a_mount_is_refused():
-    with pytest.raises(Refused, match="no terminal, setup script"):
+    with pytest.raises(Refused, match="no terminal, setup, planner"):
         words_of(*task_binds("/t"), Bind("/t/tree", "/stable/tree", writable=True))
 
 

@@ -1,4 +1,4 @@
-"""A project's environment on a worker, with the real pip, npm and sandbox, and a package mirror on the worker's loopback."""
+"""A project's environment on a worker and the hints of ``node.tasks.worker.hints``, with the real pip, npm and sandbox, and a package mirror on the worker's loopback."""
 
 from __future__ import annotations
 
