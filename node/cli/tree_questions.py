@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from mesh.base.errors import Usage
 from node.cli.client import NodeError
 from node.cli.console import Console, shown
 
@@ -36,6 +37,8 @@ def with_questions(start: Callable[[], _Result], args: dict[str, object], argume
         console: The console.
     """
     may_ask = console.may_ask() and not console.yes
+    if arguments.ask_setup and not may_ask:
+        raise Usage("--ask-setup asks a question, so it needs a terminal, and does not go with --yes or --json", hint="for this task alone: --auto-setup or --no-setup")
     args |= {name: True for name in ("auto_setup", "ask_setup", "no_setup") if getattr(arguments, name)}
     args |= {"may_ask": True} if may_ask else {}
     while True:

@@ -49,8 +49,14 @@ def test_the_yes_holds_without_a_terminal_and_stdout_is_the_commands(scene: Scen
     scene.laptop.run("run", "mini", "--no-setup", "--", "dep", cwd=scene.shop, code=127)
 
 
-def test_an_agent_cannot_change_the_answer(scene: Scene):
-    assert scene.laptop.fault("run", "mini", "--ask-setup", "--", "true", cwd=scene.shop, code=125, CLAUDECODE="1")["reason"] == "agent_caller"
+def test_neither_a_script_nor_an_agent_changes_the_answer(scene: Scene):
+    words = ("run", "mini", "--ask-setup", "--", "true")
+    assert "needs a terminal" in scene.laptop.fault(*words, cwd=scene.shop, code=125)["message"]
+    with open_windows() as windows:
+        window = windows.open(["env", "-C", str(scene.shop), *scene.laptop.words(*words)], {**scene.laptop.environ, "CLAUDECODE": "1"})
+        window.wait("exit=125")
+        assert "[y/N]" not in window.screen()
+    scene.laptop.run("run", "mini", "--", "dep", cwd=scene.shop)
 
 
 @pytest.mark.parametrize("agent", [pytest.param(name, marks=needs(name)) for name in ("claude", "codex")])

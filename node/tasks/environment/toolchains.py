@@ -112,6 +112,8 @@ def find_toolchains(shell: UserShell, pins: Mapping[str, Pin | None], wanted: st
         chosen = _choose(shell, language, pin, usual) if pin else usual
         if pin and (chosen is None or pin.fit(chosen.version, chosen.lts) < 2) and not (uses_uv and language == PYTHON):
             found.notes.append(f"{pin_note(language, pin, chosen)}; to install it on {machine}: `{_advice(language, pin, own)}`. ")
+        if chosen is not None and language == NODE and chosen.version.startswith("22."):
+            found.env["NODE_OPTIONS"] = "--disable-warning=UNDICI-EHPA"  # Else each process warns that it uses the sandbox's proxy.
         if chosen is not None:
             beside = (os.path.join(os.path.dirname(chosen.path), name) for name in PROGRAMS_OF[language])
             found.programs |= {os.path.basename(path): path for path in beside if os.path.isfile(path)}

@@ -138,7 +138,7 @@ def _cache_key(context: TaskContext, task: Task, tree: int, project: ProjectEnvi
     if content is None or (task.spec.setup and blob_id(content, sha256=len(task.spec.setup) == 32) != task.spec.setup):
         raise Refused(f"{SETUP_PATH} in the task's tree differs from the one in its offer", reason="setup")
     week = 0 if all(one.is_locked for one in project.installs) else context.now_ms() // UNLOCKED_MS
-    around = os.fsencode(f"{project_folder(task)}\0{project.key}\0{week}")
+    around = os.fsencode(project_folder(task) + (f"\0{project.key}\0{week}" if task.spec.auto_setup else ""))
     return setup_key(tree, content, around, project.keep, sandboxed=context.sandbox != "none")
 
 
@@ -151,9 +151,9 @@ def setup_key(tree: int, content: bytes, project: bytes, keep: Iterable[str], *,
     return base32(whole.digest())
 
 
-def _inputs(tree: int, named: Iterable[bytes]) -> Iterator[bytes]:
+def _inputs(tree: int, named: list[bytes]) -> Iterator[bytes]:
     """Yield name and content of the lock files and manifests of an open tree, one after the other: together they may exceed this machine's memory."""
-    waiting, seen = [*sorted(_find_inputs(tree, "")), *map(os.fsdecode, named)], set()
+    waiting, seen = [*sorted(_find_inputs(tree, "")), *map(os.fsdecode, reversed(named))], set()
     while waiting:
         if (path := waiting.pop()) in seen:
             continue
