@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from tests.fakes.models import models
 from tests.fakes.registry import open_registry
 from tests.process.nodes import git, open_network, repository, until
+from tests.process.terminals import open_terminal_network
 from tests.process.test_agents import PLACES, Scene, needs
 from tests.process.windows import open_windows
 
@@ -74,3 +76,23 @@ def test_a_terminal_has_them_too(scene: Scene):
         until("the program ran", lambda: "dep 1.0.0" in scene.laptop.run("screen", terminal).out)
     finally:
         scene.laptop.run("kill", terminal)
+
+
+@pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
+def test_without_a_sandbox_the_projects_programs_precede_those_of_the_users_start_file(tmp_path: Path, shell: str):
+    if not (program := shutil.which(shell)):
+        pytest.skip(f"{shell} is not installed")
+    with open_terminal_network(tmp_path) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        mini.settings, mini.environ["SHELL"] = f'{mini.settings}[terminals]\nallow = "mine"\n', program
+        (mini.user / ".config/fish").mkdir(parents=True)
+        for name in (".bashrc", ".zshrc", ".config/fish/config.fish"):
+            (mini.user / name).write_text('export PATH="/usr/bin:$PATH"; alias greet="echo own-alias"\n')
+        network.pair(laptop.up(), mini.up())
+        shop = repository(laptop)
+        (shop / ".hivemesh").mkdir()
+        (shop / ".hivemesh/setup").write_text("mkdir -p .venv/bin; printf '#!/bin/sh\\necho of-the-project' >.venv/bin/tac; chmod +x .venv/bin/tac\n")
+        terminal = laptop.ask("new", "mini", "--agent", "shell", "--yes", cwd=shop)["terminal"]
+        until("the setup is cached", lambda: list(mini.home.glob("repos/*/*.env/files")))
+        laptop.run("type", terminal, "tac /dev/null; greet", "--enter")
+        until("both ran", lambda: {"of-the-project", "own-alias"} <= set(laptop.run("screen", terminal).out.split()))

@@ -27,6 +27,7 @@ _BUILDS_ITSELF = re.compile(r'"postinstall"\s*:|scikit_build|mesonpy')
 _NOT_PROJECTS = re.compile(r"\..*|_*(examples?|samples?|fixtures?|vendor|third_party|node_modules|docs?|tests?|testdata|bench(marks?)?|templates?|fuzz)_*", re.IGNORECASE)
 _REQUIREMENTS = re.compile(r"requirements(?:[-_./](\w+))?\.txt|(\w+)[-_]requirements\.txt")
 _BASE, _TEST, _DEV = ("", "base", "common"), ("test", "tests", "testing"), ("dev", "develop", "development")
+_VENV = "python3 -m venv .venv"
 _OF_WHOLE_BUILD = ("cargo", "maven", "gradle")
 """Tools whose topmost manifest covers those below it."""
 
@@ -123,6 +124,8 @@ def _install(names: Collection[str], language: str, texts: Mapping[str, str], *,
     command = INSTALLERS[tool].command if locked else INSTALLERS[tool].unlocked
     if tool == "pip":
         command = _pip_command(names, project, texts["setup.py"], has_source=has_source)
+        # So that pip names the mistake in a file that cannot be parsed.
+        command = command or f"{_VENV} && .venv/bin/pip install -e ." * (not project and "[" in texts["pyproject.toml"])
     elif tool in ("uv", "poetry"):
         command += "".join(f" {option}" for option in _test_options(tool, project))
     elif tool == "yarn" and locked and "__metadata:" not in texts["yarn.lock"]:
@@ -170,7 +173,7 @@ def _pip_command(names: Collection[str], project: Mapping[str, Any], setup_py: s
         calls += [wanted if len(wanted.encode()) < INSTALL_BYTES_MAX // 2 else editable] * bool(wanted)
     if groups := _for_tests(table(project, "dependency-groups")):
         calls += ["'pip>=25.1'", " ".join(f"--group {name}" for name in groups)]
-    command = "python3 -m venv .venv" if calls else ""
+    command = _VENV if calls else ""
     for call in calls:
         if len((longer := f"{command} && .venv/bin/pip install {call}").encode()) <= INSTALL_BYTES_MAX:
             command = longer

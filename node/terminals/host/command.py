@@ -6,6 +6,7 @@ import json
 import os
 import shlex
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from node.agents.catalog import CLAUDE, codex_hooks
@@ -52,6 +53,29 @@ def under_login_shell(shell: str, words: Sequence[str], path: str) -> tuple[list
     """
     script = f'unset {COMMAND_VARIABLE}; PATH="$PATH":{shlex.quote(path)}; exec {shlex.join(words)}'
     return [shell, *start_options(shell), "-c", f"""exec /bin/sh -c 'eval "${COMMAND_VARIABLE}"'"""], {COMMAND_VARIABLE: script}
+
+
+def shell_with_path(shell: str, first: Sequence[str], scratch: Path) -> list[str]:
+    """Return the command of an interactive shell that puts some folders first on PATH after its start file, where conda and nvm put theirs.
+
+    Args:
+        shell: The user's shell; one that is not bash, zsh or fish is started as it is.
+        first: The folders.
+        scratch: Folder for a start file.
+
+    Raises:
+        OSError: That file cannot be written.
+    """
+    kind, line = os.path.basename(shell), f'PATH={shlex.quote(":".join(first))}:"$PATH"\n'
+    scratch.mkdir(exist_ok=True)
+    if kind == "bash":
+        (scratch / ".bashrc").write_bytes(os.fsencode(f"[ ! -r ~/.bashrc ] || . ~/.bashrc\n{line}"))
+        return [shell, "--rcfile", str(scratch / ".bashrc"), "-i"]
+    if kind == "zsh":
+        own = 'ZDOTDIR=$OWN_ZDOTDIR; unset OWN_ZDOTDIR\nfor file in "$ZDOTDIR"/.zshenv "$ZDOTDIR"/.zshrc; do [ ! -r "$file" ] || . "$file"; done\n'
+        (scratch / ".zshrc").write_bytes(os.fsencode(own + line))
+        return ["/bin/sh", "-c", 'OWN_ZDOTDIR=${ZDOTDIR:-$HOME} ZDOTDIR=$1 exec "$0" -i', shell, str(scratch)]
+    return [shell, *(["-C", f"set -gx PATH {shlex.join(first)} $PATH"] if kind == "fish" else []), "-i"]
 
 
 def agent_arguments(spec: TerminalSpec, resume: str, hooks: Mapping[str, Any] | None, options: Sequence[str], *, first: bool) -> list[str]:

@@ -27,6 +27,7 @@ from node.tasks.worker.project_environment import WRAPPERS, ProjectEnvironment, 
 from node.tasks.worker.setup_cache import SetupState
 from node.terminals.host.command import (
     agent_arguments,
+    shell_with_path,
     terminal_variables,
     under_login_shell,
     user_environment,
@@ -138,7 +139,7 @@ class TerminalJobs:
         env |= {name: value for name, value in project.variables({}, str(task_folder / "home")).items() if name.startswith("BUNDLE_")}
         in_project = ["/bin/sh", "-c", _IN_PROJECT, ":".join(first)] if first else []
         if spec.agent == SHELL and first:
-            words, more = under_login_shell(env["SHELL"], [*in_project, env["SHELL"], "-i"], env.get("PATH", os.defpath))
+            words, more = under_login_shell(env["SHELL"], [*in_project, *shell_with_path(env["SHELL"], first, task_folder / WRAPPERS)], env.get("PATH", os.defpath))
             env |= more
         if spec.agent != SHELL:
             self.check_agent(spec.agent, sandboxed=False)
@@ -151,6 +152,6 @@ class TerminalJobs:
             env |= more
         before = None
         if setup is not None and setup.has_step:
-            before = build_setup_step(context, task, setup, {**env, "HOME": str(context.folder_of(task.key) / "home")})
+            before = build_setup_step(context, task, setup, {**env, "HOME": str(task_folder / "home"), "TMPDIR": str(task_folder / "tmp")})
         times = context.times
         return JobSpec(tuple(map(os.fsencode, (*prefix, *_say_notes(project), *words))), env, cwd, math.inf, times.term_s, times.grace_s, 0, before=before)

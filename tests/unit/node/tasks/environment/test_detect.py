@@ -30,6 +30,7 @@ def planned(files: dict[str, str] | list[str], start: str = "") -> list[str]:
         (["requirements/dev.txt", "requirements/tests.txt", "setup.py"], f"{VENV}{PIP}-r requirements/tests.txt{PIP}-e ."),
         ({"pyproject.toml": "[build-system]\n" + EXTRAS}, f"{VENV}{PIP}-e '.[Test]'"),
         ({"pyproject.toml": '[project]\ndependencies = ["six>=1; x == \'y\'", "--index-url=evil"]'}, f"""{VENV}{PIP}'six>=1; x == '"'"'y'"'"''"""),
+        ({"pyproject.toml": "[project]\nname\u00a0= 'a'"}, f"{VENV}{PIP}-e ."),
         (["package.json", "package-lock.json"], "npm ci"),
         (["package.json"], "npm install --no-package-lock"),
         (["package.json", "package-lock.json", "pnpm-lock.yaml"], "pnpm install --frozen-lockfile"),
