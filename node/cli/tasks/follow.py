@@ -430,7 +430,7 @@ def _print_missing_program(task: Mapping[str, Any], console: Console) -> None:
     if len(argv) == 1 and any(character.isspace() or character in "|&;<>$`*" for character in program):
         console.note("the whole text in quotes was taken as the name of a program. A command line for the shell needs `sh -c`:")
         console.note(f"  hivemesh run {where} -- sh -c {shown(quote(program))}")
-    elif any(cause in str(task.get("detail")) for cause in ("hidden by the sandbox", "is on the PATH")):
+    elif any(cause in str(task.get("detail")) for cause in ("sandbox_read", "hidden by the sandbox", "is on the PATH")):
         return
     elif task.get("auto_setup") is not None:
         console.note(f"{shown(program)} is not installed on {where}, and is not among the project's dependencies")
