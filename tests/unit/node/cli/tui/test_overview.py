@@ -73,8 +73,10 @@ async def test_terminals_a12_the_graph_is_walked_panned_and_clicked():
         assert (app.graph.corner, app.sidebar.chosen.name) == ((0, 9), "find callers")
         await click(app, 30, 1)
         await shows(app, "┨ 3 ○ logs")
+        beside_inspector = app.graph.size
         await press(app, "i")
-        await until("the inspector is hidden", lambda: "terminal-log" not in text_of(app))
+        await until("the inspector is hidden", lambda: "terminal-log" not in text_of(app) and app.graph.size != beside_inspector)
+        await press(app)  # The graph moves when it learns of its new size.
         await click(app, 30, next(y for y, line in enumerate(text_of(app).splitlines()) if "3 ○ logs" in line))
         await until("the terminal is open", lambda: app.pane)
         assert (type(app.pane).__name__, app.sidebar.chosen.name) == ("TerminalPane", "logs")

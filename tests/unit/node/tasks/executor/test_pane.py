@@ -64,7 +64,7 @@ async def in_pane(tmp_path, *words, sandboxed=False, before=""):
                 while await executor.wait_notification() is not None:
                     continue
     finally:
-        kill_processes(folder, "none", 0, window.pid)
+        kill_processes(folder, str(folder), 0, window.pid)  # A mark that no task of another test has.
         os.waitpid(window.pid, 0)  # noqa: ASYNC222 - it was just killed
         os.close(window.device)
         await window.stream.aclose()
