@@ -90,6 +90,7 @@ def printed(home: FullHome) -> dict[str, Any]:
     found = {line: laptop.lines(*line.format(**home.made).split(), cwd=home.shop) for line in COMMANDS}
     sessions = laptop.ask("fleet", "--all")
     return found | {
+        "spend": [{name: report[name] for name in report if name != "since"} for report in found["spend"]],  # The last week begins later as time passes.
         "fleet": {f"{row['name']} {row['session'] or row['terminal']}": {name: row[name] for name in row if name not in OBSERVED} for row in sessions},
         "tokens": [row for row in laptop.ask("dashboard", "tokens") if row["name"] != "api.token"],  # That one is new at each start.
         "events": dict(enumerate(laptop.lines("events", "--since", "1d"))),

@@ -20,7 +20,7 @@ HOSTILE = ["it's", '"$(touch canary)"', "`touch canary`", "a\nb", "!!", "\\", "*
 def test_next_21_arguments_pass_every_login_shell_as_text(shell, tmp_path):
     show = "import json, os, sys; print(json.dumps([sys.argv[1:], 'HIVEMESH_COMMAND' in os.environ]))"
     words, variables = under_login_shell(shutil.which(shell), [sys.executable, "-c", show, *HOSTILE], "/usr/bin")
-    done = subprocess.run(words, env={**variables, "HOME": str(tmp_path)}, cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True, start_new_session=True, check=True)
+    done = subprocess.run(words, env={**user_environment({"HOME": str(tmp_path)}), **variables}, cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True, start_new_session=True, check=True)
     assert json.loads(done.stdout.splitlines()[-1]) == [HOSTILE, False]
     assert not (tmp_path / "canary").exists()
 
