@@ -253,7 +253,7 @@ def _has_pythons(kept: int, home: str, *, is_bare: bool) -> bool:
         if not (found := _VENV_HOME.search(read_inner(kept, b"files/%d/pyvenv.cfg" % number, _START_BYTES) or b"")):
             continue
         python = os.fsdecode(found[1])
-        # Whether a path outside exists is not told to a sandbox.
+        # A sandboxed task must not learn which paths exist outside, so only others have theirs checked.
         if not (any(is_below(python, one) for one in cached) if is_below(python, home) else not is_bare or os.path.isdir(python)):
             return False
     return True
