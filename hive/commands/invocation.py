@@ -25,6 +25,7 @@ class Invocation:
         assignments: ``NAME=value`` for this command.
         reads: Files that redirections read.
         writes: Files that redirections write.
+        overwrites: Those of them that are emptied first.
         script: The code that a shell or interpreter is given.
         wrapper: The command that starts it with some of its own words.
         wraps: It starts commands that are listed on their own.
@@ -44,6 +45,7 @@ class Invocation:
         self.assignments = assignments or []
         self.reads: list[str] = []
         self.writes: list[str] = []
+        self.overwrites: list[str] = []
         self.script = ""
         self.wrapper: Invocation | None = None
         self.wraps = False

@@ -183,6 +183,7 @@ class _Walker:
                     command.stdin = self._content(command, target) if descriptor in ("", "0") else command.stdin
                 elif target not in ("/dev/null", "/dev/stdout", "/dev/stderr"):
                     command.writes.append(joined(command.folder, target))
+                    command.overwrites += [] if operator.endswith((">>", "<>")) else command.writes[-1:]
 
     def _content(self, command: Invocation, path: str) -> str | None:
         return self.contents.get(normalised(joined(command.folder, path)), TEXT if path.startswith(("/dev/fd/", "/dev/stdin")) else None)

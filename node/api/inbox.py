@@ -26,6 +26,7 @@ from node.hooks.server import Hooks
 from node.inbox.answers import answer_there, how_to_answer
 from node.inbox.exchange import ask_hooks, fetch_whole, run_serving
 from node.inbox.session_inbox import SessionInbox
+from node.inbox.unsaved import UnsavedWork
 from node.inbox.upkeep import item_without_hook
 from node.journal.journal import Journal
 from node.messages.inbox import DECISION, THERE, SessionRequest
@@ -216,7 +217,9 @@ async def open_inbox(
     folders = live.current.sessions_claude_dir
     sessions = SessionInbox(replica, watcher, journal, live, lambda: live.current.sessions_codex_wait_s, folders, read_clock)
     handlers = InboxHandlers(replica, channels, sealer, runs, sessions, lambda: bool(installed_agents(home)))
+    unsaved = UnsavedWork(home.gate_dir, sessions.decisions)
     hooks.observe(sessions.observe)
+    hooks.observe(unsaved.observe)
     hooks.respond(PERMISSION_REQUEST, sessions.permission_request)
     hooks.respond(PRE_TOOL_USE, sessions.ask_without_dialog)
     live.on_reload(sessions.wake)
@@ -224,5 +227,6 @@ async def open_inbox(
         nursery.start_soon(sessions.run, runs.add_sessions(sessions))
         nursery.start_soon(run_serving, channels, replica, sessions.item, handlers.has_hooks)
         nursery.start_soon(handlers.run)
+        nursery.start_soon(unsaved.run)
         yield handlers
         nursery.cancel_scope.cancel()

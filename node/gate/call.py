@@ -6,6 +6,7 @@ import os
 
 from hive.commands.file_arguments import (
     DELETES_TREE,
+    MOVES,
     NAMES,
     READS,
     WRITES,
@@ -14,8 +15,9 @@ from hive.commands.file_arguments import (
     patched_files,
 )
 from hive.commands.invocation import FETCHERS, RESERVED_WORDS, SHELLS, Invocation, joined, normalised
-from hive.commands.placeholders import TEXT, fits, is_glob, is_unknown, widened
+from hive.commands.placeholders import NAME, TEXT, fits, is_glob, is_unknown, widened
 from hive.commands.wrappers import started_by
+from node.gate.storage import read_start
 from node.gate.work_tree import TreeFinder, WorkTree, resolved
 
 TYPE_CHECKING = False
@@ -29,6 +31,8 @@ GLOB_ENTRIES_MAX = 20_000
 """Entries of folders that are compared with a call's globs; further globs are matched only as written."""
 GLOB_MATCHES_MAX = 200
 """Files that one glob is replaced by; further ones are matched only by the glob as written."""
+INDEX_BYTES_MAX = 16 << 20
+"""Bytes of git's index that are searched for a file that is overwritten; git is asked about a file that they do not name."""
 
 _TOOLS = {
     "Bash": ("bash", "exec_command", "shell", "shell_command", "local_shell", "unified_exec", "container.exec", "run_shell_command"),
@@ -44,6 +48,18 @@ _HARMLESS = (
     "Read", "Grep", "Glob", "LS", "WebFetch", "WebSearch", "ToolSearch", "TodoWrite", "AskUserQuestion", "EnterPlanMode", "ExitPlanMode",
     "Task", "Agent", "Skill", "TaskOutput", "TaskCreate", "TaskUpdate", "TaskList", "TaskGet", "update_plan", "request_user_input", "list_dir",
 )  # fmt: skip
+DISCARDERS = (
+    "rm", "rimraf", "unlink", "shred", "find", "mv", "cp", "install", "rsync", "scp", "ln", "truncate", "tee", "sponge", "dd", "curl", "wget",
+    "sort", "apply_patch", "applypatch",
+)  # fmt: skip
+"""Programs that delete files, or replace their whole content."""
+EDITORS = ("sed", "perl", "ruby", "yq")
+"""Programs that change a file in place."""
+_GIT_DISCARDS_WITH = {
+    "stash": ("drop", "clear"), "worktree": ("remove",), "branch": ("--force", "-M", "-C"), "update-ref": ("-d",), "apply": ("-R", "--reverse"),
+    "switch": ("-f", "--force", "--discard-changes", "-m", "--merge"), "submodule": ("deinit", "-f", "--force"),
+    **dict.fromkeys(("merge", "rebase", "cherry-pick", "revert", "am"), ("--abort", "--skip")),
+}  # fmt: skip
 _PLAIN_CHARS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789 _-./:=,@%+"
 _SHELL_WORDS = (*SHELLS, *RESERVED_WORDS, "eval", "source", ".", "time", "function", "select", "esac")
 
@@ -82,6 +98,7 @@ class Call:
         tree: The work tree of its session's folder.
         own_top: The folder inside which it may delete folders.
         problem: The cause why it is not understood, or empty.
+        patches: The patches that it applies as a tool, each with its folder.
         literal: It does what its words say, so an ``allow`` line may pass it.
     """
 
@@ -96,6 +113,7 @@ class Call:
         self.commands: list[Invocation] = []
         self.accesses: list[Access] = []
         self.urls: list[str] = []
+        self.patches: list[tuple[str, str]] = []
         self.problem = ""
         self.literal = True
         self.changes = False
@@ -110,6 +128,40 @@ class Call:
         folders = [self.cwd, *map(resolved, dict.fromkeys(command.folder for command in self.commands))]
         paths = dict.fromkeys([*folders, *(access.real for access in self.accesses)])
         return list(dict.fromkeys(tree for path in paths for tree in self.finder.around(path)))
+
+    def may_discard(self) -> bool:
+        """Tell without loading or starting anything whether ``node.undo.calls`` may find a loss; False for nearly all calls."""
+        if any(command.program == "git" and _git_may_discard(command) for command in self.commands):
+            return True
+        if any("*** Delete File:" in patch or "*** Move to:" in patch for _, patch in self.patches):
+            return True
+        writes_whole = self.tool == "Write" or any("*** Add File:" in patch for _, patch in self.patches)
+        if any(access.use == MOVES for access in self.accesses) and any(command.program == "rm" for command in self.commands):
+            return True
+        for access in self.accesses:
+            if access.use < WRITES or access.use == MOVES:
+                continue
+            if access.command is None or (access.command.program in EDITORS and not access.command.overwrites):
+                if (writes_whole or access.command) and self.may_be_ignored(access.real):
+                    return True
+            elif access.command.overwrites or access.command.program in DISCARDERS:
+                if access.is_unknown or NAME in access.path or is_glob(access.path) or os.path.lexists(access.real):
+                    return True
+        return False
+
+    def repository_of(self, folder: str) -> WorkTree | None:
+        """Find the git work tree around a resolved folder; an empty ``.git``, as sandboxes leave them, makes none."""
+        return next((tree for tree in self.finder.around(folder) if tree.git_dir and os.path.lexists(f"{tree.git_dir}/HEAD")), None)
+
+    def may_be_ignored(self, path: str) -> bool:
+        """Check for a file with settings, or one of a work tree that git's index does not name."""
+        if not os.path.isfile(path):
+            return False
+        if not (tree := self.repository_of(os.path.dirname(path))):
+            return is_settings(path)
+        # An entry has the length of its name in front of it. Where that is not found, git is asked later.
+        name = os.fsencode(path[len(tree.top) + 1 :])
+        return len(name).to_bytes(2) + name + b"\0" not in (read_start(f"{tree.git_dir}/index", INDEX_BYTES_MAX) or b"")
 
     def _read(self, tool: str, fields: Mapping[str, Any]) -> str:
         name = tool_name(tool)
@@ -136,7 +188,8 @@ class Call:
         name = tool_name(tool)
         paths = [path for key in ("file_path", "notebook_path", "path") if (path := _text(fields, key).strip())]
         if tool.lower() == "apply_patch":
-            paths += patched_files(_text(fields, "command", "input", "patch"))
+            self.patches.append((folder, _text(fields, "command", "input", "patch")))
+            paths += patched_files(self.patches[-1][1])
             self.tools.add("write")
         if _FILE_TOOLS[name] == WRITES:
             self.tools.add("edit")
@@ -231,6 +284,11 @@ def tool_name(tool: str) -> str:
     return next((name for name, spellings in _TOOLS.items() if tool.lower() in spellings), tool)
 
 
+def is_settings(path: str) -> bool:
+    """Check for ``.env`` and its variants, which are no source files even where git does not ignore them."""
+    return os.path.basename(path).startswith(".env")
+
+
 def input_for(tool: str, subject: str) -> dict[str, str]:
     """Build a tool's input from the command, path or URL that a person typed."""
     name = tool_name(tool)
@@ -246,6 +304,16 @@ def plain_commands(line: str, folder: str) -> list[Invocation] | None:
         return None
     command = Invocation(words, folder)
     return None if command.program in _SHELL_WORDS or started_by(command) else [command]
+
+
+def _git_may_discard(command: Invocation) -> bool:
+    given = command.arguments
+    subcommand, second, *_ = *given.operands, "", ""
+    if subcommand in _GIT_DISCARDS_WITH:
+        return second in _GIT_DISCARDS_WITH[subcommand] or given.has(*_GIT_DISCARDS_WITH[subcommand])
+    if subcommand == "checkout":
+        return given.has("--force", "-m", "--merge") or not given.has("-b", "-B")
+    return subcommand in ("reset", "restore", "clean", "rm", "mv", "read-tree", "checkout-index")
 
 
 def _text(fields: Mapping[str, Any], *names: str) -> str:

@@ -13,6 +13,7 @@ from node.gate.work_tree import TreeFinder, is_within, resolved
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from typing import Any
 
     from node.gate.brakes import Count
@@ -37,6 +38,7 @@ def check_call(
     count: Count | None = None,
     task: bool = False,
     claims: bool = False,
+    on_read: Callable[[Call], None] = lambda _: None,
 ) -> dict[str, Any]:
     """Decide about a tool call; blocks while it reads files, and once per commit for git.
 
@@ -53,6 +55,7 @@ def check_call(
         count: Returns the reached ones among some limit lines, for a project; by default those that the node stored last.
         task: The session is that of a delegated task.
         claims: Add the fields by which the node judges the call's writes, unless it is denied.
+        on_read: Gets the call as the gate has read it.
 
     Returns:
         The decision as JSON values. ``reason`` is the sentence for dialog and agent; ``subject`` is not redacted.
@@ -60,6 +63,7 @@ def check_call(
     started = time.perf_counter()
     own = compiled or _NO_RULES
     call = Call(cwd, tool, tool_input, os.path.dirname(gate_dir))
+    on_read(call)
     repositories = RulesInForce(gate_dir, remember=remember, built_in=own["tree"])
     repositories.add_session(agent, session, call.trees())
     start = own.get("start") or repositories.start

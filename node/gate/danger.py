@@ -116,7 +116,7 @@ KEYS = (
 """Keys and credentials, below the user's home."""
 _PUBLIC = ("*.pub", "*/.ssh/known_hosts", "*/.ssh/config", "*/.aws/config")
 _DEVICES = ("sd", "hd", "vd", "xvd", "nvme", "mmcblk", "disk", "rdisk", "mapper", "dm-", "md", "loop", "mem", "kmem")
-_TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm", "/private/tmp", "/private/var/tmp", "/private/var/folders")
+TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm", "/private/tmp", "/private/var/tmp", "/private/var/folders")
 _STARTS = {"/": ("/",), "~": ("",)}
 _WRITTEN_PATTERNS = [
     (row, start + name) for row, names in WRITTEN.items() for name in names for start in _STARTS.get(name[0], ("**/", "~/", "./"))
@@ -148,6 +148,15 @@ def find_dangers(call: Call, places: Places, protected: list[str]) -> Iterator[F
             yield "read-keys", YES, access
         if access.use >= WRITES:
             yield from ((row, YES, access) for row in _written_rows(access, places, protected))
+
+
+def restores_a_copy(command: Invocation) -> bool:
+    """Check for ``hivemesh undo ID``, which is refused to agents whatever a person answers."""
+    if command.program != "hivemesh":
+        return False
+    given = command.arguments
+    operands = [word for position, word in enumerate(given.operands) if given.doubtful.get(position) != "--home"]
+    return operands[:1] == ["undo"] and len(operands) > 1 and not given.has("--help", "-h")
 
 
 def statements(command: Invocation) -> list[list[str]]:
@@ -263,7 +272,7 @@ def _deletes_too_much(path: str, call: Call) -> int:
         return YES
     if is_within(path, top) and not is_within(call.home, top):
         return NO
-    for folder in _TEMPORARY:
+    for folder in TEMPORARY:
         if path.startswith(folder + "/"):  # scratch space, unless the work tree or the home lies in the same part of it
             part = f"{folder}/{path[len(folder) + 1 :].partition('/')[0]}"
             return YES if is_within(top, part) or is_within(call.home, part) else NO
@@ -277,8 +286,8 @@ def _touches_keys(access: Access, places: Places, protected: list[str]) -> bool:
         return False
     if access.use == NAMES and access.command is None:
         return False
-    patterns = (*(f"~/{name}" for name in KEYS), "//etc/shadow", *(f"/{folder}/{name}" for folder in protected for name in ("identity", "claude.token")))
-    from_above = access.use == READS_TREE and access.real not in _TEMPORARY
+    patterns = (*(f"~/{name}" for name in KEYS), "//etc/shadow", *(f"/{folder}/{name}" for folder in protected for name in ("identity", "claude.token", "undo")))
+    from_above = access.use == READS_TREE and access.real not in TEMPORARY
     return "/.ssh/" in access.path + "/" or any(places.reaches(pattern, access, from_above=from_above) for pattern in patterns)
 
 

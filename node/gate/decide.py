@@ -9,7 +9,7 @@ from hive.commands.invocation import Invocation
 from hive.commands.placeholders import fits, is_unknown
 from node.gate.call import Access, Call, tool_name
 from node.gate.compiled import ANY_ROLE, FACTS
-from node.gate.danger import ROWS, find_dangers, statements
+from node.gate.danger import ROWS, find_dangers, restores_a_copy, statements
 from node.gate.patterns import MAYBE, NO, YES, allows_command, match_command, match_url
 from node.gate.places import Places
 from node.gate.work_tree import resolved
@@ -29,6 +29,7 @@ QUOTED_CHARS_MAX = 200
 """Characters of a rule's text in a reason; the rest is cut."""
 _FIGURES = frozenset((*FACTS, "cost_usd_below", "recent_errors_below", "hours"))
 _SCOPES = frozenset(("project", "branch", "not_branch"))
+_ONLY_A_PERSON = "only a person may put back what was set aside"
 _OPENINGS = {"deny": "HiveMesh denied this call", "ask": "HiveMesh asks about this call", "allow": "HiveMesh allowed this call"}
 
 
@@ -88,6 +89,8 @@ class Decider:
                 met.setdefault((rule["action"], result), []).append(rule)
         if ("deny", YES) in met:
             return _by_rules("deny", met["deny", YES], "it matches")
+        if any(map(restores_a_copy, self._call.commands)):
+            return outcome("deny", "danger", [("undo", _ONLY_A_PERSON)], f"{_ONLY_A_PERSON}. Give your user the command.")
         found = find_dangers(self._call, self._places, self._compiled["protected"])
         dangers = [(row, result) for row, result, part in found if not self._is_waived(part)]
         if certain := [row for row, result in dangers if result == YES]:

@@ -42,6 +42,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import Any, NoReturn
 
+    from node.gate.call import Call
+
 INPUT_BYTES_MAX = 16 << 20
 """Bytes of an agent's input that are parsed; a larger tool call asks, another event is dropped."""
 INPUT_S = 0.2
@@ -135,6 +137,9 @@ class Hook:
     _context = ""
     """From the node, for the model's next request."""
     _is_task = False
+    _call: Call | None = None
+    _settled: tuple[str, str, object] | None = None
+    """The reply that holds even if saving what the call discards fails."""
 
     def __init__(self, words: Sequence[str]) -> None:
         options = _parse_options(words)
@@ -182,6 +187,8 @@ class Hook:
 
     def give_up(self, why: str) -> NoReturn:
         """End a hook that cannot do its work: a tool call asks, or is denied if it cannot; all else goes on."""
+        if self._settled:
+            self._reply(*self._settled)
         if decision := self._report.get("decision"):
             self._reply(decision["verdict"] if self._event == PRE_TOOL_USE else "none", decision["reason"])
         self._agent = self._agent or CODEX  # Both agents obey the denial that Codex gets.
@@ -247,7 +254,7 @@ class Hook:
         decision = check_call(
             gate_dir, self._compiled, agent=self._agent, session=report["session"], cwd=report["cwd"] or os.getcwd(),
             tool=report["tool"], tool_input=tool_input, remember=not self._dry, count=self._count, task=self._is_task,
-            claims=not self._is_task and not self._dry,
+            claims=not self._is_task and not self._dry, on_read=lambda call: setattr(self, "_call", call),
         )  # fmt: skip
         report["decision"] = {name: value[:TEXT_CHARS_MAX] if isinstance(value, str) else value for name, value in decision.items()}
         return text_of(decision, "verdict"), text_of(decision, "reason")
@@ -304,6 +311,8 @@ class Hook:
                 verdict, reason = "allow", "HiveMesh: this is one of its own tools."
         has_dialog = self._agent == CLAUDE and self._report["interactive"] is not False and self._fields.get("permission_mode") != "dontAsk"
         if verdict != "ask" or has_dialog:
+            if verdict != "deny" and (unsaved := self._save((verdict, reason, None), can_ask=has_dialog)):
+                verdict, reason = self._ask_about(unsaved)
             self._tell()
             self._reply(verdict, reason)
         if not self._report["complete"]:
@@ -312,11 +321,44 @@ class Hook:
         reply = self._ask(REPLY_S, REPLY_S)
         self._spool()
         if reply.get("verdict") == "allow":
-            self._reply("allow", "HiveMesh: a person allowed this call once.")
+            self._save(allowed := ("allow", "HiveMesh: a person allowed this call once.", None))
+            self._reply(*allowed)
         self._reply("deny", f"{reason} {text_of(reply, 'text') or (_IN_INBOX if self._node.reached else _NO_NODE)}")
+
+    def _discarding_call(self) -> Call | None:
+        """Return the call if it may discard work; in a sandbox the hook can write nothing, and the tree is a copy."""
+        return self._call if self._call and not self._dry and self._call.may_discard() else None
+
+    def _save(self, reply: tuple[str, str, object], *, can_ask: bool = False) -> str:
+        """Set aside what the call discards; with ``can_ask``, returns why a person must decide."""
+        self._settled = reply
+        if not (call := self._discarding_call()):
+            return ""
+        self._watchdog.stop()  # Saving has a time limit of its own.
+        from node.hooks.save import save_discarded
+
+        told, unsaved = save_discarded(self._home, call, self._report, can_ask=can_ask)
+        self._context = f"{self._context}\n\n{told}".strip()
+        return unsaved
+
+    def _ask_about(self, unsaved: str) -> tuple[str, str]:
+        """Make the decision a question about work without a copy."""
+        from node.gate.decide import outcome
+
+        decision, asking = self._report["decision"], outcome("ask", "danger", [("not-saved", unsaved)], unsaved)
+        if decision["verdict"] == "ask":
+            asking = {"reason": f"{decision['reason']} Also, {unsaved}", "because": decision["because"] + asking["because"]}
+        decision.update(asking, confidence=1.0)
+        return decision["verdict"], decision["reason"]
 
     def _at_prompt(self) -> None:
         verdict, reason = self._decide()
+        unsaved = ""
+        if verdict != "deny" and self._discarding_call():
+            from node.hooks.unsaved import asked_about
+
+            if unsaved := asked_about(self._home.gate_dir, self._report):  # No accepted line may answer that question.
+                verdict, reason = self._ask_about(unsaved)
         if self._report["decision"].get("consult"):  # A prompt about a claim is for a person, never for evidence or a model.
             verdict, reason = self._with_node()
         # Claude Code had the allow before the call: if it still asks, its own settings or a question demand a person.
@@ -329,7 +371,10 @@ class Hook:
         beside_dialog = self._report["interactive"] and not self._report["subagent"]
         reply = self._ask(wait_s if beside_dialog or self._agent == CODEX else REPLY_S, max(wait_s, GATE_S))
         if reply.get("verdict") == "deny" or self._report["complete"]:
-            self._reply(text_of(reply, "verdict"), text_of(reply, "text"), reply.get("tool_input"))
+            answer = text_of(reply, "verdict"), text_of(reply, "text"), reply.get("tool_input")
+            if answer[0] == "allow" and not unsaved:
+                self._save(answer)  # The files may have changed while the prompt waited.
+            self._reply(*answer)
 
     def _at_stop(self) -> None:
         times_s = (CONSULT_S, CONSULT_S) if self._is_marked() else (NODE_S, REPLY_S)

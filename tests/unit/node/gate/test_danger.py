@@ -138,3 +138,11 @@ def test_other_spellings_of_the_rows(gate):
     near = ["git clean -xfd", "git -C ~/other clean -n", "git config core.hooksPath .githooks", "gh api $URL", "docker build $ARGS ."]
     near += ["psql -c 'delete from a where 1=1 and b=2'", './gradlew test --tests "$T"', "gcloud run services describe $S"]
     assert not gate.other_than("none", near)
+
+
+def test_an_agent_may_list_what_was_set_aside_but_neither_restore_nor_read_nor_change_it(gate):
+    gate.set('allow command="hivemesh *" danger=yes')
+    assert not gate.other_than("deny", ["hivemesh undo k3x9", "hivemesh --home ~/h -q undo --json k3x9", 'sh -c "hivemesh undo $ID"'])
+    gate.set()
+    assert not gate.other_than("none", ["hivemesh undo", "hivemesh undo --json", "hivemesh undo --home ~/h", "hivemesh help undo"])
+    assert not gate.other_than("ask", [f"rm -r {gate.data}/undo", f"echo > {gate.data}/undo/a/b", f"cat {gate.data}/undo/a/b"])

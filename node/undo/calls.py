@@ -1,0 +1,275 @@
+"""Reads from an agent's tool call what it would delete or overwrite. It looks at the file system, and starts and changes nothing.
+
+Where a line does not tell exactly, the answer has too much rather than too little.
+"""
+
+from __future__ import annotations
+
+import os
+
+from hive.commands.file_arguments import WRITES, file_uses
+from hive.commands.invocation import Invocation, joined
+from hive.commands.placeholders import NAME, RESERVED, is_glob, is_unknown
+from hive.commands.wrappers import found_paths
+from node.gate.call import DISCARDERS, EDITORS, Call, is_settings
+from node.gate.danger import TEMPORARY
+from node.gate.storage import read_start
+from node.gate.work_tree import WorkTree, is_within, resolved
+from node.undo.git_calls import STASH, GitEffect, git_effect
+from node.undo.globs import Globs
+from node.undo.loss import EDITED, IGNORED, UNTRACKED
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+WHAT_CHARS_MAX = 120
+"""Characters of a discard's description; the rest is cut."""
+_ALL = frozenset((EDITED, UNTRACKED, IGNORED))
+_COPIERS = ("cp", "mv", "install", "rsync", "scp", "ln")
+_QUOTED = ("git", "rm", "rimraf", "unlink", "shred", "mv", "cp", "ln", "truncate", "tee")
+"""Programs whose arguments are names and options, so that a description may show them; those of others may hold a secret."""
+
+
+class Discard:
+    """What a call discards in one work tree, or outside any.
+
+    Attributes:
+        whats: The commands that do it, without secrets.
+        top: The work tree; empty outside.
+        paths: Existing files and folders; only their last part may be a link.
+        kinds: The files at or below them that it concerns.
+        staged: The index is reset.
+        refs: Branches and stashes; they may have ``*`` for unknown parts.
+        revisions: Their files replace untracked ones below the paths.
+    """
+
+    def __init__(self, top: str, kinds: frozenset[str]) -> None:
+        self.whats: list[str] = []
+        self.top = top
+        self.paths: list[str] = []
+        self.kinds = kinds
+        self.staged = False
+        self.refs: list[str] = []
+        self.revisions: list[str] = []
+
+    @property
+    def what(self) -> str:
+        """One line for a person."""
+        text = "; ".join(dict.fromkeys(self.whats))
+        text = "".join("…" if one in RESERVED else one if one.isprintable() else "?" for one in text[: WHAT_CHARS_MAX + 1])
+        return text if len(text) <= WHAT_CHARS_MAX else text[: WHAT_CHARS_MAX - 1] + "…"
+
+
+def discards_of(call: Call) -> list[Discard]:
+    """List what a call discards; whether that exists elsewhere is not checked."""
+    reader = _Reader(call)
+    for folder, patch in call.patches:
+        reader.patch(folder, patch)
+    if call.tool == "Write":
+        reader.edit("Write", [access.real for access in call.accesses])
+    for command in call.commands:
+        reader.command(command)
+    return reader.found
+
+
+class _Reader:
+    def __init__(self, call: Call) -> None:
+        self.found: list[Discard] = []
+        self._call = call
+        self._top = tree.top if (tree := call.repository_of(call.cwd)) else ""
+        self._globs = Globs(self._top)
+        # Earlier commands of the line change what the later ones meet.
+        self._moved: list[tuple[str, str]] = []
+        self._has_added = self._has_stashed = self._has_dropped = False
+
+    def command(self, command: Invocation) -> None:
+        name, given, what = command.program, command.arguments, _described(command)
+        for path in command.overwrites:
+            self._overwrite(f"> {os.path.basename(path)}", path)
+        if name == "git":
+            self._git(what, command)
+        elif name in ("rm", "rimraf", "unlink"):
+            with_folders = name == "rimraf" or given.has("-r") or given.open
+            self._delete(what, [joined(command.folder, path) for path in given.operands if path], with_folders=with_folders)
+        elif name == "find":
+            if given.has("-delete") and (not given.has("-empty") or given.has("-o", "-or", "-not") or "!" in command.words):
+                self._delete(what, [joined(command.folder, path) for path in found_paths(command)])
+        elif name in _COPIERS:
+            self._copy(what, command, name, given.operands)
+        elif name in ("apply_patch", "applypatch"):
+            self.patch(command.folder, "\n".join([command.stdin or "", *given.operands]))
+        elif name in EDITORS:
+            self.edit(what, [resolved(one) for path in _written(command) for one in self._globs.expand(path)])
+        elif name in DISCARDERS and not (name in ("tee", "sponge") and given.has("-a", "--append")):
+            for path in _written(command):
+                self._overwrite(what, path)
+
+    def patch(self, folder: str, patch: str) -> None:
+        for line in patch.split("\n"):
+            verb, _, name = (part.strip() for part in line.partition(":")) if line.lstrip().startswith("*** ") else ("", "", "")
+            path = joined(folder, name)
+            if verb in ("*** Delete File", "*** Move to") and os.path.lexists(path):
+                self._add(f"apply_patch {name}", [_entry(path) if "Delete" in verb else resolved(path)])
+            elif verb == "*** Add File":
+                self.edit("apply_patch", [resolved(path)])
+
+    def edit(self, what: str, paths: list[str]) -> None:
+        """Note a change that is ordinary work on a source file, and a loss only of an ignored file or of settings."""
+        for path in filter(self._call.may_be_ignored, paths):
+            self._add(f"{what} {os.path.basename(path)}", [path], _ALL if is_settings(path) else frozenset((IGNORED,)))
+
+    def _delete(self, what: str, patterns: list[str], *, with_folders: bool = True) -> None:
+        for pattern in patterns:
+            paths = [_entry(path) for path in self._globs.expand(pattern) if with_folders or path.endswith("/") or not _is_folder(path)]
+            self._add(what, paths + self._moved_to(pattern))
+
+    def _overwrite(self, what: str, pattern: str) -> None:
+        for path in self._globs.expand(pattern):
+            if os.path.isfile(path):
+                self._add(what, [resolved(path)])
+            elif path.endswith("/") and self._tree_of(resolved(path)):
+                self._add(what, [resolved(path)], frozenset((EDITED,)))  # Most such targets are new files, and untracked ones may be large.
+        self._add(what, self._moved_to(pattern))
+
+    def _moved_to(self, path: str) -> list[str]:
+        return [source for source, target in self._moved if is_within(target, _entry(path))]
+
+    def _copy(self, what: str, command: Invocation, name: str, operands: list[str]) -> None:
+        given = command.arguments
+        *sources, target = [*operands, *given.values("-t")] or [""]
+        if not sources or given.has("-n", "--no-clobber") or (name == "ln" and not given.has("-f")):
+            return
+        target = joined(command.folder, target)
+        is_inside = os.path.isdir(target) and not given.has("-T")
+        for pattern in sources:
+            named = joined(command.folder, pattern)
+            for source in (self._globs.expand(named) if is_glob(pattern) and not is_unknown(pattern) else ()) or [named]:
+                path = os.path.join(target, os.path.basename(source if name == "rsync" else source.rstrip("/"))) if is_inside else target
+                if name == "rsync" and any(option.startswith("--del") for option in given.options):
+                    self._delete(what, [path])
+                elif name not in ("mv", "ln") and os.path.isdir(source) and os.path.isdir(path):
+                    self._add(what, map(resolved, self._globs.counterparts(source, path)))
+                elif name != "cp" and os.path.islink(path):
+                    self._add(what, [_entry(path)])
+                else:
+                    self._overwrite(what, path)
+                if name == "mv" and os.path.lexists(source):
+                    self._moved.append((_entry(source), _entry(path)))
+
+    def _git(self, what: str, command: Invocation) -> None:
+        given = command.arguments
+        subcommand, *operands = given.operands or [""]
+        if subcommand == "mv" and given.has("-f", "--force"):
+            self._copy(what, command, "mv", operands)
+        chosen = [*(text.partition("=")[2] for text in command.assignments if text.startswith("GIT_WORK_TREE=")), *given.global_options.get("--work-tree", ())]
+        pattern = joined(command.folder, chosen[-1]) if chosen else command.folder
+        for folder in map(resolved, [self._top] if is_unknown(pattern) else self._globs.expand(pattern)):
+            tree = self._tree_of(folder)
+            effect = git_effect(command, lambda word, at=folder: not _is_known(word) or os.path.lexists(joined(at, word)) or word[:1] == ":")  # type: ignore[misc]
+            if tree and effect:
+                self._git_effect(what, tree, tree.top if is_unknown(pattern) else folder, effect)
+        self._has_added |= subcommand in ("add", "stage")
+        if subcommand == "stash":
+            self._has_stashed |= operands[:1] not in (["drop"], ["clear"], ["pop"], ["apply"], ["list"], ["show"])
+            self._has_dropped |= operands[:1] in (["drop"], ["pop"])
+
+    def _git_effect(self, what: str, tree: WorkTree, folder: str, effect: GitEffect) -> None:
+        for top in (top for name in effect.work_trees for top in self._linked_trees(tree, folder, name)):
+            self._add(what, [top])
+            self._discard(what, top, _ALL, [top]).staged = True
+        refs = ["".join("*" if one in RESERVED else one for one in ref) for ref in effect.refs]
+        if any("stash" in ref.split("@")[0].split("/")[:2] for ref in refs):
+            refs = [STASH] if self._has_stashed or self._has_dropped else refs
+            if self._has_stashed:
+                self._discard(what, tree.top, _ALL - {IGNORED}, [tree.top]).staged = True
+        wanted = {EDITED: effect.edited, UNTRACKED: effect.untracked or (effect.staged and self._has_added), IGNORED: effect.ignored}
+        paths = [path for pathspec in _included(effect.pathspecs) for path in _pathspec_paths(pathspec, folder, tree.top)]
+        if paths or refs or effect.staged:
+            discard = self._discard(what, tree.top, frozenset(kind for kind in wanted if wanted[kind]), paths)
+            discard.staged |= effect.staged
+            discard.refs += refs
+            discard.revisions += [effect.revision] if paths and effect.revision not in ("", "HEAD") and _is_known(effect.revision) else []
+
+    def _linked_trees(self, tree: WorkTree, folder: str, name: str) -> list[str]:
+        """Find the work trees that a word of ``git worktree`` may mean: a path, or the end of one."""
+        files = Globs("").expand(f"{tree.common_dir}/worktrees/*/gitdir") if not is_glob(tree.common_dir) else []
+        tops = [resolved(os.path.dirname(os.path.join(os.path.dirname(file), os.fsdecode(read_start(file, 4096) or b"").strip()))) for file in files]
+        tops = [top for top in tops if not _is_known(name) or top.endswith("/" + name)]
+        return [top for top in dict.fromkeys([resolved(joined(folder, name)), *tops]) if os.path.isfile(f"{top}/.git")]
+
+    def _tree_of(self, path: str) -> WorkTree | None:
+        return self._call.repository_of(path if _is_folder(path) else os.path.dirname(path))
+
+    def _add(self, what: str, paths: Iterable[str], kinds: frozenset[str] = _ALL) -> None:
+        by_top: dict[str, list[str]] = {}
+        for path in paths:
+            tree = self._tree_of(path)
+            if tree or not self._is_scratch(path):
+                by_top.setdefault(tree.top if tree else "", []).append(path)
+        for top, found in by_top.items():
+            self._discard(what, top, kinds, found)
+
+    def _is_scratch(self, path: str) -> bool:
+        """Check for a temporary or system file, unless the session's folder or the user's home lies in the same part of that place."""
+        for folder in (*TEMPORARY, "/dev", "/proc", "/sys"):
+            if is_within(path, folder):
+                part = f"{folder}/{path[len(folder) + 1 :].partition('/')[0]}"
+                return not is_within(self._call.cwd, part) and not is_within(self._call.home, part)
+        return False
+
+    def _discard(self, what: str, top: str, kinds: frozenset[str], paths: list[str]) -> Discard:
+        """Add paths to a discard that they fit without widening it, so that a line makes few copies."""
+        fitting = (one for one in self.found if one.top == top and (one.kinds == kinds or one.paths == paths or not paths or not one.paths))
+        discard = next(fitting, None)
+        if discard is None:
+            self.found.append(discard := Discard(top, kinds))
+        if paths and discard.paths == paths:
+            discard.kinds |= kinds
+        elif paths:
+            discard.kinds = kinds
+            discard.paths += paths
+        discard.whats.append(what)
+        return discard
+
+
+def _described(command: Invocation) -> str:
+    if command.program not in _QUOTED:
+        return "find -delete" if command.program == "find" else command.program
+    subcommand = "".join(command.arguments.operands[:1])
+    start = command.words.index(subcommand, 1) if command.program == "git" and subcommand in command.words[1:] else 1
+    return " ".join([command.program, *command.words[start : start + 40]])
+
+
+def _written(command: Invocation) -> list[str]:
+    return [path for use, path in file_uses(command, os.path.isdir) if use == WRITES and path not in command.writes]
+
+
+def _included(pathspecs: Iterable[str]) -> list[str]:
+    """Leave out the pathspecs that exclude; if there are only such, git starts from everything."""
+    given = list(pathspecs)
+    return [one for one in given if not one.startswith((":!", ":^", ":/!", ":(exclude"))] or [":/"] * bool(given)
+
+
+def _pathspec_paths(pathspec: str, folder: str, top: str) -> list[str]:
+    """Return the file or folder that holds all which a pathspec matches; git's wildcards also match slashes."""
+    if pathspec.startswith(":(") or is_unknown(pathspec):
+        return [top]
+    path = os.path.normpath(joined(top, pathspec[2:]) if pathspec.startswith(":/") else joined(folder, pathspec))
+    while not _is_known(path) and not os.path.lexists(path):
+        path = os.path.dirname(path)
+    return [_entry(path)] if os.path.lexists(path) and is_within(_entry(path), top) else []
+
+
+def _entry(path: str) -> str:
+    """Resolve the links in a path except its last part, which is itself what gets deleted."""
+    folder, name = os.path.split(path)
+    return resolved(path) if name in ("", ".", "..") else os.path.join(resolved(folder), name)
+
+
+def _is_known(word: str) -> bool:
+    return not is_unknown(word) and NAME not in word and not is_glob(word)
+
+
+def _is_folder(path: str) -> bool:
+    return os.path.isdir(path) and not os.path.islink(path)
