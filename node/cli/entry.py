@@ -60,6 +60,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "rm": ("terminals.orders", "remove terminals, and on request their work trees"),
     "worktrees": ("terminals.worktrees", "list the work trees that were made for terminals"),
     "move": ("terminals.move", "move a session and its work tree to another machine"),
+    "undo": ("operate.undo", "list work that an agent or a command destroyed, and put it back"),
     "claim": ("coordination.claim", "reserve files against other sessions, and list who changes what"),
     "events": ("agents.events", "print what happened on this machine, one event a line"),
     "tasks": ("tasks.tasks", "list tasks, newest first"),

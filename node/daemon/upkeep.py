@@ -15,6 +15,7 @@ from mesh.base.db import COPY_KEPT_S, Database
 from mesh.base.errors import Damaged, MeshError
 from node.daemon.replaced_files import delete_old_replaced
 from node.home.paths import Home
+from node.undo.store import make_room
 
 FIRST_S = 10.0
 """Time from the start to the first round."""
@@ -67,6 +68,8 @@ class Upkeep:
 def delete_old_copies(home: Home, now_s: float) -> None:
     """Delete the copies of databases that were made or set aside long ago, and what a restore replaced then."""
     delete_old_replaced(home, now_s)
+    with suppress(OSError):
+        make_room(home.undo_dir, round(1000 * now_s))
     for path in (home.mesh_db, home.hive_db, home.tasks_db, home.sessions_db, home.journal_db, home.spend_db, home.say_db, home.mail_db, home.keeper_db, home.grants_db):
         with suppress(OSError):
             for copy in (*path.parent.glob(f"{path.name}.version-[0-9]"), *path.parent.glob(f"{path.name}.version-[0-9][0-9]"), *path.parent.glob(f"{path.name}.damaged")):

@@ -18,7 +18,7 @@ ASLEEP_S = 0.1
 _LOOK_S = 0.02
 _FOLDERS = ("/opt/homebrew/bin", "/usr/local/bin", "/usr/bin", "/bin", "/run/current-system/sw/bin")
 _SETTINGS = ("core.fsmonitor=", "core.hooksPath=/dev/null", "core.useReplaceRefs=false", "core.warnAmbiguousRefs=false")
-_ENVIRONMENT = {
+ENVIRONMENT = {
     "PATH": "/usr/bin:/bin",
     "GIT_CONFIG_NOSYSTEM": "1",
     "GIT_CONFIG_GLOBAL": "/dev/null",
@@ -42,8 +42,7 @@ def read_committed(tree: WorkTree, names: Sequence[str], bytes_max: int, timeout
     config = f"{tree.common_dir}/config"
     if timeout_s <= 0 or (os.path.exists(config) and not os.path.isfile(config)):
         raise OSError("git does not answer")
-    settings = [word for setting in _SETTINGS for word in ("-c", setting)]
-    argv = [_find_git(tree), "--no-pager", f"--git-dir={tree.git_dir}", *settings, "cat-file", "--batch", "--follow-symlinks"]
+    argv = [*git_command(tree), "cat-file", "--batch", "--follow-symlinks"]
     asked = [*names, *map(os.path.dirname, names)]
     output = _run(argv, "".join(f"HEAD:{name}\n" for name in asked).encode(), len(names) * (bytes_max + 200), timeout_s)
     files: dict[str, bytes | None] = {}
@@ -63,6 +62,15 @@ def read_committed(tree: WorkTree, names: Sequence[str], bytes_max: int, timeout
     return files
 
 
+def git_command(tree: WorkTree) -> list[str]:
+    """Return the start of a git command that runs no hook or monitor of a repository; run it with ``ENVIRONMENT``.
+
+    Raises:
+        OSError: Git is not installed.
+    """
+    return [_find_git(tree), "--no-pager", f"--git-dir={tree.git_dir}", *(word for setting in _SETTINGS for word in ("-c", setting))]
+
+
 def _find_git(tree: WorkTree) -> str:
     """Find git in the system's folders, or else in a folder of PATH that lies in no project."""
     for folder in (*_FOLDERS, *os.environ.get("PATH", "").split(":")):
@@ -79,7 +87,7 @@ def _is_asleep(pid: int) -> bool:
 
 def _run(argv: list[str], request: bytes, bytes_max: int, timeout_s: float) -> bytes:
     pipe, output = subprocess.PIPE, b""
-    with subprocess.Popen(argv, 0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, env=_ENVIRONMENT, cwd="/", process_group=0) as git:
+    with subprocess.Popen(argv, 0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, env=ENVIRONMENT, cwd="/", process_group=0) as git:
         assert git.stdin is not None
         assert git.stdout is not None
         until, poller = time.monotonic() + timeout_s, select.poll()

@@ -152,6 +152,11 @@ class Home:
         return os.path.join(self.data_dir, "gate")
 
     @property
+    def undo_dir(self) -> str:
+        """Folder of the work that was set aside; a text, as ``gate_dir``."""
+        return os.path.join(self.data_dir, "undo")
+
+    @property
     def notices_file(self) -> str:
         """File of the notices that were sent."""
         return os.path.join(self.data_dir, "notices.json")
