@@ -17,7 +17,6 @@ from hive.commands.file_arguments import (
 from hive.commands.invocation import FETCHERS, RESERVED_WORDS, SHELLS, Invocation, joined, normalised
 from hive.commands.placeholders import NAME, TEXT, fits, is_glob, is_unknown, widened
 from hive.commands.wrappers import started_by
-from node.gate.storage import read_start
 from node.gate.work_tree import TreeFinder, WorkTree, resolved
 
 TYPE_CHECKING = False
@@ -31,8 +30,6 @@ GLOB_ENTRIES_MAX = 20_000
 """Entries of folders that are compared with a call's globs; further globs are matched only as written."""
 GLOB_MATCHES_MAX = 200
 """Files that one glob is replaced by; further ones are matched only by the glob as written."""
-INDEX_BYTES_MAX = 16 << 20
-"""Bytes of git's index that are searched for a file that is overwritten; git is asked about a file that they do not name."""
 
 _TOOLS = {
     "Bash": ("bash", "exec_command", "shell", "shell_command", "local_shell", "unified_exec", "container.exec", "run_shell_command"),
@@ -145,7 +142,9 @@ class Call:
                 if (writes_whole or access.command) and self.may_be_ignored(access.real):
                     return True
             elif access.command.overwrites or access.command.program in DISCARDERS:
-                if access.is_unknown or NAME in access.path or is_glob(access.path) or os.path.lexists(access.real):
+                if access.is_unknown or NAME in access.path or is_glob(access.path):
+                    return True
+                if os.path.islink(access.path) or (os.path.lexists(access.real) and not self._is_scratch_file(access.real)):
                     return True
         return False
 
@@ -154,14 +153,16 @@ class Call:
         return next((tree for tree in self.finder.around(folder) if tree.git_dir and os.path.lexists(f"{tree.git_dir}/HEAD")), None)
 
     def may_be_ignored(self, path: str) -> bool:
-        """Check for a file with settings, or one of a work tree that git's index does not name."""
+        """Check for a file with settings, or one that git may ignore."""
         if not os.path.isfile(path):
             return False
-        if not (tree := self.repository_of(os.path.dirname(path))):
-            return is_settings(path)
-        # An entry has the length of its name in front of it. Where that is not found, git is asked later.
-        name = os.fsencode(path[len(tree.top) + 1 :])
-        return len(name).to_bytes(2) + name + b"\0" not in (read_start(f"{tree.git_dir}/index", INDEX_BYTES_MAX) or b"")
+        from node.gate.ignored import may_be_ignored
+
+        tree = self.repository_of(os.path.dirname(path))
+        return is_settings(path) or (tree is not None and may_be_ignored(tree, path))
+
+    def _is_scratch_file(self, path: str) -> bool:
+        return path.startswith(("/tmp/", "/private/tmp/")) and os.path.isfile(path) and not self.repository_of(os.path.dirname(path))
 
     def _read(self, tool: str, fields: Mapping[str, Any]) -> str:
         name = tool_name(tool)

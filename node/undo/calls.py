@@ -9,15 +9,14 @@ import os
 
 from hive.commands.file_arguments import WRITES, file_uses
 from hive.commands.invocation import Invocation, joined
-from hive.commands.placeholders import NAME, RESERVED, is_glob, is_unknown
+from hive.commands.placeholders import RESERVED, is_glob, is_unknown
 from hive.commands.wrappers import found_paths
 from node.gate.call import DISCARDERS, EDITORS, Call, is_settings
-from node.gate.danger import TEMPORARY
 from node.gate.storage import read_start
-from node.gate.work_tree import WorkTree, is_within, resolved
-from node.undo.git_calls import STASH, GitEffect, git_effect
-from node.undo.globs import Globs
-from node.undo.loss import EDITED, IGNORED, UNTRACKED
+from node.gate.work_tree import FILE_BYTES_MAX, WorkTree, is_within, resolved
+from node.undo.git_calls import STASH, TOP, GitEffect, git_effect, is_known
+from node.undo.globs import SOME_OF, Globs
+from node.undo.loss import DELETED, EDITED, IGNORED, UNTRACKED, Loss
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -25,33 +24,29 @@ if TYPE_CHECKING:
 
 WHAT_CHARS_MAX = 120
 """Characters of a discard's description; the rest is cut."""
-_ALL = frozenset((EDITED, UNTRACKED, IGNORED))
 _COPIERS = ("cp", "mv", "install", "rsync", "scp", "ln")
 _QUOTED = ("git", "rm", "rimraf", "unlink", "shred", "mv", "cp", "ln", "truncate", "tee")
 """Programs whose arguments are names and options, so that a description may show them; those of others may hold a secret."""
 
 
-class Discard:
-    """What a call discards in one work tree, or outside any.
+class Discards:
+    """What a call discards.
 
     Attributes:
         whats: The commands that do it, without secrets.
-        top: The work tree; empty outside.
-        paths: Existing files and folders; only their last part may be a link.
-        kinds: The files at or below them that it concerns.
-        staged: The index is reset.
-        refs: Branches and stashes; they may have ``*`` for unknown parts.
-        revisions: Their files replace untracked ones below the paths.
+        losses: Their refs may have ``*`` for unknown parts.
+        revisions: Revisions whose files replace untracked ones at the paths of a loss.
     """
 
-    def __init__(self, top: str, kinds: frozenset[str]) -> None:
+    def __init__(self) -> None:
         self.whats: list[str] = []
-        self.top = top
-        self.paths: list[str] = []
-        self.kinds = kinds
-        self.staged = False
-        self.refs: list[str] = []
-        self.revisions: list[str] = []
+        self.losses: list[Loss] = []
+        self.revisions: list[tuple[str, Loss]] = []
+
+    def add(self, what: str, loss: Loss) -> None:
+        """Add a command's loss."""
+        self.whats.append(what)
+        self.losses += [] if loss in self.losses else [loss]
 
     @property
     def what(self) -> str:
@@ -61,8 +56,8 @@ class Discard:
         return text if len(text) <= WHAT_CHARS_MAX else text[: WHAT_CHARS_MAX - 1] + "…"
 
 
-def discards_of(call: Call) -> list[Discard]:
-    """List what a call discards; whether that exists elsewhere is not checked."""
+def discards_of(call: Call) -> Discards:
+    """Read what a call discards; whether that exists elsewhere is not checked."""
     reader = _Reader(call)
     for folder, patch in call.patches:
         reader.patch(folder, patch)
@@ -75,13 +70,13 @@ def discards_of(call: Call) -> list[Discard]:
 
 class _Reader:
     def __init__(self, call: Call) -> None:
-        self.found: list[Discard] = []
+        self.found = Discards()
         self._call = call
         self._top = tree.top if (tree := call.repository_of(call.cwd)) else ""
         self._globs = Globs(self._top)
         # Earlier commands of the line change what the later ones meet.
         self._moved: list[tuple[str, str]] = []
-        self._has_added = self._has_stashed = self._has_dropped = False
+        self._has_added = self._has_stashed = self._has_dropped = self._in_submodules = False
 
     def command(self, command: Invocation) -> None:
         name, given, what = command.program, command.arguments, _described(command)
@@ -110,27 +105,25 @@ class _Reader:
             verb, _, name = (part.strip() for part in line.partition(":")) if line.lstrip().startswith("*** ") else ("", "", "")
             path = joined(folder, name)
             if verb in ("*** Delete File", "*** Move to") and os.path.lexists(path):
-                self._add(f"apply_patch {name}", [_entry(path) if "Delete" in verb else resolved(path)])
+                self._add(f"apply_patch {name}", [path if "Delete" in verb else resolved(path)])
             elif verb == "*** Add File":
                 self.edit("apply_patch", [resolved(path)])
 
     def edit(self, what: str, paths: list[str]) -> None:
         """Note a change that is ordinary work on a source file, and a loss only of an ignored file or of settings."""
         for path in filter(self._call.may_be_ignored, paths):
-            self._add(f"{what} {os.path.basename(path)}", [path], _ALL if is_settings(path) else frozenset((IGNORED,)))
+            self._add(f"{what} {os.path.basename(path)}", [path], DELETED if is_settings(path) else {IGNORED})
 
     def _delete(self, what: str, patterns: list[str], *, with_folders: bool = True) -> None:
         for pattern in patterns:
-            paths = [_entry(path) for path in self._globs.expand(pattern) if with_folders or path.endswith("/") or not _is_folder(path)]
-            self._add(what, paths + self._moved_to(pattern))
+            paths = self._globs.expand(pattern)
+            self._add(what, [path for path in paths if with_folders or path.endswith(SOME_OF) or not _is_folder(path)] + self._moved_to(pattern))
 
     def _overwrite(self, what: str, pattern: str) -> None:
-        for path in self._globs.expand(pattern):
-            if os.path.isfile(path):
-                self._add(what, [resolved(path)])
-            elif path.endswith("/") and self._tree_of(resolved(path)):
-                self._add(what, [resolved(path)], frozenset((EDITED,)))  # Most such targets are new files, and untracked ones may be large.
-        self._add(what, self._moved_to(pattern))
+        paths = self._globs.expand(pattern)
+        self._add(what, [resolved(path) for path in paths if os.path.isfile(path)] + self._moved_to(pattern))
+        # Most unknown targets are new files, and a tree's untracked ones may be large.
+        self._add(what, [resolved(path) for path in paths if path.endswith(SOME_OF) and self._call.repository_of(resolved(path))], {EDITED})
 
     def _moved_to(self, path: str) -> list[str]:
         return [source for source, target in self._moved if is_within(target, _entry(path))]
@@ -149,9 +142,9 @@ class _Reader:
                 if name == "rsync" and any(option.startswith("--del") for option in given.options):
                     self._delete(what, [path])
                 elif name not in ("mv", "ln") and os.path.isdir(source) and os.path.isdir(path):
-                    self._add(what, map(resolved, self._globs.counterparts(source, path)))
+                    self._add(what, self._globs.counterparts(source, path))
                 elif name != "cp" and os.path.islink(path):
-                    self._add(what, [_entry(path)])
+                    self._add(what, [path])
                 else:
                     self._overwrite(what, path)
                 if name == "mv" and os.path.lexists(source):
@@ -165,10 +158,15 @@ class _Reader:
         chosen = [*(text.partition("=")[2] for text in command.assignments if text.startswith("GIT_WORK_TREE=")), *given.global_options.get("--work-tree", ())]
         pattern = joined(command.folder, chosen[-1]) if chosen else command.folder
         for folder in map(resolved, [self._top] if is_unknown(pattern) else self._globs.expand(pattern)):
-            tree = self._tree_of(folder)
-            effect = git_effect(command, lambda word, at=folder: not _is_known(word) or os.path.lexists(joined(at, word)) or word[:1] == ":")  # type: ignore[misc]
-            if tree and effect:
-                self._git_effect(what, tree, tree.top if is_unknown(pattern) else folder, effect)
+            tree, effect = self._call.repository_of(folder), git_effect(command, folder)
+            if not tree or not effect:
+                continue
+            if not effect.submodules:
+                self._git_effect(what, tree, folder, effect)
+            if effect.submodules or self._in_submodules or given.has("--recurse-submodules"):
+                for inner in _submodules(tree) if effect.pathspecs else ():
+                    self._git_effect(what, inner, inner.top, effect)
+        self._in_submodules |= subcommand == "submodule" and "foreach" in operands
         self._has_added |= subcommand in ("add", "stage")
         if subcommand == "stash":
             self._has_stashed |= operands[:1] not in (["drop"], ["clear"], ["pop"], ["apply"], ["list"], ["show"])
@@ -177,60 +175,38 @@ class _Reader:
     def _git_effect(self, what: str, tree: WorkTree, folder: str, effect: GitEffect) -> None:
         for top in (top for name in effect.work_trees for top in self._linked_trees(tree, folder, name)):
             self._add(what, [top])
-            self._discard(what, top, _ALL, [top]).staged = True
         refs = ["".join("*" if one in RESERVED else one for one in ref) for ref in effect.refs]
-        if any("stash" in ref.split("@")[0].split("/")[:2] for ref in refs):
+        if any(ref.startswith(("stash@", STASH)) for ref in refs):
             refs = [STASH] if self._has_stashed or self._has_dropped else refs
             if self._has_stashed:
-                self._discard(what, tree.top, _ALL - {IGNORED}, [tree.top]).staged = True
-        wanted = {EDITED: effect.edited, UNTRACKED: effect.untracked or (effect.staged and self._has_added), IGNORED: effect.ignored}
+                self.found.add(what, Loss([tree.top], {EDITED, UNTRACKED}, tree.top, staged=True))
+        wanted = {EDITED: effect.edited, UNTRACKED: effect.untracked or (effect.edited and effect.staged and self._has_added), IGNORED: effect.ignored}
         paths = [path for pathspec in _included(effect.pathspecs) for path in _pathspec_paths(pathspec, folder, tree.top)]
-        if paths or refs or effect.staged:
-            discard = self._discard(what, tree.top, frozenset(kind for kind in wanted if wanted[kind]), paths)
-            discard.staged |= effect.staged
-            discard.refs += refs
-            discard.revisions += [effect.revision] if paths and effect.revision not in ("", "HEAD") and _is_known(effect.revision) else []
+        if paths or refs or (effect.staged and not effect.pathspecs):
+            self.found.add(what, loss := Loss(paths, [kind for kind in wanted if wanted[kind]], tree.top, effect.staged, refs))
+            if paths and effect.revision not in ("", "HEAD") and is_known(effect.revision):
+                self.found.revisions.append((effect.revision, loss))
 
     def _linked_trees(self, tree: WorkTree, folder: str, name: str) -> list[str]:
         """Find the work trees that a word of ``git worktree`` may mean: a path, or the end of one."""
-        files = Globs("").expand(f"{tree.common_dir}/worktrees/*/gitdir") if not is_glob(tree.common_dir) else []
+        files = self._globs.expand(f"{tree.common_dir}/worktrees/*/gitdir")
         tops = [resolved(os.path.dirname(os.path.join(os.path.dirname(file), os.fsdecode(read_start(file, 4096) or b"").strip()))) for file in files]
-        tops = [top for top in tops if not _is_known(name) or top.endswith("/" + name)]
+        tops = [top for top in tops if not is_known(name) or top.endswith("/" + name)]
         return [top for top in dict.fromkeys([resolved(joined(folder, name)), *tops]) if os.path.isfile(f"{top}/.git")]
 
-    def _tree_of(self, path: str) -> WorkTree | None:
-        return self._call.repository_of(path if _is_folder(path) else os.path.dirname(path))
+    def _add(self, what: str, paths: list[str], kinds: Iterable[str] = DELETED) -> None:
+        if known := [_entry(path) for path in paths if not path.endswith(SOME_OF)]:
+            self.found.add(what, Loss(known, kinds))
+        if folders := [resolved(path) for path in paths if path.endswith(SOME_OF)]:
+            # All kinds in one loss would mean that the folder itself goes, with its repository.
+            self.found.add(what, Loss(folders, {EDITED, UNTRACKED}))
+            self.found.add(what, Loss(folders, {IGNORED}))
 
-    def _add(self, what: str, paths: Iterable[str], kinds: frozenset[str] = _ALL) -> None:
-        by_top: dict[str, list[str]] = {}
-        for path in paths:
-            tree = self._tree_of(path)
-            if tree or not self._is_scratch(path):
-                by_top.setdefault(tree.top if tree else "", []).append(path)
-        for top, found in by_top.items():
-            self._discard(what, top, kinds, found)
 
-    def _is_scratch(self, path: str) -> bool:
-        """Check for a temporary or system file, unless the session's folder or the user's home lies in the same part of that place."""
-        for folder in (*TEMPORARY, "/dev", "/proc", "/sys"):
-            if is_within(path, folder):
-                part = f"{folder}/{path[len(folder) + 1 :].partition('/')[0]}"
-                return not is_within(self._call.cwd, part) and not is_within(self._call.home, part)
-        return False
-
-    def _discard(self, what: str, top: str, kinds: frozenset[str], paths: list[str]) -> Discard:
-        """Add paths to a discard that they fit without widening it, so that a line makes few copies."""
-        fitting = (one for one in self.found if one.top == top and (one.kinds == kinds or one.paths == paths or not paths or not one.paths))
-        discard = next(fitting, None)
-        if discard is None:
-            self.found.append(discard := Discard(top, kinds))
-        if paths and discard.paths == paths:
-            discard.kinds |= kinds
-        elif paths:
-            discard.kinds = kinds
-            discard.paths += paths
-        discard.whats.append(what)
-        return discard
+def _submodules(tree: WorkTree) -> list[WorkTree]:
+    settings = (line.partition("=") for line in os.fsdecode(read_start(f"{tree.top}/.gitmodules", FILE_BYTES_MAX) or b"").splitlines())
+    tops = [resolved(f"{tree.top}/{value.strip()}") for name, _, value in settings if name.strip() == "path"]
+    return [WorkTree(top) for top in tops if top != tree.top and is_within(top, tree.top) and os.path.lexists(f"{top}/.git")]
 
 
 def _described(command: Invocation) -> str:
@@ -248,7 +224,7 @@ def _written(command: Invocation) -> list[str]:
 def _included(pathspecs: Iterable[str]) -> list[str]:
     """Leave out the pathspecs that exclude; if there are only such, git starts from everything."""
     given = list(pathspecs)
-    return [one for one in given if not one.startswith((":!", ":^", ":/!", ":(exclude"))] or [":/"] * bool(given)
+    return [one for one in given if not one.startswith((":!", ":^", ":/!", ":(exclude"))] or [TOP] * bool(given)
 
 
 def _pathspec_paths(pathspec: str, folder: str, top: str) -> list[str]:
@@ -256,19 +232,15 @@ def _pathspec_paths(pathspec: str, folder: str, top: str) -> list[str]:
     if pathspec.startswith(":(") or is_unknown(pathspec):
         return [top]
     path = os.path.normpath(joined(top, pathspec[2:]) if pathspec.startswith(":/") else joined(folder, pathspec))
-    while not _is_known(path) and not os.path.lexists(path):
+    while not is_known(path) and not os.path.lexists(path):
         path = os.path.dirname(path)
-    return [_entry(path)] if os.path.lexists(path) and is_within(_entry(path), top) else []
+    return [_entry(path)] if is_within(_entry(path), top) else []
 
 
 def _entry(path: str) -> str:
     """Resolve the links in a path except its last part, which is itself what gets deleted."""
     folder, name = os.path.split(path)
     return resolved(path) if name in ("", ".", "..") else os.path.join(resolved(folder), name)
-
-
-def _is_known(word: str) -> bool:
-    return not is_unknown(word) and NAME not in word and not is_glob(word)
 
 
 def _is_folder(path: str) -> bool:

@@ -1,9 +1,12 @@
-"""What a git command discards, by its words alone."""
+"""What a git command discards."""
 
 from __future__ import annotations
 
+import os
+
 from hive.commands.arguments import Arguments
-from hive.commands.invocation import Invocation
+from hive.commands.invocation import Invocation, joined
+from hive.commands.placeholders import NAME, is_glob, is_unknown
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -26,12 +29,13 @@ class GitEffect:
         staged: It resets the index.
         revision: Its files replace untracked ones of the same name.
         refs: Branches and stashes that it deletes or replaces.
+        submodules: It acts in the submodules, and not in the work tree itself.
         work_trees: Linked work trees that it removes, as they are named.
     """
 
     def __init__(
         self, pathspecs: Sequence[str] = (), *, edited: bool = True, untracked: bool = False, ignored: bool = False, staged: bool = False,
-        revision: str = "", refs: Sequence[str] = (), work_trees: Sequence[str] = (),
+        revision: str = "", refs: Sequence[str] = (), work_trees: Sequence[str] = (), submodules: bool = False,
     ) -> None:  # fmt: skip
         self.pathspecs = pathspecs
         self.edited = edited
@@ -41,17 +45,23 @@ class GitEffect:
         self.revision = revision
         self.refs = refs
         self.work_trees = work_trees
+        self.submodules = submodules
 
 
-def git_effect(command: Invocation, exists: Callable[[str], bool]) -> GitEffect | None:
-    """Describe a command that ``Call.may_discard`` has picked; None if it discards nothing. ``exists`` tells a path from a revision."""
+def git_effect(command: Invocation, folder: str) -> GitEffect | None:
+    """Describe a command that runs in a folder; None if it discards nothing."""
     given = command.arguments
     subcommand, *operands = given.operands or [""]
     if given.has("--help", "-h", "--dry-run") or (subcommand in ("rm", "mv") and given.has("-n")):
         return None
     if subcommand == "checkout":
-        return _checkout(command, operands, exists)
+        return _checkout(command, operands, folder)
     return _EFFECTS[subcommand](given, operands) if subcommand in _EFFECTS else None
+
+
+def is_known(word: str) -> bool:
+    """Return whether a word means only itself."""
+    return not is_unknown(word) and NAME not in word and not is_glob(word)
 
 
 def _whole(revision: str = "") -> GitEffect:
@@ -62,12 +72,12 @@ def _pathspecs(given: Arguments, operands: list[str]) -> list[str]:
     return [TOP] if given.has("--pathspec-from-file") or (not operands and given.has("-p", "--patch")) else operands
 
 
-def _checkout(command: Invocation, operands: list[str], exists: Callable[[str], bool]) -> GitEffect | None:
+def _checkout(command: Invocation, operands: list[str], folder: str) -> GitEffect | None:
     given = command.arguments
     if "--" in command.words:
         before = len(operands) - (len(command.words) - command.words.index("--") - 1)
     else:
-        before = int(bool(operands) and not exists(operands[0]))
+        before = sum(is_known(word) and word[:1] != ":" and not os.path.lexists(joined(folder, word)) for word in operands[:1])
     revision, paths = "".join(operands[:before][:1]), _pathspecs(given, operands[before:])
     if given.has("--force", "-m", "--merge") and not paths:
         return _whole(revision)
@@ -81,8 +91,9 @@ def _reset(given: Arguments, operands: list[str]) -> GitEffect | None:
 
 
 def _restore(given: Arguments, operands: list[str]) -> GitEffect:
-    paths = _pathspecs(given, operands) if given.has("--worktree") or not given.has("--staged") else []
-    return GitEffect(paths, staged=given.has("--staged"), revision="".join(given.values("--source")[-1:]))
+    if given.has("--staged") and not given.has("--worktree"):
+        return GitEffect(_pathspecs(given, operands), edited=False, staged=True)
+    return GitEffect(_pathspecs(given, operands), staged=given.has("--staged"), revision="".join(given.values("--source")[-1:]))
 
 
 def _switch(given: Arguments, operands: list[str]) -> GitEffect | None:
@@ -96,7 +107,7 @@ def _clean(given: Arguments, operands: list[str]) -> GitEffect:
 def _rm(given: Arguments, operands: list[str]) -> GitEffect | None:
     if not given.has("-f", "--force"):  # Without it git refuses to remove what has changed.
         return None
-    return GitEffect([] if given.has("--cached") else _pathspecs(given, operands), staged=True)
+    return GitEffect(_pathspecs(given, operands), edited=not given.has("--cached"), staged=True)
 
 
 def _stash(_: Arguments, operands: list[str]) -> GitEffect | None:
@@ -125,8 +136,8 @@ def _worktree(_: Arguments, operands: list[str]) -> GitEffect | None:
 
 def _submodule(given: Arguments, operands: list[str]) -> GitEffect | None:
     if operands[:1] == ["deinit"]:
-        return GitEffect(operands[1:] or [TOP], untracked=True, ignored=True)
-    return GitEffect(operands[1:] or [TOP]) if operands[:1] == ["update"] and given.has("-f", "--force") else None
+        return GitEffect([TOP], untracked=True, ignored=True, staged=True, submodules=True)
+    return GitEffect([TOP], staged=True, submodules=True) if operands[:1] == ["update"] and given.has("-f", "--force") else None
 
 
 def _whole_with(*options: str) -> Callable[[Arguments, list[str]], GitEffect | None]:

@@ -9,6 +9,8 @@ from node.gate.danger import TEMPORARY
 
 ENTRIES_MAX = 50_000
 """Entries of folders that are compared with one call's wildcards; after them a wildcard means its whole folder."""
+SOME_OF = "/."
+"""Ending of a folder that stands for unknown files in it."""
 _DEEP = (NAME, "**")
 """Parts of a path that stand for any number of folders."""
 
@@ -21,7 +23,7 @@ class Globs:
         self._left = ENTRIES_MAX
 
     def expand(self, path: str) -> list[str]:
-        """List existing paths that hold all which a path may mean; a folder that stands for unknown files in it ends with a slash."""
+        """List existing paths that hold all which a path may mean."""
         if not path.startswith("/"):
             if not self._top:
                 return []
@@ -34,8 +36,8 @@ class Globs:
         if deep == len(parts):
             return list(dict.fromkeys(found + starts))
         name = widened(next((part for part in reversed(parts) if part.strip(".")), "*")).lower()
-        starts = [start + "/" for start in starts if start not in TEMPORARY]  # as after mktemp
-        return [one for start in starts for one in self._search(start, name)] if name.strip("*") else starts
+        starts = [start for start in starts if start not in TEMPORARY and os.path.isdir(start)]  # What mktemp makes is no work.
+        return [one for start in starts for one in (self._search(start, name) if name.strip("*") else [start + SOME_OF])]
 
     def counterparts(self, source: str, target: str) -> list[str]:
         """List what a copy of the folder ``source`` overwrites in the folder ``target``."""
@@ -49,7 +51,7 @@ class Globs:
                 elif _exists(path):
                     found.append(path)
             if self._left <= 0:
-                return [target]
+                return [target + SOME_OF]
         return found
 
     def _matches(self, parts: list[str]) -> list[str]:
@@ -63,7 +65,7 @@ class Globs:
             pattern = part.replace(NAME, "*").replace("[^", "[!")
             entries = [entry for path in paths for entry in self._entries(path + "/")]
             if self._left <= 0:
-                return [path + "/" for path in paths]
+                return [path + SOME_OF for path in paths]
             paths = [one.path for one in entries if fnmatchcase(one.name, pattern) and (one.name[0] != "." or part[0] in (".", NAME))]
         return [path for path in paths if _exists(path)]
 
@@ -76,7 +78,7 @@ class Globs:
                 elif entry.name != ".git" and entry.is_dir(follow_symlinks=False):
                     folders.append(entry.path)
             if self._left <= 0:
-                return [start]
+                return [start + SOME_OF]
         return found
 
     def _entries(self, folder: str) -> list[os.DirEntry[str]]:

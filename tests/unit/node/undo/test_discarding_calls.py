@@ -1,4 +1,4 @@
-"""What a tool call discards (``node.undo.calls``, ``node.undo.git_calls``, ``node.undo.globs``), and which calls load that reader."""
+"""What a tool call discards (``node.undo.calls``, ``node.undo.git_calls``, ``node.undo.globs``, ``node.gate.ignored``), and which calls load that reader."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from node.gate.call import Call
 from node.undo import globs
-from node.undo.calls import discards_of
+from node.undo.calls import Discards, discards_of
 from node.undo.loss import EDITED, IGNORED, UNTRACKED
 from tests.fakes.gate import Gate
 
@@ -18,7 +18,7 @@ SHELL = {
     "cd src && sudo git reset -q --merge": ". e staged",
     "git reset --hard origin/main": ". e staged from origin/main",
     "git add -A && git reset --hard": ". eu staged",
-    "git reset --hard && git clean -fd": ". eu staged",
+    "git reset --hard && git clean -fd": ". e staged | . u",
     "git reset": "staged",
     "git -C src checkout .": "src e",
     "git checkout src/a.py README": "README src/a.py e",
@@ -29,7 +29,7 @@ SHELL = {
     'git checkout -- "$FILE"': ". e",
     "git switch --discard-changes v1": ". e staged from v1",
     "cd src; git restore :/ ':!README'": ". e",
-    "git restore --staged src": "staged",
+    "git restore --staged src": "src staged",
     "git restore -SW -s v1 src": "src e staged from v1",
     "git --work-tree=../fix checkout .": "../fix e",
     "for d in ../f*; do git -C $d reset --hard; done": "../fix e staged",
@@ -46,24 +46,24 @@ SHELL = {
     "git stash drop -q 1": "stash@{1}",
     "git stash clear": "refs/stash",
     "git stash pop; git stash drop": "refs/stash",
-    "git stash -u && git stash drop": ". eu staged refs/stash",
+    "git stash -u && git stash drop": ". eu staged | refs/stash",
     "git branch -D one two": "refs/heads/one refs/heads/two",
     "git branch | xargs git branch -D": "refs/heads/*",
-    "git worktree remove --force ../fix": "../fix eiu staged",
-    "git worktree remove fix": "../fix eiu staged",
+    "git worktree remove --force ../fix": "../fix eiu",
+    "git worktree remove fix": "../fix eiu",
     "rm README absent src": "README eiu",
     "rm -rf src/ ~/notes": "src eiu | ../notes eiu",
-    "rm src/{a,b}.py": "src/a.py src/b.py eiu",
+    "rm src/{a,b}.py": "src/a.py eiu | src/b.py eiu",
     "rm -r *": "README app link src eiu",
     "rm 'app/[id]/page.tsx'": "app/[id]/page.tsx eiu",
     "rm link": "link eiu",
     "unlink .env": ".env eiu",
-    'rm -rf "$OUT"': ". eiu",
+    'rm -rf "$OUT"': ". eu | . i",
     'rm "$DIR/.env"': ".env eiu",
     "find . -name '*.py' -delete": "src/a.py src/b.py eiu",
-    "find src -type f -exec rm {} +": "src/a.py src/b.py eiu",
+    "find src -type f -exec rm {} +": "src/a.py src/b.py src/local.toml eiu",
     "find . -name '*.tsx' | xargs rm": "app/[id]/page.tsx eiu",
-    "git ls-files -o | xargs rm": ". eiu",
+    "git ls-files -o | xargs rm": ". eu | . i",
     "mv README gone && rm gone": "README eiu",
     "cp README .env": ".env eiu",
     "cp README link": "src/a.py eiu",
@@ -98,9 +98,9 @@ def shop(tmp_path_factory):
     gate = Gate(tmp_path_factory.mktemp("calls").resolve())
     for name in ("README", "src/a.py", "app/[id]/page.tsx"):
         gate.write("one\n", name)
-    gate.write(".env\nlocal.toml\n", ".gitignore")
+    gate.write(".env\n/src/local.tom[l]\n*.py[cod]\n.idea/*\n", ".gitignore")
     gate.commit()
-    for name in (".env", "src/b.py", "../notes/a", "../template/src/a.py", "../template/src/c.py"):
+    for name in (".env", "src/b.py", "src/local.toml", "../notes/a", "../template/src/a.py", "../template/src/c.py"):
         gate.write("two\n", name)
     for name in ("build", "web", "db/migrations", "db"):
         (gate.shop / name).rmdir()
@@ -114,10 +114,11 @@ def shop(tmp_path_factory):
 def read(shop, given, tool="Bash") -> str:
     call = Call(str(shop), tool, {"command": given} if isinstance(given, str) else given)
     lines = []
-    for one in discards_of(call) if call.may_discard() else ():
+    found = discards_of(call) if call.may_discard() else Discards()
+    for one in found.losses:
         words = sorted({os.path.relpath(path, shop) for path in one.paths})
-        words += ["".join(sorted(LETTERS[kind] for kind in one.kinds))] * bool(words) + ["staged"] * one.staged + one.refs
-        lines.append(" ".join(words + [f"from {revision}" for revision in one.revisions]))
+        words += ["".join(sorted(LETTERS[kind] for kind in one.kinds))] * bool(words and one.kinds) + ["staged"] * one.staged + list(one.refs)
+        lines.append(" ".join(words + [f"from {revision}" for revision, loss in found.revisions if loss == one]))
     return " | ".join(lines)
 
 
@@ -134,8 +135,8 @@ def test_the_file_tools_discard_only_by_deleting_or_by_overwriting_what_may_be_i
     def patch(line: str) -> str:
         return read(shop, f"*** Begin Patch\n*** {line}\n*** End Patch", "apply_patch")
 
-    assert [read(shop, {"file_path": name}, "Write") for name in (".env", "src/b.py", "README", "new")] == [".env eiu", "src/b.py i", "", ""]
-    assert not any(Call(str(shop), tool, {"file_path": name}).may_discard() for tool, name in (("Write", "src/a.py"), ("Edit", ".env")))
+    assert [read(shop, {"file_path": name}, "Write") for name in (".env", "src/local.toml", "README", "new")] == [".env eiu", "src/local.toml i", "", ""]
+    assert not any(Call(str(shop), tool, {"file_path": name}).may_discard() for tool, name in (("Write", "src/a.py"), ("Write", "src/b.py"), ("Edit", ".env")))
     assert [patch(f"{verb} File: src/a.py") for verb in ("Delete", "Add", "Update")] == ["src/a.py eiu", "", ""]
     assert (patch("Add File: .env"), patch("Update File: README\n*** Move to: src/b.py")) == (".env eiu", "src/b.py eiu")
 
@@ -147,9 +148,9 @@ def test_the_forms_of_codex_are_read(shop):
 
 def test_a_wildcard_among_too_many_files_means_its_folder(shop, monkeypatch):
     monkeypatch.setattr(globs, "ENTRIES_MAX", 1)
-    assert read(shop, "rm src/*.py") == read(shop, "find src -name b.py -delete") == "src eiu"
+    assert read(shop, "rm src/*.py") == read(shop, "find src -name b.py -delete") == "src eu | src i"
 
 
 def test_the_description_has_no_argument_that_may_be_a_secret(shop):
     line = "git -c http.extraHeader=hunter2 checkout .; echo hunter2 > .env; curl -u a:hunter2 -o README example.org"
-    assert [one.what for one in discards_of(Call(str(shop), "Bash", {"command": line}))] == ["git checkout .", "> .env; curl"]
+    assert discards_of(Call(str(shop), "Bash", {"command": line})).what == "git checkout .; > .env; curl"

@@ -1,0 +1,122 @@
+"""The hook sets aside what a call discards (``node.hooks.save``, ``node.undo.revisions``), or says that it has not
+(``node.hooks.unsaved``, ``node.inbox.unsaved``)."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from node.home.paths import find_home
+from node.hooks.command import hook_argv
+from node.hooks.rules_file import write_rules_file
+from node.hooks.unsaved import UNSAVED, note_names
+from node.undo.restore import restore
+from node.undo.store import list_copies
+from tests.fakes.destroyed import make_busy_tree, picture, shell
+from tests.process.nodes import ROOT, open_network, until
+
+RULES = ['deny command="git reset --merge"', 'ask command="git clean"', 'allow command="git checkout *"']
+UNHURRIED = "save.SAVE_S = save.HUNG_S = 600"
+
+
+@pytest.fixture
+def home(tmp_path):
+    home = find_home(str(tmp_path / "home"), {})
+    write_rules_file(home, SimpleNamespace(rules=RULES, danger="ask", tools="on", sessions_answer_from=(), sessions_codex_wait_s=0))
+    return home
+
+
+@pytest.fixture
+def shop(tmp_path):
+    return make_busy_tree(tmp_path.resolve() / "shop")
+
+
+def event(shop: Path, command: str) -> bytes:
+    return json.dumps({"session_id": "1a2b3c4d5e", "cwd": str(shop), "tool_name": "Bash", "tool_input": {"command": command}}).encode()
+
+
+def hook(home, shop: Path, command: str, agent: str = "claude", name: str = "PreToolUse", change: str = "") -> dict:
+    """Run the hook with time limits that no load reaches, and after a change to its code."""
+    code = f"import sys\nfrom node.hooks import program, save, watchdog\n{UNHURRIED}; watchdog.STUCK_S = 600\n{change}\nprogram.Hook(sys.argv[1:]).run()"
+    words = [sys.executable, "-S", "-c", code, name, "--agent", agent, "--home", home.data_dir]
+    done = subprocess.run(words, input=event(shop, command), env={"HOME": str(shop.parent)}, cwd=ROOT, capture_output=True, check=True)
+    assert done.stderr == b""
+    return json.loads(done.stdout)["hookSpecificOutput"] if done.stdout else {}
+
+
+@pytest.mark.parametrize(
+    ("before", "command"),
+    [
+        ("", "git reset --hard && git clean -fdx"),
+        ("git rm -q src/same.c; git commit -qm less src/same.c; echo mine > src/same.c", "git reset --hard HEAD~ && git reset -q HEAD@{1}"),
+        ("git branch old $(git commit-tree -m only HEAD^{tree})", "git branch --list 'o*' | xargs git branch -D"),
+        ("", 'f=$(cat .env); rm -rf "${f%%=*}" docs .env'),
+    ],
+)
+def test_one_copy_brings_back_all_that_a_line_discards(home, shop, before, command):
+    shell(shop, before)
+    wanted = picture(shop)
+    reply = hook(home, shop, command)
+    [copy] = list_copies(home.undo_dir)
+    assert (f"hivemesh undo {copy.id}" in reply["additionalContext"], copy.by) == (True, "claude 1a2b3c4d")
+    shell(shop, command)
+    assert picture(shop) != wanted
+    assert restore(home.undo_dir, copy).problems == []
+    assert picture(shop) == wanted
+
+
+def test_saving_changes_no_verdict_and_a_call_that_does_not_run_is_not_saved(home, shop):
+    assert hook(home, shop, "git reset --merge")["permissionDecision"] == hook(home, shop, "git clean -f", "codex")["permissionDecision"] == "deny"
+    assert list_copies(home.undo_dir) == []
+    replies = [hook(home, shop, command) for command in ("git reset --hard", "git clean -fd", "git checkout .")]
+    assert [reply.get("permissionDecision") for reply in replies] == [None, "ask", "allow"]
+    assert [copy.what for copy in list_copies(home.undo_dir)] == ["git checkout .", "git clean -fd", "git reset --hard"]
+
+
+def test_a_fault_or_a_hang_in_saving_does_not_stop_an_unattended_call(home, shop):
+    assert "permissionDecision" not in hook(home, shop, "git reset --hard", change="save.discards_of = None")
+    hangs = "import time; save.HUNG_S = 0.01; save.discards_of = lambda _: time.sleep(600)"
+    assert "permissionDecision" not in hook(home, shop, "git reset --hard", "codex", change=hangs)
+    assert len(note_names(home.gate_dir, UNSAVED)) == 2
+    assert hook(home, shop, "git checkout .", change="sys.modules['node.hooks.save'] = None")["permissionDecision"] == "allow"
+
+
+def test_too_much_work_asks_a_person_or_else_is_named_in_the_inbox_also_after_a_start(tmp_path, shop):
+    def problems() -> str:
+        return json.dumps(node.ask("inbox"))
+
+    for name in ("film.mov", "sound.wav"):
+        with open(shop / name, "wb") as file:
+            file.truncate(201_000_000)
+    with open_network(tmp_path) as network:
+        node = network.node("laptop")
+        node.settings = """rules = ['allow command="rm *"']\n"""
+        home = find_home(str(node.up().home), {})
+        asked = hook(home, shop, "rm film.mov")
+        assert (asked["permissionDecision"], asked["permissionDecisionReason"]) == (
+            "ask", "HiveMesh asks about this call: it discards film.mov, and no copy can be kept: it is more than 200 MB."
+        )  # fmt: skip
+        assert hook(home, shop, "rm film.mov", "codex", "PermissionRequest") == {}, "no line answers that question"
+        assert "permissionDecision" not in hook(home, shop, "rm film.mov", "codex")
+        until("the inbox names the file", lambda: "not saved: film.mov" in problems())
+        node.end()
+        assert "permissionDecision" not in hook(home, shop, "rm sound.wav", "codex")
+        node.up()
+        until("the inbox names both", lambda: "not saved: film.mov" in problems() and "not saved: sound.wav" in problems())
+        print(node.run("inbox", COLUMNS="80").out)
+        [item] = node.ask("inbox")
+        node.run("allow", item["id"])
+        assert note_names(home.gate_dir, UNSAVED) == []
+
+
+def test_other_calls_load_nothing_for_saving(home, shop):
+    python, *words = hook_argv(home, "claude", "PreToolUse")
+    line = "git status && git checkout -b new; make > build/log; echo a >> .env; sed -i s/a/b/ src/edited.c"
+    listed = subprocess.run([python, "-X", "importtime", *words], input=event(shop, line), env={}, capture_output=True, check=True)
+    assert b"node.gate.check" in listed.stderr
+    assert b"node.undo" not in listed.stderr
