@@ -135,18 +135,15 @@ class Call:
         writes_whole = self.tool == "Write" or any("*** Add File:" in patch for _, patch in self.patches)
         if any(access.use == MOVES for access in self.accesses) and any(command.program == "rm" for command in self.commands):
             return True
-        for access in self.accesses:
-            if access.use < WRITES or access.use == MOVES:
-                continue
-            if access.command is None or (access.command.program in EDITORS and not access.command.overwrites):
-                if (writes_whole or access.command) and self.may_be_ignored(access.real):
-                    return True
-            elif access.command.overwrites or access.command.program in DISCARDERS:
-                if access.is_unknown or NAME in access.path or is_glob(access.path):
-                    return True
-                if os.path.islink(access.path) or (os.path.lexists(access.real) and not self._is_scratch_file(access.real)):
-                    return True
-        return False
+        return any(self._may_lose(access, writes_whole) for access in self.accesses if access.use >= WRITES and access.use != MOVES)
+
+    def _may_lose(self, access: Access, writes_whole: bool) -> bool:
+        if (command := access.command) is None:
+            return writes_whole and self.may_be_ignored(access.real)
+        is_open = access.is_unknown or NAME in access.path or is_glob(access.path)
+        if not command.overwrites and command.program not in DISCARDERS:
+            return command.program in EDITORS and self.may_be_ignored(access.real)
+        return is_open or os.path.islink(access.path) or (os.path.lexists(access.real) and not self._is_scratch_file(access.real))
 
     def repository_of(self, folder: str) -> WorkTree | None:
         """Find the git work tree around a resolved folder; an empty ``.git``, as sandboxes leave them, makes none."""

@@ -79,9 +79,12 @@ class _Reader:
         self._has_added = self._has_stashed = self._has_dropped = self._in_submodules = False
 
     def command(self, command: Invocation) -> None:
-        name, given, what = command.program, command.arguments, _described(command)
         for path in command.overwrites:
             self._overwrite(f"> {os.path.basename(path)}", path)
+        self._program(command)
+
+    def _program(self, command: Invocation) -> None:
+        name, given, what = command.program, command.arguments, _described(command)
         if name == "git":
             self._git(what, command)
         elif name in ("rm", "rimraf", "unlink"):

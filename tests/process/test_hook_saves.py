@@ -86,7 +86,18 @@ def test_a_fault_or_a_hang_in_saving_does_not_stop_an_unattended_call(home, shop
     assert hook(home, shop, "git checkout .", change="sys.modules['node.hooks.save'] = None")["permissionDecision"] == "allow"
 
 
-def test_too_much_work_asks_a_person_or_else_is_named_in_the_inbox_also_after_a_start(tmp_path, shop):
+def test_too_much_work_asks_a_person_and_no_allow_line_answers_that_prompt(home, shop):
+    with open(shop / "src/edited.c", "wb") as file:
+        file.truncate(201_000_000)
+    reply = hook(home, shop, "git checkout src/edited.c")
+    reason = "HiveMesh asks about this call: it discards src/edited.c, and no copy can be kept: it is more than 200 MB."
+    assert (reply["permissionDecision"], reply["permissionDecisionReason"]) == ("ask", reason)
+    assert hook(home, shop, "git checkout src/edited.c", "codex", "PermissionRequest") == {}
+    assert hook(home, shop, "git checkout src/both.c", "codex", "PermissionRequest")["decision"] == {"behavior": "allow"}
+    assert note_names(home.gate_dir, UNSAVED) == []
+
+
+def test_too_much_work_of_an_unattended_call_is_named_in_the_inbox_also_after_a_start(tmp_path, shop):
     def problems() -> str:
         return json.dumps(node.ask("inbox"))
 
@@ -95,13 +106,7 @@ def test_too_much_work_asks_a_person_or_else_is_named_in_the_inbox_also_after_a_
             file.truncate(201_000_000)
     with open_network(tmp_path) as network:
         node = network.node("laptop")
-        node.settings = """rules = ['allow command="rm *"']\n"""
         home = find_home(str(node.up().home), {})
-        asked = hook(home, shop, "rm film.mov")
-        assert (asked["permissionDecision"], asked["permissionDecisionReason"]) == (
-            "ask", "HiveMesh asks about this call: it discards film.mov, and no copy can be kept: it is more than 200 MB."
-        )  # fmt: skip
-        assert hook(home, shop, "rm film.mov", "codex", "PermissionRequest") == {}, "no line answers that question"
         assert "permissionDecision" not in hook(home, shop, "rm film.mov", "codex")
         until("the inbox names the file", lambda: "not saved: film.mov" in problems())
         node.end()
