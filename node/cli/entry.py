@@ -127,7 +127,7 @@ SHORT = frozenset("vqdfh")
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
 PAGES = (
     "two-machines", "team", "outsider", "cluster",
-    "cli", "environment", "jobs", "pull_requests", "sessions", "terminals", "tui", "record", "dashboard", "move", "profile", "spend", "hold", "interrupts", "mail", "claims", "health", "hooks", "tools", "delegating", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "http", "phone", "sharing",
+    "cli", "environment", "jobs", "pull_requests", "sessions", "terminals", "tui", "record", "dashboard", "move", "profile", "spend", "hold", "interrupts", "mail", "claims", "health", "hooks", "tools", "delegating", "undo", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "http", "phone", "sharing",
     "index", "search", "server", "access", "migrating", "operating", "macos", "scale", "metrics", "limits", "threats", "glossary",
 )  # fmt: skip
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""

@@ -137,7 +137,7 @@ def _make_folders(folder: str, made: set[str]) -> None:
 def _link(at: int, name: str, copy: str) -> bool:
     try:
         os.link(name, copy, src_dir_fd=at, follow_symlinks=False)
-    except (OSError, NotImplementedError):  # Another file system, or one without links.
+    except OSError:  # Another file system, or one without links.
         return False
     return True
 

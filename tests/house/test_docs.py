@@ -222,7 +222,7 @@ def test_every_setting_has_its_heading_default_and_bounds(setting):
     assert applies in " ".join(body.split())
 
 
-UNITS = {"ms": 0.001, "s": 1, "min": 60, "h": 3600, "days": 86400, "B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
+UNITS = {"ms": 0.001, "s": 1, "min": 60, "h": 3600, "days": 86400, "B": 1, "MB": 10**6, "GB": 10**9, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
 
 
 def test_every_limit_has_the_value_it_has_in_the_code():

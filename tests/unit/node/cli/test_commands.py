@@ -84,7 +84,7 @@ def is_remote(words: str) -> bool:
 
 
 def test_every_command_is_called_here():
-    with_their_own_tests = "record skills claim role send mail mcp slash job jobs goal goals profile models idle up down dashboard phone update backup restore debug metrics join pair doctor query demo diff init hook events rules notify import claudectl anthrex attach tui"
+    with_their_own_tests = "undo record skills claim role send mail mcp slash job jobs goal goals profile models idle up down dashboard phone update backup restore debug metrics join pair doctor query demo diff init hook events rules notify import claudectl anthrex attach tui"
     assert {words.split()[0] for words in ASKING + COMPUTING + OF_TERMINALS + OF_LIMITS + ALONE} | set(with_their_own_tests.split()) >= set(COMMANDS)
     for name in ("hive", "lessons", "gate", "stats"):
         subcommands = {(name, word) for action in command_parser(name)._actions for word in action.choices or ()}
