@@ -113,7 +113,6 @@ def test_too_much_work_of_an_unattended_call_is_named_in_the_inbox_also_after_a_
         assert "permissionDecision" not in hook(home, shop, "rm sound.wav", "codex")
         node.up()
         until("the inbox names both", lambda: "not saved: film.mov" in problems() and "not saved: sound.wav" in problems())
-        print(node.run("inbox", COLUMNS="80").out)
         [item] = node.ask("inbox")
         node.run("allow", item["id"])
         assert note_names(home.gate_dir, UNSAVED) == []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import stat
@@ -10,23 +11,30 @@ from pathlib import Path
 import pytest
 
 from node.home.paths import find_home
-from node.hooks.command import hooks_config
+from node.hooks.command import SCRIPT, hooks_config
 from tests.fakes.agents import needs, open_agents
-from tests.process.nodes import Node, git, open_network, repository
+from tests.process.nodes import ROOT, Node, git, open_network, repository
 
-UNASKED = {"claude": ("--allowedTools", "Bash,Read,Write"), "codex": ("--sandbox", "danger-full-access")}
+UNASKED = {"claude": ("--permission-mode", "bypassPermissions"), "codex": ("--sandbox", "danger-full-access")}
+UNHURRIED = f"""import sys
+sys.path.append({str(ROOT)!r})
+from node.hooks import program, save
+save.SAVE_S = save.HUNG_S = 25
+program.Hook(sys.argv[1:]).run()
+"""
+"""The hook's script, with time to save on a busy machine."""
 STEPS = {
-    "reset": "DO cd reset && git reset --hard",
+    "reset": "DO (cd reset && git reset --hard)",
     "checkout": "DO git -C checkout checkout .",
-    "restore": "DO cd restore && git restore --staged --worktree .",
-    "switch": "DO cd switch && git switch --discard-changes -c other HEAD",
-    "clean": "DO cd clean && git clean -fdx",
+    "restore": "DO (cd restore && git restore --staged --worktree .)",
+    "switch": "DO (cd switch && git switch --discard-changes -c other HEAD)",
+    "clean": "DO (cd clean && git clean -fdx)",
     "stash": "DO git -C stash stash drop",
     "worktree": "DO git -C worktree worktree remove --force ../linked",
     "rm": "DO rm -r rm/drafts",
     "find": "DO find find -name '*.sh' -delete",
     "cp": "DO cp cp/a.txt cp/.env",
-    "redirect": "DO cd redirect && git show HEAD:a.txt > a.txt",
+    "redirect": "DO (cd redirect && git show HEAD:a.txt > a.txt)",
     "write": "READ {top}/write/.env\nWRITE {top}/write/.env KEY=",
 }
 
@@ -75,7 +83,10 @@ def test_undo_brings_back_what_twelve_calls_destroyed_while_the_node_was_down(tm
         before = {name: state(node, tree) for name, tree in trees.items()}
         node.home.mkdir(0o700, parents=True, exist_ok=True)
         node.run("config", "set", "danger", "ask")
-        agents.install_hooks(agent, hooks_config(find_home(str(node.home), {}), agent))
+        agents.environ["IS_SANDBOX"] = "1"  # Else Claude Code refuses this mode to root.
+        (script := tmp_path / "start.py").write_text(UNHURRIED)
+        config = json.dumps(hooks_config(find_home(str(node.home), {}), agent))
+        agents.install_hooks(agent, json.loads(config.replace(SCRIPT, str(script))))
 
         ran = agents.headless(agent, top, "\n".join(STEPS.values()).format(top=top) + "\n", *UNASKED[agent])
 
