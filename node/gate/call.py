@@ -310,7 +310,9 @@ def _git_may_discard(command: Invocation) -> bool:
     if subcommand in _GIT_DISCARDS_WITH:
         return second in _GIT_DISCARDS_WITH[subcommand] or given.has(*_GIT_DISCARDS_WITH[subcommand])
     if subcommand == "checkout":
-        return given.has("--force", "-m", "--merge") or not given.has("-b", "-B")
+        is_branch = command.words[-2:] == ["checkout", second] and not second.strip(_PLAIN_CHARS) and second[:1] != ":"
+        is_branch = is_branch and os.path.isdir(command.folder) and not os.path.lexists(joined(command.folder, second))
+        return given.has("--force", "-m", "--merge") or not (is_branch or given.has("-b", "-B"))
     return subcommand in ("reset", "restore", "clean", "rm", "mv", "read-tree", "checkout-index")
 
 

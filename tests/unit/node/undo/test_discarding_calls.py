@@ -83,11 +83,11 @@ SHELL = {
 }
 NOT_READ = (
     "ls", "git status", "git commit -am x", "git checkout -b new", "git switch main", "git stash", "git stash pop", "git branch -d one",
-    "git worktree add ../x", "git rebase main", "echo a > new", "echo a >> README", "make 2>/dev/null", "rm -rf absent", "cp README new",
+    "git checkout main", "git worktree add ../x", "git rebase main", "echo a > new", "echo a >> README", "make 2>/dev/null", "rm -rf absent", "cp README new",
     "mv README new", "touch README", "mkdir -p src", "chmod +x README", "sed -i s/a/b/ README",
 )  # fmt: skip
 HARMLESS = (
-    "git checkout main", "git reset --soft HEAD~", "git clean -n", "git rm README", "find . -name '*.pyc' -delete", "cp -n README .env",
+    "git checkout -q main", "git reset --soft HEAD~", "git clean -n", "git rm README", "find . -name '*.pyc' -delete", "cp -n README .env",
     "find . -type d -empty -delete", "echo a | tee -a README", 'rm -rf "$(mktemp -d)"', "ls > /dev/tty", "cp README src", 'cp README "/usr/$NEW"',
     "cd ~/notes && git reset --hard",
 )  # fmt: skip
