@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 
 from node.gate.work_tree import WorkTree, is_within, resolved
 from node.undo.build_output import is_output_file, is_output_folder
@@ -171,13 +171,14 @@ class _Search:
             found.add(self._refs(Repository(own, self.deadline)))
         return found
 
-    def entries(self, folder: str) -> Iterator[tuple[str, os.stat_result]]:
-        """List a folder, without what cannot be saved, such as sockets."""
+    def entries(self, folder: str, known: Container[str] = (), start: str = "") -> Iterator[tuple[str, os.stat_result]]:
+        """List a folder, without what cannot be saved, such as sockets, and without files whose name after ``start`` is known."""
         self.deadline.left_s()
         if folder.count("/") > DEPTH_MAX:
             raise NotSaved(f"folders are nested more than {DEPTH_MAX} deep")
-        for name in os.listdir(folder):
-            path = os.path.join(folder, name)
+        with os.scandir(folder) as listed:
+            paths = [entry.path for entry in listed if start + entry.name not in known or entry.is_dir(follow_symlinks=False)]
+        for path in paths:
             if (found := _status(path)) and stat.S_IFMT(found.st_mode) in (stat.S_IFREG, stat.S_IFLNK, stat.S_IFDIR):
                 yield path, found
 
@@ -285,9 +286,9 @@ class _WorkTreeFiles:
     def find(self) -> OnlyCopies:
         self._found.parts.append(self.part)
         wanted, folders = set(self._names), dict[str, bool]()
-        for name in sorted(self._index.keys() | self._staged):
+        for name in self._index.keys() | self._staged if EDITED in self._kinds else self._staged:
             if "" in wanted or not wanted.isdisjoint(_with_parents([name])):
-                folder = os.path.dirname(path := f"{self._top}/{name}")
+                folder = (path := f"{self._top}/{name}").rpartition("/")[0]
                 if folder not in folders:
                     self._search.deadline.left_s()
                     folders[folder] = resolved(folder) == folder
@@ -296,12 +297,15 @@ class _WorkTreeFiles:
             path = f"{self._top}/{name}".rstrip("/")
             if (status := _status(path)) and (BUILD_OUTPUT in self._kinds or not self._lies_in_output(name)):
                 self._walk(path, status)
+        self.part.committed.sort()
         return self._found
 
     def _tracked_file(self, name: str, status: os.stat_result | None) -> None:
         path, entries, is_staged = f"{self._top}/{name}", self._index.get(name, []), name in self._staged
         is_file = status is not None and (stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode))
         is_same = bool(status and entries and matches(path, status, entries[0], self._written_ns))
+        if is_same and not is_staged and not self._walks:
+            return
         if is_staged and self._resets_index:
             self.part.staged[name] = entries
             if entries and not is_same and not entries[0].is_intended:
@@ -338,7 +342,7 @@ class _WorkTreeFiles:
                 self._found.add(self._search.plain(path, in_repository=True) if kind in self._kinds else OnlyCopies())
             elif is_folder and (is_tracked or (is_untracked and (BUILD_OUTPUT in self._kinds or not is_output_folder(path, ignored=False)))):
                 self._found.folders[path] = stat.S_IMODE(status.st_mode)
-                left += self._search.entries(path)
+                left += self._search.entries(path, self._index, name and f"{name}/")
             elif (UNTRACKED if is_untracked else IGNORED) in self._kinds:
                 self._found.add(self._search.plain(path, in_repository=True, ignored=not is_untracked))
             elif is_folder and UNTRACKED in self._kinds and not (empty := self._search.plain(path, in_repository=True, ignored=True)):

@@ -20,9 +20,8 @@ from node.undo.loss import NotSaved
 PATHSPECS_MAX = 100
 """Paths that are passed to git; with more, it lists the whole tree."""
 SUBMODULE = "160000"
-_ENTRY = re.compile(
-    rb"(\d+) ([0-9a-f]+) (\d)\t([^\0]+)\0  ctime: (\d+):(\d+)\n  mtime: (\d+):(\d+)\n[^\n]*\n[^\n]*\n  size: (\d+)\tflags: ([0-9a-f]+)\n"
-)
+_ENTRY = re.compile(r"(\d+) ([0-9a-f]+) (\d)\t([^\0]+)\0  (ctime: [\d:]+\n  mtime: [\d:]+)\n.*\n.*\n  size: (\d+)\tflags: ([0-9a-f]+)\n")
+_TIMES = "ctime: %d:%d\n  mtime: %d:%d"
 _INTENT_TO_ADD, _SKIP_WORKTREE = 1 << 29, 1 << 30
 _STASH = "refs/stash"
 
@@ -58,23 +57,24 @@ class Deadline:
 
 
 class Entry(NamedTuple):
-    """An entry of the index; ``seen`` has the times and the size of the file when git last read it."""
+    """An entry of the index; the times and the size are those of the file when git last read it, as git prints them."""
 
     mode: str
     object_id: str
     stage: int
-    seen: tuple[int, int, int]
-    flags: int
+    times: str
+    size: str
+    flags: str
 
     @property
     def is_intended(self) -> bool:
         """True after ``git add -N``."""
-        return bool(self.flags & _INTENT_TO_ADD)
+        return bool(int(self.flags, 16) & _INTENT_TO_ADD)
 
     @property
     def is_skipped(self) -> bool:
         """True outside a sparse checkout."""
-        return bool(self.flags & _SKIP_WORKTREE)
+        return bool(int(self.flags, 16) & _SKIP_WORKTREE)
 
 
 class Ref(NamedTuple):
@@ -139,13 +139,12 @@ class Repository:
     def index(self, names: Sequence[str]) -> dict[str, list[Entry]]:
         """Return the index at and below some names, or more of it; a name in conflict has several entries."""
         # ``status`` and ``diff-files`` would run filters, and overlook edits under ``--assume-unchanged``.
-        output, entries = self.run("ls-files", "--stage", "--debug", "-z", *_pathspecs(names)), dict[str, list[Entry]]()
+        output, entries = os.fsdecode(self.run("ls-files", "--stage", "--debug", "-z", *_pathspecs(names))), dict[str, list[Entry]]()
         found = _ENTRY.findall(output)
-        if len(found) != output.count(b"\0"):
+        if len(found) != output.count("\0"):
             raise GitError("this git lists its index in an unknown form")
-        for mode, object_id, stage, name, changed_s, changed_ns, modified_s, modified_ns, size, flags in found:
-            seen = (int(changed_s) * 10**9 + int(changed_ns), int(modified_s) * 10**9 + int(modified_ns), int(size))
-            entries.setdefault(os.fsdecode(name), []).append(Entry(mode.decode(), object_id.decode(), int(stage), seen, int(flags, 16)))
+        for mode, object_id, stage, name, times, size, flags in found:
+            entries.setdefault(name, []).append(Entry(mode, object_id, int(stage), times, size, flags))
         return entries
 
     def index_written_ns(self) -> int:
@@ -191,10 +190,11 @@ def matches(path: str, found: os.stat_result, entry: Entry, index_written_ns: in
     is_link = stat.S_ISLNK(found.st_mode)
     if entry.stage or entry.is_intended or not (is_link or stat.S_ISREG(found.st_mode)):
         return False
-    if entry.seen == (found.st_ctime_ns, found.st_mtime_ns, found.st_size & 0xFFFFFFFF) and found.st_mtime_ns < index_written_ns:
+    size, times = str(found.st_size & 0xFFFFFFFF), _TIMES % (*divmod(found.st_ctime_ns, 10**9), *divmod(found.st_mtime_ns, 10**9))
+    if entry.size == size and entry.times == times and found.st_mtime_ns < index_written_ns:
         return True
     mode = "120000" if is_link else "100755" if found.st_mode & 0o100 else "100644"
-    if mode != entry.mode or entry.seen[2] not in (0, found.st_size):
+    if mode != entry.mode or entry.size not in ("0", size):
         return False
     blob = hashlib.new("sha1" if len(entry.object_id) == 40 else "sha256", b"blob %d\0" % found.st_size, usedforsecurity=False)
     try:
