@@ -124,3 +124,11 @@ def test_other_calls_load_nothing_for_saving(home, shop):
     listed = subprocess.run([python, "-X", "importtime", *words], input=event(shop, line), env={}, capture_output=True, check=True)
     assert b"node.gate.check" in listed.stderr
     assert b"node.undo" not in listed.stderr
+
+
+def test_a_call_that_waited_is_saved_after_the_yes_from_the_inbox(home, shop):
+    allowed = "program.NodeClient.ask = lambda *_, **__: {'verdict': 'allow'}"
+    assert "permissionDecision" not in hook(home, shop, "git clean -f", "codex", change=allowed)
+    (shop / "meanwhile").touch()
+    assert hook(home, shop, "git clean -f", "claude", "PermissionRequest", allowed)["decision"] == {"behavior": "allow"}
+    assert ["meanwhile" in copy.files for copy in list_copies(home.undo_dir)] == [True, False]
