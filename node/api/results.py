@@ -128,5 +128,5 @@ async def apply_change(runs: Tasks, call: Call, task: Task, gate: EditGate | Non
             if gate is None:
                 raise Refused("an agent cannot apply changes here", reason="gate", hint=RUN_IT_YOURSELF)
             await gate.check(call.agent, job.note.top, paths)
-        await results.carry_out(job)
-    return shown | {"undone": undo}
+        written = await results.carry_out(job)
+    return shown | written.json() | {"undone": undo}

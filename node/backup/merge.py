@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from contextlib import closing, suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -24,7 +25,7 @@ from node.daemon.restore_mark import STARTS_MAX, RestoreMark, read_mark, write_m
 from node.daemon.restore_swap import MARK, copy_private
 from node.gate.storage import read_object, write_object
 from node.tasks.state import store as task_store
-from node.tasks.state.task import REQUESTED, WORKED, with_end
+from node.tasks.state.task import REQUESTED, WORKED, folder_name, with_end
 from query.access.grant_store import Register
 from query.access.revocation_file import FILE_NAME, merge_revocation_file
 
@@ -127,13 +128,13 @@ def _owner_key(standing: Standing, now: Path) -> bytes | None:
     return public if public is not None and owner_id(public) == standing.me.owner else None
 
 
-def merge_history(new: Path, now: Path, clock: Now, *, same: bool) -> int:
+def merge_history(new: Path, now: Path, tasks_dir: Path, clock: Now, *, same: bool) -> int:
     """Take over the machine's later tasks, jobs, holds, events, spending and forgettings; returns the number of tasks that are ``lost``.
 
     An unfinished task may have run since the backup, so none is continued; nor is a terminal of the backup started again.
     """
     with opened(new, "tasks.db") as database:
-        database.write_now(lambda connection: connection.execute("UPDATE task SET terminal = x'' WHERE terminal <> x''"))
+        database.write_now(partial(_close_terminals, tasks_dir))
     for name, statements in _LATER_ROWS.items():
         if same and (now / name).exists():
             with opened(new, name) as database:
@@ -146,6 +147,16 @@ def merge_history(new: Path, now: Path, clock: Now, *, same: bool) -> int:
         write_object(str(new / "gate/pauses.json"), (read_object(str(new / "gate/pauses.json")) or {}) | paused)
     with opened(new, "tasks.db") as database:
         return database.write_now(partial(_end_tasks, clock.wall_ms))
+
+
+def _close_terminals(tasks_dir: Path, connection: Connection) -> None:
+    """Take the backup's terminals off the list, except those whose tree is still here, or was sent from here: their work can be fetched."""
+    for side, part in ((WORKED, "tree"), (REQUESTED, "sent")):
+        for task in task_store.terminal_tasks(connection, side):
+            if task.spec.tree is None or not (tasks_dir / folder_name(task.key) / part).is_dir():
+                task_store.put_tasks(connection, [replace(task, terminal=None)])
+            elif side == WORKED:
+                task_store.put_tasks(connection, [replace(task, cancel_asked=True)])  # So that the next start does not resume it.
 
 
 def _take_rows(later: Path, statements: str, connection: Connection) -> None:

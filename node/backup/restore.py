@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import filecmp
 import os
 import shutil
 import time
@@ -46,8 +47,12 @@ from node.home.lock import lock_home, make_home
 from node.home.paths import Home
 from node.journal import store as journal_store
 from node.system.free_space import free_bytes
+from node.tasks.state.set_aside import keep_only_copies
+from node.undo.loss import Loss
+from node.undo.save import Copy
 
 _FILES = [name for name in SAVED_NAMES if name != CARRY]
+_BY_HAND = ("config.toml", "prices.txt", "profiles.json")
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,7 +181,7 @@ def _plan(home: Home, new: Path, now: Path, manifest: Manifest) -> Plan:
     try:
         same = merge.is_same_machine(new, now)
         merge.merge_mesh(new, now, clock, same=same)
-        lost = merge.merge_history(new, now, clock, same=same)
+        lost = merge.merge_history(new, now, home.tasks_dir, clock, same=same)
         merge.merge_grants(new, now, clock, same=same)
         with open_mesh(new) as (_, replica, _):
             me, is_alone = replica.me, not any(member.is_in for member in replica.members())
@@ -198,6 +203,20 @@ def _plan(home: Home, new: Path, now: Path, manifest: Manifest) -> Plan:
     with opened(new, "journal.db") as database:
         database.write_now(lambda connection: journal_store.append(connection, [entry]))
     return Plan(same, changes(before, after), lost, is_alone, warnings)
+
+
+def set_replaced_aside(home: Home) -> Copy | None:
+    """Set aside the files that a person wrote and that the prepared restore replaces or deletes, inside the block of :func:`prepare`.
+
+    Databases and keys stay only in ``restore/``, where forgetting a lesson reaches them.
+
+    Raises:
+        Refused: They cannot be set aside.
+    """
+    new = Path(home.data_dir, FOLDER, STAGED, NEW)
+    names = [*_BY_HAND, *(name for name in names_below(str(new)) if name.startswith(CARRY))]
+    paths = [path for name in names if os.path.isfile(path := path_of(home, name)) and not ((new / name).exists() and filecmp.cmp(path, new / name, shallow=False))]
+    return trio.run(keep_only_copies, Path(home.undo_dir), Loss(paths=paths), "hivemesh restore") if paths else None
 
 
 def decide(home: Home) -> Path | None:

@@ -30,7 +30,10 @@ from node.messages.tasks import SETUP_PATH
 from node.system.files import opened_folder
 from node.tasks.git.command import GitFailed, last_line
 from node.tasks.policy.settings import RunSettings
+from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.worker.setup_cache import carry_files
+from node.undo.loss import Loss
+from node.undo.save import Copy
 
 WORKTREES_MAX = 256
 """Work trees that one machine has made and not removed; a further one is refused."""
@@ -51,6 +54,19 @@ class Worktree:
     branch: str
     project: str
     prefix: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Removal:
+    """What is left of a removed work tree.
+
+    Attributes:
+        kept: The ref with its uncommitted work; None if it had none.
+        copy: Its files that exist nowhere else, also ignored ones.
+    """
+
+    kept: str | None = None
+    copy: Copy | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +91,7 @@ class Worktrees:
     """The work trees that this node has made.
 
     Args:
-        folder: The node's folder for checkouts.
+        folder: The node's folder for checkouts, beside the store of set-aside work.
         caches: Folder for the caches of setup scripts.
         environ: The node's environment.
         root: Returns the folder for new work trees.
@@ -236,17 +252,15 @@ class Worktrees:
             async with self._git.open_private(self._own(path)) as private:
                 await self._work_to_keep(private, force)
 
-    async def remove(self, path: Path, *, force: bool) -> str | None:
-        """Remove a work tree and its ignored files; the branch stays.
-
-        Returns:
-            The ref under which its uncommitted work was stored first; None if it had none.
+    async def remove(self, path: Path, *, force: bool) -> Removal:
+        """Remove a work tree, after setting aside its files that exist nowhere else; the branch stays.
 
         Raises:
-            Refused: It has uncommitted work or a running session and ``force`` is not given, is locked, or holds another repository.
+            Refused: It has uncommitted work or a running session and ``force`` is not given, is locked, holds another repository,
+                or has files that cannot be set aside.
             OurFault: The work cannot be stored; the tree stays.
         """
-        kept = None
+        kept = copy = None
         async with self._changing:
             if os.path.lexists(path):  # noqa: ASYNC240
                 tree = self._own(path)
@@ -255,13 +269,14 @@ class Worktrees:
                         commit = await commit_uncommitted(private, work)
                         kept = f"{KEPT_REFS}/{path.name}-{time.strftime('%Y%m%d', time.gmtime())}-{commit[:8]}"
                         await self._git.run(tree.top, "-c", "core.fsync=reference", "update-ref", "--no-deref", kept, commit)
+                copy = await keep_only_copies(self._folder.with_name("undo"), Loss(paths=[tree.top]), "hivemesh rm --worktree", link=True)
                 with trio.CancelScope(shield=True):
                     # Without --force, git would run its own status there, with the repository's filters.
                     await self._git.run(tree.common_dir, "worktree", "remove", "--force", tree.top)
             with suppress(OSError):
                 self._link(path).unlink()
                 path.parent.rmdir()
-        return kept
+        return Removal(kept, copy)
 
     def _own(self, path: Path) -> WorkTree:
         tree = WorkTree(str(path))

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import LATER, Count, Range, Registry, Size
 from node.control.protocol import PROMPT_BYTES_MAX
 from node.messages.transfer import ResultChunk, ResultTaken
 
@@ -21,6 +21,8 @@ CELLS_MAX = 10_000
 """Columns, and rows, that a message can contain."""
 ANSWERERS_MAX = 20
 """Machines of ``sessions.answer_from`` that are published; with more, every machine is offered the actions and may be refused."""
+SET_ASIDE_NAMES_MAX = 32
+"""Files that `rm` of a terminal names of those it has set aside; `hivemesh undo` on its machine has all."""
 
 Name = Annotated[str, Size(0, NAME_BYTES_MAX)]
 SessionId = Annotated[str, Size(0, 64)]
@@ -86,9 +88,13 @@ class OrderDone:
 
     Attributes:
         kept: Ref with the uncommitted work of a removed work tree, or empty.
+        copy: Id of the copy of what a removal has set aside, or empty.
+        files: The first of its files.
     """
 
     kept: Text = ""
+    copy: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
+    files: Annotated[tuple[Text, ...], Count(SET_ASIDE_NAMES_MAX)] = field(default=(), metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

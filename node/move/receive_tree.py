@@ -23,7 +23,7 @@ from node.system.free_space import DISK_FREE_BYTES_MIN
 from node.system.remove import remove_folder
 from node.tasks.apply.change import TreeChange, plan_change, write_change
 from node.tasks.apply.merge import TreeMerge
-from node.tasks.apply.plan import FileChange, MergePlan, check_plan
+from node.tasks.apply.plan import MergePlan, check_plan
 from node.tasks.git.bare import IDENTITY, make_bare
 from node.tasks.git.command import Git, GitFailed
 from node.tasks.git.repository import Repository, find_repository
@@ -34,7 +34,7 @@ from node.tasks.worker.tree_refs import create_tree_refs
 
 HEAD_LISTED_BYTES_MAX = 256 << 20
 """Size of the list of the files in an arriving HEAD; with a longer one the tree is refused."""
-_IGNORE_FILE = b".gitignore"
+_NAMES_A_LINE = 8
 
 
 def check_tree_untrusted(tree: Tree) -> None:
@@ -198,29 +198,26 @@ class TreeReceiver:
         change = await plan_change(merge, repository, await merge.tree_of(base.commit), await merge.tree_of(commit))
         self._check_consent(change.plan, base, commit)
         with trio.CancelScope(shield=True):
-            await self._write_merge(change)
+            sentences = await self._write_merge(change, record.session)
             follows = record.made and await self._can_follow(tree, base, change.plan)
             if follows:
                 await self._set_head(repository.top, tree)
+        for sentence in sentences:
+            await self.tell(sentence)
         if not follows:
             await self._report_commits(tree, base)
 
-    async def _write_merge(self, change: TreeChange) -> None:
-        """Change the files. An untracked one that the session has told git to ignore is missing from its snapshot, and stays."""
-        git, top, changes = self.context.tasks.own_git, change.repository.top, change.plan.changes
-        deleted = [one.path for one in changes if one.after is None]
-        ignore_files = (one for one in changes if os.path.basename(one.path) == _IGNORE_FILE)
-        rules = [one for one in ignore_files if any(path.startswith(one.path.removesuffix(_IGNORE_FILE)) for path in deleted)]
-        ignored: set[bytes] = set()
-        if rules:
-            seen = await _list_seen(git, top)
-            await self._write(change, rules)
-            ignored = seen - await _list_seen(git, top)
-        await self._write(change, [one for one in changes if one not in rules and (one.after or one.path not in ignored)])
-
-    async def _write(self, change: TreeChange, part: list[FileChange]) -> None:
-        if changed := await write_change(replace(change, plan=replace(change.plan, changes=tuple(part))), self.folder):
-            raise Refused(f"{os.fsdecode(changed)} was changed during the merge and is left as it is", reason="changed", hint="run the command again")
+    async def _write_merge(self, change: TreeChange, session: str) -> list[str]:
+        """Change the files, and return the sentences that name those which were deleted, kept or set aside."""
+        written, top = await write_change(change, self.folder, self.context.tasks.undo_dir, f"move {session[:8]}"), change.repository.top
+        if written.stopped_at:
+            raise Refused(f"{os.fsdecode(written.stopped_at)} was changed during the merge and is left as it is", reason="changed", hint="run the command again")
+        lists = {f"deleted in {top}": written.deleted, "not deleted, because git now ignores them": written.now_ignored}
+        sentences = [f"{start}: {', '.join(names[at : at + _NAMES_A_LINE])}" for start, names in lists.items() for at in range(0, len(names), _NAMES_A_LINE)]
+        if written.copy is not None:
+            here = self.context.tasks.directory.me.name
+            sentences.append(f"the uncommitted files that this replaced are set aside; to bring them back, on {here}: hivemesh undo {written.copy.id}")
+        return sentences
 
     def _check_consent(self, plan: MergePlan, base: Base, commit: str) -> None:
         try:

@@ -2,7 +2,8 @@
 
 A result that its requester has not fetched is kept longer; ``keep_d`` counts from the time it was fetched. Work
 that could not be collected is kept in the same way. A directory whose lock is held by an executor is never deleted,
-whatever the database or the clock say.
+whatever the database or the clock say. Work that may exist nowhere else is set aside first; a directory without a record
+is judged by its content, since the database may have been restored or made anew.
 """
 
 from __future__ import annotations
@@ -25,8 +26,9 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import UNFETCHED_D_MAX
 from node.tasks.state.result import applied_ref_of
 from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, REQUESTED, WORKED, Task, folder_name
+from node.tasks.worker.left_work import has_files, has_work
 from node.tasks.worker.setup_cache import HALF
-from node.tasks.worker.uncollected import WORK, is_kept, sweep_uncollected
+from node.tasks.worker.uncollected import WORK, clear_work, is_kept, sweep_uncollected
 
 SWEEP_S = 3_600.0
 """Interval at which old tasks and unused caches are deleted."""
@@ -72,7 +74,7 @@ async def sweep_old(context: TaskContext) -> None:
     now_ms, keep_d = context.now_ms(), context.settings.keep_d
     kept = removed = 0
     while found := context.store.expired(now_ms - keep_d * DAY_MS, now_ms - max(keep_d, UNFETCHED_D_MAX) * DAY_MS, kept):
-        old = [task for task in found if not _is_in_use(context, task)]
+        old = [task for task in found if not _is_in_use(context, task) and await _release(context, task)]
         await _delete(context, old)
         kept, removed = kept + len(found) - len(old), removed + len(old)
     if removed:
@@ -89,7 +91,7 @@ async def sweep_output(context: TaskContext) -> None:
     while excess > 0 and (found := context.store.expired(context.now_ms() - DAY_MS, 0, kept, LARGE_BYTES)):
         old = []
         for task in found:
-            if excess > 0 and not _has_only_copy(task) and task.spec.terminal is None and context.is_mine(task.key.requester) and not _is_in_use(context, task):
+            if excess > 0 and not _has_only_copy(task) and task.spec.terminal is None and context.is_mine(task.key.requester) and not _is_in_use(context, task) and await _release(context, task):
                 _log.info("task %s is removed early: the output of all tasks exceeds %d GiB", task.text_id, OUTPUT_BYTES_MAX >> 30)
                 old.append(task)
                 excess -= min(task.output_bytes, each_max)
@@ -106,6 +108,21 @@ def _has_only_copy(task: Task) -> bool:
 
 def _is_in_use(context: TaskContext, task: Task) -> bool:
     return has_executor(context.folder_of(task.key), task.inode) or is_kept(context.folder_of(task.key))
+
+
+async def _release(context: TaskContext, task: Task) -> bool:
+    """Set aside the changes of an old task that never reached the user's repository; False if the task must stay."""
+    folder = context.folder_of(task.key)
+    if task.key.side == WORKED:
+        is_untaken = bool(task.result_bytes) and not task.fetched_ms and context.is_mine(task.key.requester)
+    else:
+        is_untaken = _has_only_copy(task)
+    return not ((is_untaken or _was_not_collected(task)) and has_work(folder, task.inode)) or await clear_work(context, folder, task.inode)
+
+
+def _was_not_collected(task: Task) -> bool:
+    """Return whether a task has ended without the step that collects its changes: it was a terminal, or a restore has ended it."""
+    return task.key.side == WORKED and (task.spec.terminal is not None or task.reason == "restored")
 
 
 async def _delete(context: TaskContext, tasks: list[Task]) -> None:
@@ -173,7 +190,7 @@ async def remove_orphans(context: TaskContext, *, task_status: trio.TaskStatus[N
     for name in placed:
         try:
             await _remove_placed_orphan(context, name)
-        except (MeshError, OSError) as fault:
+        except (MeshError, OSError, trio.TooSlowError) as fault:
             _log.warning("the folder %s of a cluster was not cleaned up: %s", name, fault)
 
 
@@ -181,6 +198,8 @@ async def _remove_placed_orphan(context: TaskContext, name: str) -> None:
     """Delete a directory in a cluster's folder if its task was never recorded, and else the working files of an ended task."""
     folder = context.clusters.placed.get(name)
     known = [task for task in context.store.find(name[:FOLDER_CHARS]) if task.key.side == WORKED and folder_name(task.key) == name]
+    if folder is not None and not await _may_clean(context, folder, known):
+        return
     if folder is not None and not known:
         await remove_folder(folder)
         context.clusters.forget(name)
@@ -208,11 +227,28 @@ async def _remove_orphan(context: TaskContext, name: str) -> None:
     if left is None or name not in context.orphans:
         return
     known = [task for task in context.store.find(name[:FOLDER_CHARS]) if folder_name(task.key) == name]
+    if not await _may_clean(context, folder, known) or name not in context.orphans:
+        return
     if not known:
         # The task may be offered again during the deletion, and then needs its name.
         await remove_folder(folder.rename(folder.with_name(base32(context.entropy(16))[:FOLDER_CHARS])))
     elif left:
         await remove_parts(folder, left, known[0].inode)
+
+
+async def _may_clean(context: TaskContext, folder: Path, known: list[Task]) -> bool:
+    """Set aside the work in a directory that no record accounts for; False if the directory must stay as it is."""
+    if known and not (known[0].final and _was_not_collected(known[0])):
+        return True
+
+    def look() -> tuple[bool, bool]:
+        return is_kept(folder), has_work(folder) or has_files(folder, "artifacts")
+
+    with trio.fail_after(ORPHAN_S):
+        is_marked, is_work = await trio.to_thread.run_sync(look, abandon_on_cancel=True)
+    if is_marked:
+        return bool(known)
+    return not is_work or await clear_work(context, folder, known[0].inode if known else 0)
 
 
 def _leftovers(folder: Path) -> list[str] | None:

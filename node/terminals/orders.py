@@ -13,7 +13,7 @@ import trio
 from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
-from node.messages.terminals import PURPOSE_TERMINAL, TERMINAL_MESSAGES, OrderDone, OrderFailed, TerminalOrder
+from node.messages.terminals import PURPOSE_TERMINAL, SET_ASIDE_NAMES_MAX, TERMINAL_MESSAGES, OrderDone, OrderFailed, TerminalOrder
 from node.messages.transfer import RESULT_CHUNK_BYTES_MAX, ResultChunk, ResultTaken
 from node.tasks.state.channels import closing, serve_channels
 from node.tasks.state.task import truncate
@@ -124,7 +124,9 @@ class Orders:
         elif order.act == "kill":
             await self.host.kill(id_)
         elif order.act == "rm":
-            return OrderDone(truncate(await self.host.remove(id_, worktree=order.worktree, force=order.force), 1024))
+            removal = await self.host.remove(id_, worktree=order.worktree, force=order.force)
+            copy, files = (removal.copy.id, removal.copy.files[:SET_ASIDE_NAMES_MAX]) if removal.copy else ("", ())
+            return OrderDone(truncate(removal.kept or "", 1024), copy, tuple(truncate(name, 1024) for name in files))
         return OrderDone()
 
     async def _send_changes(self, order: TerminalOrder, channel: Channel) -> OrderDone:

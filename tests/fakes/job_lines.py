@@ -31,6 +31,7 @@ def make_context(folder: Path):
 
     return SimpleNamespace(
         folder=folder / "tasks",
+        undo_dir=folder / "undo",
         environment=environ,
         entropy=os.urandom,
         times=SimpleNamespace(git_s=120),

@@ -88,6 +88,7 @@ async def _accept(parts: JobParts, call: Call) -> object:
         "runs_later": list(map(as_text, done.runs_later)),
         "uncommitted": list(map(as_text, done.uncommitted)),
         "next": list(done.next),
+        **done.written.json(),
     }
 
 
@@ -112,4 +113,5 @@ async def _apply(parts: JobParts, call: Call) -> object:
         parts.jobs.check_repository(job.id)
         if job.line == job.base:
             raise Usage(f"job {job.id[:12]} has no merged changes to apply", hint=f"see hivemesh job show {job.id[:12]}")
-        return shown(*await apply(line, job.line, _cwd(call), agree, yes_executes=call.flag("yes_executes")))
+        top, plan, written = await apply(line, job.line, _cwd(call), agree, yes_executes=call.flag("yes_executes"))
+        return shown(top, plan) | written.json()

@@ -19,6 +19,7 @@ from node.control.call import Call
 from node.control.caller import RUN_IT_YOURSELF
 from node.control.server import VerbHandler
 from node.tasks.api import Tasks
+from node.tasks.state.set_aside import copy_json
 from node.tasks.state.task import REQUESTED, WORKED, Task
 from node.tasks.state.terminal_spec import check_name
 from node.terminals.fetch_changes import fetch_changes
@@ -112,12 +113,14 @@ class OrderHandlers:
             if call.agent is not None:
                 raise Refused("an agent cannot remove a work tree", reason="agent_caller", hint=RUN_IT_YOURSELF) from None
             self.orders.host.check_unused(path)
-            return {"terminal": None, "title": str(path), "kept": await self.worktrees.remove(path, force=force)}
+            removal = await self.worktrees.remove(path, force=force)
+            return {"terminal": None, "title": str(path), "kept": removal.kept, "set_aside": copy_json(removal.copy)}
         kept = await self._keep_changes(terminal, force=force)
         done = await self.orders.send(terminal.node, order_for(terminal.id, "rm", worktree=worktree, force=force))
         if (opened := self._opened(terminal.id)) is not None:
             await self._release(opened)
-        return await self._settled(terminal, lambda now: now is None) | {"state": "removed", "kept": done.kept or kept}
+        copy = {"id": done.copy, "files": list(done.files)} if done.copy else None
+        return await self._settled(terminal, lambda now: now is None) | {"state": "removed", "kept": done.kept or kept, "set_aside": copy}
 
     async def _keep_changes(self, terminal: Terminal, *, force: bool) -> str | None:
         task = self._opened(terminal.id)

@@ -8,6 +8,7 @@ from contextlib import suppress
 from mesh.base.errors import Refused
 from node.cli.client import NodeError, call, stream
 from node.cli.console import Console, counted, shown
+from node.cli.set_aside import print_losses
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -80,6 +81,7 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
         console.json(found)
         return 0
     _list_files(console, found["files"])
+    print_losses(console, found, found["files"][:SHOWN_MAX])
     branch = shown(found["branch"] or "the detached HEAD")
     if found["files"]:
         console.text(f"accepted: {counted(len(found['files']), 'file')} into {branch}, commit {shown(found['commit'])[:12]}")
@@ -115,6 +117,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
         console.json(found)
         return 0
     _list_files(console, found["files"])
+    print_losses(console, found, found["files"][:SHOWN_MAX])
     count = counted(len(found["files"]), "file")
     console.text(f"applied: {count} in {shown(found['top'])}, not committed and not staged" if found["files"] else "this work tree already has all changes of the job")
     if found["state"] not in ("ready", "accepted"):

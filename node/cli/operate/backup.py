@@ -12,6 +12,7 @@ from typing import IO, TYPE_CHECKING, Any
 from mesh.base.errors import MeshError, Refused, Usage
 from node import VERSION
 from node.cli.client import NodeError, call
+from node.cli.set_aside import print_set_aside
 from node.cli.console import Console, age, counted, shown, size
 from node.cli.operate.passphrase import VARIABLE, read_passphrase
 from node.control.caller import refuse_agents_here
@@ -186,18 +187,21 @@ def _restore(arguments: argparse.Namespace, console: Console) -> int:
         if arguments.check:
             console.json(found) if console.as_json else _print_contents(console, found)
             return 0
-        from node.backup.restore import decide, prepare
+        from node.backup.restore import decide, prepare, set_replaced_aside
+        from node.tasks.state.set_aside import copy_json
 
         refuse_agents_here("restore", home)
         with prepare(home, file, key, manifest, entries) as plan:
             found |= _planned(plan, manifest.name)
             _confirm(console, found)
+            found["set_aside"] = copy_json(set_replaced_aside(home))
             replaced = decide(home)
             _apply_rules(console)
     if console.as_json:
         console.json({**found, "replaced": replaced and str(replaced)})
     else:
         _print_next(console, plan, replaced)
+        print_set_aside(console, found)
     return 0
 
 

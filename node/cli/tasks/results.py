@@ -13,6 +13,7 @@ from typing import Any
 from mesh.base.errors import OurFault, Refused
 from node.cli.client import NodeError, call, stream
 from node.cli.console import Console, counted, shown
+from node.cli.set_aside import print_losses
 from node.cli.tasks.task_id import add_task_id, task_id
 
 SHOWN_MAX = 20
@@ -88,6 +89,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
         console.text(f"created branch {shown(found['branch'])}; to add its changes to yours: {shown(found['command'])}")
     else:
         _list_files(console, found)
+        print_losses(console, found, found["files"][:SHOWN_MAX])
         _summarize(console, found)
     return 0
 

@@ -9,6 +9,7 @@ from typing import Any
 
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
+from node.cli.set_aside import print_set_aside
 
 ID_HELP = "name or id of a terminal, also as MACHINE:NAME"
 
@@ -18,7 +19,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     if name == "rm":
         parser.add_argument("ids", metavar="ID", nargs="+", help=f"{ID_HELP}; with --worktree also the branch or path of a work tree")
         parser.add_argument("--worktree", action="store_true", help="remove its work tree too; the branch stays")
-        parser.add_argument("--force", action="store_true", help="also with uncommitted work; that of a work tree is kept under a ref")
+        parser.add_argument("--force", action="store_true", help="also with uncommitted work, which is set aside first")
     else:
         parser.add_argument("id", metavar="ID", help=ID_HELP + ("; or the id of a task" if name == "kill" else ""))
     if name == "rename":
@@ -70,6 +71,7 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
         if not console.as_json:
             console.line(shown(f"removed {found['title']}" + (f"; its changes are kept under {found['kept']}" if found["kept"] else "")))
             console.flush()
+            print_set_aside(console, found, found.get("name", ""))
     if console.as_json:
         console.json(removed)
     return 0

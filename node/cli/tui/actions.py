@@ -303,7 +303,8 @@ class Actions:
     async def _do_rm(self, entry: Entry) -> None:
         def removed(found: Row, _: int) -> None:
             self._app.leave(entry)
-            self._app.tell(f"removed {self._named(entry)}" + (f"; its changes are kept under {found['kept']}" if found["kept"] else ""))
+            aside = f"; to bring back its files: hivemesh undo {found['set_aside']['id']}" if found.get("set_aside") else ""
+            self._app.tell(f"removed {self._named(entry)}" + (f"; its changes are kept under {found['kept']}" if found["kept"] else "") + aside)
 
         def remove(values: dict[str, str]) -> None:
             args = {"terminal": _id(entry.row), "worktree": values["tree"] != "keep", **({"force": True} if values["tree"] == "force" else {})}

@@ -25,6 +25,7 @@ from node.jobs.line.line import Line
 from node.jobs.line.objects import Change, Objects, Signature, open_scratch
 from node.jobs.line.refs import JobRefs
 from node.jobs.line.target import Target, branch_tip, find_target, is_ancestor, publishing_commands
+from node.tasks.apply.change import Written
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.plan import MergePlan, runs_later
 from node.tasks.git.command import GitFailed, last_line
@@ -44,6 +45,7 @@ class Accepted:
         files: The changes of the branch.
         uncommitted: Files whose changes are only in the work tree.
         next: Command lines that publish the branch.
+        written: What happened to the files of the work tree, which has more than the branch.
     """
 
     branch: str
@@ -53,6 +55,7 @@ class Accepted:
     runs_later: Sequence[str]
     uncommitted: Sequence[str]
     next: Sequence[str]
+    written: Written
 
 
 async def relocated(line: Line, cwd: Path | None) -> Line:
@@ -91,7 +94,7 @@ async def accept(line: Line, end: str, title: str, *, into: str = "", tip: str =
         return await session.accept(title, into, tip, check, yes_executes=yes_executes)
 
 
-async def apply(line: Line, end: str, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]], *, yes_executes: bool = False) -> tuple[str, MergePlan]:
+async def apply(line: Line, end: str, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]], *, yes_executes: bool = False) -> tuple[str, MergePlan, Written]:
     """Put the changes of a line into a work tree, without a commit.
 
     Args:
@@ -137,7 +140,7 @@ class _Session:
         self._end = order[-1]
         self._job = line.job[:12]
 
-    async def apply(self, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]], *, yes_executes: bool = False) -> tuple[str, MergePlan]:
+    async def apply(self, cwd: Path | None, agree: Callable[[str, MergePlan], Awaitable[None]], *, yes_executes: bool = False) -> tuple[str, MergePlan, Written]:
         here = await find_repository(self._git, cwd) if cwd else None
         repository = here if here is not None and here.objects == self._repository.objects else self._repository
         checkout = Checkout(self._line, repository, self._scratch)
@@ -146,8 +149,8 @@ class _Session:
         await self._runs_later(repository, [os.fsdecode(one.path) for one in change.plan.changes], yes_executes)
         await agree(str(repository.top), change.plan)
         with trio.CancelScope(shield=True):
-            await checkout.write(change, self._end, f"hivemesh job apply {self._job}")
-        return str(repository.top), change.plan
+            written = await checkout.write(change, self._end, f"job apply {self._job}")
+        return str(repository.top), change.plan, written
 
     async def accept(self, title: str, into: str, tip: str, check: PathCheck | None, *, yes_executes: bool) -> Accepted:
         target = await find_target(self._git, self._repository, self._line.base, into)
@@ -172,13 +175,14 @@ class _Session:
             await check(paths)
         signature = Signature(repository.user_name, repository.user_email, self._line.context.now_ms() // 1000)
         commit = await commits.write(delivery, trees, f"{title}\n\nJob: {self._line.job}", signature, with_merge=bool(target.tip))
+        written = Written()
         with trio.CancelScope(shield=True):
             if checkout is not None and change is not None:
-                await checkout.write(change, self._end, f"hivemesh job accept {self._job}")
+                written = await checkout.write(change, self._end, f"job accept {self._job}")
                 await update_index(self._git, repository, {one.path: one.after for one in await self._objects.changes(delivery.staged, trees.staged)})
             await self._move(target, repository, commit)
         following = await publishing_commands(self._git, repository.top, self._line.base, into) if into and commit else []
-        return Accepted(target.branch, commit, str(repository.top) if checkout else "", files, later, held, following)
+        return Accepted(target.branch, commit, str(repository.top) if checkout else "", files, later, [path for path in held if path not in written.now_ignored], following, written)
 
     async def _merged(self, target: Target, commits: Commits) -> tuple[Delivery, Trees]:
         """Merge onto the target. A new branch starts where the job did, or where its branch is now if that has work which the job needs."""

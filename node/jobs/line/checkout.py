@@ -18,7 +18,7 @@ from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
 from node.jobs.line.line import Line
 from node.jobs.line.objects import Entry, Objects, Signature, conflict_paths
-from node.tasks.apply.change import TreeChange, plan_change, write_change
+from node.tasks.apply.change import TreeChange, Written, plan_change, write_change
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.git.bare import make_bare
 from node.tasks.git.repository import Repository
@@ -68,16 +68,16 @@ class Checkout:
         found = tuple(map(os.fsencode, conflict_paths(conflicts))) or change.plan.conflicts
         return dataclasses.replace(change, plan=dataclasses.replace(change.plan, conflicts=found, merged=change.plan.before not in starts))
 
-    async def write(self, change: TreeChange, end: str, again: str) -> None:
+    async def write(self, change: TreeChange, end: str, command: str) -> Written:
         """Carry out a planned change.
 
         Args:
             change: From :meth:`plan`.
             end: The end of the line.
-            again: The command that continues.
+            command: The command that makes the change and continues it, without ``hivemesh``.
 
         Raises:
-            Refused: A file was changed meanwhile and is left as it is.
+            Refused: A file was changed meanwhile and is left as it is, or an only copy cannot be set aside.
         """
         context, refs, writing = self._line.context, self._line.refs, f"{self._line.refs.prefix}writing/{self._key}"
         if change.plan.changes:
@@ -86,10 +86,12 @@ class Checkout:
             after = await self._objects.write_commit(change.plan.after, [before], "The work tree with the job's changes", nobody)
             await copy_missing(context.isolated_git, context.own_git, self._back, self._repository.top, [after, "--not", self._line.base.commit])
             await refs.change([f"update {writing} {after}"])
-            if moved := await write_change(change, self._scratch):
-                message = f"{escaped_exactly(os.fsdecode(moved))} was changed while the job's changes were being written and is left as it is; earlier files are done"
-                raise Refused(message, reason="moved", hint=f"to continue: {again}")
+        written = await write_change(change, self._scratch, context.undo_dir, command)
+        if moved := written.stopped_at:
+            message = f"{escaped_exactly(os.fsdecode(moved))} was changed while the job's changes were being written and is left as it is; earlier files are done"
+            raise Refused(message, reason="moved", hint=f"to continue: hivemesh {command}")
         await refs.change([f"delete {writing}", f"update {refs.prefix}applied/{self._key}/{end} {end}"])
+        return written
 
     async def _finish_interrupted(self, now: str) -> tuple[str, tuple[str, ...]]:
         """Return the present tree with the rest of a change that was interrupted, and the conflicts with it."""

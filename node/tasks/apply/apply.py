@@ -24,7 +24,7 @@ from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.printable import escaped_exactly
 from node.system.open_at import read_file
 from node.system.remove import remove_parts
-from node.tasks.apply.change import TreeChange, plan_change, write_change
+from node.tasks.apply.change import TreeChange, Written, plan_change, write_change
 from node.tasks.apply.merge import TreeMerge, list_changes
 from node.tasks.apply.originals import FOLDER
 from node.tasks.apply.plan import MergePlan, runs_later
@@ -222,7 +222,7 @@ class Results:
         listed = await self._context.own_git.run(["for-each-ref", "--format=%(objectname)", applied_ref_of(task.text_id)], cwd=repository.top)
         return listed.decode().partition("\n")[0]
 
-    async def carry_out(self, job: ApplyJob) -> None:
+    async def carry_out(self, job: ApplyJob) -> Written:
         """Apply a planned change.
 
         Raises:
@@ -236,7 +236,8 @@ class Results:
             await remove_parts(folder, (FOLDER,), job.task.inode)
         with _on_disk(), trio.CancelScope(shield=True):
             self._write(folder, job.note)
-            if moved := await write_change(job.change, folder):
+            written = await write_change(job.change, folder, self._context.undo_dir, f"apply {job.task.text_id[:12]}")
+            if moved := written.stopped_at:
                 again = f"hivemesh apply {job.task.text_id[:12]}" + " --undo" * job.change.undo
                 message = f"{os.fsdecode(moved)} was changed while the result was being applied and is left as it is; earlier files are done"
                 raise Refused(message, reason="moved", hint=f"to continue: {again}")
@@ -244,6 +245,7 @@ class Results:
                 await remove_parts(folder, (NOTE, FOLDER), job.task.inode)
             else:
                 self._write(folder, dataclasses.replace(job.note, state="applied"))
+        return written
 
     async def branch(self, task: Task, cwd: Path | None, name: str) -> str:
         """Create a branch with the result's commit; an existing branch is never changed.

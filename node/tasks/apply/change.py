@@ -1,4 +1,8 @@
-"""Changes a work tree by a three-way merge: plans while its files hold still, then writes only files that are as they were seen."""
+"""Changes a work tree by a three-way merge: plans while its files hold still, then writes only files that are as they were seen.
+
+``apply``, ``job accept``, ``job apply`` and ``move`` share its rules for uncommitted files: one that the change makes git ignore
+stays, and one that it deletes or replaces is set aside first. Every deletion is reported.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,7 @@ import os
 import stat
 import tempfile
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,6 +22,9 @@ from node.tasks.apply.originals import FOLDER, Originals, adopt_line_ends
 from node.tasks.apply.plan import FileChange, MergePlan, runs_later
 from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree
 from node.tasks.git.repository import Repository
+from node.tasks.state.set_aside import copy_json, keep_only_copies
+from node.undo.loss import Loss
+from node.undo.save import Copy
 
 TRIES = 4
 """Number of attempts to plan while files in the work tree keep changing."""
@@ -43,6 +50,27 @@ class TreeChange:
     undo: bool = False
     exact: frozenset[bytes] = frozenset()
     left_out: Collection[bytes] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Written:
+    """What a change has done to the files of a work tree.
+
+    Attributes:
+        deleted: All files that it deletes.
+        now_ignored: See :class:`MergePlan`.
+        copy: The uncommitted files as they were before it deleted or replaced them.
+        stopped_at: A file that was changed meanwhile and ended the change, or empty.
+    """
+
+    deleted: Sequence[str] = ()
+    now_ignored: Sequence[str] = ()
+    copy: Copy | None = None
+    stopped_at: bytes = b""
+
+    def json(self) -> dict[str, object]:
+        """Convert it to the fields that scripts rely on (docs/CLI.md)."""
+        return {"deleted": list(self.deleted), "now_ignored": list(self.now_ignored), "set_aside": copy_json(self.copy)}
 
 
 async def plan_change(merge: TreeMerge, repository: Repository, base: str, theirs: str, *, resumed: bool = False) -> TreeChange:
@@ -75,25 +103,49 @@ async def plan_change(merge: TreeMerge, repository: Repository, base: str, their
         raise Refused("files in the work tree keep changing", reason="moved", hint="stop the program that writes there, then run the command again")
     not_deleted = tuple(change.path for change in changes if change.after is None and seen[change.path] is None)
     changes = tuple(change for change in changes if change.path not in not_deleted)
+    if staying := () if resumed else await _now_ignored(merge, now, after, changes):
+        after, changes = await merge.without(after, staying), tuple(change for change in changes if change not in staying)
     run = () if resumed else await merge.find_run_later()
     later = () if resumed else tuple(change.path for change in changes if runs_later(change.path, run))
-    plan = MergePlan(now, after, changes, now != base and not resumed, conflicts, later, not_deleted)
+    plan = MergePlan(now, after, changes, now != base and not resumed, conflicts, later, not_deleted, tuple(sorted(one.path for one in staying)))
     return TreeChange(repository, merge, plan, seen)
 
 
-async def write_change(job: TreeChange, folder: Path) -> bytes:
+async def _now_ignored(merge: TreeMerge, now: str, after: str, changes: Collection[FileChange]) -> set[FileChange]:
+    """Find the deletions of uncommitted files that git will ignore: whoever ignores a file wants it out of git, not off the disk."""
+    deleted = await merge.uncommitted(now, [one for one in changes if one.after is None])
+    written = {one.path for one in changes if one.after is not None}
+    # A file cannot stay if a new one needs its place, or that of its directory.
+    needed = written.union(*map(_folders_of, written))
+    deleted = [one for one in deleted if one.path not in needed and written.isdisjoint(_folders_of(one.path))]
+    ignored = await merge.ignored(after, [one.path for one in deleted]) if deleted else ()
+    return {one for one in deleted if one.path in ignored}
+
+
+def _folders_of(path: bytes) -> list[bytes]:
+    return [path[:at] for at, byte in enumerate(path) if byte == ord("/")]
+
+
+async def write_change(job: TreeChange, folder: Path, undo_dir: Path, command: str) -> Written:
     """Carry a planned change out.
 
     Args:
         job: The change.
         folder: Private folder for temporary files, and for the originals of ``job.exact``.
-
-    Returns:
-        The path of a file that was changed meanwhile, at which it stopped, or an empty path.
+        undo_dir: The store of set-aside work.
+        command: The command that makes the change, without ``hivemesh``.
 
     Raises:
+        Refused: An only copy cannot be set aside; nothing was changed.
         OSError: The disk failed.
     """
+    deleted, ignored = [os.fsdecode(one.path) for one in job.plan.changes if one.after is None], list(map(os.fsdecode, job.plan.now_ignored))
+    if not job.plan.changes:
+        return Written(deleted, ignored)
+    # An undo takes away only what the task's result has.
+    lost = () if job.undo else await job.merge.uncommitted(job.plan.before, job.plan.changes)
+    loss = Loss(paths=[str(job.repository.top / os.fsdecode(one.path)) for one in lost])
+    copy = await keep_only_copies(undo_dir, loss, f"hivemesh {command}") if lost else None
     wanted = [change.path for change in job.plan.changes if change.after is not None]
     replaced = [change.path for change in job.plan.changes if change.after is not None and change.before is not None]
     with tempfile.TemporaryDirectory(prefix="stage-", dir=folder) as stage:
@@ -101,7 +153,7 @@ async def write_change(job: TreeChange, folder: Path) -> bytes:
             (Path(stage) / name).mkdir()
             if paths:
                 await job.merge.export_files(version, paths, Path(stage) / name)
-        return await trio.to_thread.run_sync(_change, job, Path(stage), Originals(folder / FOLDER))
+        return Written(deleted, ignored, copy, await trio.to_thread.run_sync(_change, job, Path(stage), Originals(folder / FOLDER)))
 
 
 def _obstacles(tree: WorkTree, changes: Collection[FileChange]) -> tuple[bytes, ...]:
@@ -115,7 +167,7 @@ def _change(job: TreeChange, stage: Path, originals: Originals) -> bytes:
     """Delete files, then write the new ones. Returns the path of a file that was changed meanwhile, at which it stopped, or an empty path."""
     changes = sorted(job.plan.changes, key=lambda change: change.after is not None)
     # A directory that is deleted and made again would leave the user's shell in none.
-    needed = {one.path[:at] for one in changes if one.after is not None for at, byte in enumerate(one.path) if byte == ord("/")}
+    needed = {folder for one in changes if one.after is not None for folder in _folders_of(one.path)}
     with WorkTree(job.repository.top) as tree:
         for change in changes:
             save = not job.undo and change.before is not None and change.path in job.exact

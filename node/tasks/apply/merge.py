@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import os
 import re
+import tempfile
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
@@ -22,7 +24,7 @@ from node.tasks.requester.snapshot import take_snapshot
 MERGE_SINCE = "2.38"
 """First version of git that can merge without a work tree."""
 _USAGE = 129
-_CONFLICT = 1
+_CONFLICT = _NONE_IGNORED = 1
 _RAW = re.compile(rb":([0-7]+) ([0-7]+) ([0-9a-f]+) ([0-9a-f]+) [A-Z]")
 
 
@@ -119,6 +121,38 @@ class TreeMerge:
             sides = [(mode, one.decode()) if int(mode, 8) else None for mode, one in ((old_mode, old_id), (new_mode, new_id))]
             found.append(FileChange(path, sides[0], sides[1]))
         return tuple(found)
+
+    async def uncommitted(self, tree: str, changes: Collection[FileChange]) -> list[FileChange]:
+        """Return the changes that replace or delete a file of a tree which HEAD does not have in that form."""
+        found = [one for one in changes if one.before is not None]
+        if not found or not self._repository.head:
+            return found
+        differing = {one.path for one in await self.changes(self._repository.head, tree)}
+        return [one for one in found if one.path in differing]
+
+    async def ignored(self, tree: str, paths: Collection[bytes]) -> set[bytes]:
+        """Return the paths that git will ignore once the work tree has the ``.gitignore`` files of a tree."""
+        names = (await self._run("ls-tree", "-r", "-z", "--name-only", tree)).split(b"\0")
+        with tempfile.TemporaryDirectory(prefix="ignored-", dir=self._back.parent) as folder:
+            if rules := [name for name in names if os.path.basename(name) == b".gitignore"]:
+                await self.export_files(tree, rules, Path(folder))
+            # After "./", a colon at the start of a name is no pathspec magic.
+            args, feed = ["check-ignore", "--no-index", "-z", "--stdin"], b"".join(b"./" + path + b"\0" for path in paths)
+            try:
+                found = await self._own_git.run(args, cwd=self._repository.top, env={"GIT_WORK_TREE": folder}, feed=feed)
+            except GitFailed as failed:
+                if failed.code != _NONE_IGNORED:
+                    raise
+                return set()
+        return {path.removeprefix(b"./") for path in found.split(b"\0") if path}
+
+    async def without(self, tree: str, changes: Collection[FileChange]) -> str:
+        """Return a tree in which some files are as they were before their changes."""
+        env = {"GIT_DIR": str(self._back), "GIT_INDEX_FILE": str(self._back / "wanted")}
+        feed = b"".join(b"%s %s\t%s\0" % (one.before[0], one.before[1].encode(), one.path) for one in changes if one.before)
+        await self._run("read-tree", tree, **env)
+        await self._git.run(["update-index", "-z", "--index-info"], cwd=self._back, env=env, config=TAKE_CONFIG, feed=feed)
+        return (await self._run("write-tree", "--missing-ok", **env)).decode().strip()
 
     async def left_out(self) -> set[bytes]:
         """List the files that the index marks as left out of a sparse checkout, also those that are on disk all the same."""

@@ -68,6 +68,7 @@ class MergePlan:
         conflicts: Files that cannot be merged; if there are any, nothing is changed.
         later: Changed files that a program runs later without asking.
         not_deleted: Files that the task deleted and that a sparse checkout leaves out here, so that the work tree cannot show it.
+        now_ignored: Files that the change takes out of git and makes it ignore, and that stay.
     """
 
     before: str
@@ -77,6 +78,7 @@ class MergePlan:
     conflicts: tuple[bytes, ...]
     later: tuple[bytes, ...]
     not_deleted: tuple[bytes, ...] = ()
+    now_ignored: tuple[bytes, ...] = ()
 
     def json(self) -> dict[str, object]:
         """Convert the plan to the JSON object that scripts rely on (docs/CLI.md)."""

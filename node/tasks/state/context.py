@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 import os
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
@@ -31,6 +33,7 @@ from node.tasks.state.brakes import Brakes, Wait, passes_hold, wait_for_hold
 from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.env_values import EnvValues
 from node.tasks.state.events import RequesterEvent, WorkerEvent
+from node.tasks.state.lease import DAY_MS
 from node.tasks.state.run_times import RunTimes
 from node.tasks.state.state_machine import Transition, apply_requester_event, apply_worker_event
 from node.tasks.state.store import TaskStore
@@ -40,6 +43,8 @@ MEMBERSHIP_KINDS = (1, 4)
 """Record kinds of certificates and expulsions, which change who is a member."""
 FULL_DISK_PAUSE_S = 1.0
 """Pause before a task's new state is written again after the disk was full."""
+
+_log = logging.getLogger(__name__)
 
 
 class TaskSignals:
@@ -110,6 +115,7 @@ class TaskContext:
         env_values: Environment values of tasks that have not started.
         brakes: Reasons for which tasks wait.
         orphans: Names of directories from before the start that are still to be cleaned up.
+        set_aside: The latest sentences for ``status`` about work that a clean-up has set aside, with their times in ms.
     """
 
     read_settings: Callable[[], RunSettings]
@@ -140,6 +146,7 @@ class TaskContext:
     env_values: EnvValues = field(default_factory=EnvValues)
     brakes: Brakes = field(default_factory=Brakes)
     orphans: set[str] = field(default_factory=set)
+    set_aside: deque[tuple[int, str]] = field(default_factory=lambda: deque(maxlen=5))
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)
 
@@ -147,6 +154,11 @@ class TaskContext:
     def settings(self) -> RunSettings:
         """Current task settings."""
         return self.read_settings()
+
+    @property
+    def undo_dir(self) -> Path:
+        """The store of set-aside work."""
+        return self.folder.with_name("undo")
 
     @property
     def sandbox(self) -> str:
@@ -188,6 +200,15 @@ class TaskContext:
     def now_ms(self) -> int:
         """Return the wall clock time in ms."""
         return self.clock().wall_ms
+
+    def tell_set_aside(self, sentence: str) -> None:
+        """Name work that a clean-up has set aside, or could not, in the log and in ``status``."""
+        _log.warning("%s", sentence)
+        self.set_aside.append((self.now_ms(), sentence))
+
+    def warnings(self) -> list[str]:
+        """Return what clean-ups have said in the last day, for ``status``."""
+        return list(dict.fromkeys(sentence for at_ms, sentence in self.set_aside if at_ms > self.now_ms() - DAY_MS))
 
     def folder_of(self, key: Key) -> Path:
         """Return the path of a task's directory."""

@@ -53,9 +53,10 @@ from node.tasks.worker.hints import failure_hint, isolation_note
 from node.tasks.worker.job import build_job_spec
 from node.tasks.worker.project_environment import WRAPPERS, load_environment, prepare_environment
 from node.tasks.worker.send_result import result_bytes
+from node.tasks.worker.left_work import has_work
 from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_setup, save_setup
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
-from node.tasks.worker.uncollected import WORK, is_kept, keep_uncollected
+from node.tasks.worker.uncollected import WORK, clear_work, is_kept, keep_uncollected
 
 if TYPE_CHECKING:
     from node.tasks.cluster.gateway import Gateway
@@ -412,7 +413,10 @@ class TaskRunner:
         if not task.spec.cluster:  # The process ids in its folder are another machine's.
             killed = await trio.to_thread.run_sync(kill_processes, folder, task.text_id, task.inode, pid)
             _log.warning("task %s: its executor is gone; %d processes that it left were killed", task.text_id, killed)
-        await self._settle(task.key, ExecutorLost(self._log_end(task)))
+        lost = ExecutorLost(self._log_end(task))
+        if task.spec.tree is not None and has_started(folder, task.inode) and (note := keep_uncollected(self._context, task, collected=False)):
+            lost = dataclasses.replace(lost, detail=f"{lost.detail}; {note.rstrip('. ')}")
+        await self._settle(task.key, lost)
 
     async def _environment_notes(self, task: Task, exit_: ExitStatus) -> str:
         """Tell what the sandbox and the toolchains did to a task; a machine's first task also hears that a sandbox is blocked."""
@@ -467,9 +471,9 @@ class TaskRunner:
             drop_unused_links()
 
     async def discard(self, key: Key) -> None:
-        """Delete the whole folder of a task that is not recorded."""
+        """Delete the whole folder of a task that is not recorded, after setting aside the work of an earlier run whose record was lost."""
         folder = self._context.folder_of(key)
-        if not has_executor(folder):
+        if not has_executor(folder) and (not has_work(folder) or await clear_work(self._context, folder)):
             await remove_folder(folder)
 
 

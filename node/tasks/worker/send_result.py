@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
+from contextlib import suppress
 
 import trio
 
@@ -13,6 +14,7 @@ from node.messages.tasks import TASK_MESSAGES, TaskReport
 from node.messages.transfer import RESULT_CHUNK_BYTES_MAX, ResultChunk, ResultTaken
 from node.system.open_at import open_file
 from node.tasks.state.channels import receive_message
+from node.tasks.worker.left_work import FETCHED
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
 
@@ -50,6 +52,8 @@ async def send_result(context: TaskContext, channel: Channel, at: int, offset: i
     await channel.send(TASK_MESSAGES.encode(report))
     if isinstance(await receive_message(channel), ResultTaken):
         await context.store.mark_fetched(Key(WORKED, channel.peer, TaskId(report.task), report.attempt), context.now_ms())
+        with suppress(OSError):
+            os.close(open_file(at, FETCHED, os.O_WRONLY | os.O_CREAT))
 
 
 async def _send_file(channel: Channel, at: int, offset: int, size: int) -> bool:

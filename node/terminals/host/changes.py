@@ -8,7 +8,7 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 
 from mesh.base.crypto import digest
-from mesh.base.errors import OurFault, Refused
+from mesh.base.errors import MeshError, OurFault, Refused
 from node.system.open_at import open_file, open_folder
 from node.system.remove import remove_parts
 from node.tasks.executor.job import JobSpec
@@ -82,5 +82,14 @@ async def check_fetched(context: TaskContext, task: Task) -> None:
             hint = f"save what you need from {context.folder_of(task.key) / 'tree'} on {context.directory.me.name}, then add --force"
             raise Refused(f"the tree of {task.terminal.name} has work that cannot be fetched: {note_of(head, ())}", reason="uncommitted", hint=hint)
         if version_of(head) not in ("", task.terminal.fetched):
-            hint = f"fetch them on the machine that opened it (hivemesh diff {task.text_id[:12]}), or give them up with --force"
+            hint = f"fetch them on the machine that opened it (hivemesh diff {task.text_id[:12]}), or set them aside with --force"
             raise Refused(f"the tree of {task.terminal.name} has changes that are stored nowhere else", reason="uncommitted", hint=hint)
+
+
+async def is_fetched(context: TaskContext, task: Task) -> bool:
+    """Return whether the machine that sent a terminal's own tree is known to have stored its changes."""
+    try:
+        await check_fetched(context, task)
+    except (MeshError, OSError):
+        return False
+    return True

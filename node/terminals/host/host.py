@@ -19,7 +19,7 @@ import trio
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
-from node.checkouts.worktrees import Worktrees
+from node.checkouts.worktrees import Removal, Worktrees
 from node.journal.journal import Journal
 from node.messages.tasks import KIND_TERMINAL, STATES, Hop, TaskSpec, TtySpec
 from node.messages.terminals import NAME_BYTES_MAX, PATH_BYTES_MAX, TerminalSpec
@@ -49,7 +49,8 @@ from node.tasks.worker.job import start_folder
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.runner import LOCK_POLL_S, exited_event
 from node.tasks.worker.setup_cache import SetupState, restore_setup, save_setup
-from node.terminals.host.changes import COLLECT_FOLDER, check_fetched
+from node.tasks.worker.uncollected import set_work_aside
+from node.terminals.host.changes import COLLECT_FOLDER, check_fetched, is_fetched
 from node.terminals.host.job import TerminalJobs
 from node.terminals.host.place import Places
 from node.terminals.host.sandboxed_agent import HOOKS_FOLDER
@@ -431,21 +432,18 @@ class TerminalHost:
             await self.terminals.update(id_, lambda state: replace(state, name=name))
         self._record("terminal.renamed", self.terminals.task(id_))
 
-    async def remove(self, id_: str, *, worktree: bool = False, force: bool = False) -> str:
+    async def remove(self, id_: str, *, worktree: bool = False, force: bool = False) -> Removal:
         """End a terminal and take it off the list.
 
         Args:
             id_: Id of the terminal.
             worktree: Remove the work tree that was made for it too.
-            force: Do so although there is work that is stored nowhere else.
-
-        Returns:
-            The ref with the uncommitted work of the work tree, or empty.
+            force: Do so although there is work that is stored nowhere else, which is set aside.
         """
         task = self.terminals.task(id_)
         return await self._alone(task.key, partial(self._remove, task, worktree, force))
 
-    async def _remove(self, task: Task, worktree: bool, force: bool) -> str:
+    async def _remove(self, task: Task, worktree: bool, force: bool) -> Removal:
         path, guards_tree = self._worktree_of(task) if worktree else None, task.spec.tree is not None and not force
         if path is not None:
             await self.worktrees.check_removal(path, force=force)
@@ -454,10 +452,14 @@ class TerminalHost:
         await self.kill(task.text_id)
         if guards_tree:  # The program may have written until its end.
             await check_fetched(self.terminals.context, self.terminals.task(task.text_id))
-        kept = await self.worktrees.remove(path, force=force) if path is not None else None
+        removal = await self.worktrees.remove(path, force=force) if path is not None else Removal()
+        if task.spec.tree is not None:
+            context = self.terminals.context
+            is_stored = guards_tree or await is_fetched(context, self.terminals.task(task.text_id))
+            removal = Removal(copy=await set_work_aside(context, context.folder_of(task.key), "hivemesh rm", inode=task.inode, only_ignored=is_stored))
         self._record("terminal.removed", task)
         await self._forget(task)
-        return kept or ""
+        return removal
 
     def _worktree_of(self, task: Task) -> Path | None:
         assert task.terminal is not None

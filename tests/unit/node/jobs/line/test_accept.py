@@ -308,3 +308,15 @@ async def test_random_work_of_person_and_job_is_all_kept_and_only_the_jobs_is_co
         before = state(top)
         assert (await accepted(job)).commit == found.commit
         assert state(top)[1:] == before[1:]
+
+
+async def test_a_file_that_the_job_makes_git_ignore_stays_unless_a_commit_has_it(tmp_path):
+    top = make_repository(tmp_path / "repo", {"local.cfg": "old\n", "dist/out.js": "built\n", "sub/.gitignore": "x\n"})
+    write(top, {"notes.db": "mine\n", "local.cfg": "edited\n", "sub/:odd": "odd\n"})
+    job = await JobLine.start(top, tmp_path)
+    gone = dict.fromkeys(("notes.db", "local.cfg", "dist/out.js", "sub/:odd"))
+    await job.step({**gone, ".gitignore": "notes.db\nlocal.cfg\ndist/\n", "sub/.gitignore": "/:odd\n"})
+    found = await accepted(job)
+    assert [(top / name).exists() and (top / name).read_text() for name in gone] == ["mine\n", "edited\n", False, "odd\n"]
+    assert (status(top), found.uncommitted) == ([], [])
+    assert (found.written.now_ignored, found.written.deleted) == (["local.cfg", "notes.db", "sub/:odd"], ["dist/out.js"])

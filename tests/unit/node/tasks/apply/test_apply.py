@@ -358,3 +358,15 @@ async def test_a_file_that_became_a_directory_and_the_reverse_are_applied_and_un
         assert over.result.files_changed == len(job.plan.changes) == 4
         await apply(p, over, undo=True)
         assert tree(p.shop) == before
+
+
+async def test_a_file_that_the_task_makes_git_ignore_stays_also_through_the_undo(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        write(p.shop, {"notes.db": "mine\n", "a.txt": "edited\n"})
+        before = tree(p.shop)
+        over = await p.run("git rm -q --cached notes.db a.txt; printf 'notes.db\\na.txt\\n' >> .gitignore")
+        job = await apply(p, over)
+        assert tree(p.shop) | {".gitignore": before[".gitignore"]} == before
+        assert job.plan.now_ignored == (b"a.txt", b"notes.db")
+        await apply(p, over, undo=True)
+        assert tree(p.shop) == before

@@ -1,0 +1,36 @@
+"""Names what a command has deleted, left in place or set aside."""
+
+from __future__ import annotations
+
+from node.cli.console import Console, shown
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+    from typing import Any
+
+NAMED_MAX = 8
+"""Files of a copy that a command names; `hivemesh undo` has all."""
+
+
+def print_set_aside(console: Console, found: Mapping[str, Any], machine: str = "") -> None:
+    """Name the files in the field ``set_aside``, and the command that brings them back; ``machine`` is another one that has them."""
+    if copy := found.get("set_aside"):
+        console.flush()
+        console.note(f"set aside, as the only copy: {_some(copy['files'])}", quotes=True)
+        console.note(f"to bring it back{f', on {shown(machine)}' if machine else ''}: hivemesh undo {shown(copy['id'])}")
+
+
+def print_losses(console: Console, found: Mapping[str, Any], listed: Collection[Mapping[str, str]]) -> None:
+    """After a merge into a work tree, name each deletion that is not among the ``listed`` changes, and what was kept."""
+    named = {one["path"] for one in listed if one["change"] == "D"}
+    for path in found.get("deleted", ()):
+        if path not in named:
+            console.note(f"  D {shown(path)}", quotes=True)
+    if kept := found.get("now_ignored"):
+        console.note(f"not deleted, because git now ignores them: {', '.join(map(shown, kept))}", quotes=True)
+    print_set_aside(console, found)
+
+
+def _some(names: Sequence[str]) -> str:
+    return ", ".join(map(shown, names[:NAMED_MAX])) + (f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else "")

@@ -1,0 +1,75 @@
+"""Finds work in a task's directory that may exist nowhere else: a tree, or a result that nobody has taken. The directory is untrusted."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+
+from node.system.open_at import open_file, open_folder, open_inner, read_file
+from node.tasks.state.result import HEAD_BYTES_MAX, BadResult, ResultHeader, read_result_head_untrusted
+
+FETCHED = "fetched"
+"""Empty file that tells, also without the database, that the requester has stored the result."""
+BUNDLE = "changes.bundle"
+
+
+@contextmanager
+def _opened(folder: Path, inode: int = 0) -> Iterator[int]:
+    at = open_folder(folder, inode)
+    try:
+        yield at
+    finally:
+        os.close(at)
+
+
+def has_files(folder: Path, name: str, inode: int = 0) -> bool:
+    """Return whether a directory in a task's directory has something in it; no link is followed."""
+    with suppress(OSError), _opened(folder, inode) as at:
+        try:
+            inner = open_inner(at, name)
+        except PermissionError:
+            return True
+        try:
+            with closing(os.scandir(inner)) as entries:
+                return any(entries)
+        finally:
+            os.close(inner)
+    return False
+
+
+def untaken_result(folder: Path, inode: int = 0) -> ResultHeader | None:
+    """Return the header of a result with changes that was neither fetched from this machine nor imported on it."""
+    with suppress(OSError), _opened(folder, inode) as at:
+        data = b"" if os.path.lexists(folder / FETCHED) else read_file(at, "result", HEAD_BYTES_MAX)
+        for id_chars in (40, 64):
+            with suppress(BadResult):
+                head = read_result_head_untrusted(data, id_chars=id_chars)
+                return head if head.tip or head.unmerged else None
+    return None
+
+
+def bundle_result(folder: Path, inode: int = 0) -> None:
+    """Turn an untaken result into BUNDLE, which git reads without a task's record in any repository that has the sent tree.
+
+    Raises:
+        OSError: The disk failed; the result stays.
+    """
+    if (head := untaken_result(folder, inode)) is None:
+        return
+    refs = {"result": head.tip, "left": head.unmerged}
+    start = "# v3 git bundle\n@object-format=sha256\n" if len(head.tip or head.unmerged) == 64 else "# v2 git bundle\n"
+    with _opened(folder, inode) as at:
+        with suppress(FileNotFoundError):
+            os.unlink(BUNDLE, dir_fd=at)
+        with open(open_file(at, "result"), "rb") as result, open(open_file(at, BUNDLE, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as bundle:
+            bundle.write((start + "".join(f"{commit} refs/heads/{name}\n" for name, commit in refs.items() if commit) + "\n").encode())
+            result.seek(head.size)
+            shutil.copyfileobj(result, bundle)
+
+
+def has_work(folder: Path, inode: int = 0) -> bool:
+    """Return whether a task's directory has a tree or an untaken result. That of a task which never started has neither."""
+    return has_files(folder, "tree", inode) or untaken_result(folder, inode) is not None
