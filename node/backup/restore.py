@@ -49,7 +49,7 @@ from node.journal import store as journal_store
 from node.system.free_space import free_bytes
 from node.tasks.state.set_aside import keep_only_copies
 from node.undo.loss import Loss
-from node.undo.save import Copy
+from node.undo.store import Copy
 
 _FILES = [name for name in SAVED_NAMES if name != CARRY]
 _BY_HAND = ("config.toml", "prices.txt", "profiles.json")

@@ -33,7 +33,7 @@ from node.tasks.policy.settings import RunSettings
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.worker.setup_cache import carry_files
 from node.undo.loss import Loss
-from node.undo.save import Copy
+from node.undo.store import Copy
 
 WORKTREES_MAX = 256
 """Work trees that one machine has made and not removed; a further one is refused."""

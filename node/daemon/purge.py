@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -11,6 +12,8 @@ import trio
 
 from mesh.base.errors import OurFault, Refused
 from node.checkpoints.store import NAME_PATTERN
+from node.daemon.relocate import old_link
+from node.daemon.rescue import OnlyCopy, list_only_copies, rescue
 from node.home.lock import lock_home
 from node.home.paths import Home
 from node.system.remove import remove_folder, remove_parts
@@ -63,7 +66,7 @@ def own_paths(home: Home) -> list[Path]:
     paths += _matching(home.data_dir, f"{_OF_INIT}|{_OF_NODE}" if of_node else _OF_INIT)
     for name, pattern in (_FOLDERS_OF_INIT | _FOLDERS_OF_NODE if of_node else _FOLDERS_OF_INIT).items():
         paths += _own_part(Path(home.data_dir, name), pattern if home.one_folder else _ANY)
-    return sorted(paths)
+    return sorted([*paths, *filter(None, [old_link(home)])])
 
 
 def _own_part(folder: Path, pattern: str) -> list[Path]:
@@ -90,12 +93,21 @@ def _in_clusters(home: Home) -> list[Path]:
     return [folder for name, folder in ClusterTable(Path(home.data_dir, "clusters")).placed.items() if folder.name == name and re.fullmatch(FOLDER_PATTERN, name)]
 
 
-def purge_home(home: Home) -> list[Path]:
+def only_copies(home: Home) -> list[OnlyCopy]:
+    """List what a purge moves out of the home, because it may exist nowhere else."""
+    return list_only_copies(home, [*own_paths(home), *_in_clusters(home)])
+
+
+def purge_home(home: Home, rescued: Callable[[Path], None] = lambda _: None) -> list[Path]:
     """Delete the files of a home whose node has stopped, and its folders if that empties them; returns what else is in them.
+
+    Args:
+        home: The node's folders.
+        rescued: Gets the folder to which the only copies were moved, before anything is deleted.
 
     Raises:
         Refused: A node or a task runs.
-        OurFault: Something cannot be deleted.
+        OurFault: Something cannot be moved or deleted.
     """
     if not own_paths(home):
         return []
@@ -104,6 +116,8 @@ def purge_home(home: Home) -> list[Path]:
     with lock_home(home):
         refuse_running_tasks(home)
         trio.run(TmuxServer(home, os.environ).stop)
+        if place := rescue(home, only_copies(home)):
+            rescued(place)
         for folder in _in_clusters(home):
             trio.run(remove_folder, folder)
         # Those that mark the folder as a home go last, so that a purge that failed can be repeated.

@@ -13,7 +13,14 @@ import trio
 from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
-from node.messages.terminals import PURPOSE_TERMINAL, SET_ASIDE_NAMES_MAX, TERMINAL_MESSAGES, OrderDone, OrderFailed, TerminalOrder
+from node.messages.terminals import (
+    PURPOSE_TERMINAL,
+    SET_ASIDE_NAMES_MAX,
+    TERMINAL_MESSAGES,
+    OrderDone,
+    OrderFailed,
+    TerminalOrder,
+)
 from node.messages.transfer import RESULT_CHUNK_BYTES_MAX, ResultChunk, ResultTaken
 from node.tasks.state.channels import closing, serve_channels
 from node.tasks.state.task import truncate

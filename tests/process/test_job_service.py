@@ -92,6 +92,11 @@ def test_a_job_given_to_another_machine_is_accepted_at_the_first(fleet: list[Nod
     ask(laptop, "job.accept", job=job)
     assert ((folder / "b.txt").read_text(), ask(mini, "job.show", job=job)["state"]) == ("dirty\n", "accepted")
 
+    job = start(laptop, folder, step("new", "echo only > c.txt"), on="mini")
+    ask(laptop, "job.follow", job=job)
+    laptop.run("undo", laptop.run("job", "discard", job).err.split()[-1])
+    assert git(laptop, folder, "show", f"refs/hivemesh/job/{job}/line:c.txt") == "only\n"
+
 
 @pytest.mark.soak
 def test_a_given_job_goes_on_while_the_first_machine_sleeps_and_obeys_the_policy(tmp_path: Path) -> None:
@@ -214,6 +219,7 @@ def test_a_damaged_or_newer_row_stops_only_its_job_and_old_jobs_go_with_their_re
         laptop.up()
         until("the old job is gone", lambda: old not in str(ask(laptop, "job.list", all=True)))
         assert old not in git(laptop, folder, "for-each-ref")
+        assert any(old[:12] in warning and "hivemesh undo" in warning for warning in laptop.ask("status")["warnings"])
         rows = {row["job"]: row for row in ask(laptop, "job.list")["jobs"]}
         assert ("damaged" in rows[damaged]["reason"], "newer" in rows[newer]["reason"]) == (True, True)
         laptop.run("job", "list"), laptop.run("job", "show", damaged)

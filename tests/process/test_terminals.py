@@ -182,6 +182,17 @@ def test_a_tree_goes_along_and_its_changes_are_applied_while_the_terminal_runs(f
     assert (shop / "a.txt").read_text() == "one\nmine\nthird\n"
 
 
+def test_a_tree_that_is_removed_by_force_comes_back_with_undo(fleet):
+    laptop, mini = fleet
+    terminal = new(laptop, "mini", "--name", "forced", cwd=repository(laptop, "forced"))
+    said(mini, terminal, "$(echo only >b.txt)")
+    [tree] = mini.home.glob(f"tasks/{terminal[:8]}*/tree")
+    shown = mini.run("rm", "forced", "--force").err
+    assert ("tree/b.txt" in shown, tree.exists()) == (True, False)
+    mini.run("undo", shown.split()[-1])
+    assert (tree / "b.txt").read_text() == "only\n"
+
+
 def test_there_opens_the_other_machines_own_checkout(fleet):
     laptop, mini = fleet
     here = repository(laptop, "store")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -21,6 +22,7 @@ from node.control.server import VerbHandler
 from node.inbox.answers import decision_refusal
 from node.jobs import engine
 from node.jobs.line.base import Base, as_text
+from node.jobs.line.line import discarded_copy
 from node.jobs.service.exchange import REACH_S, NoJobs, OnEvent, call_machine, receive_document, send_document
 from node.jobs.service.handover import FETCH, Handover
 from node.jobs.service.jobs import Jobs
@@ -31,6 +33,7 @@ from node.jobs.state.job import Job
 from node.messages.jobs import GIVE
 from node.peers.on_demand import is_reachable, whom_to_ask
 from node.tasks.inbox.answer_rules import naming_command, session_refusal
+from node.tasks.state.set_aside import copy_json
 
 ANSWER_S = 3.0
 """Time in which other machines must list their jobs; the rest is named as unreachable."""
@@ -164,10 +167,17 @@ class FleetJobs:
             return await self.local_verbs[call.verb](call)
         if call.agent is not None and call.verb not in READING:
             raise Refused("an agent can cancel only a job that it started", reason="agent_caller")
-        found = await self._call(home, call.verb, {**call.args, "job": id_}, call.event)
         if origin is not None and call.verb == "job.discard":
+            with suppress(MeshError):  # So that its work is set aside in the user's own repository.
+                await self.local(id_)
+        found = await self._call(home, call.verb, {**call.args, "job": id_}, call.event)
+        if call.verb != "job.discard":
+            return found
+        if origin is not None:
             await self.handover.forget_line(id_, origin)
-        return found
+            if copy := await discarded_copy(self.here.ports.context.undo_dir, id_):
+                return found | {"set_aside": copy_json(copy)}
+        return found | {"set_aside": there | {"name": home.name} if isinstance(there := found.get("set_aside"), dict) else None}
 
     async def _call(self, home: Member, verb: str, args: Mapping[str, object], on_event: OnEvent | None = None) -> Json:
         if not home.linked and home.state != "live":

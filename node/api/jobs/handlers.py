@@ -24,7 +24,7 @@ from node.control.server import VerbHandler
 from node.daemon.machine_names import find_machine
 from node.jobs.lead import versions
 from node.jobs.lead.lead import predecessor_of
-from node.jobs.line.line import Line
+from node.jobs.line.line import Line, discarded_copy
 from node.jobs.plan.checks import check_graph
 from node.jobs.plan.errors import PlanError
 from node.jobs.plan.plan import Plan
@@ -37,6 +37,7 @@ from node.jobs.state.job import Settings
 from node.jobs.state.lead import Predecessor
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.requester.placement import read_requirements
+from node.tasks.state.set_aside import copy_json
 
 PLAN_BYTES_MAX = 4 << 20
 """Size of a plan that is sent as data; a larger one is a usage error."""
@@ -196,8 +197,10 @@ class JobHandlers:
         return await here.order(id_, Order(verb="cancel", step=_words(call, "step"), text=_words(call, "text")))
 
     async def discard(self, call: Call) -> object:
-        """End a job and drop its work."""
-        return await self.fleet.here.order(self.fleet.id_here(call), Order(verb="discard", text=_words(call, "text")))
+        """End a job and set its work aside."""
+        here, id_ = self.fleet.here, self.fleet.id_here(call)
+        found = await here.order(id_, Order(verb="discard", text=_words(call, "text")))
+        return found | {"set_aside": copy_json(await discarded_copy(here.ports.context.undo_dir, id_))}
 
 
 def _words(call: Call, name: str) -> str:

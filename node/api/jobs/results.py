@@ -17,7 +17,7 @@ from node.control.call import Call
 from node.jobs.engine import check_order
 from node.jobs.line.accept import accept, apply, relocated
 from node.jobs.line.base import as_text
-from node.jobs.line.line import CUT_OFF, Line
+from node.jobs.line.line import CUT_OFF, Line, discarded_copy
 from node.jobs.service.fence import check_delivery
 from node.jobs.state.events import Order
 from node.jobs.state.job import Job
@@ -42,7 +42,9 @@ def _cwd(call: Call) -> Path | None:
 async def _load(parts: JobParts, call: Call) -> tuple[Job, Line]:
     found = await parts.jobs.local(parts.jobs.id_here(call))
     if found.job.state == "discarded":
-        raise Refused(f"job {found.id[:12]} was discarded", reason="discarded", hint=f"until git gc deletes it, its work is this commit: git show {found.job.line[:12]}")
+        copy = await discarded_copy(parts.jobs.here.ports.context.undo_dir, found.id)
+        way = f"to bring its work back: hivemesh undo {copy.id}, then" if copy else "until git gc deletes it, its work is this commit:"
+        raise Refused(f"job {found.id[:12]} was discarded", reason="discarded", hint=f"{way} git show {found.job.line[:12]}")
     return found.job, await relocated(Line(parts.jobs.here.ports.context, found.id, found.base), _cwd(call))
 
 

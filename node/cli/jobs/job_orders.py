@@ -122,7 +122,12 @@ def on_step(arguments: argparse.Namespace, console: Console) -> int:
 
 def discard(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job discard``."""
-    return _report(console, call(console.home, "job.discard", _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S), "")
+    job: Any = call(console.home, "job.discard", _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S)
+    _report(console, job, "")
+    if (copy := job.get("set_aside")) and not console.as_json:
+        there = f", on {shown(copy['name'])}" if "name" in copy else ""
+        console.note(f"its commits are set aside; to bring them back{there}: hivemesh undo {shown(copy['id'])}")
+    return 0
 
 
 def change(arguments: argparse.Namespace, console: Console) -> int:

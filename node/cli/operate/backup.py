@@ -12,9 +12,9 @@ from typing import IO, TYPE_CHECKING, Any
 from mesh.base.errors import MeshError, Refused, Usage
 from node import VERSION
 from node.cli.client import NodeError, call
-from node.cli.set_aside import print_set_aside
 from node.cli.console import Console, age, counted, shown, size
 from node.cli.operate.passphrase import VARIABLE, read_passphrase
+from node.cli.set_aside import print_set_aside
 from node.control.caller import refuse_agents_here
 from node.home.lock import lock_holder
 

@@ -6,6 +6,7 @@ import argparse
 import os
 import pwd
 import time
+from pathlib import Path
 
 from mesh.base.errors import Refused, Usage
 from node.cli.client import call
@@ -247,13 +248,10 @@ def _purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
     plan = {plugin: plugin.plan_removal() for plugin in plugins}
     paths = [*own_paths(home), *([service.file] if service.file.exists() else [])]
     _show(console, plan)
-    for path in paths:
-        if not path.name.endswith(("-wal", "-shm")):
-            _print(console, f"delete {path}")
-    console.flush()
+    trees = _show_purge(console, paths)
     if not paths and not any(plan.values()):
         _print(console, "there is nothing of HiveMesh to delete")
-        return _changes(plan) | {"deleted": [], "kept": []}
+        return _changes(plan) | {"deleted": [], "kept": [], "rescued": None, "work_trees": []}
     if home.identity_dir.exists():
         keys = "this machine's keys and the root key of its mesh" if (home.identity_dir / "root.key").exists() else "this machine's keys"
         console.warn(f"This deletes {keys} for good. Other machines go on listing it, unless you first run `hivemesh leave`.")
@@ -265,11 +263,36 @@ def _purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
         stop_node(home)
     if service.file.exists():
         service.remove()
-    kept = purge_home(home)
+    places: list[str] = []
+
+    def rescued(place: Path) -> None:
+        places.append(str(place))
+        _print(console, f"what may exist nowhere else is now in {place}")
+
+    kept = purge_home(home, rescued)
     for path in kept:
         _print(console, f"kept {path}")
     _print(console, "deleted; running sessions keep the hooks until they end")
-    return _changes(plan) | {"deleted": list(map(str, paths)), "kept": list(map(str, kept))}
+    return _changes(plan) | {"deleted": list(map(str, paths)), "kept": list(map(str, kept)), "rescued": next(iter(places), None), "work_trees": list(map(str, trees))}
+
+
+def _show_purge(console: Console, paths: list[Path]) -> list[Path]:
+    """Print what a purge deletes, moves and leaves; returns the work trees that it leaves."""
+    from node.daemon.purge import only_copies
+    from node.daemon.rescue import work_trees
+
+    copies = only_copies(console.home)
+    trees = [path for path in work_trees(console.home) if all(copy.path != path for copy in copies)]
+    for path in paths:
+        if not path.name.endswith(("-wal", "-shm")):
+            _print(console, f"delete {path}")
+    for copy in copies:
+        _print(console, f"move out of the home {copy.path}")
+        _print(console, f"  {copy.about}")
+    for path in trees:
+        _print(console, f"keep the work tree {path}")
+    console.flush()
+    return trees
 
 
 def _show(console: Console, plan: Plan, *, installing: bool = False) -> None:

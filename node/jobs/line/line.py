@@ -8,6 +8,8 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+import trio
+
 from mesh.base.errors import MeshError, Refused
 from node.jobs.line.base import HEADS, Base, as_text
 from node.jobs.line.control import Control, make_control
@@ -17,6 +19,9 @@ from node.jobs.line.refs import JobRefs
 from node.jobs.state.actions import Inspect, Merge, MoveLine, WriteFiles
 from node.jobs.state.events import Done, Failed, Inspected, Merged
 from node.tasks.state.context import TaskContext
+from node.tasks.state.set_aside import keep_only_copies
+from node.undo.loss import Loss
+from node.undo.store import Copy, list_copies
 
 DIFF_BYTES_MAX = 4 << 20
 """Size of the text of a diff; the rest is cut off, and a last line says so."""
@@ -24,6 +29,8 @@ CUT_OFF = "[cut off: "
 DATED_S_MAX = 90 * 86_400
 """Time after a job's start up to which the date of a result is believed and becomes that of its merge."""
 _DIFF = ("diff-tree", "-r", "-M", "--no-ext-diff", "--no-textconv")
+
+_DISCARD = "hivemesh job discard "
 
 _log = logging.getLogger(__name__)
 
@@ -94,12 +101,26 @@ class Line:
         except MeshError:
             return False
 
-    async def remove(self, tasks: Iterable[str] = ()) -> None:
-        """Delete the refs of the job and its tasks, so that ``git gc`` frees its objects; a repository that is gone is no error."""
+    async def remove(self, tasks: Iterable[str] = (), *, before: str = "") -> Copy | None:
+        """Delete the refs of the job and its tasks, so that ``git gc`` frees its objects; a repository that is gone is no error.
+
+        Args:
+            tasks: Ids of its tasks.
+            before: What deletes work that no branch has accepted; it is set aside first, and if that fails the refs stay.
+        """
         try:
-            await self.refs.remove(tasks)
+            refs, copy = await self.refs.all(tasks), None
+            if before and set(refs.values()) - {self.base.commit}:
+                copy = await keep_only_copies(self.context.undo_dir, Loss(work_tree=self.base.top, refs=refs), before)
+            await self.refs.change(f"delete {ref}" for ref in refs)
         except MeshError as fault:
             _log.info("the refs of job %s were not deleted: %s", self.job, fault.message)
+            return None
+        return copy
+
+    async def discard(self, tasks: Iterable[str] = ()) -> None:
+        """Set the job's work aside and delete its refs; :func:`discarded_copy` finds it."""
+        await self.remove(tasks, before=_DISCARD + self.job[:12])
 
     @asynccontextmanager
     async def open_objects(self) -> AsyncIterator[Objects]:
@@ -140,3 +161,8 @@ class Line:
 
 def _count(text: str) -> int | None:
     return int(text) if text.isdigit() else None
+
+
+async def discarded_copy(undo_dir: Path, job: str) -> Copy | None:
+    """Return the copy of a discarded job's work; None if it had none, or the copy has expired."""
+    return next((copy for copy in await trio.to_thread.run_sync(list_copies, str(undo_dir)) if copy.what == _DISCARD + job[:12]), None)

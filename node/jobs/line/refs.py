@@ -62,10 +62,10 @@ class JobRefs:
             return found == new
         return True
 
-    async def remove(self, tasks: Iterable[str] = ()) -> None:
-        """Delete all refs of the job, those of the results that it kept, and those of some tasks."""
+    async def all(self, tasks: Iterable[str] = ()) -> dict[str, str]:
+        """Return the commits of all refs of the job, of the results that it kept, and of some tasks, by their full names."""
         refs = await self.read(REFS.rstrip("/"))
         own = [ref for ref in refs if ref.startswith(self.prefix)]
         kept = {refs[ref] for ref in own if ref.startswith(f"{self.prefix}keep/")}
         results = {ref for ref, commit in refs.items() if commit in kept and _RESULT.fullmatch(ref)} | {ref_of(task, 1) for task in tasks}
-        await self.change(f"delete {ref}" for ref in (*own, *results, *(f"{ref}-left" for ref in results)) if ref in refs)
+        return {ref: refs[ref] for ref in (*own, *results, *(f"{ref}-left" for ref in results)) if ref in refs}

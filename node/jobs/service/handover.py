@@ -56,6 +56,7 @@ from node.tasks.requester.received_objects import check_origin, copy_missing, re
 from node.tasks.requester.send_pack import write_pack
 from node.tasks.state.context import TaskContext
 from node.tasks.state.result import REFS
+from node.undo.store import list_copies
 
 FETCH = "job.fetch"
 KNOWN_MAX = 16
@@ -145,8 +146,8 @@ class Handover:
         return job
 
     async def forget_line(self, id_: str, origin: Origin) -> None:
-        """Delete the refs of a job that was given away and discarded."""
-        await Line(self._context, id_, origin.base).remove()
+        """Set aside the refs of a job that was given away and discarded."""
+        await Line(self._context, id_, origin.base).discard()
 
     # The machine that runs the job -----------------------------------------------------------------------------
 
@@ -215,11 +216,12 @@ class Handover:
         await self._send_pack(channel, origin.base, job.line, [job.base])
 
     async def sweep(self) -> None:
-        """Delete the private repositories without jobs."""
+        """Delete the private repositories without jobs, unless a set-aside job needs one to come back."""
         async with self._taking:
+            needed = {copy.path for copy in await trio.to_thread.run_sync(list_copies, str(self._context.undo_dir))}
             for top in await trio.to_thread.run_sync(lambda: list(self.folder.glob("*/*"))):
                 with suppress(GitFailed):
-                    if not await JobRefs(self._context.own_git, top, "").read(f"{REFS}job"):
+                    if str(top.resolve()) not in needed and not await JobRefs(self._context.own_git, top, "").read(f"{REFS}job"):
                         await remove_folder(top.parent)
 
     # Packs -----------------------------------------------------------------------------------------------------

@@ -536,7 +536,9 @@ class Jobs:
             if id_ in self._runs or (origin is not None and origin.given_to and id_ not in oldest):
                 continue
             if origin is not None:
-                await Line(ports.context, id_, origin.base).remove(ports.store.tasks(id_))
+                before = "" if ports.store.summary(id_).get("state") == "accepted" else f"the clean-up of job {id_[:12]}"
+                if copy := await Line(ports.context, id_, origin.base).remove(ports.store.tasks(id_), before=before):
+                    ports.context.tell_set_aside(f"the old job {id_[:12]} was never accepted, and its work was set aside; to bring it back: hivemesh undo {copy.id}")
             await ports.store.delete(id_)
 
 

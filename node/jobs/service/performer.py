@@ -153,8 +153,8 @@ class Performer:
             self.decisions.withdraw(action.id)
 
     async def finish(self, run: JobRun, tasks: list[str]) -> None:
-        """Tell the history of a job's end, and drop the refs of a discarded one and of its tasks."""
+        """Tell the history of a job's end, and set aside the refs of a discarded one and of its tasks."""
         job = run.job
         await self.history.end(history_origin(job, run.origin), job.state, job.reason, job.line)
         if job.state == "discarded":
-            await Line(self.context, job.id, run.origin.base).remove(tasks)
+            await Line(self.context, job.id, run.origin.base).discard(tasks)

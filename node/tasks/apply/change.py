@@ -24,7 +24,7 @@ from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree
 from node.tasks.git.repository import Repository
 from node.tasks.state.set_aside import copy_json, keep_only_copies
 from node.undo.loss import Loss
-from node.undo.save import Copy
+from node.undo.store import Copy
 
 TRIES = 4
 """Number of attempts to plan while files in the work tree keep changing."""

@@ -3,19 +3,30 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
 import trio
 
 from mesh.base.errors import Refused
-from node.undo.loss import Loss
-from node.undo.save import Copy, NotSaved, set_aside
+from node.undo.loss import Loss, NotSaved
+from node.undo.only_copies import find_only_copies
+from node.undo.save import set_aside
+from node.undo.store import Copy
 
 _log = logging.getLogger(__name__)
 
 
-async def keep_only_copies(undo_dir: Path, loss: Loss, what: str, *, link: bool = False) -> Copy | None:
+async def has_only_copies(loss: Loss) -> bool:
+    """Return whether a loss has content that exists nowhere else; raises as :func:`keep_only_copies` does."""
+    try:
+        return bool(await trio.to_thread.run_sync(find_only_copies, loss))
+    except NotSaved as failed:
+        raise _refusal(failed) from None
+
+
+async def keep_only_copies(undo_dir: Path, loss: Loss | Sequence[Loss], what: str, *, link: bool = False) -> Copy | None:
     """Set aside what exists nowhere else; None if there is no such thing.
 
     Args:
@@ -30,11 +41,15 @@ async def keep_only_copies(undo_dir: Path, loss: Loss, what: str, *, link: bool 
     try:
         copy = await trio.to_thread.run_sync(partial(set_aside, str(undo_dir), loss, what=what, by="hivemesh", link=link))
     except NotSaved as failed:
-        hint = "free some disk space, or move these files away yourself; then run the command again"
-        raise Refused(f"work that exists nowhere else cannot be set aside, so it stays: {failed}", reason="not_saved", hint=hint) from None
+        raise _refusal(failed) from None
     if copy is not None:
         _log.info("%s: work was set aside; to bring it back: hivemesh undo %s", what, copy.id)
     return copy
+
+
+def _refusal(failed: NotSaved) -> Refused:
+    hint = "mend that, or move or delete the files yourself; then run the command again"
+    return Refused(f"work that may exist nowhere else cannot be set aside, so it stays ({failed.why})", reason="not_saved", hint=hint)
 
 
 def copy_json(copy: Copy | None) -> dict[str, object] | None:

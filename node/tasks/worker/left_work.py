@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
@@ -51,6 +51,12 @@ def untaken_result(folder: Path, inode: int = 0) -> ResultHeader | None:
     return None
 
 
+def bundle_start(refs: Mapping[str, str]) -> bytes:
+    """Return the header that makes a pack a git bundle with some commits by the names of their refs (gitformat-bundle)."""
+    version = "# v3 git bundle\n@object-format=sha256\n" if any(len(commit) == 64 for commit in refs.values()) else "# v2 git bundle\n"
+    return os.fsencode(version + "".join(f"{commit} {name}\n" for name, commit in refs.items()) + "\n")
+
+
 def bundle_result(folder: Path, inode: int = 0) -> None:
     """Turn an untaken result into BUNDLE, which git reads without a task's record in any repository that has the sent tree.
 
@@ -59,15 +65,20 @@ def bundle_result(folder: Path, inode: int = 0) -> None:
     """
     if (head := untaken_result(folder, inode)) is None:
         return
-    refs = {"result": head.tip, "left": head.unmerged}
-    start = "# v3 git bundle\n@object-format=sha256\n" if len(head.tip or head.unmerged) == 64 else "# v2 git bundle\n"
+    refs = {f"refs/heads/{name}": commit for name, commit in (("result", head.tip), ("left", head.unmerged)) if commit}
     with _opened(folder, inode) as at:
         with suppress(FileNotFoundError):
             os.unlink(BUNDLE, dir_fd=at)
         with open(open_file(at, "result"), "rb") as result, open(open_file(at, BUNDLE, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as bundle:
-            bundle.write((start + "".join(f"{commit} refs/heads/{name}\n" for name, commit in refs.items() if commit) + "\n").encode())
+            bundle.write(bundle_start(refs))
             result.seek(head.size)
             shutil.copyfileobj(result, bundle)
+
+
+def parts_with_work(folder: Path) -> list[str]:
+    """List the parts of a task's directory that hold its work, after :func:`bundle_result`; ``sent`` is the base of a bundle."""
+    names = [*("tree", "repo") * has_files(folder, "tree"), *(BUNDLE, "sent") * os.path.lexists(folder / BUNDLE), "artifacts"]
+    return [name for name in names if os.path.lexists(folder / name)]
 
 
 def has_work(folder: Path, inode: int = 0) -> bool:

@@ -51,9 +51,9 @@ from node.tasks.step.parcel import unpack
 from node.tasks.worker.collect_script import COLLECT_S_MAX
 from node.tasks.worker.hints import failure_hint, isolation_note
 from node.tasks.worker.job import build_job_spec
+from node.tasks.worker.left_work import has_work
 from node.tasks.worker.project_environment import WRAPPERS, load_environment, prepare_environment
 from node.tasks.worker.send_result import result_bytes
-from node.tasks.worker.left_work import has_work
 from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_setup, save_setup
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
 from node.tasks.worker.uncollected import WORK, clear_work, is_kept, keep_uncollected

@@ -14,9 +14,9 @@ from node.messages.tasks import TASK_MESSAGES, TaskReport
 from node.messages.transfer import RESULT_CHUNK_BYTES_MAX, ResultChunk, ResultTaken
 from node.system.open_at import open_file
 from node.tasks.state.channels import receive_message
-from node.tasks.worker.left_work import FETCHED
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
+from node.tasks.worker.left_work import FETCHED
 
 
 def result_bytes(context: TaskContext, task: Task) -> int:

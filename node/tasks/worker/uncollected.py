@@ -1,27 +1,35 @@
 """Work of a task that could not be collected completely: its tree and repository stay on the worker as long as a result that nobody fetches.
 
-A file named MARK in the task's directory records it, so that no clean-up deletes them.
+A file named MARK in the task's directory records it, so that no clean-up deletes them. Whatever deletes a task's work in the end sets it
+aside first, together with MARK, which so protects it again when it is brought back.
 """
 
 from __future__ import annotations
 
 import logging
 import os
+import tempfile
 from contextlib import suppress
 from pathlib import Path
 
 import trio
 
+from mesh.base.errors import MeshError, Refused
 from mesh.base.printable import escaped_exactly
 from node.system.cache import kept_at, superfluous
-from node.system.open_at import open_file, open_inner, read_file
+from node.system.open_at import open_file, open_folder, open_inner, read_file
 from node.system.process_table import process_table
 from node.system.remove import remove_parts
+from node.tasks.git.bare import make_bare
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import DAY_MS, UNFETCHED_D_MAX
 from node.tasks.state.result import HEAD_BYTES_MAX, NAMED_LEFT_OUT, BadResult, read_result_head_untrusted
-from node.tasks.state.task import Task
+from node.tasks.state.set_aside import has_only_copies, keep_only_copies
+from node.tasks.state.task import FOLDER_CHARS, Task, folder_name
 from node.tasks.worker.collect_script import LEFT_OUT, LEFT_OUT_BYTES_MAX
+from node.tasks.worker.left_work import bundle_result, has_files, parts_with_work
+from node.undo.loss import DELETED, IGNORED, Loss
+from node.undo.store import Copy
 
 MARK = "uncollected"
 WORK = ("repo", "tree")
@@ -83,9 +91,10 @@ def is_kept(folder: Path) -> bool:
 
 
 async def sweep_uncollected(context: TaskContext) -> None:
-    """Delete uncollected work after UNFETCHED_D_MAX days, and the oldest if all of it together exceeds ``tasks.kept_bytes_max``.
+    """Set uncollected work aside after UNFETCHED_D_MAX days, and the oldest if all of it together exceeds ``tasks.kept_bytes_max``.
 
-    The user was told where it is and may be working there, so it stays while it is the working directory of a process.
+    The user was told where it is and may be working there, so it stays while it is the working directory of a process. That of
+    another person's task is deleted, so that it cannot fill the store.
     """
     placed = list(context.clusters.placed.values())
     sizes = await trio.to_thread.run_sync(lambda: list(map(kept_at, (*_kept_in(context.folder), *filter(is_kept, placed)))), abandon_on_cancel=True)
@@ -93,8 +102,72 @@ async def sweep_uncollected(context: TaskContext) -> None:
     for one in superfluous(sizes, bytes_max=context.settings.kept_bytes_max, before_s=before_s):
         if pids := await trio.to_thread.run_sync(_working_in, one.folder):
             _log.warning("%s is not deleted while processes work in it: pid %s", one.folder, ", ".join(map(str, pids[:NAMED_MAX])))
-        else:
+        elif _is_foreign(context, one.folder.name) or await clear_work(context, one.folder):
             await remove_parts(one.folder, (*WORK, MARK))
+
+
+def _is_foreign(context: TaskContext, name: str) -> bool:
+    known = (task for task in context.store.find(name[:FOLDER_CHARS]) if folder_name(task.key) == name)
+    return any(context.directory.member(task.key.requester) is not None and not context.is_mine(task.key.requester) for task in known)
+
+
+async def clear_work(context: TaskContext, folder: Path, inode: int = 0) -> bool:
+    """Set aside the work in a directory that a clean-up is about to delete, and say so; False if the directory must stay."""
+    try:
+        copy = await set_work_aside(context, folder, "the clean-up of tasks", inode=inode)
+    except Refused as refused:
+        context.tell_set_aside(f"{folder} is not cleaned up: {refused.message}; save what you need from it, then delete it")
+        return False
+    if copy is not None:
+        context.tell_set_aside(f"the work of task or terminal {folder.name[:12]} may exist nowhere else, and was set aside; to bring it back: hivemesh undo {copy.id}")
+    return True
+
+
+async def set_work_aside(context: TaskContext, folder: Path, what: str, *, inode: int = 0, only_ignored: bool = False) -> Copy | None:
+    """Move the work in a task's directory to the store; with ``only_ignored``, because all else was fetched, the files that git ignores.
+
+    Returns:
+        The copy; None if there was nothing to keep, and then nothing is deleted.
+
+    Raises:
+        Refused: Reason ``not_saved``; the work stays.
+    """
+    try:
+        os.close(open_folder(folder, inode))
+    except OSError:
+        return None  # It was replaced, and nothing deletes it.
+    try:
+        await trio.to_thread.run_sync(bundle_result, folder, inode)
+        parts, real = parts_with_work(folder), folder.parent.resolve() / folder.name
+        loss = Loss([str(real / name) for name in parts], {IGNORED} if only_ignored else DELETED, ignored=await _list_ignored(context, real))
+        if not await has_only_copies(loss):
+            return None
+        _mark(folder, inode)
+    except OSError as error:
+        raise Refused(f"its work cannot be set aside: {error.strerror}", reason="not_saved", hint="free some disk space") from None
+    copy = await keep_only_copies(context.undo_dir, [loss, Loss([str(real / MARK)], ignored=())], what, link=True)
+    await remove_parts(folder, (*parts, "result", MARK), inode)
+    return copy
+
+
+def _mark(folder: Path, inode: int) -> None:
+    at = open_folder(folder, inode)
+    try:
+        os.close(open_file(at, MARK, os.O_WRONLY | os.O_CREAT))
+    finally:
+        os.close(at)
+
+
+async def _list_ignored(context: TaskContext, folder: Path) -> list[str]:
+    """List what the ``.gitignore`` files of a task's tree match. Git gets an empty repository, since the task's own may name programs."""
+    if not has_files(folder, "tree"):
+        return []
+    with tempfile.TemporaryDirectory(prefix="ignored-", dir=context.folder) as scratch, suppress(MeshError):
+        make_bare(empty := Path(scratch, "empty"), sha256=False)
+        args = [f"--git-dir={empty}", f"--work-tree={folder / 'tree'}", "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory"]
+        listed = await context.isolated_git.run(args, cwd=empty)
+        return [f"{folder}/tree/{os.fsdecode(name).rstrip('/')}" for name in listed.split(b"\0") if name]
+    return []
 
 
 def _kept_in(tasks_dir: Path) -> list[Path]:

@@ -44,8 +44,10 @@ from node.messages.hold import FLEET, Hold, HoldEnd
 from node.messages.tasks import KIND_RUN, TaskSpec
 from node.tasks.state import store as task_store
 from node.tasks.state.holds import put_holds, read_holds
-from node.tasks.state.task import REQUESTED, WORKED, Key, Task, TerminalState, with_end
+from node.tasks.state.task import REQUESTED, WORKED, Key, Task, TerminalState, folder_name, with_end
 from query.access import tables as grant_tables
+from tests.fakes.set_aside import undo
+from tests.fakes.trees import write
 from tests.unit.node.backup.homes import KEY, MANIFEST, back_up, empty, files_of, founded, restore, sql
 
 SAMPLE = Path(__file__).with_name("format-1.backup")
@@ -372,3 +374,28 @@ def test_a_restore_that_is_killed_leaves_the_old_state_or_the_new_one(home: Home
         if not was_killed:
             break
     assert outcomes == {(True, True), (True, False), (False, False)}
+
+
+def test_a_terminal_whose_tree_is_still_there_stays_listed_and_is_not_resumed(home: Home, file: Path) -> None:
+    def terminal(number: int) -> Task:
+        one = task(number, WORKED, "running")
+        return replace(one, spec=replace(one.spec, tree="a" * 40), terminal=TerminalState(f"t{number}"))
+
+    sql(home, "tasks.db", lambda connection: task_store.put_tasks(connection, [terminal(1), terminal(2)]))
+    (home.tasks_dir / folder_name(terminal(1).key) / "tree").mkdir(parents=True)
+    back_up(home, file)
+    home.tasks_db.write_bytes(b"damaged")
+    restore(home, file)
+    listed = sql(home, "tasks.db", lambda connection: task_store.terminal_tasks(connection, WORKED))
+    assert [(one.terminal.name, one.cancel_asked) for one in listed] == [("t1", True)]
+
+
+def test_later_settings_and_carried_files_are_set_aside_and_come_back(home: Home, file: Path) -> None:
+    top = Path(home.data_dir)
+    write(top, {"config.toml": "# old\n", "carry/shop/.env": "KEY=1\n", "carry/shop/same": "same\n"})
+    back_up(home, file)
+    write(top, later := {"config.toml": "# new\n", "carry/shop/.env": "KEY=2\n", "prices.txt": "# mine\n"})
+    restore(home, file)
+    assert (home.config_file.read_text(), home.prices_file.exists()) == ("# old\n", False)
+    assert set(undo(home.undo_dir).files) == set(later)
+    assert {name: (top / name).read_text() for name in later} == later

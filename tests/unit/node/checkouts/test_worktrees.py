@@ -13,10 +13,11 @@ from node.checkouts.exclude import exclude
 from node.checkouts.prepare import PENDING
 from node.checkouts.private_repository import CheckoutGit
 from node.checkouts.uncommitted import find_uncommitted
-from node.checkouts.worktrees import KEPT_REFS, Worktree, Worktrees
+from node.checkouts.worktrees import KEPT_REFS, Removal, Worktree, Worktrees
 from node.gate.work_tree import WorkTree
 from node.tasks.policy.settings import RunSettings
 from tests.fakes.checkouts import User, write
+from tests.fakes.set_aside import undo
 
 SETUP = "# hivemesh: lock deps.lock\necho ran >>$HOME/runs\n[ ! -e $HOME/fail ] || exit 3\nmkdir .venv\necho $PWD >.venv/place\n"
 
@@ -90,7 +91,7 @@ async def test_the_setup_runs_once_for_two_trees_and_again_after_a_failure_or_a_
     user.commit(shop, {"deps.lock": "2"})
     start(user, await trees.add(shop, "three"))
     assert (user.home / "runs").read_text() == "ran\n" * 3
-    assert await trees.remove(first.path, force=False) is None
+    assert (await trees.remove(first.path, force=False)).kept is None
 
 
 async def test_filters_run_in_the_terminal_and_not_in_the_node(user: User, trees: Worktrees) -> None:
@@ -99,7 +100,7 @@ async def test_filters_run_in_the_terminal_and_not_in_the_node(user: User, trees
     assert (tree.path / "a.txt").read_text() == "one\n"
     assert start(user, tree) == ""
     assert ((tree.path / "a.txt").read_text(), (tree.path / "src/b.txt").read_text()) == ("ONE\n", "two\n")
-    assert await trees.remove(tree.path, force=False) is None
+    assert await trees.remove(tree.path, force=False) == Removal()
 
 
 @pytest.mark.parametrize("kind", ["sha256", "sparse", "partial", "crlf"])
@@ -116,7 +117,7 @@ async def test_unusual_repositories_get_a_clean_tree_whose_work_is_kept(user: Us
     assert (user.git(tree.path, "status", "-s"), (tree.path / "src").exists()) == ("", kind != "sparse")
     assert (tree.path / "a.txt").read_bytes() == (b"one\r\n" if kind == "crlf" else b"one\n")
     write(tree.path, {"a.txt": "edited\n", "other/new": "new\n"})
-    kept = await trees.remove(tree.path, force=True)
+    kept = (await trees.remove(tree.path, force=True)).kept
     assert user.git(shop, "diff", "--name-status", "x", str(kept)).split() == ["M", "a.txt", "A", "other/new"]
 
 
@@ -133,7 +134,7 @@ async def test_removal_is_refused_with_work_and_force_keeps_all_of_it_like_a_sta
     for attempt in (trees.check_removal, trees.remove):
         with pytest.raises(Refused, match="uncommitted work in 7 files"):
             await attempt(path, force=False)
-    kept = await trees.remove(path, force=True)
+    kept = (await trees.remove(path, force=True)).kept
     assert kept is not None
     assert kept.startswith(f"{KEPT_REFS}/x-")
     assert (path.exists(), trees.paths(), user.git(shop, "worktree", "list").count("\n")) == (False, [], 0)
@@ -152,12 +153,12 @@ async def test_conflicts_and_commits_on_no_branch_are_kept(user: User, trees: Wo
     user.commit(shop, {"a.txt": "theirs\n"})
     user.commit(merging, {"a.txt": "ours\n"})
     user.git(merging, "merge", "main", check=False)
-    assert "<<<<<<<" in user.git(shop, "show", f"{await trees.remove(merging, force=True)}:a.txt")
+    assert "<<<<<<<" in user.git(shop, "show", f"{(await trees.remove(merging, force=True)).kept}:a.txt")
     user.git(detached, "checkout", "-q", "--detach")
     commit = user.commit(detached, {"c.txt": ""})
     with pytest.raises(Refused, match="on no branch"):
         await trees.remove(detached, force=False)
-    assert user.git(shop, "rev-parse", f"{await trees.remove(detached, force=True)}^") == commit
+    assert user.git(shop, "rev-parse", f"{(await trees.remove(detached, force=True)).kept}^") == commit
 
 
 async def test_force_removes_nothing_that_cannot_be_kept_or_that_is_not_ours(user: User, trees: Worktrees) -> None:
@@ -173,7 +174,7 @@ async def test_force_removes_nothing_that_cannot_be_kept_or_that_is_not_ours(use
         with pytest.raises(Refused) as refused:
             await trees.remove(path, force=True)
         assert (refused.value.reason, (path / "a.txt").exists()) == (reason, True)
-    assert await trees.remove(empty, force=False) is None
+    assert await trees.remove(empty, force=False) == Removal()
 
 
 async def test_a_repository_in_a_folder_with_tracked_files_is_not_removed(user: User, trees: Worktrees) -> None:
@@ -187,7 +188,7 @@ async def test_a_tree_that_was_deleted_by_hand_releases_its_branch(user: User, t
     shop = user.repository()
     path = (await trees.add(shop, "x")).path
     shutil.rmtree(path)
-    assert (trees.paths(), await trees.remove(path, force=False)) == ([], None)
+    assert (trees.paths(), await trees.remove(path, force=False)) == ([], Removal())
     with pytest.raises(Refused) as refused:
         await trees.add(shop, "x")
     assert "git worktree prune" in refused.value.hint
@@ -199,7 +200,7 @@ async def test_next_8_making_listing_and_removing_run_nothing_that_the_repositor
     path = (await trees.add(shop, "x")).path
     write(path, {"a.txt": "eno\n", "new": "new"})
     assert (await trees.summary(path)).changed == 2
-    assert await trees.remove(path, force=True)
+    assert (await trees.remove(path, force=True)).kept
     assert not user.canary.exists()
 
 
@@ -234,3 +235,18 @@ async def test_work_that_a_stopped_rebase_has_put_aside_is_not_removed(user: Use
         await trees.remove(path, force=True)
     user.git(path, "rebase", "--abort")
     assert (path / "a.txt").read_text() == "mine"
+
+
+@pytest.mark.parametrize("force", [False, True])
+async def test_ignored_files_and_an_ignored_clone_are_set_aside_and_come_back(user: User, trees: Worktrees, force: bool) -> None:
+    shop = user.repository(files={".gitignore": ".env\nlib/\nbuild/\n"})
+    path = (await trees.add(shop, "x")).path
+    write(path, {".env": "KEY=1\n", "build/a.o": "built", **({"a.txt": "edited\n"} if force else {})})
+    user.git(path, "clone", "-q", str(shop), "lib")
+    commit = user.commit(path / "lib", {"unpushed": "1\n"})
+    copy = (await trees.remove(path, force=force)).copy
+    assert not path.exists()
+    assert copy == undo(user.home / "undo")
+    assert {".env", "lib/.git/"} <= set(copy.files)
+    assert ((path / ".env").read_text(), (path / "build").exists(), user.git(path / "lib", "rev-parse", "HEAD")) == ("KEY=1\n", False, commit)
+    assert user.git(path, "status", "-s").strip() == ("M a.txt" if force else "")

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from node.daemon.purge import purge_home
 from node.daemon.relocate import relocate
 from node.home.paths import find_home, mac_folders
 
@@ -68,3 +69,8 @@ def test_a_home_that_the_user_has_named_stays(tmp_path, folders):
     home = find_home(str(folders[0]), {})
     assert relocate(home, str(tmp_path)) == (home, [])
     assert not os.path.lexists(folders[1])
+
+
+def test_a_purge_deletes_the_link_that_the_move_has_left(tmp_path, folders):
+    purge_home(relocate(found(tmp_path), str(tmp_path))[0])
+    assert list(map(os.path.lexists, folders)) == [False, False]

@@ -12,8 +12,10 @@ import pytest
 from mesh.base.errors import OurFault, Refused, Usage
 from node.jobs.line import accept as module
 from node.jobs.line.accept import accept, apply, relocated
+from node.jobs.line.line import discarded_copy
 from node.tasks.apply.work_tree import WorkTree
 from tests.fakes.job_lines import JobLine
+from tests.fakes.set_aside import undo
 from tests.fakes.trees import git, make_repository, write
 
 TEXT = "".join(f"line {number}\n" for number in range(30))
@@ -320,3 +322,38 @@ async def test_a_file_that_the_job_makes_git_ignore_stays_unless_a_commit_has_it
     assert [(top / name).exists() and (top / name).read_text() for name in gone] == ["mine\n", "edited\n", False, "odd\n"]
     assert (status(top), found.uncommitted) == ([], [])
     assert (found.written.now_ignored, found.written.deleted) == (["local.cfg", "notes.db", "sub/:odd"], ["dist/out.js"])
+
+
+async def test_uncommitted_files_that_a_job_deletes_or_replaces_are_named_and_can_be_brought_back(top, tmp_path):
+    write(top, {"notes": "mine\n", "a": MINE})
+    job = await JobLine.start(top, tmp_path)
+    await job.step({"notes": None, "a": TEXT, "b": "new\n"})
+    written = (await accepted(job)).written.json()
+    assert ((top / "notes").exists(), (top / "a").read_text()) == (False, TEXT)
+    assert written == {"deleted": ["notes"], "now_ignored": [], "set_aside": {"id": undo(tmp_path / "undo").id, "files": ["a", "notes"]}}
+    assert [(top / name).read_text() for name in ("notes", "a", "b")] == ["mine\n", MINE, "new\n"]
+
+
+async def test_nothing_is_changed_if_an_only_copy_cannot_be_set_aside(top, tmp_path):
+    write(top, {"notes": "mine\n"})
+    job = await JobLine.start(top, tmp_path)
+    await job.step({"notes": None, "b": "new\n"})
+    (tmp_path / "undo").touch()
+    with pytest.raises(Refused, match="cannot be set aside"):
+        await accepted(job)
+    assert status(top) == ["?? notes"]
+    await job.line.discard()
+    assert await job.line.refs.own("line") == {"line": job.end}
+    (tmp_path / "undo").unlink()
+    assert (await accepted(job)).written.deleted == ["notes"]
+
+
+async def test_a_discarded_job_comes_back_after_git_has_pruned_it(top, tmp_path):
+    job = await JobLine.start(top, tmp_path)
+    await job.step({"b": "new\n"})
+    refs = await job.line.refs.all()
+    await job.line.discard()
+    git(top, "gc", "-q", "--prune=now")
+    assert await job.line.refs.all() == {}
+    assert await discarded_copy(tmp_path / "undo", job.line.job) == undo(tmp_path / "undo")
+    assert (await job.line.refs.all(), git(top, "show", f"{job.end}:b")) == (refs, "new")

@@ -19,7 +19,7 @@ async def test_a_name_is_not_taken_for_the_longer_ones_that_it_starts(tmp_path):
     top, own = make_repository(tmp_path / "repo", {"a": ""}), make_context(tmp_path).own_git
     git(top, "branch", "topic/one")
     git(top, "update-ref", "refs/hivemesh/job/abc/line", "HEAD")
-    await JobRefs(own, top, "ab").remove()
+    assert await JobRefs(own, top, "ab").all() == {}
     assert (await branch_tip(own, top, "topic"), list(await JobRefs(own, top, "abc").own("line"))) == ("", ["line"])
     assert conflict_paths(["a~line", "a~step", "b"]) == ["a", "b"]
 

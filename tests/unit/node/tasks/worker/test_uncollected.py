@@ -17,6 +17,7 @@ from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker import collect_script
 from node.tasks.worker.uncollected import sweep_uncollected
 from tests.fakes.machines import Fleet
+from tests.fakes.set_aside import undo
 from tests.fakes.trees import git, make_repository
 from tests.unit.node.tasks.requester.test_import_result import Pair, pair
 
@@ -77,6 +78,8 @@ async def test_o_s13_files_that_are_left_out_are_named_and_stay_while_a_process_
         assert not (folder / "tree").exists()
         await sweep_old(context)
         assert not folder.exists()
+        undo(context.undo_dir)
+        assert (folder / "tree" / "x.rc").read_text() == "abc"
 
 
 async def test_work_that_cannot_be_collected_at_all_stays_on_the_worker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
