@@ -152,6 +152,8 @@ class _Search:
         self.paths = {_without_links(path) for path in loss.paths}
 
     def run(self) -> OnlyCopies:
+        if self.loss.ignored is not None:
+            return self._without_git(self.loss.ignored)
         found = OnlyCopies()
         trees: dict[str, list[str]] = {}
         own = tree_around(resolved(self.loss.work_tree)) if self.loss.work_tree else None
@@ -169,6 +171,22 @@ class _Search:
             found.add(self.work_tree(WorkTree(top), names, self.loss.kinds, staged=self.loss.staged))
         if own and own.git_dir and self.loss.refs:
             found.add(self._refs(Repository(own, self.deadline)))
+        return found
+
+    def _without_git(self, ignored: frozenset[str]) -> OnlyCopies:
+        """Take all files of the wanted kinds but build output; a repository is files like any others."""
+        found, left = OnlyCopies(), [(path, status, False) for path in self.paths if (status := _status(path))]
+        while left:
+            path, status, is_ignored = left.pop()
+            is_ignored = is_ignored or path in ignored
+            is_wanted = (IGNORED if is_ignored else UNTRACKED) in self.loss.kinds
+            if os.path.basename(path) == ".git" and is_wanted:
+                found.add(self.plain(path, in_repository=True, whole=True))
+            elif stat.S_ISDIR(status.st_mode) and (path in self.paths or not is_output_folder(path, ignored=is_ignored)):
+                found.folders[path] = stat.S_IMODE(status.st_mode)
+                left += ((*entry, is_ignored) for entry in self.entries(path))
+            elif (stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode)) and is_wanted and not (is_ignored and is_output_file(path, status.st_mode)):
+                found.files[path] = status
         return found
 
     def entries(self, folder: str) -> Iterator[tuple[str, os.stat_result]]:
