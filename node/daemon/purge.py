@@ -21,6 +21,7 @@ from node.tasks.launcher.executor_handle import has_executor
 from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.task import FOLDER_PATTERN
 from node.terminals.host.server import TmuxServer
+from node.undo import store as undo_store
 
 _ANY = r"(?s).*"
 _DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.suspect|\.version-\d+)?"
@@ -31,6 +32,7 @@ _OF_NODE = (
 )
 _FOLDERS_OF_INIT = {
     "gate": r"(rules|claims|exclusive|learned|model|facts|mail|roles|work|pauses|limits|budgets)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions|marks|moves",
+    "undo": f"{undo_store.NAME_PATTERN}|{undo_store.PART_PATTERN}",
     "run": r"(lock|makers|jobs\.anchor|restart(\.token)?|inherited|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|tmux\.(sock|at|conf)|terminfo|api\.(json|token|chosen)|dashboard\.html)(\.\d+)?",
 }
 _FOLDERS_OF_NODE = {

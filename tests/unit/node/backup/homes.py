@@ -14,7 +14,7 @@ from mesh.replica.join_credentials import decide_move, finish_move, founding
 from node.backup.archive import Cost, Manifest, new_key, read_key, verify
 from node.backup.copies import SCHEMAS
 from node.backup.create import Written, write_backup
-from node.backup.restore import Plan, decide, prepare, set_replaced_aside
+from node.backup.restore import Plan, decide, prepare
 from node.home.lock import make_home
 from node.home.paths import Home, find_home
 from query.access.grant_store import Register
@@ -55,7 +55,6 @@ def restore(home: Home, file: Path, *, yes: bool = True, passphrase: str = PASSP
         key = read_key(source, passphrase)
         with prepare(home, source, key, *verify(source, key)) as plan:
             if yes:
-                set_replaced_aside(home)
                 decide(home)
             return plan
 

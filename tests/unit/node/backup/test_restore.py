@@ -30,8 +30,9 @@ from mesh.base.readonly_db import read_once
 from mesh.replica import store
 from mesh.replica.keystore import forget_root
 from node.backup import create, merge, original, rights  # noqa: F401 - tested through the restore
-from node.backup.archive import ArchiveWriter, Entry, read_archive_untrusted
+from node.backup.archive import ArchiveWriter, Entry, read_archive_untrusted, verify
 from node.backup.copies import SCHEMAS, open_mesh
+from node.backup.restore import decide, prepare, set_replaced_aside
 from node.daemon.replaced_files import delete_old_replaced, erase_in_replaced
 from node.daemon.restore_mark import read_mark
 from node.daemon.restore_swap import finish_restore
@@ -395,7 +396,9 @@ def test_later_settings_and_carried_files_are_set_aside_and_come_back(home: Home
     write(top, {"config.toml": "# old\n", "carry/shop/.env": "KEY=1\n", "carry/shop/same": "same\n"})
     back_up(home, file)
     write(top, later := {"config.toml": "# new\n", "carry/shop/.env": "KEY=2\n", "prices.txt": "# mine\n"})
-    restore(home, file)
+    with file.open("rb") as source, prepare(home, source, KEY, *verify(source, KEY)):
+        set_replaced_aside(home)
+        decide(home)
     assert (home.config_file.read_text(), home.prices_file.exists()) == ("# old\n", False)
     assert set(undo(home.undo_dir).files) == set(later)
     assert {name: (top / name).read_text() for name in later} == later

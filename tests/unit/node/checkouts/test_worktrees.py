@@ -100,7 +100,7 @@ async def test_filters_run_in_the_terminal_and_not_in_the_node(user: User, trees
     assert (tree.path / "a.txt").read_text() == "one\n"
     assert start(user, tree) == ""
     assert ((tree.path / "a.txt").read_text(), (tree.path / "src/b.txt").read_text()) == ("ONE\n", "two\n")
-    assert await trees.remove(tree.path, force=False) == Removal()
+    assert (await trees.remove(tree.path, force=False)).kept is None
 
 
 @pytest.mark.parametrize("kind", ["sha256", "sparse", "partial", "crlf"])

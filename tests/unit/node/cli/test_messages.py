@@ -26,6 +26,8 @@ CASES = [
     ("task a", {"task": {**TASK, "state": "running", "asks": "wait-1"}}, "hivemesh allow wait-1, or hivemesh deny wait-1"),
     ("task a", {"task": {**TASK, "continues": "ddddeeeeffff"}}, "ddddeeeeffff"),
     ("apply a", {"apply": {**MANY["apply"], "not_deleted": ["q/c"]}}, "not deleted here: q/c\na branch has these deletions too: hivemesh apply aaaabbbbcccc --branch"),
+    ("apply a", {"apply": {**MANY["apply"], "deleted": ["notes"], "now_ignored": [".env"]}}, "  D notes\nnot deleted, because git now ignores them: .env\n"),
+    ("apply a", {"apply": {**MANY["apply"], "set_aside": {"id": "u2345672", "files": ["notes"]}}}, "only copy: notes\nto bring it back: hivemesh undo u2345672\n"),
     ("apply a --branch b", {"apply": {"branch": "b", "command": "git", "runs_later": ["CLAUDE.md"]}}, "run them later without asking: CLAUDE.md"),
     ("invite", {}, f"until {datetime.fromisoformat(INVITE['expires_at']).astimezone():%Y-%m-%d %H:%M %Z}\n"),
 ]

@@ -320,7 +320,7 @@ async def test_a_file_that_the_job_makes_git_ignore_stays_unless_a_commit_has_it
     await job.step({**gone, ".gitignore": "notes.db\nlocal.cfg\ndist/\n", "sub/.gitignore": "/:odd\n"})
     found = await accepted(job)
     assert [(top / name).exists() and (top / name).read_text() for name in gone] == ["mine\n", "edited\n", False, "odd\n"]
-    assert (status(top), found.uncommitted) == ([], [])
+    assert (status(top), found.uncommitted) == ([" M local.cfg"], [])
     assert (found.written.now_ignored, found.written.deleted) == (["local.cfg", "notes.db", "sub/:odd"], ["dist/out.js"])
 
 

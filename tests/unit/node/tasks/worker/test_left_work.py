@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 import os
 import shutil
 import signal
@@ -35,7 +36,8 @@ def hostile_tree(folder: Path, trap: Path) -> None:
     make_repository(folder / "tree", {"a.txt": "old\n", "same.txt": "same\n", ".gitattributes": "* filter=x\n"})
     for name in ("core.fsmonitor", "filter.x.clean", "filter.x.smudge"):
         git(folder / "tree", "config", name, f"touch {trap}")
-    write(folder / "tree", FILES)
+    (folder / "tree/.git").rename(folder / "repo")
+    write(folder / "tree", {**FILES, ".git": f"gitdir: {folder / 'repo'}\n"})
     (folder / "tree/outside").symlink_to(trap.parent)
 
 
@@ -49,12 +51,13 @@ async def test_a_tree_that_no_record_accounts_for_is_set_aside_and_stays_once_it
         await remove_orphans(context)
         assert not (folder / "tree").exists()
         copy = undo(context.undo_dir)
+        assert json.loads(Path(copy.folder, "manifest.json").read_text())["repositories"] == [], "undo would run git there"
         [warning] = context.warnings()
         assert f"hivemesh undo {copy.id}" in warning
         assert warning in caplog.text
         await remove_orphans(context)
         assert [(folder / "tree" / name).read_text() for name in ("a.txt", "same.txt", ".env")] == ["work\n", "same\n", "KEY=1\n"]
-        assert [(folder / "tree" / name).exists() for name in ("dist", "node_modules", ".git/config")] == [False, False, True]
+        assert [(folder / "tree" / name).exists() for name in ("dist", "node_modules", "../repo/config")] == [False, False, True]
         assert (os.readlink(folder / "tree/outside"), (tmp_path / "trap").exists()) == (str(tmp_path), False)
 
 
