@@ -64,6 +64,7 @@ class OnlyCopies:
         folders: Permissions of the folders that may be deleted.
         absent: Tracked files that the user had deleted.
         in_git: Staged files and refs that are only copies, by their path or name.
+        named: Paths that a person is shown in place of all others, if git could not tell which files have changed.
     """
 
     def __init__(self) -> None:
@@ -72,6 +73,7 @@ class OnlyCopies:
         self.absent: list[str] = []
         self.parts: list[GitPart] = []
         self.in_git: list[str] = []
+        self.named: list[str] = []
 
     def __bool__(self) -> bool:
         return bool(self.files or self.in_git)
@@ -83,6 +85,7 @@ class OnlyCopies:
         self.absent += other.absent
         self.parts += other.parts
         self.in_git += other.in_git
+        self.named += other.named
 
     @property
     def size(self) -> int:
@@ -98,6 +101,8 @@ class OnlyCopies:
     def names(self) -> list[str]:
         """List the files and refs for a person; a git folder is one name."""
         start, names = self.top.rstrip("/") + "/", set()
+        if self.named:
+            return [path.removeprefix(start) for path in self.named]
         for path in (*self.files, *self.in_git):
             before, git, _ = f"/{path.removeprefix(start)}".partition("/.git/")
             names.add((before + git)[1:])
@@ -187,6 +192,10 @@ class _Search:
                 left += ((*entry, is_ignored) for entry in self.entries(path))
             elif (stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode)) and is_wanted and not (is_ignored and is_output_file(path, status.st_mode)):
                 found.files[path] = status
+        bare = [f"{path}/" for path in self.paths if os.path.lexists(f"{path}/HEAD") and os.path.lexists(f"{path}/objects")]
+        newest_first = sorted(found.files, key=lambda path: (-found.files[path].st_mtime_ns, path))
+        names = (next((one for one in bare if path.startswith(one)), "".join(path.partition("/.git/")[:2])) for path in newest_first)
+        found.named = sorted(dict.fromkeys(name for name in names if not name.endswith("/.git")), key=lambda name: name.endswith("/"))
         return found
 
     def entries(self, folder: str) -> Iterator[tuple[str, os.stat_result]]:
