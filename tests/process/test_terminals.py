@@ -193,6 +193,33 @@ def test_a_tree_that_is_removed_by_force_comes_back_with_undo(fleet):
     assert (tree / "b.txt").read_text() == "only\n"
 
 
+@pytest.mark.soak
+def test_terminals_trees_survive_the_restore_of_a_damaged_list_of_tasks_and_a_purge(tmp_path):
+    with open_terminal_network(tmp_path) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        mini.settings = '[tasks]\nsandbox = "off"\n[terminals]\nallow = "mine"\n'
+        mini.environ |= {"SHELL": "/bin/bash", "HIVEMESH_PASSPHRASE": "a long passphrase for a test"}
+        network.pair(laptop.up(), mini.up())
+        shop, files, backup = repository(laptop), {}, str(tmp_path / "mini.backup")
+        for name in ("older", "newer"):
+            said(mini, terminal := new(laptop, "mini", "--name", name, cwd=shop), f"$(echo {name} >only.txt)")
+            [files[name]] = mini.home.glob(f"tasks/{terminal[:8]}*/tree/only.txt")
+            if name == "older":
+                mini.run("backup", backup)
+        mini.run("down", "--terminals", "--yes")
+        mini.end(None)
+        os.truncate(mini.home / "tasks.db", 5000)
+        mini.run("restore", backup, "--yes")
+        mini.up()
+        warning = until("it is named", lambda: next((one for one in ask(mini, "status")["warnings"] if "hivemesh undo" in one), None))
+        mini.run("undo", warning.split()[-1])
+        assert {name: file.read_text() for name, file in files.items()} == {"older": "older\n", "newer": "newer\n"}
+        assert mini.fault("rm", "older", code=5)["reason"] == "uncommitted"
+        assert f"move out of the home {files['older'].parents[1]}" in mini.run("init", "--purge", code=5).out
+        rescued = Path(mini.ask("init", "--purge", "--yes")["rescued"])
+        assert [git(mini, tree, "status", "-s") for tree in rescued.glob("task-*/tree")] == ["?? only.txt\n"] * 2
+
+
 def test_there_opens_the_other_machines_own_checkout(fleet):
     laptop, mini = fleet
     here = repository(laptop, "store")

@@ -5,14 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from node.undo.loss import Loss
-from node.undo.save import set_aside
 
 from mesh.base.errors import OurFault
 from node.daemon import rescue
 from node.daemon.purge import only_copies, purge_home
 from node.home.paths import find_home
 from node.tasks.git.bare import make_bare, set_work_tree
+from node.undo.loss import Loss
+from node.undo.save import set_aside
 from tests.fakes.trees import git, make_repository, write
 
 TASK = "a" * 16

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import dataclasses
-import json
 import os
 import shutil
 import signal
 from pathlib import Path
 
 import pytest
-from node.undo.store import list_copies
 
 from mesh.base.errors import OurFault
+from node.gate.storage import read_object
 from node.messages.terminals import TerminalSpec
 from node.tasks.gc import remove_orphans, sweep_old
 from node.tasks.launcher.executor_handle import read_executor_process
@@ -21,6 +20,7 @@ from node.tasks.state.set_aside import copy_json
 from node.tasks.state.task import WORKED, Key
 from node.tasks.worker.left_work import BUNDLE, FETCHED
 from node.tasks.worker.uncollected import MARK, set_work_aside
+from node.undo.store import list_copies
 from tests.fakes.machines import Fleet
 from tests.fakes.overlays import until
 from tests.fakes.set_aside import undo
@@ -51,7 +51,7 @@ async def test_a_tree_that_no_record_accounts_for_is_set_aside_and_stays_once_it
         await remove_orphans(context)
         assert not (folder / "tree").exists()
         copy = undo(context.undo_dir)
-        assert json.loads(Path(copy.folder, "manifest.json").read_text())["repositories"] == [], "undo would run git there"
+        assert read_object(f"{copy.folder}/manifest.json")["repositories"] == [], "undo would run git there"
         [warning] = context.warnings()
         assert f"hivemesh undo {copy.id}" in warning
         assert warning in caplog.text
