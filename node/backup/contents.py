@@ -61,6 +61,7 @@ PARTS = (
     Part(Fate.LEFT, "indexes (`query index` makes them again)", ("index/", "index-models/", "index-private/")),
     Part(Fate.LEFT, "the agents' transcripts, with checkpoints and waiting messages", ("checkpoints/", "handoffs/", "say.db", "mail.db", "mail/", "moves/", "claude-changes/")),
     Part(Fate.LEFT, "hooks (`init` installs them)", ("plugins.json", "gate/")),
+    Part(Fate.LEFT, "set-aside work", ("undo/",)),
     Part(Fate.LEFT, "logs", ("log/",)),
     # Of use only on this disk and for a while; the commands do not list them.
     Part(Fate.LEFT, "", ("run/", "restore/", "update/", "identity/", "serve/", "clusters/", "moving/", "moved/", "notices.json", "quota.json", "attendance.json", "idle.json", "claude.token")),

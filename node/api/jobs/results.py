@@ -90,7 +90,7 @@ async def _accept(parts: JobParts, call: Call) -> object:
         "runs_later": list(map(as_text, done.runs_later)),
         "uncommitted": list(map(as_text, done.uncommitted)),
         "next": list(done.next),
-        **done.written.json(),
+        **done.written.json(as_text),
     }
 
 

@@ -10,7 +10,7 @@ import os
 import stat
 import tempfile
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -68,9 +68,9 @@ class Written:
     copy: Copy | None = None
     stopped_at: bytes = b""
 
-    def json(self) -> dict[str, object]:
-        """Convert it to the fields that scripts rely on (docs/CLI.md)."""
-        return {"deleted": list(self.deleted), "now_ignored": list(self.now_ignored), "set_aside": copy_json(self.copy)}
+    def json(self, spell: Callable[[str], str] = str) -> dict[str, object]:
+        """Convert it to the fields that scripts rely on (docs/CLI.md), with each path as ``spell`` returns it."""
+        return {"deleted": list(map(spell, self.deleted)), "now_ignored": list(map(spell, self.now_ignored)), "set_aside": copy_json(self.copy)}
 
 
 async def plan_change(merge: TreeMerge, repository: Repository, base: str, theirs: str, *, resumed: bool = False) -> TreeChange:

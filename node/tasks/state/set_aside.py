@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -53,5 +54,5 @@ def _refusal(failed: NotSaved) -> Refused:
 
 
 def copy_json(copy: Copy | None) -> dict[str, object] | None:
-    """Return the field ``set_aside`` of a command's JSON."""
-    return None if copy is None else {"id": copy.id, "files": list(copy.files)}
+    """Return the field ``set_aside`` of a command's JSON, as valid text, which can go to another machine."""
+    return None if copy is None else {"id": copy.id, "files": [os.fsencode(name).decode("utf-8", "backslashreplace") for name in copy.files]}
