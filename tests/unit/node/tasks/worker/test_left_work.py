@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 import os
 import shutil
 import signal
 from pathlib import Path
 
 import pytest
+import trio
 
 from mesh.base.errors import OurFault
-from node.gate.storage import read_object
 from node.messages.terminals import TerminalSpec
 from node.tasks.gc import remove_orphans, sweep_old
 from node.tasks.launcher.executor_handle import read_executor_process
@@ -51,7 +52,7 @@ async def test_a_tree_that_no_record_accounts_for_is_set_aside_and_stays_once_it
         await remove_orphans(context)
         assert not (folder / "tree").exists()
         copy = undo(context.undo_dir)
-        assert read_object(f"{copy.folder}/manifest.json")["repositories"] == [], "undo would run git there"
+        assert json.loads(await trio.Path(copy.folder, "manifest.json").read_text())["repositories"] == [], "undo would run git there"
         [warning] = context.warnings()
         assert f"hivemesh undo {copy.id}" in warning
         assert warning in caplog.text
