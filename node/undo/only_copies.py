@@ -64,6 +64,7 @@ class OnlyCopies:
         folders: Permissions of the folders that may be deleted.
         absent: Tracked files that the user had deleted.
         in_git: Staged files and refs that are only copies, by their path or name.
+        named: Paths that a person is shown in place of all others, if git could not tell which files have changed.
     """
 
     def __init__(self) -> None:
@@ -72,6 +73,7 @@ class OnlyCopies:
         self.absent: list[str] = []
         self.parts: list[GitPart] = []
         self.in_git: list[str] = []
+        self.named: list[str] = []
 
     def __bool__(self) -> bool:
         return bool(self.files or self.in_git)
@@ -83,6 +85,7 @@ class OnlyCopies:
         self.absent += other.absent
         self.parts += other.parts
         self.in_git += other.in_git
+        self.named += other.named
 
     @property
     def size(self) -> int:
@@ -98,6 +101,8 @@ class OnlyCopies:
     def names(self) -> list[str]:
         """List the files and refs for a person; a git folder is one name."""
         start, names = self.top.rstrip("/") + "/", set()
+        if self.named:
+            return [path.removeprefix(start) for path in self.named]
         for path in (*self.files, *self.in_git):
             before, git, _ = f"/{path.removeprefix(start)}".partition("/.git/")
             names.add((before + git)[1:])
@@ -152,6 +157,8 @@ class _Search:
         self.paths = {_without_links(path) for path in loss.paths}
 
     def run(self) -> OnlyCopies:
+        if self.loss.ignored is not None:
+            return self._without_git(self.loss.ignored)
         found = OnlyCopies()
         trees: dict[str, list[str]] = {}
         own = tree_around(resolved(self.loss.work_tree)) if self.loss.work_tree else None
@@ -169,6 +176,26 @@ class _Search:
             found.add(self.work_tree(WorkTree(top), names, self.loss.kinds, staged=self.loss.staged))
         if own and own.git_dir and self.loss.refs:
             found.add(self._refs(Repository(own, self.deadline)))
+        return found
+
+    def _without_git(self, ignored: frozenset[str]) -> OnlyCopies:
+        """Take all files of the wanted kinds but build output; a repository is files like any others."""
+        found, left = OnlyCopies(), [(path, status, False) for path in self.paths if (status := _status(path))]
+        while left:
+            path, status, is_ignored = left.pop()
+            is_ignored = is_ignored or path in ignored
+            is_wanted = (IGNORED if is_ignored else UNTRACKED) in self.loss.kinds
+            if os.path.basename(path) == ".git" and is_wanted:
+                found.add(self.plain(path, in_repository=True, whole=True))
+            elif stat.S_ISDIR(status.st_mode) and (path in self.paths or not is_output_folder(path, ignored=is_ignored)):
+                found.folders[path] = stat.S_IMODE(status.st_mode)
+                left += ((*entry, is_ignored) for entry in self.entries(path))
+            elif (stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode)) and is_wanted and not (is_ignored and is_output_file(path, status.st_mode)):
+                found.files[path] = status
+        bare = [f"{path}/" for path in self.paths if os.path.lexists(f"{path}/HEAD") and os.path.lexists(f"{path}/objects")]
+        newest_first = sorted(found.files, key=lambda path: (-found.files[path].st_mtime_ns, path))
+        names = (next((one for one in bare if path.startswith(one)), "".join(path.partition("/.git/")[:2])) for path in newest_first)
+        found.named = sorted(dict.fromkeys(name for name in names if not name.endswith("/.git")), key=lambda name: name.endswith("/"))
         return found
 
     def entries(self, folder: str, known: Container[str] = (), start: str = "") -> Iterator[tuple[str, os.stat_result]]:

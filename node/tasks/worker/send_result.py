@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
+from contextlib import suppress
 
 import trio
 
@@ -15,6 +16,7 @@ from node.system.open_at import open_file
 from node.tasks.state.channels import receive_message
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
+from node.tasks.worker.left_work import FETCHED
 
 
 def result_bytes(context: TaskContext, task: Task) -> int:
@@ -50,6 +52,8 @@ async def send_result(context: TaskContext, channel: Channel, at: int, offset: i
     await channel.send(TASK_MESSAGES.encode(report))
     if isinstance(await receive_message(channel), ResultTaken):
         await context.store.mark_fetched(Key(WORKED, channel.peer, TaskId(report.task), report.attempt), context.now_ms())
+        with suppress(OSError):
+            os.close(open_file(at, FETCHED, os.O_WRONLY | os.O_CREAT))
 
 
 async def _send_file(channel: Channel, at: int, offset: int, size: int) -> bool:
