@@ -42,6 +42,7 @@ class GitPart:
     Attributes:
         committed: Files that are deleted together with only copies, as name, git's mode, object and permissions.
         staged: Index entries that differ from HEAD; none for a staged deletion.
+        unstaged: Index entries that equal HEAD, of named files that a command such as ``git rm`` may take out of the index.
         refs: Refs and stash entries that are deleted.
         others: Commits that stay, whose history need not be saved.
         is_unlinked: A linked work tree is deleted as a whole.
@@ -51,6 +52,7 @@ class GitPart:
         self.repository, self.head = repository, repository.head()
         self.committed: list[tuple[str, str, str, int]] = []
         self.staged: dict[str, list[Entry]] = {}
+        self.unstaged: dict[str, list[Entry]] = {}
         self.refs: list[Ref] = []
         self.others: list[str] = []
         self.is_unlinked = False
@@ -307,6 +309,7 @@ class _WorkTreeFiles:
         self._index, self._written_ns = repository.index(self._names), repository.index_written_ns()
         self._staged = repository.staged(self.part.head, self._names) if self.part.head else set(self._index)
         self._walks = not kinds.isdisjoint({UNTRACKED, IGNORED})
+        self._may_remove = staged and EDITED in kinds and "" not in names
         self._tracked = _with_parents(self._index) if self._walks else set()
         self._untracked = _with_parents(repository.untracked(self._names)) if self._walks else set()
 
@@ -331,7 +334,9 @@ class _WorkTreeFiles:
         path, entries, is_staged = f"{self._top}/{name}", self._index.get(name, []), name in self._staged
         is_file = status is not None and (stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode))
         is_same = bool(status and entries and matches(path, status, entries[0], self._written_ns))
-        if is_same and not is_staged and not self._walks:
+        if self._may_remove and not is_staged:
+            self.part.unstaged[name] = entries
+        elif is_same and not is_staged and not self._walks:
             return
         if is_staged and self._resets_index:
             self.part.staged[name] = entries
@@ -344,7 +349,7 @@ class _WorkTreeFiles:
             self._found.absent += [] if entries and entries[0].is_skipped else [path]
         elif is_file and (not is_same or (is_staged and (self._resets_index or self._walks))):
             self._found.files[path] = status
-        elif is_same and self._kinds >= DELETED:
+        elif is_same and (self._may_remove or self._kinds >= DELETED):
             self.part.committed.append((name, entries[0].mode, entries[0].object_id, stat.S_IMODE(status.st_mode)))
         elif not is_file:  # A folder in the place of a tracked file is deleted to put the file back.
             self._found.add(self._search.plain(path, in_repository=True))

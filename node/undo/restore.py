@@ -202,7 +202,11 @@ class _GitRestore:
                     os.chmod(f"{self._top}/{name}", permissions & 0o777)
 
     def _staged(self) -> None:
-        if not (staged := self._part["staged"]):
+        staged, unstaged = self._part["staged"], self._part["unstaged"]
+        if unstaged and self._git("rev-list", "--ignore-missing", "-n1", "HEAD", "--").strip() == self._part["head"]:
+            listed = set(self._git("ls-files", "-z").split("\0"))
+            staged = staged | {name: entries for name, entries in unstaged.items() if name not in listed}
+        if not staged:
             return
         none = "0" * (64 if self._git("rev-parse", "--show-object-format").strip() == "sha256" else 40)
         lines = [f"0 {none}\t{name}\0" for name in staged]

@@ -93,6 +93,7 @@ def _described(part: GitPart) -> dict[str, Any]:
         "top": tree.top, "common_dir": tree.common_dir, "head": part.head, "branch": tree.branch(), "is_unlinked": part.is_unlinked,
         "committed": part.committed, "refs": part.refs,
         "staged": {name: [(one.mode, one.object_id, one.stage) for one in entries if not one.is_intended] for name, entries in sorted(part.staged.items())},
+        "unstaged": {name: [one[:3] for one in entries] for name, entries in sorted(part.unstaged.items())},
         "intended": sorted(name for name, entries in part.staged.items() if entries and entries[0].is_intended),
     }  # fmt: skip
 

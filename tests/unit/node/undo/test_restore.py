@@ -40,6 +40,7 @@ def saved(store: str, loss: Loss, *, link: bool = False) -> Copy:
         ("git reset -q --hard", [""], {"kinds": [EDITED], "staged": True}),
         ("git checkout -q .", [""], {"kinds": [EDITED]}),
         ("git restore --staged src/both.c", ["src/both.c"], {"kinds": [], "staged": True}),
+        ("git rm -qrf src", ["src"], {"kinds": [EDITED], "staged": True}),
         ("git reset -q", [], {"staged": True}),
         ("git clean -qfd", [""], {"kinds": [UNTRACKED]}),
         ("git clean -qfdx", [""], {"kinds": [UNTRACKED, IGNORED]}),
