@@ -109,6 +109,7 @@ from node.sessions.watcher import Watcher
 from node.share.client import ShareClient
 from node.share.lessons import LessonSharing
 from node.share.table import ShareTable
+from node.supervisor import Supervisor, collect_failures, open_supervisor, run_supervised
 from node.system.account import user_name
 from node.system.build import software
 from node.system.port_owner import port_taken
@@ -336,7 +337,7 @@ async def open_node(
     over, started = trio.Event(), read_clock()
     live = LiveSettings(home, settings, overrides)
     identity, database = _identity(home, settings)
-    with closes(database), _open_stores(home, database) as stores:
+    with closes(database), _open_stores(home, database) as stores, collect_failures() as failures:
         keeper = RestoreMarkFile(home.mark_file, base32(identity.node_id), [home.mesh_db, home.hive_db, home.tasks_db, home.grants_db])
         listeners, bound = await _listen(settings)
         reach = Reachability(bound, settings.advertise)
@@ -359,21 +360,22 @@ async def open_node(
             open_curator(stores.hive, replica, replica, sealer, read_clock, _lesson_sharing(base), _keeping(live, keeper, replica, links)) as curator,
             _open_runs(base, journal) as (runs, notices),
             _open_sessions(base, journal, runs, notices, curator) as sessions,
-            trio.open_nursery() as nursery,
+            trio.open_nursery() as links_nursery,
+            open_supervisor("a service of the node") as nursery,
         ):
             arrivals_in, arrivals = trio.open_memory_channel[Link](ARRIVALS_WAITING_MAX)
-            await nursery.start(partial(run_listener, listeners, doors, arrivals_in))
-            nursery.start_soon(overlay.run, arrivals)
-            nursery.start_soon(run_member_news, replica, links.keys)
-            nursery.start_soon(_run_sightings, discovery, gatehouse, overlay)
-            nursery.start_soon(reach.run_look, overlay.network_changed)
-            nursery.start_soon(_run_ending, ending, over)
+            await links_nursery.start(partial(run_listener, listeners, doors, arrivals_in))
+            links_nursery.start_soon(overlay.run, arrivals)
+            links_nursery.start_soon(run_member_news, replica, links.keys)
+            nursery.keep_running("finding machines", _run_sightings, discovery, gatehouse, overlay)
+            nursery.keep_running("finding machines", reach.run_look, overlay.network_changed)
+            links_nursery.start_soon(_run_ending, ending, over)
             access = AccessHandlers(replica, stores.grants, sealer, home, pairing.open)
             recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(latest_signed, replica, boot, started), partial(_resume, access, base.shares, base.on_resume))
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
             indexes = IndexUpdates(home.index_dir)
-            warnings: list[Callable[[], Sequence[str]]] = [partial(live.warnings, replica.member), *(part.warnings for part in (recovery, access, pairing, rotation, journal, sessions, indexes))]
+            warnings: list[Callable[[], Sequence[str]]] = [partial(live.warnings, replica.member), *(part.warnings for part in (failures, recovery, access, pairing, rotation, journal, sessions, indexes))]
             machines = MachineHandlers(
                 identity, replica, overlay, database, discovery, gatehouse.knows_tag, boot, started, VERSION, reach.addresses,
                 reach.listening, _joined(warnings), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica),
@@ -385,9 +387,7 @@ async def open_node(
             membership = MemberHandlers(
                 identity, replica, keyring, overlay, database, runs, read_clock, busy(runs), move, over.set,
             )  # fmt: skip
-            nursery.start_soon(AuditAnchor(replica, stores.grants, sealer).run)
-            for run in (machines.forgotten.run, recovery.run, access.run, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
-                nursery.start_soon(run)
+            _start_upkeep(nursery, machines, membership, recovery, access, AuditAnchor(replica, stores.grants, sealer), indexes)
             itself = NodeHandlers(home, machines, partial(live.reload, overlay.speak), ending.set)
             verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)
             parts = OperateParts(
@@ -397,7 +397,17 @@ async def open_node(
             await start_services(parts, nursery)
             yield Inside(parts.verbs, parts.admit, partial(start_facts, parts), over)
             overlay.close_nowait("the node is stopping")
-            nursery.cancel_scope.cancel()
+            links_nursery.cancel_scope.cancel()
+
+
+def _start_upkeep(
+    nursery: Supervisor, machines: MachineHandlers, membership: MemberHandlers, recovery: RestoreRecovery, access: AccessHandlers, anchor: AuditAnchor, indexes: IndexUpdates
+) -> None:
+    for run in (machines.forgotten.run, membership.run_fleet_epochs, membership.run_renewals):
+        nursery.keep_running("the upkeep of members", run)
+    for run in (anchor.run, access.run, indexes.run):
+        nursery.keep_running("the upkeep of grants", run)
+    nursery.keep_running("the check for a restored home", recovery.run)
 
 
 def _keeping(live: LiveSettings, keeper: RestoreMarkFile, replica: Replica, links: dict[NodeId, HeldLink]) -> Keeping:
@@ -410,7 +420,7 @@ def _keeping(live: LiveSettings, keeper: RestoreMarkFile, replica: Replica, link
             until_s = 0
         return keeper.restored or trio.current_time() < until_s
 
-    return Keeping(lambda: live.current.hive_max_units, may_be_restored, listeners_follow=True)
+    return Keeping(lambda: live.current.hive_max_units, may_be_restored, listeners_follow=True, supervise=partial(run_supervised, "lessons"))
 
 
 def _lesson_sharing(base: _Base) -> LessonSharing:
@@ -469,28 +479,27 @@ async def _open_runs(base: _Base, journal: Journal) -> AsyncIterator[tuple[Tasks
             ended=notices.notify,
             entered=entered,
         ) as runs,
-        trio.open_nursery() as nursery,
+        open_supervisor("notifications") as nursery,
     ):
-        nursery.start_soon(notices.run)
+        nursery.keep_running("notifications", notices.run)
         yield runs, notices
-        nursery.cancel_scope.cancel()
 
 
 def _start_rotation(
-    nursery: trio.Nursery, home: Home, database: Database, identity: Identity, replica: Replica, overlay: Overlay, runs: Tasks, over: trio.Event
+    nursery: Supervisor, home: Home, database: Database, identity: Identity, replica: Replica, overlay: Overlay, runs: Tasks, over: trio.Event
 ) -> KeyRotationHandlers:
     """Start acknowledging the new keys of other machines, and return the handlers of key rotation."""
     rotating = KeyRotation(Path(home.data_dir), database, identity, replica, read_clock, secrets.token_bytes)
-    nursery.start_soon(rotating.run_acknowledging, overlay.incoming(range(ROTATION_PURPOSE, ROTATION_PURPOSE + 1)))
+    nursery.keep_running("key rotation", rotating.run_acknowledging, overlay.incoming(range(ROTATION_PURPOSE, ROTATION_PURPOSE + 1)))
     return KeyRotationHandlers(Path(home.data_dir), identity, replica, overlay, rotating, busy(runs), over.set)
 
 
 def _start_promotion(
-    nursery: trio.Nursery, home: Home, database: Database, identity: Identity, replica: Replica, overlay: Overlay, sealer: AddressedSealer
+    nursery: Supervisor, home: Home, database: Database, identity: Identity, replica: Replica, overlay: Overlay, sealer: AddressedSealer
 ) -> PromoteHandlers:
     """Start receiving the owner's key from a promotion, and return the handlers of ``mesh promote``."""
     folder = Path(home.data_dir)
-    nursery.start_soon(OwnerKeyReceiver(folder, database, identity, replica, sealer).run, overlay.incoming(range(PROMOTION_PURPOSE, PROMOTION_PURPOSE + 1)))
+    nursery.keep_running("promotion", OwnerKeyReceiver(folder, database, identity, replica, sealer).run, overlay.incoming(range(PROMOTION_PURPOSE, PROMOTION_PURPOSE + 1)))
     return PromoteHandlers(folder, database, identity, replica, OnDemandChannels(overlay, replica), sealer)
 
 
@@ -519,7 +528,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         open_hooks(base.home, journal, read_clock) as hooks,
         open_say(base.home, base.live, replica, channels, watcher, hooks, journal) as say,
         open_inbox(base.home, base.live, replica, channels, base.sealer, watcher=watcher, hooks=hooks, journal=journal, runs=runs) as inbox,
-        trio.open_nursery() as nursery,
+        open_supervisor("sessions") as nursery,
     ):
         nursery.start_soon(run_sessions, watcher, hooks, journal, base.home, read_clock)
         last_look = LastLook(base.stores.mesh, replica, base.sealer)
@@ -530,10 +539,10 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         callers = Callers(watcher, replica, runs.task)
         sharing = ShareHandlers(replica, base.overlay, base.shares, fleet, journal, base.home.index_dir, callers.task_project)
         for run in (shown.run, callers.run, sharing.run, partial(last_look.run, watcher.list_since)):
-            nursery.start_soon(run)
-        nursery.start_soon(SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
+            nursery.keep_running("sessions", run)
+        nursery.keep_running("sessions", SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
         sender = Notices(base32(replica.me.node), base.home.notices_file, fleet.rows, say.delivery.queue, os.environ, read_clock)
-        nursery.start_soon(sender.run, watcher.changes, partial(replica.changes, {SESSION, MEMBER_CHANGED, WAITING}))
+        nursery.keep_running("notifications", sender.run, watcher.changes, partial(replica.changes, {SESSION, MEMBER_CHANGED, WAITING}))
         verbs = {
             "fleet": fleet.fleet,
             "fleet.looked": fleet.looked,
@@ -553,7 +562,6 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         ):
             warnings = _joined([rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings, *limits.warnings])
             yield _Sessions(parts, fleet, limits, {**verbs, **learning.verbs, **of_terminals, **limits.verbs}, warnings)
-        nursery.cancel_scope.cancel()
 
 
 def _verbs(

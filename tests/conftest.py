@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import logging
 import os
 import random
 import signal
@@ -51,6 +52,30 @@ def _own_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("HOME", str(home))
         yield
+
+
+class _Bugs(logging.Handler):
+    def __init__(self) -> None:
+        super().__init__(logging.ERROR)
+        self.found: list[BaseException] = []
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.exc_info and record.exc_info[1]:
+            self.found.append(record.exc_info[1])
+
+
+@pytest.fixture(autouse=True)
+def bugs() -> Iterator[list[BaseException]]:
+    """Fail a test in whose process the supervisor contained an unforeseen error; a test that causes one clears this list.
+
+    For nodes in other processes, ``open_network`` searches their logs.
+    """
+    log, handler = logging.getLogger("node.supervisor"), _Bugs()
+    log.addHandler(handler)
+    yield handler.found
+    log.removeHandler(handler)
+    if handler.found:
+        raise BaseExceptionGroup("the node went on after unforeseen errors", handler.found)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

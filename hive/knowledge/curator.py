@@ -77,11 +77,13 @@ class Keeping:
         is_restored: Returns True from a restore until the node has synchronised. Nothing is published meanwhile, because
             it would replace this machine's newer records.
         listeners_follow: Erasing waits for ``Curator.start_erasing``, so that ``on_forget`` can be filled first.
+        supervise: Runs a loop of the curator; the node starts it again after an error.
     """
 
     units_max: Callable[[], int] = lambda: store.UNITS_MAX
     is_restored: Callable[[], bool] = lambda: False
     listeners_follow: bool = False
+    supervise: Callable[[Callable[[], Awaitable[None]]], Awaitable[None]] = lambda run: run()
 
 
 @asynccontextmanager
@@ -175,9 +177,9 @@ class Curator:
         self._take_units(*self.database.read(partial(store.changed_units, after=0)))
         await self._reading.attempt()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._publishing.run, ROUND_PERIOD_S)
+            nursery.start_soon(self._keeping.supervise, partial(self._publishing.run, ROUND_PERIOD_S))
             for job in (self._reading, self._erasing, self._upkeep):
-                nursery.start_soon(job.run, 0.01)
+                nursery.start_soon(self._keeping.supervise, partial(job.run, 0.01))
             task_status.started()
             while True:
                 self._upkeep.ask()

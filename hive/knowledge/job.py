@@ -54,5 +54,9 @@ class Job:
         while True:
             await self._asked.wait()
             self._asked = trio.Event()
-            await self.attempt()
+            try:
+                await self.attempt()
+            except BaseException:
+                self.ask()  # For a supervisor's next run.
+                raise
             await trio.sleep(RETRY_S if self._is_failing else pause_s)

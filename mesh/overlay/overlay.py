@@ -120,7 +120,7 @@ class Overlay:
         self._entropy = entropy
         self._refusal = refusal
         self.links = links
-        self._routes: list[tuple[range, trio.MemorySendChannel[Incoming]]] = []
+        self._routes: dict[range, tuple[trio.MemorySendChannel[Incoming], trio.MemoryReceiveChannel[Incoming]]] = {}
         self._arrivals = InboundLimit()
         self._sync = RecordSync(replica, keyring, read_clock, self.draw)
         self._publisher = PresencePublisher(replica, place, self._since_s, read_clock, self.draw)
@@ -145,10 +145,8 @@ class Overlay:
         return await held.link.open_channel(purpose, request, bulk=bulk)
 
     def incoming(self, purposes: range) -> trio.MemoryReceiveChannel[Incoming]:
-        """Receive the channels that other machines open for these purposes."""
-        send, receive = trio.open_memory_channel[Incoming](INCOMING_WAITING_MAX)
-        self._routes.append((purposes, send))
-        return receive
+        """Receive the channels that other machines open for these purposes; a service that starts again goes on with the same queue."""
+        return self._routes.setdefault(purposes, trio.open_memory_channel[Incoming](INCOMING_WAITING_MAX))[1]
 
     def look_for(self, node: NodeId) -> None:
         """Connect to a machine soon, because a command needs it."""
@@ -301,7 +299,7 @@ class Overlay:
     async def _route(self, held: HeldLink) -> None:
         await held.exchange.settled.wait()
         async for incoming in held.link.incoming:
-            target = next((send for purposes, send in self._routes if incoming.purpose in purposes), None)
+            target = next((send for purposes, (send, _) in self._routes.items() if incoming.purpose in purposes), None)
             try:
                 if reduced := held.exchange.reduced:
                     await incoming.channel.aclose(f"this link carries control records only: {reduced}")

@@ -34,6 +34,7 @@ from node.peers.news import MEMBER_CHANGED
 from node.peers.on_demand import whom_to_ask
 from node.sessions.sharing.session_records import remote_bodies_untrusted
 from node.sessions.watcher import Watcher
+from node.supervisor import open_supervisor
 from node.tasks.api import Tasks
 from node.tasks.inbox.history import is_standing
 from node.tasks.inbox.inbox import InboxItem
@@ -220,9 +221,8 @@ async def open_inbox(
     hooks.respond(PERMISSION_REQUEST, sessions.permission_request)
     hooks.respond(PRE_TOOL_USE, sessions.ask_without_dialog)
     live.on_reload(sessions.wake)
-    async with trio.open_nursery() as nursery:
+    async with open_supervisor("the inbox") as nursery:
         nursery.start_soon(sessions.run, runs.add_sessions(sessions))
-        nursery.start_soon(run_serving, channels, replica, sessions.item, handlers.has_hooks)
-        nursery.start_soon(handlers.run)
+        nursery.keep_running("the inbox", run_serving, channels, replica, sessions.item, handlers.has_hooks)
+        nursery.keep_running("the inbox", handlers.run)
         yield handlers
-        nursery.cancel_scope.cancel()

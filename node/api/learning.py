@@ -7,8 +7,6 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 
-import trio
-
 from hive.knowledge.curator import Curator
 from mesh.base.clock import read_clock
 from mesh.base.ports import Channels, Sealer
@@ -38,6 +36,7 @@ from node.learning.prompts.task_lessons import TaskLessons
 from node.learning.prompts.teacher import Teacher
 from node.notices.notices import Notices
 from node.sessions.watcher import Watcher
+from node.supervisor import open_supervisor
 from node.tasks.api import Tasks
 
 
@@ -97,15 +96,15 @@ def _connect_claude(curator: Curator, node: NodeParts, learning: Learning) -> Cl
 async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Learning]:
     """Learn from sessions and use the lessons during the block."""
     learning = Learning()
-    async with trio.open_nursery() as nursery:
+    async with open_supervisor("learning") as nursery:
         observer = Observer(curator, node.watcher, read_clock)
-        nursery.start_soon(observer.run)
-        nursery.start_soon(TaskEnds(observer, curator, node.runs, node.journal).run, read_clock().wall_ms)
+        nursery.keep_running("learning", observer.run)
+        nursery.keep_running("learning", TaskEnds(observer, curator, node.runs, node.journal).run, read_clock().wall_ms)
         node.hooks.observe(observer.observe)
         node.inbox.sessions.on_answer(observer.answered)
         node.inbox.sessions.on_automatic(observer.answered_automatically)
         files = LessonFileHandlers(curator, node.replica.now_ms)
-        nursery.start_soon(files.load)
+        nursery.keep_running("learning", files.load)
         curator.on_forget.append(files.remove)
         node.live.on_reload(curator.wake)
         learning.verbs.update(files.by_name() | LessonShareHandlers(curator, node.shares).by_name())
@@ -121,9 +120,8 @@ async def open_learning(curator: Curator, node: NodeParts) -> AsyncIterator[Lear
         learning.verbs["gate.drill"] = model.drill
         await gate.gate.start(is_restored=node.shares.table.is_restored)
         learning.warnings.extend((gate.gate.lines.warnings, model.warnings))
-        nursery.start_soon(_connect_prompts(curator, node, learning).run)
-        nursery.start_soon(_connect_claude(curator, node, learning).run)
+        nursery.keep_running("learning", _connect_prompts(curator, node, learning).run)
+        nursery.keep_running("learning", _connect_claude(curator, node, learning).run)
         curator.on_forget.append(partial(erase_in_replaced, node.home))
         curator.start_erasing()
         yield learning
-        nursery.cancel_scope.cancel()

@@ -35,7 +35,9 @@ from node.say.delivery import OUTCOME_S, Delivery, check_text, open_delivery
 from node.say.queue import Entry, MessageQueue
 from node.say.wake_codex import wake_codex
 from node.sessions.watcher import Watcher
+from node.supervisor import open_supervisor
 from node.tasks.inbox.answer_rules import session_refusal
+from node.tasks.state.channels import serve_channel
 
 REPLY_S = OUTCOME_S + 10.0
 """Seconds that another machine has to reply; then it counts as unreachable."""
@@ -157,7 +159,7 @@ class SayHandlers:
         limiter = trio.CapacityLimiter(SERVED_MAX)
         async with trio.open_nursery() as nursery:
             async for one in self.channels.incoming(range(wire.PURPOSE_SAY, wire.PURPOSE_SAY + 1)):
-                nursery.start_soon(self._serve, one, limiter)
+                nursery.start_soon(serve_channel, self._serve, one, limiter)
 
     async def _serve(self, one: Incoming, limiter: trio.CapacityLimiter) -> None:
         try:
@@ -207,8 +209,7 @@ async def open_say(
 
     with closing(open_rebuilt(home.say_db, partial(Database, home.say_db, store.SCHEMA))) as database:
         delivery = Delivery(MessageQueue(database, journal), watcher, read_clock, refusal, partial(installed_agents, home), wake)
-        async with open_delivery(delivery, hooks), trio.open_nursery() as nursery:
+        async with open_delivery(delivery, hooks), open_supervisor("messages to sessions") as nursery:
             handlers = SayHandlers(delivery, directory, channels)
-            nursery.start_soon(handlers.run_serving)
+            nursery.keep_running("messages to sessions", handlers.run_serving)
             yield handlers
-            nursery.cancel_scope.cancel()

@@ -17,6 +17,8 @@ from mesh.records.kinds import CHECKOUT, DAY_MS
 from mesh.replica.replica import Replica
 from node.checkouts.records import unpack_untrusted
 from node.messages.git import LOOK_BYTES_MAX, LOOK_MESSAGES, PURPOSE_LOOK, GitState, Look, Looked
+from node.supervisor import Supervisor
+from node.tasks.state.channels import serve_channel
 
 RENEW_MS = DAY_MS
 """Age from which an unchanged record is published again at the next occasion; it expires after seven days."""
@@ -95,7 +97,7 @@ class RemoteLooks:
         nursery: Runs the requests, which outlast a look that does not wait for them.
     """
 
-    def __init__(self, channels: Channels, records: GitRecords, nursery: trio.Nursery) -> None:
+    def __init__(self, channels: Channels, records: GitRecords, nursery: Supervisor) -> None:
         self._channels = channels
         self._records = records
         self._nursery = nursery
@@ -153,6 +155,6 @@ async def run_look_answers(incoming: trio.MemoryReceiveChannel[Incoming], look: 
     async with trio.open_nursery() as nursery:
         async for one in incoming:
             if len(nursery.child_tasks) < ANSWERS_MAX:
-                nursery.start_soon(serve, one)
+                nursery.start_soon(serve_channel, serve, one)
             else:
                 one.channel.close_nowait("busy")

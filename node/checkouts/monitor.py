@@ -152,6 +152,8 @@ class GitMonitor:
     async def run(self) -> None:
         """Read the checkouts that are due, until cancelled. No timer runs while nobody watches and nothing is written."""
         watches: FolderWatches | None = None
+        for checkout in self._checkouts.values():
+            checkout.is_due, checkout.is_busy = checkout.is_due or checkout.is_busy, False
         async with trio.open_nursery() as nursery:
             while True:
                 self._wake = trio.Event()

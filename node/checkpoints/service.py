@@ -28,6 +28,7 @@ from node.sessions.status.summary import NO_PROJECT, SessionState
 from node.sessions.transcripts.reader import last_rows, open_transcript
 from node.sessions.transcripts.store import Key, main_position
 from node.sessions.watcher import Watcher
+from node.supervisor import Supervisor
 
 FULL_PCT = 80
 """Use of a context at which a checkpoint is written."""
@@ -57,7 +58,7 @@ class Checkpoints:
     now_ms: Callable[[], int]
     is_on: Callable[[], bool]
     of_agent: Callable[[str], bool]
-    nursery: trio.Nursery
+    nursery: Supervisor
     _hook_rows: HookRows = field(default_factory=HookRows)
     _first_prompts: dict[Key, Row] = field(default_factory=dict)
     _writing: trio.Lock = field(default_factory=trio.Lock)
@@ -69,8 +70,8 @@ class Checkpoints:
         hooks.observe(self._observe)
         for name in (SESSION_START, USER_PROMPT):
             hooks.add_context(name, self._respond)
-        self.nursery.start_soon(self._run_watching)
-        self.nursery.start_soon(self._run_pruning)
+        self.nursery.keep_running("checkpoints", self._run_watching)
+        self.nursery.keep_running("checkpoints", self._run_pruning)
 
     def state_of(self, key: Key) -> SessionState | None:
         """Return a listed session."""

@@ -22,6 +22,7 @@ from node.peers.on_demand import LINK_S, whom_to_ask
 from node.roles.party import Party
 from node.sessions.sharing.session_records import remote_bodies_untrusted
 from node.sessions.status.summary import CLAIMED_MAX, CLAIMED_PATHS_MAX, ClaimedBody, SessionBody
+from node.supervisor import Supervisor
 from node.tasks.state.channels import closing
 
 RECORD_BYTES_MAX = 512
@@ -92,7 +93,7 @@ async def send_claims(channel: Channel, claims: Iterable[Claim], now_ms: int) ->
 class Elsewhere:
     """The soft claims of the owner's other machines."""
 
-    def __init__(self, replica: Replica, sealer: Sealer, channels: Channels, nursery: trio.Nursery) -> None:
+    def __init__(self, replica: Replica, sealer: Sealer, channels: Channels, nursery: Supervisor) -> None:
         self._replica, self._sealer, self._channels, self._nursery = replica, sealer, channels, nursery
         self._changed = replica.changes({SESSION})
         self._bodies: list[tuple[NodeId, SessionBody]] | None = None

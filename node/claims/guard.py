@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import trio
 
-from mesh.base.errors import MeshError, Refused
+from mesh.base.errors import Refused
 from node.claims import sentences
 from node.claims.breach import Change, find_changes
 from node.claims.calls import EDIT_MS, Calls, ToolCall
@@ -31,6 +31,7 @@ from node.hooks.protocol import (
     USER_PROMPT,
 )
 from node.roles.party import Party
+from node.supervisor import Supervisor
 
 GIT_S = 1.0
 """Seconds that the first write in a work tree waits for the repository's id; then only that tree's claims count."""
@@ -63,7 +64,7 @@ class Guard:
         tell: Sends a note to a session, and with True wakes it. A holder is not woken: it need not act before its next call.
     """
 
-    def __init__(self, claims: Claims, tell: Callable[[Party, str, bool], Awaitable[None]], nursery: trio.Nursery) -> None:
+    def __init__(self, claims: Claims, tell: Callable[[Party, str, bool], Awaitable[None]], nursery: Supervisor) -> None:
         self._claims, self._table, self._around = claims, claims.table, claims.around
         self._tell, self._nursery = tell, nursery
         self._calls = Calls()
@@ -168,7 +169,7 @@ class Guard:
             call.asks = True
         elif event.name in AFTER_CALL and (call := self._calls.running(event)):
             call.end_ms = event.at_ms
-            self._nursery.start_soon(self._guarded, self._after, self._who(event), call)
+            self._nursery.start_soon(self._after, self._who(event), call)
         elif event.name in (USER_PROMPT, STOP, "StopFailure", "Interrupt") and not event.background_tasks:
             self._end_turn(event)
         elif event.name == SESSION_START and self._table:
@@ -176,7 +177,7 @@ class Guard:
         elif event.name == "SessionEnd":
             self._calls.forget(key)
             if event.reason != "clear":
-                self._nursery.start_soon(self._guarded, self._end, event)
+                self._nursery.start_soon(self._end, event)
 
     def _end_turn(self, event: HookEvent) -> None:
         """Close the calls that a turn has left open. A person's no fires no hook, so the next prompt is its first sign."""
@@ -193,12 +194,6 @@ class Guard:
 
     async def _end(self, event: HookEvent) -> None:
         await self._claims.free_session(event.agent, event.session, cause="ended", process=event.process)
-
-    async def _guarded(self, work: Callable[..., Awaitable[None]], *arguments: object) -> None:
-        try:
-            await work(*arguments)
-        except (MeshError, OSError) as error:
-            _log.error("claims could not follow a session: %s", error)
 
     async def _after(self, who: Claimant, call: ToolCall) -> None:
         if call.against:

@@ -11,6 +11,7 @@ import trio
 
 from mesh.base.crypto import content_id
 from mesh.base.errors import MeshError
+from node.supervisor import Supervisor
 from node.tasks.git.command import Git
 from node.tasks.git.repository import find_repository
 
@@ -39,7 +40,7 @@ class Repositories:
         on_read: Called with a work tree's top and its id, whenever that is new.
     """
 
-    def __init__(self, git: Git, nursery: trio.Nursery) -> None:
+    def __init__(self, git: Git, nursery: Supervisor) -> None:
         self._git, self._nursery = git, nursery
         self._known: dict[str, _Known] = {}
         self.on_read: Callable[[str, str], None] = lambda top, key: None

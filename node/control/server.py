@@ -15,7 +15,7 @@ from contextlib import asynccontextmanager, suppress
 
 import trio
 
-from mesh.base.errors import Damaged, MeshError, OurFault, Refused, mesh_error_in
+from mesh.base.errors import Damaged, MeshError, OurFault, Refused
 from node.control.call import (
     NAME_CHARS_MAX,
     SIGNALS_MAX,
@@ -30,7 +30,7 @@ from node.control.call import (
 )
 from node.control.caller import CallingAgent
 from node.control.protocol import OUTPUT_BYTES_MAX, REQUEST_BYTES_MAX, SIGNAL_BYTES_MAX, peer_of
-from node.home.preflight import sql_fault_in
+from node.supervisor import explain, report_bug
 
 CONNECTIONS_MAX = 64
 """Commands served at one time; a further one gets an error. Each may open a second connection to send data."""
@@ -145,8 +145,8 @@ class _Connections:
         except* (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
             # The caller has disconnected or does not read, so there is nobody to report the error to.
             _log.debug("a command disconnected before it received its result")
-        except* Exception:
-            _log.exception("a control connection failed")
+        except* Exception as group:
+            report_bug("a connection of a command", group)
         finally:
             self._count -= 1
 
@@ -212,13 +212,7 @@ class _Connections:
             failure = group
         if failure is None:
             return {"result": then.result}, then.act
-        known = mesh_error_in(failure)
-        if known is None and (known := sql_fault_in(failure)) is not None:
-            _log.error("%s failed: %s", call.verb, known.message)
-        elif known is None:
-            _log.error("%s failed", call.verb, exc_info=failure)
-            known = OurFault(f"{call.verb} failed because of an error in the node", hint="see its log; hivemesh doctor shows the file")
-        elif isinstance(known, Refused):
+        if isinstance(known := explain(call.verb, failure), Refused):
             _log.info("%s refused (%s): %s", call.verb, known.reason, known.message)
         return error_line(known), _nothing
 

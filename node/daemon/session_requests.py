@@ -21,6 +21,7 @@ from node.messages.sessions import (
     TURNS_BYTES_MAX,
     SessionRequest,
 )
+from node.tasks.state.channels import serve_channel
 
 ANSWER_S = 10.0
 """Time limit for a request; after that the machine counts as unreachable."""
@@ -91,4 +92,4 @@ async def run_answers(incoming: AsyncIterable[Incoming], answer: Answer) -> None
 
     async with trio.open_nursery() as nursery:
         async for one in incoming:
-            nursery.start_soon(serve, one)
+            nursery.start_soon(serve_channel, serve, one)

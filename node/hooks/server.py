@@ -6,11 +6,10 @@ It is separate from the control socket so that neither can use up the other's co
 from __future__ import annotations
 
 import dataclasses
-import logging
 import os
 import socket
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 
 import trio
@@ -27,6 +26,7 @@ from node.hooks.event import HookEvent, HookReply, Report, parse_report_untruste
 from node.hooks.marks import Marks
 from node.hooks.protocol import CONSULT, COUNT, IDLE, LINE_BYTES_MAX, PERMISSION_REQUEST, hooks_address
 from node.journal.journal import Journal
+from node.supervisor import contained
 from node.system.fast_json import dumps
 from node.system.process_table import process_table
 
@@ -40,8 +40,7 @@ LINE_S = 5.0
 """Seconds that a hook has to send its report or to take its reply; then the connection is closed."""
 
 Responder = Callable[[HookEvent], Awaitable[HookReply]]
-
-_log = logging.getLogger(__name__)
+_EVENT = "an event of an agent's hook"
 
 
 class Hooks:
@@ -107,7 +106,7 @@ class Hooks:
 
     async def serve(self, stream: trio.SocketStream, confine: Callable[[Report], Report | None] = lambda report: report) -> None:
         """Serve one hook, whose report ``confine`` may change or drop; only a cancellation is passed on."""
-        with _logged_errors(), stream.socket, suppress(Malformed, trio.BrokenResourceError):
+        with contained(_EVENT), stream.socket, suppress(Malformed, trio.BrokenResourceError):
             if peer_of(stream.socket)[0] != os.getuid():  # type: ignore[arg-type]
                 return
             report = confine(parse_report_untrusted(await self._read_line(stream), self._clock().wall_ms))
@@ -122,12 +121,12 @@ class Hooks:
                 with suppress(OSError):
                     os.write(stream.socket.fileno(), b"\n")  # Without a checkpoint, which would let later events pass this one.
             for observer in self._observers if event.name not in (IDLE, COUNT, CONSULT) else ():
-                with _logged_errors():
+                with contained(_EVENT):
                     observer(event)
             if report.waits and event.name in self._responders:
                 reply = await self._wait_reply(stream, event)
                 for observer in self._unanswered if reply.verdict not in ("allow", "deny") else ():
-                    with _logged_errors():
+                    with contained(_EVENT):
                         observer(event)
                 await _send_reply(stream, reply)
 
@@ -173,19 +172,19 @@ class Hooks:
 
 
 async def _join_texts(first: Responder, second: Responder, event: HookEvent) -> HookReply:
-    replies = await first(event), await second(event)
+    replies = await _reply_of(first, event), await _reply_of(second, event)
     return dataclasses.replace(replies[1], text="\n\n".join(reply.text for reply in replies if reply.text), on_taken=_tell_all(replies))
 
 
 async def _join_advice(first: Responder, second: Responder, event: HookEvent) -> HookReply:
-    replies = await first(event), await second(event)
+    replies = await _reply_of(first, event), await _reply_of(second, event)
     strictest = max(replies, key=lambda reply: (reply.verdict == "deny", reply.verdict == "ask"))
     return dataclasses.replace(strictest, context="\n\n".join(reply.context for reply in replies if reply.context), on_taken=_tell_all(replies))
 
 
 async def _first_text(first: Responder, second: Responder, event: HookEvent) -> HookReply:
-    reply = await first(event)
-    return reply if reply.text else await second(event)
+    reply = await _reply_of(first, event)
+    return reply if reply.text else await _reply_of(second, event)
 
 
 def _tell_all(replies: Sequence[HookReply]) -> Callable[[bool], None]:
@@ -197,12 +196,11 @@ def _tell_all(replies: Sequence[HookReply]) -> Callable[[bool], None]:
     return on_taken
 
 
-@contextmanager
-def _logged_errors() -> Iterator[None]:
-    try:
-        yield
-    except* Exception:  # Nothing that an agent sends may stop the node.
-        _log.exception("a hook's event could not be handled")
+async def _reply_of(responder: Responder, event: HookEvent) -> HookReply:
+    """Ask one of several responders; one that fails has nothing to say, so that a denial of the other still holds."""
+    with contained(_EVENT):
+        return await responder(event)
+    return HookReply()
 
 
 async def _cancel_at_end(stream: trio.SocketStream, scope: trio.CancelScope) -> None:
@@ -231,7 +229,7 @@ async def open_hooks(home: Home, journal: Journal, clock: Callable[[], Now]) -> 
     hooks = Hooks(journal, clock, home.gate_dir)
     async with open_control_socket(hooks_address(choose_control_address(home, os.environ))) as listener, trio.open_nursery() as nursery:
         listener.socket.listen(min(BACKLOG, socket.SOMAXCONN))
-        with _logged_errors():
+        with contained(_EVENT):
             record_spooled(journal, home.gate_dir, clock().wall_ms)
         nursery.start_soon(trio.serve_listeners, hooks.serve, [listener])
         yield hooks

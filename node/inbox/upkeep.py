@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import secrets
 from collections.abc import Callable
+from functools import partial
 
 import trio
 
@@ -15,6 +16,7 @@ from node.inbox.open_items import OpenItem, OpenItems, SessionKey
 from node.messages.inbox import ANSWERERS_MAX, DECISION, DIALOG, PROBLEM, THERE, SessionRequest
 from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.watcher import Watcher
+from node.supervisor import run_supervised
 from node.tasks.inbox.prompt_format import PERMISSION, QUESTION
 from node.tasks.inbox.waiting_records import WaitingRecords
 
@@ -79,18 +81,19 @@ class Upkeep:
         """Keep the items current and published until cancelled."""
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._run_publishing, records)
-                nursery.start_soon(records.run_retrying)
-                with self._watcher.changes() as changes:
-                    async for _ in changes:
-                        self._items.wake()
+                for run in (partial(self._run_publishing, records, {}), records.run_retrying, self._run_waking):
+                    nursery.start_soon(run_supervised, "the inbox", run)
         finally:
             self._items.on_room.clear()
             for one in self._items:
                 self._items.expire(one, "node_stopped")
 
-    async def _run_publishing(self, records: WaitingRecords) -> None:
-        published: dict[bytes, tuple[object, int]] = {}
+    async def _run_waking(self) -> None:
+        with self._watcher.changes() as changes:
+            async for _ in changes:
+                self._items.wake()
+
+    async def _run_publishing(self, records: WaitingRecords, published: dict[bytes, tuple[object, int]]) -> None:
         while True:
             self._items.close_ended()
             self._follow_sessions()
@@ -101,11 +104,13 @@ class Upkeep:
                 answerers = tuple(node[:4] for node in named[:ANSWERERS_MAX])
                 state, at_ms = published.get(request, (None, 0))
                 if state != (item.request, item.body.advice, answerers) or abs(self._items.now_ms() - at_ms) >= REFRESH_MS:
-                    published[request] = (item.request, item.body.advice, answerers), self._items.now_ms()
+                    published[request] = None, 0  # If this fails, the next run publishes or withdraws it.
+                    state = (item.request, item.body.advice, answerers)
                     await records.publish(item.published(answerers))
+                    published[request] = state, self._items.now_ms()
             for request in published.keys() - wanted.keys():
-                del published[request]
                 await records.withdraw(request)
+                del published[request]
             await self._wait_change()
 
     async def _wait_change(self) -> None:

@@ -12,17 +12,15 @@ from typing import Concatenate, ParamSpec, TypeVar
 import trio
 
 from mesh.base.db import Connection, Database
-from mesh.base.errors import MeshError
 from node.journal.journal import Journal
 from node.mail import store
 from node.mail.ledger import Ledger
 from node.mail.message import ENDS, Message
 from node.roles.party import Party
+from node.supervisor import contained
 
 P = ParamSpec("P")
 T = TypeVar("T")
-FAULTS = (MeshError, OSError, ValueError, LookupError, TypeError, AttributeError, ArithmeticError, AssertionError)
-"""Errors in the handling of one message, which must not end the node."""
 
 _log = logging.getLogger(__name__)
 
@@ -66,10 +64,8 @@ class MailDatabase:
             self._record(old, new)
             is_arrival = self._is_waiting(new) and not (old and self._is_waiting(old) and old.project == new.project)
             for observe in (*(self.on_arrival if is_arrival else ()), *self.on_change):
-                try:
+                with contained("mail"):
                     observe(new)
-                except FAULTS:
-                    _log.exception("an observer of the message %s failed", new.id)
         self.announce()
         return result
 

@@ -12,12 +12,12 @@ from typing import Any
 
 import trio
 
-from mesh.base.errors import MeshError, Refused, Unreachable, Usage
+from mesh.base.errors import Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Channels
 from node.agents.transcript import fit
 from node.mail import letters, state, store
-from node.mail.database import FAULTS, MailDatabase
+from node.mail.database import MailDatabase
 from node.mail.directory import MailDirectory
 from node.mail.drafts import check_draft, clean_text, id_prefix
 from node.mail.ledger import Ledger
@@ -26,6 +26,7 @@ from node.mail.trails import HOPS_MAX, STREAK_MAX, Trails
 from node.mail.transport import Transport
 from node.messages import mail as wire
 from node.roles.party import PERSON, SUPERVISOR, Party
+from node.supervisor import contained
 
 SUBSCRIPTIONS_MAX = 500
 """Subscriptions on one machine; for a further one the oldest is dropped."""
@@ -424,10 +425,9 @@ class Mail:
 async def repeat(step: Callable[[], Awaitable[None]]) -> None:
     """Run a step again and again, with a pause after an error."""
     while True:
-        try:
+        with contained("mail") as failure:
             await step()
-        except FAULTS as fault:
-            _log.error("mail is delayed: %s", fault.message if isinstance(fault, MeshError) else "an error in the node", exc_info=not isinstance(fault, MeshError))
+        if failure.error is not None:
             await trio.sleep(RETRY_S)
 
 

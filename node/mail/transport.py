@@ -18,7 +18,7 @@ from mesh.base.names import base32
 from mesh.base.ports import NOT_SERVED, Channel, Channels, Incoming, Member
 from node.agents.transcript import fit
 from node.mail import letters, state, store
-from node.mail.database import FAULTS, MailDatabase
+from node.mail.database import MailDatabase
 from node.mail.directory import MailDirectory, without_mail
 from node.mail.ledger import Ledger
 from node.mail.message import Message
@@ -26,6 +26,7 @@ from node.messages import mail as wire
 from node.messages.mail import MAIL_MESSAGES
 from node.messages.purposes import PURPOSE_MAIL
 from node.roles.party import PERSON, SUPERVISOR
+from node.supervisor import contained
 
 POST_S = 60.0
 """Time in which a batch must be confirmed; then it is sent again."""
@@ -65,6 +66,7 @@ class Transport:
 
     async def run(self) -> None:
         """Send the outbox until cancelled; a machine that is away delays no other."""
+        self._sending.clear()
         async with trio.open_nursery() as nursery:
             while True:
                 changed = self.database.changed
@@ -81,17 +83,16 @@ class Transport:
         while True:
             heard, member = self._heard, self.directory.others().get(machine)
             try:
-                if not self.database.read(store.post_for, machine, 1):
-                    self._sending.remove(machine)
-                    return
-                if member is not None and not self.directory.refusal(member):
-                    await self._post(machine, member)
-                    pause_s = RETRY_S[0]
-                    continue
+                with contained("sending mail", but=(MeshError,)):
+                    if not self.database.read(store.post_for, machine, 1):
+                        self._sending.remove(machine)
+                        return
+                    if member is not None and not self.directory.refusal(member):
+                        await self._post(machine, member)
+                        pause_s = RETRY_S[0]
+                        continue
             except MeshError as error:
                 _log.debug("mail for %s waits: %s", machine, error.message)
-            except FAULTS:
-                _log.exception("mail for %s cannot be sent", machine)
             await trio.sleep(RETRY_S[0])
             with trio.move_on_after(pause_s if member is not None and (member.linked or member.state == "live") else AWAY_S):
                 await heard.wait()
@@ -165,8 +166,6 @@ class Transport:
         except MeshError as error:
             reason = error.kind
             _log.info("mail of another machine failed: %s", error.message)
-        except FAULTS:
-            _log.exception("mail of another machine failed")
         finally:
             channel.close_nowait(reason)
 

@@ -34,7 +34,9 @@ from node.move.source import Source
 from node.move.target import Target
 from node.move.transcripts import is_uuid
 from node.sessions.show.detail import NoSuchSession, pick
+from node.supervisor import run_supervised
 from node.system.remove import remove_folder
+from node.tasks.state.channels import serve_channel
 
 SERVED_MAX = 16
 """Requests of other machines that are served at the same time; a further one is refused."""
@@ -149,14 +151,14 @@ class Moves:
         await remove_folder(self.context.scratch)  # What a crash left of transfers.
         await self._forget_old()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._run_forgetting)
-            nursery.start_soon(self._run_settling)
+            nursery.start_soon(run_supervised, "moving sessions", self._run_forgetting)
+            nursery.start_soon(run_supervised, "moving sessions", self._run_settling)
             async for one in incoming:
                 if self._served >= SERVED_MAX:
                     one.channel.close_nowait("too many moves")
                 else:
                     self._served += 1
-                    nursery.start_soon(self._serve, one)
+                    nursery.start_soon(serve_channel, self._serve, one)
 
     async def _run_forgetting(self) -> None:
         while True:

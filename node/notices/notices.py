@@ -22,6 +22,7 @@ from node.notices.command import run_command
 from node.notices.inbox_items import ItemSchedule
 from node.notices.post import post
 from node.notices.triggers import Notice, Row, Schedule, Sent, Trigger
+from node.supervisor import contained
 from node.system.files import read_plain
 from node.tasks.inbox.notify import show_notification
 
@@ -143,6 +144,7 @@ class Notices:
 
     async def run(self, *sources: Changes) -> None:
         """Send notices until cancelled; each source reports that rows may have changed."""
+        self._queues.clear()
         async with trio.open_nursery() as nursery:
             for source in sources:
                 nursery.start_soon(self._run_waking, source)
@@ -187,7 +189,8 @@ class Notices:
     async def _drain(self, trigger: Trigger, queue: list[Notice]) -> None:
         """Send the notices of one line in order, as long as the line exists."""
         while queue and trigger.id in self._triggers:
-            self._note(trigger, await self._send(queue[0]))
+            with contained("notifications"):
+                self._note(trigger, await self._send(queue[0]))
             del queue[0]
         del self._queues[trigger.id]
         if dropped := self._dropped.pop(trigger.id, 0):

@@ -26,6 +26,7 @@ from node.messages.say import TEXT_BYTES_MAX
 from node.say.queue import Entry, Key, MessageQueue
 from node.say.store import Message
 from node.sessions.status.summary import SessionState
+from node.supervisor import Supervisor, explain, open_supervisor, run_supervised
 
 KEPT_MS = 24 * 3_600_000
 """Age of a waiting message; then it is dropped."""
@@ -51,6 +52,7 @@ _HELD_BACK = {
 _LABEL = "(hivemesh say):"
 
 _log = logging.getLogger(__name__)
+_NAME = "messages to sessions"
 
 
 class Sessions(Protocol):
@@ -234,8 +236,8 @@ class Delivery:
     async def _wake(self, key: Key, entries: list[Entry]) -> None:
         try:
             self._finish(entries, "delivered" if await self.wake_codex(key[1], labelled(entries)) else "handed")
-        except MeshError as error:
-            self._finish(entries, "queued", f"{error.message}; the node tries again")
+        except* Exception as group:
+            self._finish(entries, "queued", f"{explain('waking a session', group).message}; the node tries again")
             await trio.sleep(RETRY_S)
         self._waking.remove(key)
         self.messages.notify()
@@ -249,18 +251,21 @@ class Delivery:
 
     async def run(self) -> None:
         """Wake idle Codex sessions and delete ended messages, until cancelled."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._run_watching)
-            while True:
-                changed = self.messages.changed
-                self._drop_void()
-                for key in {entry.message.key for entry in self.messages.waiting()} - self._waking:
-                    if key[0] == CODEX and self._is_idle(key) and (entries := self.messages.take(key)):
-                        self._waking.add(key)
-                        nursery.start_soon(self._wake, key, entries)
-                await self.flush()
-                with trio.move_on_after(RETRY_S if self.messages.waiting() else float("inf")):
-                    await changed.wait()
+        async with open_supervisor(_NAME) as nursery:
+            nursery.keep_running(_NAME, self._run_watching)
+            await run_supervised(_NAME, self._run_waking, nursery)
+
+    async def _run_waking(self, nursery: Supervisor) -> None:
+        while True:
+            changed = self.messages.changed
+            self._drop_void()
+            for key in {entry.message.key for entry in self.messages.waiting()} - self._waking:
+                if key[0] == CODEX and self._is_idle(key) and (entries := self.messages.take(key)):
+                    self._waking.add(key)
+                    nursery.start_soon(self._wake, key, entries)
+            await self.flush()
+            with trio.move_on_after(RETRY_S if self.messages.waiting() else float("inf")):
+                await changed.wait()
 
     async def _run_watching(self) -> None:
         with self.sessions.changes() as changes:
@@ -275,9 +280,8 @@ async def open_delivery(delivery: Delivery, hooks: Hooks) -> AsyncIterator[Deliv
     hooks.observe(delivery.observe)
     hooks.respond(STOP, delivery.at_stop)
     hooks.respond(IDLE, delivery.while_idle)
-    async with trio.open_nursery() as nursery:
+    async with open_supervisor(_NAME) as nursery:
         nursery.start_soon(delivery.run)
         yield delivery
-        nursery.cancel_scope.cancel()
     with trio.CancelScope(shield=True):
         await delivery.flush()

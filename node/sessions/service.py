@@ -18,6 +18,7 @@ from node.journal.journal import Journal
 from node.sessions.history import HealthHistory, SessionHistory
 from node.sessions.status.summary import SessionState, health_words, published
 from node.sessions.watcher import Watcher, run_watch
+from node.supervisor import run_supervised
 
 FACTS_PAUSE_S = 0.1
 """Least time between two writes of the gate's file of session figures."""
@@ -35,12 +36,16 @@ async def run_sessions(watcher: Watcher, hooks: Hooks, journal: Journal, home: H
     watcher.recall_findings(health.recalled())
     hooks.observe(watcher.observe)
     watcher.expect_hooks(partial(installed_since_ms, home))
-    async with trio.open_nursery() as nursery, watcher.changes() as changes:
-        nursery.start_soon(run_watch, watcher)
-        nursery.start_soon(_run_facts, watcher, home.gate_dir)
+
+    async def record(changes: trio.MemoryReceiveChannel[None]) -> None:
         async for _ in changes:
             history.record(watcher.listed(), clock().wall_ms)
             health.record(watcher.listed())
+
+    async with trio.open_nursery() as nursery, watcher.changes() as changes:
+        nursery.start_soon(run_supervised, "watching sessions", partial(run_watch, watcher))
+        nursery.start_soon(run_supervised, "the figures of sessions for rules", _run_facts, watcher, home.gate_dir)
+        await run_supervised("the history of sessions", record, changes)
 
 
 async def _run_facts(watcher: Watcher, gate_dir: str) -> None:

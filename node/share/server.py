@@ -32,6 +32,7 @@ from node.messages.share import (
 from node.sessions.status.summary import SessionBody
 from node.share.levels import shared_sessions
 from node.share.table import RECORD_KINDS, ShareTable
+from node.tasks.state.channels import serve_channel
 
 OPEN_MAX = 16
 """Requests and watches of one person at the same time; a further one is refused."""
@@ -82,7 +83,7 @@ class ShareServer:
         """Answer requests until cancelled."""
         async with trio.open_nursery() as nursery:
             async for one in incoming:
-                nursery.start_soon(self._serve, one)
+                nursery.start_soon(serve_channel, self._serve, one)
 
     async def _serve(self, one: Incoming) -> None:
         asker = self.replica.member(one.channel.peer)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import re
+import sys
 from collections.abc import Iterable
 
 from node import VERSION
@@ -38,6 +40,23 @@ BUILD = read_build()
 """The build that this process runs."""
 IS_TRIAL = PACKAGES.parts[-4:-2] == (".update", "new")
 """This process runs a version that an update is trying. It takes no work, because its databases may be put back."""
+
+
+def _stamp() -> tuple[int, int] | None:
+    try:
+        found = os.stat(PACKAGES / "node" / "__init__.py")
+    except OSError:
+        return None
+    return (found.st_ino, found.st_mtime_ns) if os.access(sys.executable, os.F_OK) else None
+
+
+_STAMP = _stamp()
+
+
+def is_replaced() -> bool:
+    """Tell whether an installer has deleted this process's files or its interpreter, or put another build in their place."""
+    stamp = _stamp()
+    return stamp != _STAMP and (stamp is None or not BUILD or read_build() != BUILD)
 
 
 def label(version: str, build: str) -> str:

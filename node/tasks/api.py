@@ -25,6 +25,7 @@ from node.control.caller import CallingAgent
 from node.journal.journal import Journal
 from node.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, Answered, AnswerRecord
 from node.sessions.status.summary import SessionState
+from node.supervisor import run_supervised
 from node.system.free_space import FreeBytes, free_bytes
 from node.system.inhibit_sleep import SleepInhibitor, holder_of
 from node.tasks.agent.monitor import AgentMonitor
@@ -535,7 +536,7 @@ async def _run_services(context: TaskContext, journal: Journal, loopback: Loopba
         for service in (queue, context.sleep_inhibitor, tracker, server, EnvReceiver(context), InputReceiver(context, loopback.own_input), input_sender, capacity):
             nursery.start_soon(service.run)
         nursery.start_soon(server.run_own, loopback.own)
-        nursery.start_soon(run_sweeps, context)
+        nursery.start_soon(run_supervised, "the clean-up of tasks", run_sweeps, context)
         nursery.start_soon(end_expelled, context, queue)
         nursery.start_soon(end_unreachable, context, queue)
         yield Tasks(context, TaskSubmitter(context, tracker), tracker, queue, inbox, input_sender, capacity)

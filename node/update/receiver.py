@@ -244,6 +244,7 @@ class Receiver:
         finally:
             if self._accepted is not None and not self.installation.plan_file.exists():
                 self._abandon(self._accepted[2])
+                self._accepted = None
 
     def _remove_leftovers(self) -> None:
         """Delete what a killed update has left."""

@@ -17,6 +17,7 @@ from hypercorn.trio.tcp_server import TCPServer
 from hypercorn.trio.worker_context import WorkerContext
 from hypercorn.typing import ConnectionState
 
+from node.supervisor import report_bug
 from node.system.processes import state_and_start
 from node.web.entrance import Entrance
 from node.web.peer import Peer, find_peer
@@ -220,8 +221,8 @@ class Connections:
                         connection.abort()
         except* (OSError, trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError):
             _log.debug("a connection of the HTTP interface ended early")
-        except* Exception:  # A fault of the HTTP library must not stop the node.
-            _log.exception("a connection of the HTTP interface failed")
+        except* Exception as group:  # A fault of the HTTP library must not stop the node.
+            report_bug("a connection of the HTTP interface", group)
         finally:
             self._open.remove(connection)
             await connection.aclose()

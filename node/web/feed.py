@@ -10,7 +10,7 @@ from typing import Any
 
 import trio
 
-from mesh.base.errors import MeshError
+from node.supervisor import contained
 from node.web.actions import with_item_actions, with_task_actions
 from node.web.operations import Operations
 from node.web.route import Send, sse
@@ -135,10 +135,8 @@ class Feed:
     async def _run_topic(self, topic: Topic, scope: trio.CancelScope) -> None:
         with scope:
             while True:
-                try:
+                with contained(f"sending {topic.name} to the open pages"):
                     await self._follow(topic.name, partial(self._publish, topic))
-                except MeshError as error:
-                    _log.warning("%s cannot be sent to the open pages: %s", topic.name, error.message)
                 await trio.sleep(RETRY_S)
 
     async def _follow(self, name: str, publish: Callable[[object], None]) -> None:

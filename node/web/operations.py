@@ -10,10 +10,11 @@ from typing import Any, cast
 
 import trio
 
-from mesh.base.errors import OurFault, Refused, mesh_error_in
+from mesh.base.errors import Refused
 from node.control.call import Call, Caller, Request
 from node.control.caller import RUN_IT_YOURSELF, CallingAgent
 from node.control.server import Admit, VerbHandler
+from node.supervisor import explain
 
 OnEvent = Callable[[Mapping[str, Any]], None]
 """Takes an event of an operation; one of the kind ``output`` has its bytes in ``data``."""
@@ -79,6 +80,4 @@ class Operations:
             return await self.verbs[verb](call)
         except* Exception as group:  # A failing operation must not stop the node.
             failure = group
-        if (known := mesh_error_in(failure)) is None:
-            _log.error("%s failed", verb, exc_info=failure)
-        raise known or OurFault(f"{verb} failed because of an error in the node", hint="see its log; hivemesh doctor shows the file")
+        raise explain(verb, failure)

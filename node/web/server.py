@@ -11,6 +11,7 @@ from typing import Protocol
 
 import trio
 
+from node.supervisor import contained, require_own_files
 from node.web.entrance import Entrance
 from node.web.operations import Operations
 from node.web.route import Route
@@ -79,18 +80,16 @@ class WebServer:
                     _log.warning("the HTTP interface cannot accept a connection: %s", error.strerror)
                     await trio.sleep(ACCEPT_PAUSE_S)
                     continue
-                try:
-                    service = await self._load()
-                except (ImportError, OSError) as error:
-                    _log.error("the HTTP interface cannot be loaded: %s; restart the node", error)
+                with contained("the HTTP interface") as failure:
+                    await (await self._load()).accept(stream, entrance, connections)
+                if failure.error is not None:
                     await trio.aclose_forcefully(stream)
                     await trio.sleep(ACCEPT_PAUSE_S)
-                else:
-                    await service.accept(stream, entrance, connections)
 
     async def _load(self) -> _Service:
         async with self._loading:
             if self._service is None:
+                require_own_files()
                 self._service = await trio.to_thread.run_sync(lambda: importlib.import_module("node.web.service").Service(self._parts))
                 self._loaded.set()
             assert self._service is not None

@@ -135,6 +135,7 @@ class FakeChannels:
         self._network = network
         self._me = me
         self._incoming: list[tuple[range, trio.MemorySendChannel[Incoming]]] = []
+        self._queues: dict[range, trio.MemoryReceiveChannel[Incoming]] = {}
 
     async def open_channel(self, node: NodeId, purpose: int, request: bytes, *, bulk: bool = False) -> FakeChannel:
         assert type(request) is bytes
@@ -165,6 +166,7 @@ class FakeChannels:
         await incoming.channel.aclose(NOT_SERVED)
 
     def incoming(self, purposes: range) -> trio.MemoryReceiveChannel[Incoming]:
-        send, receive = trio.open_memory_channel[Incoming](INCOMING_MAX)
-        self._incoming.append((purposes, send))
-        return receive
+        if purposes not in self._queues:
+            send, self._queues[purposes] = trio.open_memory_channel[Incoming](INCOMING_MAX)
+            self._incoming.append((purposes, send))
+        return self._queues[purposes]

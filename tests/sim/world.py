@@ -26,7 +26,7 @@ from mesh.records.certificates import mesh_id
 from mesh.records.kinds import LESSON, SESSION
 from mesh.replica import store
 from mesh.replica.join_credentials import JoinCredentials, founding
-from node.tasks.state import containment
+from node import supervisor
 from tests.sim import clockwork
 from tests.sim.checks import Checks, Violation
 from tests.sim.clockwork import Drawn, replaced
@@ -268,7 +268,7 @@ class World:
         return Outcome(self._wrong, self.network.digest(), self.level_s, self.network.messages, self.simulated_s, tuple(self.network.lines))
 
 
-def _crash(what: str, error: BaseException) -> str:
+def _crash(what: str, error: BaseException) -> None:
     """In place of the log line: a bug in one task, which a node survives, fails the run."""
     raise error
 
@@ -284,7 +284,7 @@ def play(plan: Plan, mutant: contextlib.AbstractContextManager[Any] | None = Non
     logging.disable(logging.CRITICAL)
     patches = (
         (dialer, "_connect", None), (dialer, "_host_of", lambda end: end.there.address), (dialer, "open_client_pipe", open_client_pipe),
-        (listener, "open_server_pipe", open_server_pipe), (containment, "report_bug", _crash),
+        (listener, "open_server_pipe", open_server_pipe), (supervisor, "report_bug", _crash),
     )  # fmt: skip
     try:
         with _slowed(plan.slower), mutant or contextlib.nullcontext():

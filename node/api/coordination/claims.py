@@ -36,6 +36,7 @@ from node.gate.work_tree import is_within
 from node.messages.claims import CLAIM_MESSAGES, ClaimsRequest
 from node.roles.party import Party
 from node.roles.service import Roles
+from node.supervisor import Supervisor
 from node.tasks.state.channels import closing
 
 if TYPE_CHECKING:
@@ -54,7 +55,7 @@ def _may_see(call: Call, party: Party, claim: Claim) -> bool:
 class ClaimHandlers:
     """Answers the operations, the hooks and other machines."""
 
-    def __init__(self, claims: Claims, roles: Roles, party_of: Callable[[Call], Awaitable[Party]], load_mail: Callable[[], Awaitable[Mail]], nursery: trio.Nursery) -> None:
+    def __init__(self, claims: Claims, roles: Roles, party_of: Callable[[Call], Awaitable[Party]], load_mail: Callable[[], Awaitable[Mail]], nursery: Supervisor) -> None:
         self.claims, self._roles, self._party_of, self._load_mail = claims, roles, party_of, load_mail
         self.guard = Guard(claims, self.tell, nursery)
         self.free_session = claims.free_session

@@ -32,5 +32,5 @@ async def assemble(parts: CoordinationParts) -> ClaimHandlers:
     )  # fmt: skip
     handlers = ClaimHandlers(Claims(node.home.claims_file, around), roles, parts.party_of, lambda: parts.mail.load(), parts.nursery)  # The field is set later.
     node.hooks.observe(handlers.guard.observe)
-    parts.nursery.start_soon(handlers.claims.run)
+    parts.nursery.keep_running("claims", handlers.claims.run)
     return handlers

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import logging
 import os
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
-
-import trio
 
 from mesh.base.errors import MeshError
 from mesh.base.ports import Incoming
@@ -19,6 +17,8 @@ from node.control.call import Call
 from node.gate.storage import read_object
 from node.hooks.event import HookEvent, HookReply
 from node.messages.purposes import PURPOSE_CLAIMS, PURPOSE_KEEPER, PURPOSE_MAIL, PURPOSE_ROLES
+from node.supervisor import Supervisor, contained
+from node.system.build import IS_TRIAL
 from node.tasks.state.brakes import ResultCheck
 from node.tasks.state.channels import serve_channels
 from node.tasks.state.task import Task
@@ -29,10 +29,8 @@ if TYPE_CHECKING:
 CHANNELS_MAX = 32
 """Requests of other machines for one purpose that are served at once; the next one is closed as busy."""
 
-_log = logging.getLogger(__name__)
 
-
-async def start_coordination(operate: OperateParts, nursery: trio.Nursery) -> CoordinationParts:
+async def start_coordination(operate: OperateParts, nursery: Supervisor) -> CoordinationParts:
     """Add the handlers of their commands, channels and hook events."""
     parts = WorkParts(operate, nursery)
     await start_roles(parts)
@@ -42,6 +40,14 @@ async def start_coordination(operate: OperateParts, nursery: trio.Nursery) -> Co
     start_mail(parts)
     start_work(parts)
     return parts
+
+
+async def _load_at_start(parts: CoordinationParts, name: str, load: Callable[[], Awaitable[object]]) -> None:
+    """Load a service before the node serves anybody; if that fails, the node starts without it and tries again."""
+    with contained(name) as failure:
+        await load()
+    if failure.error is not None and not IS_TRIAL:
+        parts.nursery.keep_running(name, load)
 
 
 async def start_roles(parts: CoordinationParts) -> None:
@@ -57,9 +63,9 @@ async def start_roles(parts: CoordinationParts) -> None:
 
     node = parts.operate.node
     parts.operate.verbs.update({f"role.{word}": handle for word in ("show", "agents", "list", "bind", "free", "suggest")})
-    parts.nursery.start_soon(serve_channels, node.channels.incoming(range(PURPOSE_ROLES, PURPOSE_ROLES + 1)), node.replica, serve, CHANNELS_MAX)
+    parts.nursery.keep_running("a request of another machine", serve_channels, node.channels.incoming(range(PURPOSE_ROLES, PURPOSE_ROLES + 1)), node.replica, serve, CHANNELS_MAX)
     if os.access(node.home.roles_file, os.F_OK):
-        await parts.roles.load()
+        await _load_at_start(parts, "roles", parts.roles.load)
 
 
 async def start_claims(parts: CoordinationParts) -> None:
@@ -82,9 +88,9 @@ async def start_claims(parts: CoordinationParts) -> None:
 
     parts.operate.verbs.update({f"claim.{word}": handle for word in ("take", "list", "free")})
     node.hooks.advise(advise)
-    parts.nursery.start_soon(serve_channels, node.channels.incoming(range(PURPOSE_CLAIMS, PURPOSE_CLAIMS + 1)), node.replica, serve, CHANNELS_MAX)
+    parts.nursery.keep_running("a request of another machine", serve_channels, node.channels.incoming(range(PURPOSE_CLAIMS, PURPOSE_CLAIMS + 1)), node.replica, serve, CHANNELS_MAX)
     if os.access(node.home.claims_file, os.F_OK):
-        await parts.claims.load()
+        await _load_at_start(parts, "claims", parts.claims.load)
 
 
 async def start_exclusive(parts: CoordinationParts) -> None:
@@ -109,12 +115,9 @@ async def start_exclusive(parts: CoordinationParts) -> None:
     parts.operate.verbs["claim.keeper"] = keeper
     node.runs.context.brakes.has_claims = has_claims
     node.runs.context.brakes.at_result.append(check_result)
-    parts.nursery.start_soon(serve_channels, node.channels.incoming(range(PURPOSE_KEEPER, PURPOSE_KEEPER + 1)), node.replica, serve, CHANNELS_MAX)
+    parts.nursery.keep_running("a request of another machine", serve_channels, node.channels.incoming(range(PURPOSE_KEEPER, PURPOSE_KEEPER + 1)), node.replica, serve, CHANNELS_MAX)
     if os.access(node.home.keeper_db, os.F_OK):
-        try:
-            await parts.exclusive.load()
-        except MeshError as fault:
-            _log.warning("exclusive claims are not available: %s", fault.message)
+        await _load_at_start(parts, "exclusive claims", parts.exclusive.load)
 
 
 def start_mail(parts: CoordinationParts) -> None:
@@ -126,24 +129,17 @@ def start_mail(parts: CoordinationParts) -> None:
         await parts.mail.load()  # It replaces this handler.
         return await verbs[call.verb](call)
 
-    async def load() -> None:
-        try:
-            await parts.mail.load()
-        except MeshError as error:
-            _log.error("the mail cannot be loaded: %s", error.message)
-
     async def serve(incoming: Incoming) -> None:
         from node.messages.mail import NO_MAIL, is_post_untrusted
 
         if not os.access(node.home.mail_db, os.F_OK) and not is_post_untrusted(incoming.request):
             return incoming.channel.close_nowait(NO_MAIL)
-        await load()
-        return await parts.mail.loaded.transport.serve(incoming) if parts.mail.loaded else incoming.channel.close_nowait("busy")
+        return await (await parts.mail.load()).transport.serve(incoming)
 
     verbs.update({f"mail.{word}": handle for word in ("send", "read", "sent", "show", "take", "ack", "subscribe")})
-    parts.nursery.start_soon(serve_channels, node.channels.incoming(range(PURPOSE_MAIL, PURPOSE_MAIL + 1)), node.replica, serve, CHANNELS_MAX)
-    if os.access(node.home.mail_db, os.F_OK):
-        parts.nursery.start_soon(load)
+    parts.nursery.keep_running("a request of another machine", serve_channels, node.channels.incoming(range(PURPOSE_MAIL, PURPOSE_MAIL + 1)), node.replica, serve, CHANNELS_MAX)
+    if os.access(node.home.mail_db, os.F_OK) and not IS_TRIAL:
+        parts.nursery.keep_running("mail", parts.mail.load)
 
 
 def start_work(parts: WorkParts) -> None:
@@ -163,6 +159,6 @@ def start_work(parts: WorkParts) -> None:
         await serve_door(parts, task)
 
     parts.operate.verbs.update({f"work.{word}": handle for word in ("submit", "task", "ask_human", "ask_project")})
-    parts.nursery.start_soon(node.runs.queue.runner.run_doors, serve_door)
+    parts.nursery.keep_running("submitted work", node.runs.queue.runner.run_doors, serve_door)
     if (read_object(node.home.work_file) or {}).get("is_open"):
-        parts.nursery.start_soon(parts.work.load)
+        parts.nursery.keep_running("submitted work", parts.work.load)

@@ -102,6 +102,6 @@ async def connect(parts: CoordinationParts, mail: Mail) -> None:
     mail.on_arrival.append(courier.note_arrival)
     mail.on_change.append(lambda _: courier.notify())
     mail.on_handed.append(courier.note_read)
-    parts.nursery.start_soon(courier.run)
+    parts.nursery.keep_running("the delivery of mail", courier.run)
     for changes in (node.watcher.changes(), roles.changes()):
-        parts.nursery.start_soon(sessions.follow, changes, courier.notify)
+        parts.nursery.keep_running("the delivery of mail", sessions.follow, changes, courier.notify)

@@ -11,6 +11,7 @@ import trio
 
 from node.api.operate.parts import OperateParts
 from node.control.call import Call
+from node.supervisor import Supervisor, require_own_files
 
 if TYPE_CHECKING:
     from node.api.coordination.claims import ClaimHandlers
@@ -36,11 +37,16 @@ class Lazy(Generic[T]):
         self.loaded: T | None = None
 
     async def load(self) -> T:
-        """Return the service, after starting it if necessary."""
+        """Return the service, after starting it if necessary.
+
+        Raises:
+            OurFault: The program's files were replaced; a service may raise more.
+        """
         if self.loaded is None:
             async with self._loading:
                 with trio.CancelScope(shield=True):
                     if self.loaded is None:
+                        require_own_files()
                         module = await trio.to_thread.run_sync(import_module, self._module)  # In a thread, so that hooks are still answered.
                         assemble: Callable[[CoordinationParts], Awaitable[T]] = module.assemble
                         self.loaded = await assemble(self._parts)
@@ -53,7 +59,7 @@ class CoordinationParts:
     """Only the modules of this package and of the jobs get it; they hand on the few parts that each service uses."""
 
     operate: OperateParts
-    nursery: trio.Nursery
+    nursery: Supervisor
     roles: Lazy[Roles] = field(init=False)
     steps: Lazy[RoleMail] = field(init=False)
     mail: Lazy[Mail] = field(init=False)

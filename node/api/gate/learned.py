@@ -5,8 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-import trio
-
 from hive.knowledge.curator import Curator
 from hive.unit import APPROVE, PERMISSION
 from mesh.base.clock import read_clock, rfc3339
@@ -30,6 +28,7 @@ from node.learning.gate.lines import LINES_MAX, MODES, OFF
 from node.learning.gate.prompt import Prompt
 from node.learning.gate.proposer import Proposer
 from node.learning.observe.observer import Observer
+from node.supervisor import Supervisor
 from node.tasks.api import Tasks
 
 EXAMPLES = 3
@@ -171,7 +170,7 @@ def _answer(stance: str) -> str:
 
 
 def start_gate(
-    nursery: trio.Nursery, home: Home, live: LiveSettings, journal: Journal, curator: Curator,
+    nursery: Supervisor, home: Home, live: LiveSettings, journal: Journal, curator: Curator,
     *, hooks: Hooks, sessions: SessionInbox, runs: Tasks, observer: Observer,
 ) -> GateHandlers:  # fmt: skip
     """Put the learned part before the prompts of sessions and tasks, and return its handlers."""
@@ -185,6 +184,6 @@ def start_gate(
     runs.add_gate(gate)
     curator.on_forget.append(gate.forget)
     live.on_reload(proposer.wake)
-    nursery.start_soon(gate.run)
-    nursery.start_soon(proposer.run)
+    nursery.keep_running("learning", gate.run)
+    nursery.keep_running("learning", proposer.run)
     return GateHandlers(gate, proposer, curator, home, live, journal, sessions.proposals)

@@ -25,6 +25,7 @@ from node.learning.review.insights import WEEK_MS, WEEKLY, Insight
 from node.learning.review.schedule import run_searching
 from node.learning.review.session_use import FULL_EVENT, read_sessions, run_recording_context
 from node.sessions.watcher import Watcher
+from node.supervisor import Supervisor
 
 INSIGHTS_MAX = 200
 """Insights of one answer, new ones first; further new ones come with the next."""
@@ -133,10 +134,10 @@ class ReviewHandlers:
         return {}
 
 
-def start_review(nursery: trio.Nursery, learned: GateHandlers, watcher: Watcher) -> ReviewHandlers:
+def start_review(nursery: Supervisor, learned: GateHandlers, watcher: Watcher) -> ReviewHandlers:
     """Start to erase forgotten lessons from the journal, record full contexts and look for insights, and return the handlers."""
     learned.curator.on_forget.append(lambda keys: erase_forgotten(learned.journal, keys, learned.curator.unerased_topics))
-    nursery.start_soon(run_recording_context, watcher, learned.journal, learned.gate.now_ms())
+    nursery.keep_running("the review of decisions", run_recording_context, watcher, learned.journal, learned.gate.now_ms())
     handlers = ReviewHandlers(learned, learned.journal, watcher)
-    nursery.start_soon(run_searching, learned.journal, handlers.search, lambda: learned.live.current.gate_insights)
+    nursery.keep_running("the review of decisions", run_searching, learned.journal, handlers.search, lambda: learned.live.current.gate_insights)
     return handlers

@@ -6,8 +6,6 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-import trio
-
 from mesh.base.db import Database
 from mesh.base.errors import Usage
 from node.api.jobs.fleet_jobs import FleetJobs
@@ -26,9 +24,10 @@ from node.jobs.service.handover import Handover
 from node.jobs.service.jobs import JobPorts, Jobs
 from node.jobs.service.store import JobStore
 from node.jobs.work.ports import LoadRoleMail
+from node.supervisor import Supervisor
 
 
-async def assemble(operate: OperateParts, database: Database, anchor: Path, nursery: trio.Nursery, role_mail: LoadRoleMail) -> JobParts:
+async def assemble(operate: OperateParts, database: Database, anchor: Path, nursery: Supervisor, role_mail: LoadRoleMail) -> JobParts:
     """Start all services, and go on with the unfinished jobs."""
     node = operate.node
     read_anchor(anchor, node.replica.me.node)  # If it fails, nothing has started, and a later call can try again.
@@ -64,6 +63,6 @@ async def assemble(operate: OperateParts, database: Database, anchor: Path, nurs
     start_idle(parts, nursery)
     await nursery.start(jobs.run)
     await pull_requests.resume()
-    nursery.start_soon(jobs.run_anchor)
-    nursery.start_soon(jobs.run_sweeps, fleet.handover.sweep)
+    nursery.keep_running("jobs", jobs.run_anchor)
+    nursery.keep_running("jobs", jobs.run_sweeps, fleet.handover.sweep)
     return parts

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from mesh.base.errors import MeshError, Refused
-from mesh.base.ports import Incoming
+from mesh.base.errors import MeshError, OurFault, Refused
+from mesh.base.ports import Channel, Incoming
 from node.api.coordination.parts import CoordinationParts
 from node.api.operate.parts import OperateParts
 from node.control.call import AfterReply, Call
@@ -20,6 +20,7 @@ from node.control.server import VerbHandler
 from node.gate.storage import read_object
 from node.messages.jobs import GIVE, JOB_MESSAGES, PURPOSE_JOBS, JobCall, JobEnd
 from node.messages.profile import PURPOSE_PROFILE
+from node.supervisor import Supervisor, require_own_files
 from node.system.build import IS_TRIAL
 from node.tasks.state.channels import closing, serve_channels
 
@@ -52,7 +53,7 @@ def anchor_file(parts: OperateParts) -> Path:
 class LazyJobs:
     """Stands for the jobs until a command, another machine or a stored job needs them."""
 
-    def __init__(self, parts: OperateParts, nursery: trio.Nursery, coordination: CoordinationParts) -> None:
+    def __init__(self, parts: OperateParts, nursery: Supervisor, coordination: CoordinationParts) -> None:
         self._parts, self._nursery, self._coordination = parts, nursery, coordination
         self._database = next(one for one in parts.databases if one.path == parts.node.home.tasks_db)
         self._count_jobs = parts.node.runs.context.store.count_jobs
@@ -66,10 +67,16 @@ class LazyJobs:
         async with self._loading:
             if self._loaded is None:
                 with trio.CancelScope(shield=True):
+                    require_own_files()
                     await trio.to_thread.run_sync(__import__, "node.api.jobs.assembly")  # In a thread, so that hooks are still answered.
                     from node.api.jobs.assembly import assemble
 
-                    self._loaded = await assemble(self._parts, self._database, anchor_file(self._parts), self._nursery, self._coordination.steps.load)
+                    nursery = await self._nursery.open_child("jobs")
+                    try:
+                        self._loaded = await assemble(self._parts, self._database, anchor_file(self._parts), nursery, self._coordination.steps.load)
+                    finally:
+                        if self._loaded is None:  # Else the next attempt would run each job a second time.
+                            nursery.cancel_scope.cancel()
         assert self._loaded is not None
         return self._loaded
 
@@ -91,13 +98,20 @@ class LazyJobs:
             async with closing(incoming.channel):
                 opened = JOB_MESSAGES.decode_untrusted(incoming.request, bytes_max=256)
                 if isinstance(opened, JobCall) and (opened.verb == GIVE or self._count_jobs(1 << 62)):
-                    await (await self.load()).jobs.serve(opened.verb, incoming.channel)
+                    await self._serve_call(opened.verb, incoming.channel)
                 else:
                     with trio.move_on_after(DRAIN_S):
                         while await incoming.channel.receive() not in (None, JOB_MESSAGES.encode(JobEnd())):
                             pass
         except MeshError as error:
             _log.info("a request about jobs failed: %s", error.message)
+
+    async def _serve_call(self, verb: str, channel: Channel) -> None:
+        try:
+            loaded = await self.load()
+        except Refused as refusal:  # A channel that ends without a word says that there are no jobs.
+            raise OurFault(refusal.message) from None
+        await loaded.jobs.serve(verb, channel)
 
     async def serve_profile(self, incoming: Incoming) -> None:
         """Send another machine a profile, without loading the jobs."""
@@ -111,12 +125,9 @@ class LazyJobs:
     async def run(self) -> None:
         """Load the jobs once there is something to do."""
         while self._loaded is None and not IS_TRIAL:
-            try:
-                if self._is_needed():
-                    await self.load()
-                    return
-            except MeshError as error:
-                _log.error("the jobs cannot be loaded: %s", error.message)
+            if self._is_needed():
+                await self.load()
+                return
             await trio.sleep(LOOK_S)
 
     def _is_needed(self) -> bool:
@@ -124,13 +135,13 @@ class LazyJobs:
         return bool((read_object(node.home.idle_file) or {}).get("is_on") or self._count_jobs(node.replica.now_ms() - node.live.current.jobs_keep_d * 86_400_000))
 
 
-async def start_jobs(parts: OperateParts, nursery: trio.Nursery, coordination: CoordinationParts) -> None:
+async def start_jobs(parts: OperateParts, nursery: Supervisor, coordination: CoordinationParts) -> None:
     """Start the jobs of this machine, and add the handlers of their commands."""
     if parts.is_restored():
         with suppress(OSError):
             anchor_file(parts).unlink()
     jobs = LazyJobs(parts, nursery, coordination)
     parts.verbs.update(dict.fromkeys(OPERATIONS, jobs.call), down=partial(jobs.down, parts.verbs["down"]))
-    nursery.start_soon(jobs.run)
-    nursery.start_soon(serve_channels, parts.node.channels.incoming(range(PURPOSE_JOBS, PURPOSE_JOBS + 1)), parts.node.replica, jobs.serve, CHANNELS_MAX)
-    nursery.start_soon(serve_channels, parts.node.channels.incoming(range(PURPOSE_PROFILE, PURPOSE_PROFILE + 1)), parts.node.replica, jobs.serve_profile, CHANNELS_MAX)
+    nursery.keep_running("jobs", jobs.run)
+    nursery.keep_running("jobs", serve_channels, parts.node.channels.incoming(range(PURPOSE_JOBS, PURPOSE_JOBS + 1)), parts.node.replica, jobs.serve, CHANNELS_MAX)
+    nursery.keep_running("jobs", serve_channels, parts.node.channels.incoming(range(PURPOSE_PROFILE, PURPOSE_PROFILE + 1)), parts.node.replica, jobs.serve_profile, CHANNELS_MAX)

@@ -11,7 +11,7 @@ import msgspec
 import trio
 
 from mesh.base.codec import Malformed
-from mesh.base.errors import MeshError, OurFault, Refused, Unreachable, Usage, mesh_error_in
+from mesh.base.errors import MeshError, Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Channel, Member
 from node.api.jobs.rights import may_give_commands
@@ -24,12 +24,12 @@ from node.jobs.line.base import Base, as_text
 from node.jobs.service.exchange import REACH_S, NoJobs, OnEvent, call_machine, receive_document, send_document
 from node.jobs.service.handover import FETCH, Handover
 from node.jobs.service.jobs import Jobs
-from node.jobs.service.runner import FAULTS
 from node.jobs.service.store import Json, Origin
 from node.jobs.state.events import Order
 from node.jobs.state.job import Job
 from node.messages.jobs import GIVE
 from node.peers.on_demand import is_reachable, whom_to_ask
+from node.supervisor import explain
 from node.tasks.inbox.answer_rules import naming_command, session_refusal
 
 ANSWER_S = 3.0
@@ -217,12 +217,11 @@ class FleetJobs:
                 raise Malformed("the arguments are missing")
             if (reply := await self._run(verb, {name: value for name, value in args.items() if name != "cwd"}, channel)) is not None:
                 await send_document(channel, reply)
-        except FAULTS as fault:
-            if (known := mesh_error_in(fault)) is None:
-                _log.error("%s of another machine failed", verb, exc_info=fault)
-            error = known or OurFault(f"{verb} failed because of an error in the node", hint="see its log")
-            error.message, error.hint = as_text(error.message), as_text(error.hint)
-            await send_document(channel, error_line(error))
+            return
+        except* Exception as group:
+            error = explain(verb, group)
+        error.message, error.hint = as_text(error.message), as_text(error.hint)
+        await send_document(channel, error_line(error))
 
     async def _run(self, verb: str, args: Json, channel: Channel) -> Json | None:
         sender, call = self._admitted(verb, channel), RemoteCall(verb, args, channel)

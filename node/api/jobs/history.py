@@ -8,7 +8,6 @@ from functools import partial
 from pathlib import Path
 
 import msgspec
-import trio
 
 from mesh.base.errors import Usage
 from mesh.base.names import base32
@@ -24,27 +23,25 @@ from node.jobs.history.passes import Passes
 from node.jobs.history.quarantine import Quarantine
 from node.jobs.line.line import Line
 from node.jobs.service.performer import site_of
-from node.jobs.service.runner import FAULTS
 from node.jobs.service.store import UnreadableJob, decode_job
 from node.jobs.state.actions import RunAgent
 from node.jobs.state.events import Ended
 from node.jobs.state.job import ENDED
 from node.jobs.steps.budget import free_usd
 from node.jobs.steps.models import placement, row_of
+from node.supervisor import Supervisor
 from node.tasks.git.repository import find_repository
 
 HELPER_USD_MAX = 0.5
 """Budget of the distiller's task; less if its job has less left."""
 HELPER_USD_MIN = 0.05
 """Rest of a job's budget below which nothing is distilled."""
-FAULT_PAUSE_S = 3600.0
-"""Pause of the history's background work after a fault, which must not end the node."""
 _OPTIONS = ("quarantine", "decline")
 
 _log = logging.getLogger(__name__)
 
 
-def start_history(parts: JobParts, nursery: trio.Nursery) -> History:
+def start_history(parts: JobParts, nursery: Supervisor) -> History:
     """Start the history, and add the handler of ``job.stats``."""
     node, database = parts.node, parts.database
     git, now_ms = node.runs.context.own_git, node.replica.now_ms
@@ -56,18 +53,9 @@ def start_history(parts: JobParts, nursery: trio.Nursery) -> History:
         database, Passes(database, git, now_ms), Quarantine(database, partial(_propose, parts), now_ms),
         JobLessons(database, node.curator, make_teacher(node), git, now_ms), Distiller(database, node.curator, partial(_run_helper, parts), distils, now_ms), now_ms,
     )  # fmt: skip
-    nursery.start_soon(_run, history)
+    nursery.keep_running("the history of jobs", history.run)
     parts.verbs["job.stats"] = partial(_stats, parts)
     return history
-
-
-async def _run(history: History) -> None:
-    while True:
-        try:
-            await history.run()
-        except FAULTS as fault:
-            _log.error("the history of jobs has a fault, and pauses", exc_info=fault)
-            await trio.sleep(FAULT_PAUSE_S)
 
 
 async def _propose(parts: JobParts, key: str, what: str, text: str, project: str, settle: Callable[[bool], Awaitable[str]]) -> None:

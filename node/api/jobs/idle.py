@@ -35,6 +35,7 @@ from node.jobs.service.start import StartRequest
 from node.jobs.state.job import Settings
 from node.jobs.work.seats import SANDBOX
 from node.messages.report import Attendance, ReportRequest
+from node.supervisor import Supervisor
 from node.system.power import PowerState
 
 LOOK_S = 30.0
@@ -187,9 +188,9 @@ class IdleWork:
         return state
 
 
-def start_idle(parts: JobParts, nursery: trio.Nursery) -> None:
+def start_idle(parts: JobParts, nursery: Supervisor) -> None:
     """Start the clock, and add the handlers. It must precede the jobs' runners, which ask it for their hold."""
     idle = IdleWork(parts)
     parts.jobs.here.hold_by.append(idle.hold)
     parts.verbs |= {"idle.show": idle.show, "idle.set": idle.set, "idle.run": idle.run_now}
-    nursery.start_soon(idle.run)
+    nursery.keep_running("idle work", idle.run)

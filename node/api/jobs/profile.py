@@ -30,6 +30,7 @@ from node.jobs.profile.record import Version, checked_json
 from node.jobs.profile.store import ProfileStore
 from node.jobs.work.ports import JobSite
 from node.jobs.work.work import Work
+from node.supervisor import Supervisor
 from node.tasks.git.repository import Repository, find_repository
 from node.tasks.inbox.answer_rules import may_answer
 from node.tasks.state.context import TaskContext
@@ -147,10 +148,10 @@ class ProfileHandlers:
         return await self.profiles.show(repository)
 
 
-def open_profiles(parts: OperateParts, nursery: trio.Nursery, work: Work) -> ProfileHandlers:
+def open_profiles(parts: OperateParts, nursery: Supervisor, work: Work) -> ProfileHandlers:
     """Open the profiles of this machine, and put their proposals into the inbox."""
     node = parts.node
     around = _Surroundings(node, node.runs.context, work)
     profiles = Profiles(ProfileStore(os.fspath(node.home.profiles_file)), around, node.inbox.sessions.decisions, nursery)
-    nursery.start_soon(profiles.open_cards)
+    nursery.keep_running("profiles", profiles.open_cards)
     return ProfileHandlers(profiles, ModelHandlers(node, profiles))

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import trio
-
 from mesh.base.errors import Refused, Usage
 from node.api.jobs.fleet_jobs import FleetJobs
 from node.api.learning import NodeParts
 from node.control.call import Call
 from node.control.server import VerbHandler
 from node.jobs.service.start import StartRequest
+from node.supervisor import Supervisor
 
 if TYPE_CHECKING:
     from node.jobs.delivery.stacks import Stacks
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
 class PullRequests:
     """Stands for the deliveries, whose code is loaded only for a job that has one."""
 
-    def __init__(self, node: NodeParts, fleet: FleetJobs, nursery: trio.Nursery) -> None:
+    def __init__(self, node: NodeParts, fleet: FleetJobs, nursery: Supervisor) -> None:
         self._node, self._fleet, self._nursery = node, fleet, nursery
         self._stacks: Stacks | None = None
 

@@ -21,13 +21,14 @@ from node.jobs.line.line import CUT_OFF, Line
 from node.jobs.service.fence import check_delivery
 from node.jobs.state.events import Order
 from node.jobs.state.job import Job
+from node.supervisor import Supervisor
 from node.tasks.apply.plan import MergePlan
 
 TITLE_CHARS_MAX = 60
 """Characters of a job's text in the first line of its merge commit."""
 
 
-def start_results(parts: JobParts, nursery: trio.Nursery) -> None:
+def start_results(parts: JobParts, nursery: Supervisor) -> None:
     """Add the handlers."""
     parts.verbs.update({"job.diff": partial(_diff, parts), "job.accept": partial(_accept, parts), "job.apply": partial(_apply, parts)})
 

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import trio
-
 from mesh.base.errors import Refused
 from node.api.learning import NodeParts
 from node.jobs.work.ports import WorkSettings
 from node.jobs.work.work import Work
 from node.learning.model.endpoint import Endpoint, api_base
+from node.supervisor import Supervisor
 
 
-def open_work(node: NodeParts, nursery: trio.Nursery) -> Work:
+def open_work(node: NodeParts, nursery: Supervisor) -> Work:
     """Create the work of this machine's jobs."""
 
     def endpoint() -> Endpoint:

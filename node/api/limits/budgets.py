@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-import trio
-
 from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError
 from node.api.callers import sessions_of
@@ -20,6 +18,7 @@ from node.limits.budgets.meter import Meter
 from node.limits.budgets.questions import Questions
 from node.limits.budgets.sandboxes import Sandboxes
 from node.limits.budgets.service import Budgets
+from node.supervisor import Supervisor
 from node.system.processes import boot_id
 from node.tasks.api import Tasks
 from node.tasks.state.brakes import Wait
@@ -29,7 +28,7 @@ from node.tasks.state.task import WORKED, Task
 _TASK_EVENTS = ("task.running", "task.cancelled", "task.refused")
 
 
-def start_budgets(parts: LimitParts, nursery: trio.Nursery) -> None:
+def start_budgets(parts: LimitParts, nursery: Supervisor) -> None:
     """Start the services, and add their handlers."""
     node, ledger, pauses = parts.node, parts.ledger, parts.pauses
     assert ledger is not None
@@ -78,10 +77,10 @@ def start_budgets(parts: LimitParts, nursery: trio.Nursery) -> None:
     parts.quota.listeners.append(wake_if_used)
     parts.warnings.append(budgets.warnings)
     pauses.listeners.append(budgets.copy_pauses)
-    nursery.start_soon(budgets.run)
-    nursery.start_soon(_wake_at_tasks, node.journal, budgets.wake)
-    nursery.start_soon(_wake_at_sessions, parts, wake_if_used)
-    nursery.start_soon(_wake_at_terminals, parts, wake_if_used)
+    nursery.keep_running("limits", budgets.run)
+    nursery.keep_running("limits", _wake_at_tasks, node.journal, budgets.wake)
+    nursery.keep_running("limits", _wake_at_sessions, parts, wake_if_used)
+    nursery.keep_running("limits", _wake_at_terminals, parts, wake_if_used)
 
 
 async def _end_task(runs: Tasks, id_: str) -> None:

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import trio
-
 from node.api.limits.parts import LimitParts
 from node.checkpoints.restart import Restarts
 from node.checkpoints.service import Checkpoints
 from node.checkpoints.store import CheckpointStore
+from node.supervisor import Supervisor
 
 
-def start_checkpoints(parts: LimitParts, nursery: trio.Nursery) -> None:
+def start_checkpoints(parts: LimitParts, nursery: Supervisor) -> None:
     """Start to write checkpoints, and offer restarts to the rules."""
     node, terminals = parts.node, parts.terminals.terminals
 

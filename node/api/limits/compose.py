@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-import trio
-
 from node.api.limits.budgets import start_budgets
 from node.api.limits.checkpoints import start_checkpoints
 from node.api.limits.hold import start_hold
@@ -14,12 +12,13 @@ from node.api.limits.parts import LimitParts
 from node.api.limits.quota import start_quota
 from node.api.limits.report import start_report
 from node.api.limits.spend import start_spend
+from node.supervisor import open_supervisor
 
 
 @asynccontextmanager
 async def open_limits(parts: LimitParts) -> AsyncIterator[LimitParts]:
     """Run the brakes during the block."""
-    async with trio.open_nursery() as nursery:
+    async with open_supervisor("limits") as nursery:
         start_hold(parts, nursery)
         start_spend(parts, nursery)
         start_quota(parts, nursery)
@@ -27,4 +26,3 @@ async def open_limits(parts: LimitParts) -> AsyncIterator[LimitParts]:
         start_budgets(parts, nursery)
         start_report(parts, nursery)
         yield parts
-        nursery.cancel_scope.cancel()

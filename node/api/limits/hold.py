@@ -33,6 +33,7 @@ from node.messages.hold import (
     Hold,
     HoldEnd,
 )
+from node.supervisor import Supervisor
 from node.tasks.api import Tasks
 from node.tasks.state.holds import StoredHolds
 from node.terminals.terminal import PREFIX_CHARS_MIN
@@ -41,7 +42,7 @@ CONFIRM_S = 3.0
 """Longest wait for the confirmations of live machines; the others are listed as unheard."""
 
 
-def start_hold(parts: LimitParts, nursery: trio.Nursery) -> None:
+def start_hold(parts: LimitParts, nursery: Supervisor) -> None:
     """Start the services, and add their handlers."""
     node, context = parts.node, parts.node.runs.context
     records = HoldRecords(node.replica, node.replica, node.sealer)
@@ -52,8 +53,8 @@ def start_hold(parts: LimitParts, nursery: trio.Nursery) -> None:
     parts.verbs.update({"hold.on": handlers.on, "hold.off": handlers.off, "hold.status": handlers.status})
     parts.warnings.append(handlers.warnings)
     # These run only once the other parts have added their brakes.
-    nursery.start_soon(holds.run)
-    nursery.start_soon(run_answers, holds)
+    nursery.keep_running("holds", holds.run)
+    nursery.keep_running("holds", run_answers, holds)
 
 
 def _is_too_old(replica: Replica, node: NodeId) -> bool:

@@ -20,12 +20,13 @@ from node.limits.quota.sources import SessionMeter, TaskMeter
 from node.limits.quota.state_file import StateFile
 from node.limits.quota.tracker import QuotaSettings, QuotaTracker
 from node.sessions.status.summary import SessionBody
+from node.supervisor import Supervisor, run_supervised
 from node.tasks.agent.setup import installed
 from node.tasks.state.brakes import Wait
 from node.tasks.state.task import Task
 
 
-def start_quota(parts: LimitParts, nursery: trio.Nursery) -> None:
+def start_quota(parts: LimitParts, nursery: Supervisor) -> None:
     """Start measuring the quota, and add its brake."""
     node, context = parts.node, parts.node.runs.context
     key = digest(context.mesh, node.replica.me.owner, person=b"hivemesh-logins")
@@ -45,7 +46,7 @@ def start_quota(parts: LimitParts, nursery: trio.Nursery) -> None:
     node.runs.queue.runner.meter = TaskMeter(context, tracker)
     node.live.on_reload(tracker.wake)
     parts.warnings.append(tracker.warnings)
-    nursery.start_soon(tracker.run)
+    nursery.keep_running("the quota", tracker.run)
     resumer = Resumer(node.watcher, tracker, node.inbox.sessions.proposals, parts.say, partial(_is_held, parts))
     nursery.start_soon(_run_sessions, parts, SessionMeter(node.watcher, tracker), resumer)
 
@@ -84,13 +85,16 @@ async def _run_sessions(parts: LimitParts, meter: SessionMeter, resumer: Resumer
             await parts.node.runs.context.brakes.changed().wait()
             wake()
 
-    parts.node.live.on_reload(wake)
-    parts.pauses.listeners.append(wake)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(follow_sessions)
-        nursery.start_soon(follow_brakes)
+    async def look() -> None:
+        nonlocal due
         while True:
             due = trio.Event()
             await meter.read()
             await resumer.look()
             await due.wait()
+
+    parts.node.live.on_reload(wake)
+    parts.pauses.listeners.append(wake)
+    async with trio.open_nursery() as nursery:
+        for run in (follow_sessions, follow_brakes, look):
+            nursery.start_soon(run_supervised, "the quota", run)

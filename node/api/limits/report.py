@@ -35,6 +35,7 @@ from node.messages.report import (
     ReportItem,
     ReportRequest,
 )
+from node.supervisor import Supervisor
 from node.tasks.state.task import REQUESTED, Task
 
 ANSWER_S = 5.0
@@ -145,7 +146,7 @@ def is_persons_prompt(parts: LimitParts, event: HookEvent) -> bool:
     return not any(one.by_agent and one.session in ("", event.session) for one in parts.terminals.terminals.local() if one.alive)
 
 
-def start_report(parts: LimitParts, nursery: trio.Nursery) -> None:
+def start_report(parts: LimitParts, nursery: Supervisor) -> None:
     """Start to note the user's presence and to answer other machines, and add the handler."""
     node = parts.node
     attendance = parts.attendance = AttendanceFile(os.path.join(node.home.data_dir, "attendance.json"), node.replica.now_ms)
@@ -154,7 +155,7 @@ def start_report(parts: LimitParts, nursery: trio.Nursery) -> None:
     node.inbox.sessions.on_answer(lambda *_: attendance.note_sign())
     node.callers.on_person = lambda verb: attendance.note_sign() if verb in _AT_WORK else None
     parts.terminals.guard.on_key = attendance.note_key
-    nursery.start_soon(attendance.run)
-    nursery.start_soon(handler.run_looks)
-    nursery.start_soon(run_answers, node.channels.incoming(range(PURPOSE_REPORT, PURPOSE_REPORT + 1)), handler.answer)
+    nursery.keep_running("the report", attendance.run)
+    nursery.keep_running("the report", handler.run_looks)
+    nursery.keep_running("the report", run_answers, node.channels.incoming(range(PURPOSE_REPORT, PURPOSE_REPORT + 1)), handler.answer)
     parts.verbs["report"] = handler.report

@@ -27,6 +27,7 @@ from node.limits.spend.store import Sum
 from node.limits.spend.task_meter import TaskMeter
 from node.sessions.transcripts.charges import SLOT_MS
 from node.sessions.watcher import Watcher
+from node.supervisor import Supervisor, run_supervised
 
 GROUPS = ("project", "node", "model", "day")
 SINCE_MS = 7 * 86_400_000
@@ -102,10 +103,10 @@ async def _run(ledger: FleetLedger, exchange: Exchange, meter: TaskMeter, sandbo
     with closing(ledger.database):
         async with trio.open_nursery() as nursery:
             for service in (ledger.run, meter.run, sandboxes.run, exchange.run_publish, exchange.run_listen, exchange.run_fetch_unlinked, exchange.run_serve):
-                nursery.start_soon(service)
+                nursery.start_soon(run_supervised, "counting the spending", service)
 
 
-def start_spend(parts: LimitParts, nursery: trio.Nursery) -> None:
+def start_spend(parts: LimitParts, nursery: Supervisor) -> None:
     """Start the ledger, and add the handler of ``spend``."""
     node = parts.node
     database = open_rebuilt(node.home.spend_db, partial(Database, node.home.spend_db, store.SCHEMA, check_later=True))

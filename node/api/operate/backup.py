@@ -9,9 +9,10 @@ import trio
 
 from node.api.operate.parts import OperateParts
 from node.control.call import Call
+from node.supervisor import Supervisor
 
 
-async def start_backup(parts: OperateParts, nursery: trio.Nursery) -> None:
+async def start_backup(parts: OperateParts, nursery: Supervisor) -> None:
     """Add the operations ``backup`` and ``debug.bundle``."""
 
     async def backup(call: Call) -> object:

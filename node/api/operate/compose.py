@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import trio
-
 from mesh.base.names import fingerprint_text
 from node.api.operate.backup import start_backup
 from node.api.operate.doctor import sandbox_warnings, start_doctor
@@ -13,9 +11,10 @@ from node.api.operate.phone import start_phone
 from node.api.operate.update import start_update
 from node.api.operate.upkeep import start_upkeep
 from node.api.operate.web import start_web
+from node.supervisor import Supervisor
 
 
-async def start_operating(parts: OperateParts, nursery: trio.Nursery) -> None:
+async def start_operating(parts: OperateParts, nursery: Supervisor) -> None:
     """Start the services; the HTTP interface serves the operations of those before it, and phones use it."""
     for start in (start_doctor, start_metrics, start_update, start_backup, start_upkeep, start_web, start_phone):
         await start(parts, nursery)

@@ -28,14 +28,15 @@ from node.daemon.diagnosis import (
 )
 from node.daemon.machine_names import title
 from node.daemon.peer_clocks import measure_leads, run_answers
+from node.supervisor import Supervisor
 from node.system.build import software
 
 
-async def start_doctor(parts: OperateParts, nursery: trio.Nursery) -> None:
+async def start_doctor(parts: OperateParts, nursery: Supervisor) -> None:
     """Add the handler of ``doctor``, and answer other machines' questions for the clock."""
     parts.verbs["doctor"] = DoctorHandler(parts.node, parts.machines, software()).doctor
     parts.warnings.append(partial(sandbox_warnings, parts.node))
-    nursery.start_soon(run_answers, parts.machines.overlay, parts.machines.read_clock)
+    nursery.keep_running("telling the time", run_answers, parts.machines.overlay, parts.machines.read_clock)
     await trio.lowlevel.checkpoint()
 
 

@@ -23,6 +23,7 @@ from node.messages.hold import SCOPES
 from node.metrics.event_counts import count_event
 from node.metrics.job_counts import count_jobs
 from node.metrics.series import Values, add
+from node.supervisor import Supervisor
 from node.system.free_space import free_bytes
 
 STORES = ("mesh", "hive", "tasks", "sessions", "journal", "spend", "say", "grants", "mail")
@@ -115,7 +116,7 @@ def _render(values: Values) -> bytes:
     return render(values)
 
 
-async def start_metrics(parts: OperateParts, nursery: trio.Nursery) -> None:
+async def start_metrics(parts: OperateParts, nursery: Supervisor) -> None:
     """Begin to count, and add the handler of ``metrics``."""
     handlers = MetricHandlers(parts)
     parts.node.journal.observers.append(partial(count_event, handlers.counted))

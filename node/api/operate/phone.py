@@ -20,6 +20,7 @@ from node.config.settings import set_setting
 from node.control.call import Call
 from node.control.server import VerbHandler
 from node.peers.news import MEMBER_CHANGED
+from node.supervisor import Supervisor
 from node.web.entrance import Entrance
 from node.web.remote.certificate import Certificate
 from node.web.remote.devices import DEVICE_LIFE_S, DEVICES_MAX, Uses
@@ -63,7 +64,7 @@ def _is_named(text: str, *ids: str) -> bool:
 class _Remote:
     """State that devices and links share."""
 
-    def __init__(self, parts: OperateParts, web: WebServer, nursery: trio.Nursery) -> None:
+    def __init__(self, parts: OperateParts, web: WebServer, nursery: Supervisor) -> None:
         self.web, self.tokens, self.code = web, web.tokens, _Code()
         self.uses = Uses(str(parts.node.home.tokens_dir / "devices.json"), self.tokens, read_clock)
         self.listener = OuterListener(lambda: parts.node.live.current, read_clock, self._serve, self._is_needed, nursery)
@@ -271,7 +272,7 @@ class _LinkHandlers:
         return found | ({"links": rows} if links else {})
 
 
-async def start_phone(parts: OperateParts, nursery: trio.Nursery) -> None:
+async def start_phone(parts: OperateParts, nursery: Supervisor) -> None:
     """Add the handlers, and keep the listener open while a device, link or code exists."""
     node, web = parts.node, parts.web
     assert web is not None
@@ -285,5 +286,5 @@ async def start_phone(parts: OperateParts, nursery: trio.Nursery) -> None:
     node.notices.follow_inbox(node.inbox.listed, remote.page_url)
     node.live.on_reload(remote.listener.wake)
     parts.warnings.append(remote.listener.warnings)
-    nursery.start_soon(remote.run)
-    nursery.start_soon(remote.listener.run)
+    nursery.keep_running("access for phones", remote.run)
+    nursery.keep_running("access for phones", remote.listener.run)

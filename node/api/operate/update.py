@@ -18,6 +18,7 @@ from node.control.call import Call
 from node.control.server import VerbHandler
 from node.daemon.machine_names import find_machine
 from node.messages.update import WHEEL_BYTES_MAX
+from node.supervisor import Supervisor
 from node.system.build import BUILD, IS_TRIAL
 from node.tasks.state.brakes import Wait
 from node.update.exchange import run_serving
@@ -31,7 +32,7 @@ WATCH_S = 5.0
 _log = logging.getLogger(__name__)
 
 
-async def start_update(parts: OperateParts, nursery: trio.Nursery) -> None:
+async def start_update(parts: OperateParts, nursery: Supervisor) -> None:
     """Start sending and receiving updates."""
     if IS_TRIAL:
         _restrict(parts, nursery)
@@ -43,13 +44,13 @@ async def start_update(parts: OperateParts, nursery: trio.Nursery) -> None:
     parts.verbs["update"] = UpdateHandler(node.replica, sender).update
     parts.verbs["status"] = partial(_status, parts.verbs["status"], receiver)
     parts.warnings.extend((receiver.warnings, sender.warnings))
-    nursery.start_soon(receiver.run)
-    nursery.start_soon(run_serving, node.channels, node.replica, receiver, sender.note)
+    nursery.keep_running("updates", receiver.run)
+    nursery.keep_running("updates", run_serving, node.channels, node.replica, receiver, sender.note)
     if BUILD:
         nursery.start_soon(_watch, receiver, take_inherited(node.home))
 
 
-def _restrict(parts: OperateParts, nursery: trio.Nursery) -> None:
+def _restrict(parts: OperateParts, nursery: Supervisor) -> None:
     """Keep a version on trial from starting or acknowledging anything, which a way back could repeat or lose."""
 
     async def refuse(call: Call) -> object:

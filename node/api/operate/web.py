@@ -28,6 +28,7 @@ from node.home.paths import Home, read_note
 from node.journal.journal import Journal
 from node.journal.store import Entry
 from node.peers.news import PRESENCES_CAME
+from node.supervisor import Supervisor
 from node.system.port_owner import port_taken
 from node.web.entrance import Entrance
 from node.web.operations import Operations
@@ -160,7 +161,7 @@ def _write_api_files(home: Home, tokens: TokenStore, bound: Endpoint, earlier: s
         _log.warning("%s", fault.message)
 
 
-async def start_web(parts: OperateParts, nursery: trio.Nursery) -> None:
+async def start_web(parts: OperateParts, nursery: Supervisor) -> None:
     """Listen, and add the handlers.
 
     Raises:
@@ -184,7 +185,7 @@ async def start_web(parts: OperateParts, nursery: trio.Nursery) -> None:
     parts.web = web = WebServer(WebParts(tokens, Operations(parts.verbs, parts.admit), _changes(parts), metrics))
     parts.on_resume.append(tokens.void_stored)
     remove_api_files(node.home)
-    nursery.start_soon(web.run)
+    nursery.keep_running("the HTTP interface", web.run)
     if wanted is not None and bound:
         parts.machines.api.append(str(bound[0]))
         _write_api_files(node.home, tokens, bound[0], secret)

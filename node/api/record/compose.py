@@ -29,4 +29,4 @@ def start_record(parts: CoordinationParts) -> None:
         await (await lazy.load()).serve(incoming)
 
     parts.operate.verbs.update(dict.fromkeys(("session.conversation", "skills.list", "skills.show", "skills.install"), handle))
-    parts.nursery.start_soon(serve_channels, node.channels.incoming(range(PURPOSE_RECORD, PURPOSE_RECORD + 1)), node.replica, serve, CHANNELS_MAX)
+    parts.nursery.keep_running("conversations and skills", serve_channels, node.channels.incoming(range(PURPOSE_RECORD, PURPOSE_RECORD + 1)), node.replica, serve, CHANNELS_MAX)

@@ -29,7 +29,7 @@ from node.messages.record import (
 from node.messages.sessions import TIME_MS_MAX, TurnPart
 from node.sessions.conversations import Conversations
 from node.sessions.show.turns import all_parts, last_highlights, turns_json
-from node.sessions.transcripts.reader import CONTENT_FAULTS
+from node.supervisor import contained
 
 READERS_MAX = 2
 """Transcripts that are read at the same moment; further ones take turns with them."""
@@ -113,11 +113,11 @@ def _next_batch(parts: Iterator[TurnPart | int | None]) -> list[Struct]:
     """Read on for a moment; the list is empty only at the end."""
     batch: list[Struct] = []
     end_s = time.monotonic() + BATCH_S
-    try:
+    with contained("reading a transcript") as failure:
         for part in parts:
             batch += [] if part is None else [LeftOut(part) if isinstance(part, int) else part]
             if len(batch) >= BATCH_PARTS or time.monotonic() >= end_s:
                 return batch or [StillReading()]
-    except (OSError, *CONTENT_FAULTS) as fault:
-        raise Refused(f"the transcript cannot be read to its end ({type(fault).__name__})", reason="unreadable") from None
+    if failure.error is not None:
+        raise Refused(f"the transcript cannot be read to its end: {failure.error.message}", reason="unreadable")
     return batch

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -27,7 +26,8 @@ from node.messages.sync import CHUNK_BYTES, OFFER_BYTES_MAX, Offer, OfferChunk
 from node.peers.on_demand import whom_to_ask
 from node.sessions.conversations import Conversations
 from node.sessions.transcripts import store
-from node.sessions.transcripts.reader import CONTENT_FAULTS, last_rows
+from node.sessions.transcripts.reader import last_rows
+from node.supervisor import contained
 
 RECENT_MS = 30 * 86_400_000
 SESSIONS_MAX = 100
@@ -153,7 +153,7 @@ class SkillHandlers:
 
 def _rows(paths: Sequence[tuple[str, str]]) -> Iterator[Row]:
     for agent, path in paths:
-        with suppress(OSError, *CONTENT_FAULTS):
+        with contained("reading a transcript"):
             rows = last_rows(agent, path, TAIL_BYTES_MAX)
             if all(row.person is not False for row in rows):
                 yield from rows

@@ -15,6 +15,7 @@ from node.control.call import Call
 from node.control.server import VerbHandler
 from node.hooks.event import HookEvent
 from node.messages.attach import ATTACH_MESSAGES, CELLS_MAX, MESSAGE_BYTES_MAX, PURPOSE_ATTACH, Enter
+from node.supervisor import Supervisor
 from node.system.key_frames import TEXT_BYTES_MAX, steady_ms
 from node.system.process_terminal import tty_of
 from node.terminals.attach.prompts import PromptWatch
@@ -96,11 +97,11 @@ def _find_tty(parts: TerminalParts, event: HookEvent) -> tuple[str, bool] | None
     return (tty, own is not None) if tty else None
 
 
-def start_attach(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbHandler]:
+def start_attach(parts: TerminalParts, nursery: Supervisor) -> dict[str, VerbHandler]:
     """Start the services, and return the handlers by the name of their operation."""
     node = parts.node
     server = AttachServer(parts.panes, parts.guard, node.home.run_dir / "terminfo")
-    nursery.start_soon(server.run, node.channels.incoming(range(PURPOSE_ATTACH, PURPOSE_ATTACH + 1)))
+    nursery.keep_running("terminals", server.run, node.channels.incoming(range(PURPOSE_ATTACH, PURPOSE_ATTACH + 1)))
     prompts = PromptWatch(parts.guard, partial(_find_tty, parts))
     node.hooks.observe(prompts.observe)
     node.hooks.observe_unanswered(prompts.unanswered)

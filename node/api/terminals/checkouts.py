@@ -29,6 +29,7 @@ from node.hooks.event import HookEvent
 from node.messages.git import PURPOSE_LOOK, git_json
 from node.messages.terminals import TERMINALS_REVISION
 from node.peers.on_demand import is_reachable, whom_to_ask
+from node.supervisor import Supervisor
 from node.terminals.service import Terminals
 
 LOOK_S = 0.25
@@ -50,7 +51,7 @@ _log = logging.getLogger(__name__)
 class FleetGit:
     """The field ``git`` of the rows of ``fleet``."""
 
-    def __init__(self, node: NodeParts, terminals: Terminals, nursery: trio.Nursery) -> None:
+    def __init__(self, node: NodeParts, terminals: Terminals, nursery: Supervisor) -> None:
         self._node = node
         self._terminals = terminals
         git = CheckoutGit(checkouts_folder(node), os.environ, READ_S, allocation_bytes_max=READ_BYTES_MAX)
@@ -180,13 +181,13 @@ class FleetGit:
             await changed.wait()
 
 
-def start_checkouts(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbHandler]:
+def start_checkouts(parts: TerminalParts, nursery: Supervisor) -> dict[str, VerbHandler]:
     """Start the services, and return the handlers by the name of their operation."""
     git = FleetGit(parts.node, parts.terminals, nursery)
     parts.fleet.extensions.append(git.extend)
     parts.fleet.on_look = git.look
     parts.node.hooks.observe(git.observe)
     for run in (git.monitor.run, git.run_publisher, git.run_sessions, git.run_terminals):
-        nursery.start_soon(run)
-    nursery.start_soon(run_look_answers, parts.node.channels.incoming(range(PURPOSE_LOOK, PURPOSE_LOOK + 1)), git.answer)
+        nursery.keep_running("the state of checkouts", run)
+    nursery.keep_running("the state of checkouts", run_look_answers, parts.node.channels.incoming(range(PURPOSE_LOOK, PURPOSE_LOOK + 1)), git.answer)
     return {"worktrees": partial(list_worktrees, parts.worktrees, parts.terminals.local)}

@@ -8,8 +8,6 @@ from contextlib import asynccontextmanager
 from functools import cache, partial
 from pathlib import Path
 
-import trio
-
 from hive.redaction.redact import redact
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.records.kinds import SESSION
@@ -30,6 +28,7 @@ from node.checkouts.worktrees import Worktrees
 from node.control.caller import CallingAgent, ProcessKey
 from node.control.server import VerbHandler
 from node.daemon.machine_names import find_machine
+from node.supervisor import Supervisor, open_supervisor
 from node.system.processes import start_time
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.state.task import REQUESTED
@@ -64,7 +63,7 @@ async def open_terminals(node: NodeParts, fleet: FleetHandlers, of_tasks: Mappin
     records = TerminalRecords(terminals, node.replica, node.sealer, redact)
     terminals.remote = records.remote
     fleet.extensions.append(partial(_add_terminals, node, terminals, records))
-    async with trio.open_nursery() as nursery:
+    async with open_supervisor("terminals") as nursery:
         host = _start_host(node, terminals, worktrees, nursery)
         terminals.viewers = lambda id_: guard.viewers(host.server.known_tty(id_))
         guard.on_change = terminals.wake
@@ -79,9 +78,8 @@ async def open_terminals(node: NodeParts, fleet: FleetHandlers, of_tasks: Mappin
         verbs["terminal.attach"] = partial(with_window, parts, verbs["terminal.attach"])
         host.start(resume_lost=node.live.current.terminals_after_boot == "resume")
         for run in (records.run, guard.run, orders.run, handlers.run, partial(_wake_watchers, node, terminals)):
-            nursery.start_soon(run)
+            nursery.keep_running("terminals", run)
         yield parts, verbs
-        nursery.cancel_scope.cancel()
 
 
 def _open_directory(node: NodeParts) -> Terminals:
@@ -96,7 +94,7 @@ def _open_directory(node: NodeParts) -> Terminals:
     return terminals
 
 
-def _start_host(node: NodeParts, terminals: Terminals, worktrees: Worktrees, nursery: trio.Nursery) -> TerminalHost:
+def _start_host(node: NodeParts, terminals: Terminals, worktrees: Worktrees, nursery: Supervisor) -> TerminalHost:
     context, live = node.runs.context, node.live
 
     def agent_folder(agent: str) -> Path:
@@ -111,7 +109,7 @@ def _start_host(node: NodeParts, terminals: Terminals, worktrees: Worktrees, nur
     live.on_reload(hooks.update_rules)
     sessions = TerminalSessions(terminals, node.watcher, hooks.sessions_of)
     for run in (hooks.run, sessions.run):
-        nursery.start_soon(run)
+        nursery.keep_running("terminals", run)
     return TerminalHost(
         terminals, node.runs.queue, TmuxServer(node.home, os.environ), TerminalJobs(context, node.home, agent_folder), Places(context, agent_folder, used_for),
         worktrees, node.journal, lambda: live.current.terminals_scrollback, sessions.is_running, nursery,

@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-import trio
-
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import NodeId, base32
 from node.agents.transcript import encodable
@@ -23,6 +21,7 @@ from node.move.context import MoveContext, sandboxed
 from node.move.records import Records
 from node.move.service import Moves
 from node.move.transcripts import AgentFolders
+from node.supervisor import Supervisor
 from node.tasks.git.command import Git
 from node.tasks.state.terminal_spec import check_name
 from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal, matching
@@ -142,7 +141,7 @@ class MoveHandlers:
         return [row | {"moved_to": moved_to(row)} for row in rows]
 
 
-def start_move(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbHandler]:
+def start_move(parts: TerminalParts, nursery: Supervisor) -> dict[str, VerbHandler]:
     """Start the services, and return the handlers by the name of their operation."""
     node, terminals, host = parts.node, parts.terminals, parts.host
 
@@ -163,5 +162,5 @@ def start_move(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbHan
     handlers = MoveHandlers(parts, moves := Moves(context))
     host.moved_to, host.resume_options = moves.moved_to, moves.resume_options
     parts.fleet.extensions.append(handlers.mark_rows)
-    nursery.start_soon(moves.run)
+    nursery.keep_running("moving sessions", moves.run)
     return {"move": handlers.move, "move.fork": handlers.fork}

@@ -33,6 +33,7 @@ from node.messages.reach import (
 )
 from node.sessions.show import detail
 from node.sessions.transcripts import store
+from node.supervisor import Supervisor
 from node.terminals.panes import SESSION_PREFIX, outside_terminal
 from node.terminals.reach import loopback
 from node.terminals.reach.commands import resume_words
@@ -45,11 +46,11 @@ FINAL_REFUSALS = ("ended", "not_named", "policy", "role", "version")
 """Refusals of a connection that end ``open --port``; after the others the next connection may succeed."""
 
 
-def start_reach(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbHandler]:
+def start_reach(parts: TerminalParts, nursery: Supervisor) -> dict[str, VerbHandler]:
     """Start the services, and return the handlers by the name of their operation."""
     server = ReachServer(parts.panes, Path(parts.node.home.data_dir), _Places(parts).find)
     requests = Requests(parts.node.channels, parts.node.replica, server.serve)
-    nursery.start_soon(server.run, parts.node.channels.incoming(range(PURPOSE_REACH, PURPOSE_REACH + 1)))
+    nursery.keep_running("terminals", server.run, parts.node.channels.incoming(range(PURPOSE_REACH, PURPOSE_REACH + 1)))
     handlers = ReachHandlers(parts, requests, Forwarder(requests))
     return {"open": handlers.open, "open.port": handlers.port, "put": handlers.put}
 

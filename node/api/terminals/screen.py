@@ -24,6 +24,7 @@ from node.messages.screen import (
     AskView,
     ViewerMessage,
 )
+from node.supervisor import Supervisor
 from node.terminals.picture.client import ANSWER_S, open_local, open_remote, receive_picture
 from node.terminals.picture.server import PictureServer
 from node.terminals.picture.styles import RESET, plain
@@ -31,10 +32,10 @@ from node.terminals.picture.view import Port
 from node.terminals.terminal import Terminal
 
 
-def start_screen(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbHandler]:
+def start_screen(parts: TerminalParts, nursery: Supervisor) -> dict[str, VerbHandler]:
     """Start the services, and return the handlers by the name of their operation."""
     handlers = _ScreenHandlers(parts, PictureServer(parts.panes, parts.guard))
-    nursery.start_soon(handlers.server.run, parts.node.channels.incoming(range(PURPOSE_SCREEN, PURPOSE_SCREEN + 1)))
+    nursery.keep_running("terminals", handlers.server.run, parts.node.channels.incoming(range(PURPOSE_SCREEN, PURPOSE_SCREEN + 1)))
     return {"terminal.screen": handlers.screen, "terminal.view": handlers.view}
 
 

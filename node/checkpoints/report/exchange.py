@@ -21,6 +21,7 @@ from node.messages.report import (
     ReportRequest,
 )
 from node.peers.on_demand import whom_to_ask
+from node.tasks.state.channels import serve_channel
 
 SERVE_S = 10.0
 """Time in which a request must be answered; then its channel is closed."""
@@ -86,4 +87,4 @@ async def run_answers(incoming: AsyncIterable[Incoming], answer: Callable[[Repor
 
     async with trio.open_nursery() as nursery:
         async for one in incoming:
-            nursery.start_soon(serve, one)
+            nursery.start_soon(serve_channel, serve, one)

@@ -25,6 +25,7 @@ from node.control.caller import ProcessKey
 from node.gate.storage import write_object
 from node.messages.keeper import KEEPER_MESSAGES, Note
 from node.messages.purposes import PURPOSE_KEEPER
+from node.supervisor import Supervisor
 from node.tasks.state.channels import closing
 
 REPOSITORIES_MAX = 256
@@ -78,7 +79,7 @@ class Runner:
     bounced_s: dict[NodeId, float] = field(default_factory=dict)
     changed: trio.Event = field(default_factory=trio.Event)
     on_register: Callable[[], None] = lambda: None
-    _nursery: trio.Nursery = field(init=False)
+    _nursery: Supervisor = field(init=False)
     _lock: trio.StrictFIFOLock = field(default_factory=trio.StrictFIFOLock)
     _outboxes: dict[NodeId, deque[Note]] = field(default_factory=dict)
     _unread: set[bytes] = field(default_factory=set)
@@ -93,7 +94,7 @@ class Runner:
         """Return whether every stored repository has its core."""
         return not self._unread
 
-    async def start(self, nursery: trio.Nursery) -> None:
+    async def start(self, nursery: Supervisor) -> None:
         """Read all repositories; messages are sent by tasks of the nursery."""
         self._nursery = nursery
         self._unread = set(self.around.database.read(store.read_boots))
@@ -191,7 +192,7 @@ class Runner:
             if isinstance(action, Send):
                 if action.node not in self._outboxes:
                     self._outboxes[action.node] = deque(maxlen=OUTBOX_MAX)
-                    self._nursery.start_soon(self._drain, action.node)
+                    self._nursery.keep_running("exclusive claims", self._drain, action.node)
                 self._outboxes[action.node].append(action.message)
             elif isinstance(action, Settle) and action.id in self.settled:
                 self.settled[action.id] = action

@@ -22,6 +22,7 @@ from node.claims.exclusive.turn import Settle
 from node.claims.exclusive.view import ExclusiveClaim, exclusive_claim
 from node.claims.exclusive.wire import claim_of
 from node.messages.keeper import CLOSED, FULL, Answer, Note
+from node.supervisor import open_supervisor
 
 REFRESH_S = 2.0
 """Longest wait for a keeper's table; then the last one that came is used."""
@@ -216,13 +217,13 @@ class Exclusive:
         """Read the database and the records, and then keep claims and records current until cancelled."""
         self.runner.on_register = self._announce
         try:
-            async with trio.open_nursery() as nursery:
+            async with open_supervisor("exclusive claims") as nursery:
                 await self.runner.start(nursery)
                 await self._read_records()
                 task_status.started()
-                nursery.start_soon(self._run_reading)
-                nursery.start_soon(self._run_publishing)
-                await self.runner.run_ticks()
+                for run in (self._run_reading, self._run_publishing, self.runner.run_ticks):
+                    nursery.keep_running("exclusive claims", run)
+                await trio.sleep_forever()
         finally:
             await self.runner.close()
 

@@ -22,11 +22,12 @@ from node.jobs.delivery.watcher import Watcher
 from node.jobs.line.base import Base, current_branch
 from node.jobs.line.line import Line
 from node.jobs.service.jobs import Jobs
-from node.jobs.service.runner import FAULTS, JobRun
+from node.jobs.service.runner import JobRun
 from node.jobs.service.start import StartRequest
 from node.jobs.service.store import Json
 from node.jobs.state.job import Job
 from node.jobs.state.stack import Layer, Site, Stack
+from node.supervisor import Supervisor, contained
 from node.tasks.git.command import GitFailed
 from node.tasks.git.repository import read_config
 
@@ -40,7 +41,7 @@ _log = logging.getLogger(__name__)
 class Stacks:
     """One watcher for each job whose pull requests are watched."""
 
-    def __init__(self, jobs: Jobs, settings: Callable[[], ForgeSettings], nursery: trio.Nursery) -> None:
+    def __init__(self, jobs: Jobs, settings: Callable[[], ForgeSettings], nursery: Supervisor) -> None:
         self._jobs, self._settings, self._nursery = jobs, settings, nursery
         self._context = jobs.ports.context
         self._watchers: dict[str, Watcher] = {}
@@ -68,12 +69,10 @@ class Stacks:
     async def _keep(self, id_: str, task_status: trio.TaskStatus[None]) -> None:
         watcher = None
         try:
-            with self._jobs.using(id_) as run:
+            with contained(f"watching the pull requests of job {id_[:12]}"), self._jobs.using(id_) as run:
                 watcher = self._watchers[id_] = Watcher(self._jobs, run, self._settings)
                 task_status.started()
                 await watcher.run()
-        except FAULTS as fault:
-            _log.error("the pull requests of job %s are not watched", id_, exc_info=fault)
             if watcher is None:
                 task_status.started()
         finally:

@@ -21,11 +21,12 @@ from node.jobs.delivery.remote import RemoteGit
 from node.jobs.delivery.site import ForgeSettings
 from node.jobs.line.line import Line
 from node.jobs.service.jobs import COPIED, Jobs
-from node.jobs.service.runner import FAULTS, JobRun
+from node.jobs.service.runner import JobRun
 from node.jobs.state.events import Order
 from node.jobs.state.job import ENDED
 from node.jobs.state.stack import Layer
 from node.jobs.steps import full_check, stages
+from node.supervisor import contained
 
 QUIET_LOOKS, QUIET_FACTOR = 10, 5
 """After so many looks without a change, the interval is so many times as long."""
@@ -78,14 +79,14 @@ class Watcher:
         """
         async with self._looking:
             before = deepcopy(self.stack)
-            try:
+            with contained(f"watching the pull requests of job {self._run.id[:12]}") as failure:
                 if self.stack.is_watched and may_move:
                     await self._take_address()
                 if self.stack.is_watched:
                     await self._look(at_once=at_once)
                 self.trouble, self._failures = "", 0
-            except FAULTS as fault:
-                self._fail(fault)
+            if failure.error is not None:
+                self._fail(failure.error)
             self._quiet = self._quiet + 1 if before == self.stack else 0
             with suppress(MeshError):
                 await self.save()
@@ -176,18 +177,14 @@ class Watcher:
         return bool(ended) or (self._next_end() > self._taken() and not self.trouble)
 
     async def _wake_at_news(self, state: str) -> None:
-        with suppress(*FAULTS):
+        with contained(f"watching the pull requests of job {self._run.id[:12]}"):
             while not self._has_news(state):
                 await self._jobs.changed().wait()
             self._woken.set()
 
-    def _fail(self, fault: BaseException) -> None:
+    def _fail(self, fault: MeshError) -> None:
         short = self._run.id[:12]
-        if isinstance(fault, MeshError):
-            self.trouble = "; ".join(filter(None, (fault.message, fault.hint)))
-        else:
-            _log.error("the pull requests of job %s met a fault", self._run.id, exc_info=fault)
-            self.trouble = "an error in the node; see its log"
+        self.trouble = "; ".join(filter(None, (fault.message, fault.hint)))
         self._failures += 1
         if self._failures == TROUBLE_LOOKS:
             self._jobs.ports.announce("job.stopped", f"the pull requests of job {short} do not go on: hivemesh job prs {short}")

@@ -34,10 +34,9 @@ from node.jobs.profile.record import (
     with_proof,
 )
 from node.jobs.profile.store import ProfileStore, key_of
+from node.supervisor import Supervisor, contained
 from node.tasks.git.repository import Repository
 
-_FAULTS = (OSError, ArithmeticError, AssertionError, AttributeError, LookupError, RuntimeError, TypeError, ValueError)
-"""Errors that end a detection, and not the node."""
 _REJECTED = "the proposal was rejected"
 
 _log = logging.getLogger(__name__)
@@ -94,7 +93,7 @@ class _Live:
 class Profiles:
     """Keeps one profile for each repository. Only a person's yes or edit changes the one in use."""
 
-    def __init__(self, store: ProfileStore, around: Surroundings, decisions: Decisions, nursery: trio.Nursery) -> None:
+    def __init__(self, store: ProfileStore, around: Surroundings, decisions: Decisions, nursery: Supervisor) -> None:
         self._store = store
         self._around = around
         self._decisions = decisions
@@ -327,14 +326,9 @@ class Profiles:
 
     def _start(self, live: _Live, work: Callable[[], Awaitable[None]]) -> None:
         async def run(scope: trio.CancelScope) -> None:
-            with scope:
-                try:
-                    async with live.detecting:
-                        await work()
-                except* MeshError as faults:
-                    _log.warning("a profile was not stored: %s", faults.exceptions[0])
-                except* _FAULTS:
-                    _log.exception("the detection of a profile failed")
+            with scope, contained("the detection of a profile"):
+                async with live.detecting:
+                    await work()
             if live.scope is scope:
                 live.tell("")
 

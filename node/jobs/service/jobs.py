@@ -27,7 +27,7 @@ from node.jobs.profile.profiles import Profiles
 from node.jobs.service.anchor import read_anchor
 from node.jobs.service.journal_rows import notice_of, rows_of
 from node.jobs.service.performer import Performer, history_origin, remaining
-from node.jobs.service.runner import FAULTS, JobRun
+from node.jobs.service.runner import JobRun
 from node.jobs.service.start import UNFINISHED_MAX, Brief, StartRequest, check_agent
 from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Json, Origin, Stored, UnreadableJob
 from node.jobs.state.actions import Action, Ask, Record
@@ -35,6 +35,7 @@ from node.jobs.state.events import Conditions, Ended, Event, Order
 from node.jobs.state.job import ENDED, Job, Settings
 from node.jobs.work.work import Work
 from node.journal.journal import Journal
+from node.supervisor import Supervisor, contained
 from node.tasks.requester.agent_limits import caller_id, session_share_cents
 from node.tasks.state.brakes import wait_for_hold
 from node.tasks.state.context import TaskContext
@@ -91,7 +92,7 @@ class Jobs:
         followers: Commands that follow each job; without one, its end is sent as a notice.
     """
 
-    def __init__(self, ports: JobPorts, nursery: trio.Nursery) -> None:
+    def __init__(self, ports: JobPorts, nursery: Supervisor) -> None:
         self.ports = ports
         self.hold_by: list[Callable[[str, str], str]] = [lambda id_, _: self._held.get(id_, "")]
         self.followers = Counter[str]()
@@ -110,13 +111,15 @@ class Jobs:
         """Go on with the unfinished jobs, and wake them when a brake changes, until cancelled."""
         for id_ in self.ports.store.unfinished():
             try:
-                self._load(id_)
+                with contained(f"job {id_[:12]}", but=(UnreadableJob, MeshError)):
+                    self._load(id_)
             except (UnreadableJob, MeshError) as error:
                 _log.error("job %s cannot go on: %s", id_, error)
         task_status.started()
         while True:
             await self.ports.context.brakes.changed().wait()
-            self.wake()
+            with contained("jobs"):
+                self.wake()
 
     @property
     def anchor(self) -> str:
@@ -425,13 +428,16 @@ class Jobs:
     def json(self, id_: str, *, details: bool = True) -> Json:
         """Convert a job to the JSON object that scripts rely on; of one that cannot be read, as much as is known."""
         store = self.ports.store
+        why = "it cannot be shown"
         try:
-            return self._json(self._runs.get(id_) or JobRun(store.get(id_), store, self), details=details)
-        except FAULTS as error:
-            row = self._completed(store.summary(id_))
-            if id_ not in store.unfinished():
-                return row
-            return row | {"state": "held", "reason": f"{error if isinstance(error, UnreadableJob | MeshError) else 'it cannot be shown'}; to give it up: hivemesh job cancel {id_[:12]}", "needs_person": True, "actions": []}
+            with contained(f"showing job {id_[:12]}", but=(UnreadableJob, MeshError)):
+                return self._json(self._runs.get(id_) or JobRun(store.get(id_), store, self), details=details)
+        except (UnreadableJob, MeshError) as error:
+            why = str(error)
+        row = self._completed(store.summary(id_))
+        if id_ not in store.unfinished():
+            return row
+        return row | {"state": "held", "reason": f"{why}; to give it up: hivemesh job cancel {id_[:12]}", "needs_person": True, "actions": []}
 
     def _completed(self, summary: Json) -> Json:
         me = self.ports.context.directory.me
@@ -521,11 +527,9 @@ class Jobs:
     async def run_sweeps(self, after: Callable[[], Awaitable[None]]) -> None:
         """Delete the jobs that finished long ago with their refs, and then call a function; now and every hour."""
         while True:
-            try:
+            with contained("deleting old jobs"):
                 await self._sweep()
                 await after()
-            except FAULTS as fault:
-                _log.warning("old jobs were not all deleted: %s", fault)
             await trio.sleep(SWEEP_S)
 
     async def _sweep(self) -> None:

@@ -38,6 +38,7 @@ from node.jobs.state.events import Answered, Done, Ended, Event, Started
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job
 from node.jobs.work.ports import JobSite
 from node.jobs.work.work import Work
+from node.supervisor import Supervisor
 from node.tasks.state.context import TaskContext
 
 
@@ -73,7 +74,7 @@ class Performer:
     work: Work
     history: History
     decisions: Decisions
-    nursery: trio.Nursery
+    nursery: Supervisor
     changed: Callable[[], None]
 
     async def perform(self, run: JobRun, action: Action, begin: Callable[[], None]) -> Event | None:

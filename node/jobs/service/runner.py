@@ -20,6 +20,7 @@ from node.jobs.state.actions import Action, Ask, Cancel
 from node.jobs.state.events import Conditions, Ended, Event, Failed, Order, Started, Tick
 from node.jobs.state.job import ENDED, Job
 from node.jobs.steps.budget import reserved_usd
+from node.supervisor import contained
 
 LOOK_S = 5.0
 """Longest time between two looks at a job's conditions and its clock."""
@@ -27,11 +28,6 @@ RETRY_S = 2.0
 """Pause after a write that the disk refused."""
 TICK_S = 0.05
 """Least pause between two ticks."""
-FAULTS = (
-    MeshError, OSError, ArithmeticError, AssertionError, AttributeError, ImportError, LookupError, NameError, RuntimeError, StopIteration, TypeError, ValueError,
-    msgspec.MsgspecError, ExceptionGroup, trio.TooSlowError, trio.BrokenResourceError, trio.ClosedResourceError,
-)  # fmt: skip
-"""Errors that stop one job, and never the node."""
 
 _log = logging.getLogger(__name__)
 
@@ -193,17 +189,15 @@ class JobRun:
                 self._woken = trio.Event()
                 await self._woken.wait()
                 continue
-            try:
+            with contained(f"job {self.id[:12]}") as failure:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._around.accompany, self)
                     await self._work(nursery)
                     nursery.cancel_scope.cancel()
-            except FAULTS as fault:
-                _log.error("job %s is stopped by a fault", self.id, exc_info=fault)
-                self.stop = f"it is stopped by an error in the node ({_named(fault)}); see the node's log"
+            self._scopes, self._begun = {}, {}
+            if failure.error is not None:
+                self.stop = f"it is stopped by an error in the node: {failure.error.message[:200]}; {failure.error.hint or 'see its log'}"
                 self._around.stopped(self)
-            finally:
-                self._scopes, self._begun = {}, {}
 
     async def _work(self, nursery: trio.Nursery) -> None:
         look_s = -math.inf
@@ -256,9 +250,3 @@ class JobRun:
                 await trio.sleep(RETRY_S)
             except MeshError as error:
                 return Failed(id=action.id, reason=error.message)
-
-
-def _named(fault: BaseException) -> str:
-    while isinstance(fault, BaseExceptionGroup):
-        fault = fault.exceptions[0]
-    return fault.message[:200] if isinstance(fault, MeshError) else type(fault).__name__

@@ -23,6 +23,7 @@ from node.jobs.work.options import Option
 from node.jobs.work.seats import NoSeat, Offer, Seat, find_seat
 from node.messages.tasks import AskCapacity, Capacity
 from node.peers.on_demand import DIALLED_MAX, whom_to_ask
+from node.supervisor import Supervisor
 from node.tasks.api import Tasks
 from node.tasks.requester.placement import (
     ASKED_MAX,
@@ -114,7 +115,7 @@ class Placer:
         alone: Returns the reason why no new work may start, or an empty text.
     """
 
-    def __init__(self, tasks: Tasks, nursery: trio.Nursery, alone: Callable[[], str]) -> None:
+    def __init__(self, tasks: Tasks, nursery: Supervisor, alone: Callable[[], str]) -> None:
         self._tasks, self._context, self._nursery, self._alone = tasks, tasks.context, nursery, alone
         self._answers: dict[tuple[NodeId, AskCapacity], _Answer] = {}
         self._taken = Counter[NodeId]()

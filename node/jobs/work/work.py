@@ -22,6 +22,7 @@ from node.jobs.work.submit import StepSubmitter, key_of, put_mark
 from node.learning.model.endpoint import Endpoint
 from node.messages.steps import StepSpec
 from node.messages.tasks import KIND_RUN, AskCapacity
+from node.supervisor import Supervisor
 from node.tasks.api import Tasks
 from node.tasks.policy.rules import duration_text
 from node.tasks.state.task import Task
@@ -46,7 +47,7 @@ class Work:
         role_mail: Without it, no step is offered to a role.
     """
 
-    def __init__(self, tasks: Tasks, nursery: trio.Nursery, settings: Callable[[], WorkSettings], endpoint: Callable[[], Endpoint]) -> None:
+    def __init__(self, tasks: Tasks, nursery: Supervisor, settings: Callable[[], WorkSettings], endpoint: Callable[[], Endpoint]) -> None:
         self._context, self._settings, self._endpoint = tasks.context, settings, endpoint
         placer = Placer(tasks, nursery, self.alone)
         self._shared = Shared(tasks, placer, StepSubmitter(tasks.context), lambda: settings().stall_s, lambda task: nursery.start_soon(self._end_later, task))

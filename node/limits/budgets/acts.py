@@ -17,6 +17,7 @@ from node.messages.terminals import SHELL
 from node.notices.content import headline
 from node.notices.triggers import Notice
 from node.sessions.watcher import Watcher
+from node.supervisor import Supervisor
 from node.system.process_table import process_table
 from node.system.processes import send_signal, start_time, stat_fields
 from node.terminals.attach.text import type_line
@@ -52,7 +53,7 @@ class Acts:
     end_task: Callable[[str], Awaitable[object]]
     restart: Callable[[str, str], Awaitable[str]]
     announce: Callable[[str, str], None]
-    nursery: trio.Nursery
+    nursery: Supervisor
     _compacting: set[Subject] = field(default_factory=set)
 
     async def act(self, notice: Notice) -> None:

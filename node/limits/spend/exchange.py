@@ -26,6 +26,7 @@ from node.messages.spend import PURPOSE_SPEND, SPEND_MESSAGES, SPEND_REVISION, A
 from node.peers.news import MEMBER_CHANGED, pause_s
 from node.peers.on_demand import whom_to_ask
 from node.sessions.transcripts.charges import SLOT_MS
+from node.tasks.state.channels import serve_channel
 
 PAUSE_S = 0.2
 """Pause after a record was published or entries were fetched; changes in between are combined."""
@@ -135,6 +136,7 @@ class Exchange:
     async def run_listen(self) -> None:
         """Count the others' records and fetch their entries, until cancelled. Who watches acceptances is woken when a group key arrives."""
         unheard: list[str] = []
+        self._revisions = {}
         async with trio.open_nursery() as nursery, self._replica.changes({SPEND, ACCEPTANCE, MEMBER_CHANGED}) as changes:
             while True:
                 revisions, others = self._replica.revisions(SPEND), self._others()
@@ -160,14 +162,16 @@ class Exchange:
         return member is not None and member.state == "live" and member.linked == linked
 
     async def _run_fetch(self, node: NodeId) -> None:
-        wait_s = PAUSE_S
-        while self._is_due(node, linked=True):
-            wait_s = PAUSE_S if await self._try_fetch(node) else min(2 * wait_s, RETRY_S_MAX)
-            if wait_s > RETRY_S:
-                self._failed.add(node)
-            self._ledger.note_change()
-            await trio.sleep(wait_s)
-        self._fetching.remove(node)
+        try:
+            wait_s = PAUSE_S
+            while self._is_due(node, linked=True):
+                wait_s = PAUSE_S if await self._try_fetch(node) else min(2 * wait_s, RETRY_S_MAX)
+                if wait_s > RETRY_S:
+                    self._failed.add(node)
+                self._ledger.note_change()
+                await trio.sleep(wait_s)
+        finally:
+            self._fetching.remove(node)
 
     async def run_fetch_unlinked(self) -> None:
         """Fetch from the machines without a link in turns, until cancelled; else each reply of an agent would make all machines dial its machine."""
@@ -230,7 +234,7 @@ class Exchange:
         async with trio.open_nursery() as nursery:
             async for incoming in self._channels.incoming(range(PURPOSE_SPEND, PURPOSE_SPEND + 1)):
                 await places.acquire()
-                nursery.start_soon(self._serve, incoming, places)
+                nursery.start_soon(serve_channel, self._serve, incoming, places)
 
     async def _serve(self, incoming: Incoming, places: trio.Semaphore) -> None:
         read = self._ledger.database.read

@@ -17,9 +17,10 @@ from node.agents.catalog import KNOWN
 from node.agents.formats import FORMATS
 from node.limits.spend.ledger import FleetLedger
 from node.sessions.transcripts import charges
-from node.sessions.transcripts.reader import CONTENT_FAULTS, TranscriptFile, read_new
+from node.sessions.transcripts.reader import TranscriptFile, read_new
 from node.sessions.transcripts.store import FileReading, Key, ReadPosition
 from node.sessions.transcripts.workspace import Workspace
+from node.supervisor import contained
 from node.terminals.service import Terminals
 from node.terminals.terminal import Terminal
 
@@ -53,7 +54,7 @@ def read_home(agent: str, home: Path, project: str, before: dict[str, ReadPositi
     for found in islice(_transcripts(agent, home), FILES_MAX):
         old, read = before.get(found.path), None
         if old is None or (old.size, old.mtime_ns) != (found.size, found.mtime_ns):
-            with suppress(*CONTENT_FAULTS):
+            with contained("reading a transcript", but=(OSError,)):
                 read = read_new(found, old, READ_BYTES, lambda text: "", lambda _: Workspace(project or None, None, present=True))
         if read is not None:
             times = {name: max(at_ms, old.last_ms) for name, at_ms in read.times.items()} if old else read.times

@@ -20,9 +20,10 @@ from node.limits.spend import store
 from node.limits.spend.ledger import RETRY_S, TASK, FleetLedger
 from node.limits.spend.sandbox_meter import PERIOD_S, read_home
 from node.messages.agents import AgentReport
-from node.sessions.transcripts.reader import CONTENT_FAULTS, TranscriptFile, read_new
+from node.sessions.transcripts.reader import TranscriptFile, read_new
 from node.sessions.transcripts.store import ReadPosition
 from node.sessions.transcripts.workspace import Workspace
+from node.supervisor import contained, run_supervised
 from node.tasks.agent.conversations import CONVERSATION_BYTES_MAX, CONVERSATION_FILE
 from node.tasks.agent.monitor import REPLIES_MAX
 from node.tasks.api import Tasks
@@ -88,7 +89,7 @@ class _Watch:
         readings, self.positions, _ = read_home(self.agent, self.folder / "home", "", self.positions)
         replies = [(usage, one.times) for one in readings for usage in one.usages]
         if self.task.final:
-            with suppress(*CONTENT_FAULTS):
+            with contained("reading a transcript", but=(OSError,)):
                 copy = TranscriptFile(str(self.folder / CONVERSATION_FILE), self.agent, "", False, 0, 0, 0, 0)
                 if read := read_new(copy, None, CONVERSATION_BYTES_MAX, lambda text: "", lambda _: Workspace(None, None)):
                     replies += [(usage, read.times) for usage in read.usages]
@@ -115,6 +116,7 @@ class TaskMeter:
 
     async def run(self) -> None:
         """Count the stored tasks, and then each that starts, until cancelled."""
+        self._followed.clear()
         async with trio.open_nursery() as nursery:
             while True:
                 try:
@@ -151,7 +153,7 @@ class TaskMeter:
     def _start(self, nursery: trio.Nursery, task: Task) -> None:
         if task.key.side == WORKED and task.spec.agent and task.started_ms is not None and task.key not in self._followed:
             self._followed.add(task.key)
-            nursery.start_soon(self._follow, task.key)
+            nursery.start_soon(run_supervised, "counting the spending", self._follow, task.key)
 
     def _is_settled(self, task: Task) -> bool:
         """Return whether the ledger has all that the report of an ended task says, with a price."""

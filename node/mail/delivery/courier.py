@@ -10,7 +10,6 @@ from typing import Protocol
 
 import trio
 
-from mesh.base.errors import MeshError
 from node.control.caller import ProcessKey
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.marks import Marks
@@ -24,7 +23,6 @@ from node.hooks.protocol import (
     USER_PROMPT,
 )
 from node.inbox.decisions import Decision, Decisions
-from node.mail.database import FAULTS
 from node.mail.delivery.evidence import READ_BYTES_MAX, find_ids, size_of
 from node.mail.delivery.history import History
 from node.mail.delivery.modes import Moment, is_due
@@ -33,6 +31,7 @@ from node.mail.delivery.wake import WakeUps
 from node.mail.message import INTERRUPTS, Message
 from node.mail.service import Mail
 from node.roles.party import Party
+from node.supervisor import contained
 
 OFFERS_MAX = 3
 """Offers of one message, and as many wake-ups for it; after them it waits until a session reads its mail, and the inbox says so."""
@@ -290,12 +289,12 @@ class Courier:
         async with trio.open_nursery() as nursery:
             while True:
                 self._due = trio.Event()
-                try:
+                with contained("the delivery of mail") as failure:
                     wait_s = await self._review(nursery)
-                except FAULTS as fault:
-                    _log.warning("mail is not delivered for now: %s", fault.message if isinstance(fault, MeshError) else type(fault).__name__)
+                if failure.error is not None:
                     await trio.sleep(wait_s := RETRY_S)
-                self.history.save()
+                with contained("the delivery of mail"):
+                    self.history.save()
                 await trio.sleep(PAUSE_S)
                 with trio.move_on_after(wait_s):
                     await self._due.wait()
@@ -382,15 +381,13 @@ class Courier:
             self._announce(reader, {one.id for one in self._select(reader, "idle")})
 
         try:
-            with scope:
+            with scope, contained("waking a session for its mail"):
                 async with trio.open_nursery() as nursery:
                     if not reader.gave_up:
                         nursery.start_soon(self.wake_ups.run, *reader.key, reader.mode, on_sent)
                     await trio.sleep(SILENT_S)
                     await self.decisions.open(_not_woken(name, reader.party, ignored=reader.gave_up))
                     await trio.sleep_forever()
-        except* FAULTS as group:
-            _log.warning("session %s was not woken: %s", reader.party.session, type(group.exceptions[0]).__name__)
         finally:
             self.decisions.withdraw(name)
             self.notify()

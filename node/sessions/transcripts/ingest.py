@@ -16,12 +16,13 @@ from pathlib import Path
 import trio
 
 from mesh.base.clock import Now
-from mesh.base.db import Connection, Database
+from mesh.base.db import Connection, Database, SqlError
+from mesh.base.errors import Damaged, MeshError, OurFault
 from mesh.base.printable import escaped
 from node.agents.transcript import fit
 from node.sessions.transcripts import charges, store
 from node.sessions.transcripts.read_ahead import ReadAhead
-from node.sessions.transcripts.reader import CONTENT_FAULTS, ReadOutcome, TranscriptFile, read_first, read_new
+from node.sessions.transcripts.reader import ReadOutcome, TranscriptFile, read_first, read_new
 from node.sessions.transcripts.scan import TranscriptScan, roots
 from node.sessions.transcripts.sightings import CallOutcome, Origin
 from node.sessions.transcripts.store import (
@@ -35,6 +36,7 @@ from node.sessions.transcripts.store import (
 from node.sessions.transcripts.stored_text import redacted_name, redacted_subject
 from node.sessions.transcripts.transcript_state import VERSION, Redact
 from node.sessions.transcripts.workspace import read_place
+from node.supervisor import contained
 
 PASS_BYTES_MAX = 48 << 20
 """Bytes of transcripts read in one pass; the rest is read in the next."""
@@ -48,6 +50,9 @@ GATHER_S = 0.1
 """Seconds between the notification of a change and the pass that reads it, so that a burst of lines is read at once."""
 PRUNE_PERIOD_S = 86_400.0
 """Seconds between two deletions of old rows in the database."""
+_READING = "reading a transcript"
+_STORAGE = (OurFault, Damaged, SqlError)
+"""Errors of the database, for which no transcript is left out."""
 
 log = logging.getLogger(__name__)
 
@@ -219,7 +224,7 @@ class Transcripts:
         for found, position in work:
             if budget_bytes <= 0:
                 break
-            try:
+            with contained(_READING, but=_STORAGE) as failure:
                 if position is None or (position.size == 0 and position.state.version != VERSION):  # New, or after an upgrade.
                     read = ready.get(found)
                     if read is None or (position and position.state.project not in (None, read.position.state.project)):
@@ -227,8 +232,8 @@ class Transcripts:
                 else:
                     read = read_new(found, position, budget_bytes, self._redact, self._place_of)
                 reading = None if read is None else self._reading_of(read)
-            except CONTENT_FAULTS as error:
-                self._leave_out(found.path, error)
+            if failure.error is not None:
+                self._leave_out(found.path, failure.error)
                 read = reading = None
             if read is None or reading is None:
                 unreadable.append(found)
@@ -243,12 +248,12 @@ class Transcripts:
         brief_before_ms = old_ms if self._old_files + old_later >= BRIEF_AFTER else 0
         return functools.partial(read_first, budget_bytes=budget_bytes, redact=self._redact, brief_before_ms=brief_before_ms)
 
-    def _leave_out(self, path: str, error: Exception) -> None:
+    def _leave_out(self, path: str, error: MeshError) -> None:
         """Report a transcript whose content causes an error; the node goes on without it until the file changes."""
-        text = f"the transcript {escaped(path)} cannot be read and is left out ({type(error).__name__})"
+        text = f"the transcript {escaped(path)} cannot be read and is left out: {error.message}"
         self._left_out[path] = text
         if self._reported.get(path) != text:  # A running session's file changes every few seconds.
-            log.error("%s: %r", text, error)
+            log.error("%s", text)
 
     def _reading_of(self, read: ReadOutcome) -> FileReading:
         position, state = read.position, read.position.state
@@ -282,15 +287,14 @@ class Transcripts:
 
     async def _store(self, readings: list[FileReading], gone: list[str], moved: list[tuple[str, str]], now: Now) -> int:
         """Store the results of a pass; if one of them cannot be stored, the others are."""
-        try:
+        with contained(_READING, but=_STORAGE):
             return await self._commit(readings, gone, moved, now)
-        except CONTENT_FAULTS:
-            found = await self._commit([], gone, moved, now)
+        found = await self._commit([], gone, moved, now)
         for reading in readings:
-            try:
+            with contained(_READING, but=_STORAGE) as failure:
                 found += await self._commit([reading], [], [], now)
-            except CONTENT_FAULTS as error:
-                self._leave_out(reading.position.path, error)
+            if failure.error is not None:
+                self._leave_out(reading.position.path, failure.error)
         return found
 
     async def _commit(self, readings: list[FileReading], gone: list[str], moved: list[tuple[str, str]], now: Now) -> int:

@@ -21,7 +21,7 @@ from typing import Any
 
 import msgspec
 
-from node.sessions.transcripts.reader import CONTENT_FAULTS, ReadOutcome, TranscriptFile
+from node.sessions.transcripts.reader import ReadOutcome, TranscriptFile
 from node.sessions.transcripts.transcript_state import VERSION
 from node.sessions.transcripts.workspace import read_place
 
@@ -61,8 +61,8 @@ class ReadAhead:
             elif self._socket is not None:
                 self._socket.sendall(pickle.dumps((files, read)))
                 return dict(map(_RESULT.decode, _receive(self._socket)))
-        except (OSError, pickle.PickleError, msgspec.DecodeError, ImportError, *CONTENT_FAULTS) as error:
-            _log.warning("transcripts are read without a second process: %r", error)
+        except* Exception as group:  # Whatever failed, the node can read them itself.
+            _log.warning("transcripts are read without a second process: %r", group.exceptions[0])
             self._failed = True
             self.close()
         return {}
@@ -102,6 +102,6 @@ def serve(version: int) -> None:
             for found in files:
                 if select.select([connection], [], [], 0)[0]:
                     break
-                with suppress(*CONTENT_FAULTS):
+                with suppress(Exception):  # The node reads this one itself, and reports the error.
                     if outcome := read(found, place_of=place_of):
                         done.append(msgspec.msgpack.encode((found, outcome)))

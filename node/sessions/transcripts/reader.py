@@ -24,7 +24,6 @@ import msgspec
 from hive.observation.tracker import Fix, Sighting
 from hive.unit import Outcome
 from mesh.base.clock import parse_rfc3339_ms
-from mesh.base.errors import PeerFault
 from node.agents.claude.transcript import Skimmer
 from node.agents.formats import FORMATS
 from node.agents.pricing import PRICES, ModelTotal, cost_of
@@ -60,8 +59,6 @@ PACKED_BYTES_MAX = 1 << 30
 """Unpacked bytes that are read of a transcript that Codex has compressed; the rest is ignored."""
 AHEAD_MS_MAX = 86_400_000
 """Time by which a line may be newer than its file; a later time counts as unknown, since it would keep its session listed."""
-CONTENT_FAULTS = (PeerFault, ArithmeticError, AssertionError, AttributeError, EOFError, LookupError, RuntimeError, TypeError, ValueError)
-"""Errors that the content of a transcript can cause; they cost that transcript, and never the node."""
 BRIEF_BYTES_MAX = 256 << 10
 """Bytes of an old transcript for which a long scan stores no title or last words; it is read again if they are needed."""
 

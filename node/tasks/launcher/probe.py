@@ -23,6 +23,7 @@ import trio
 
 from mesh.base.printable import one_line
 from mesh.base.tls_roots import BUNDLES
+from node.supervisor import contained
 from node.system.optional_calls import memory_file
 from node.system.processes import DARWIN, LINUX
 from node.tasks.launcher.bwrap import (
@@ -105,10 +106,8 @@ async def probe_sandbox(environ: Mapping[str, str], folder: Path, machine: str, 
 
     If cancelled: all processes of the probe end; its folder may remain.
     """
-    try:
+    with contained("the test of the sandbox"):
         return await _probe(environ, folder, machine, shown)
-    except* Exception:  # A failing probe must not stop the node.
-        _log.exception("the sandbox probe failed unexpectedly")
     return Sandbox(reason="the test of the sandbox failed with an unexpected error of HiveMesh", mend="to report it: hivemesh debug bundle")
 
 

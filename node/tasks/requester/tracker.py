@@ -41,6 +41,7 @@ from node.messages.tasks import (
     TaskUnknown,
 )
 from node.messages.transfer import ResultChunk, ResultTaken, WantPack
+from node.supervisor import contained
 from node.system.open_at import open_folder
 from node.tasks.executor.output_log import LogWriter
 from node.tasks.requester.auto_setup import too_old
@@ -51,7 +52,6 @@ from node.tasks.requester.send_pack import PackSender
 from node.tasks.requester.tree_refs import stored_tree_refs
 from node.tasks.state.brakes import NODE_STARTING, Wait
 from node.tasks.state.channels import closing, receive_message
-from node.tasks.state.containment import contained
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.events import (
     Action,
@@ -214,9 +214,9 @@ class TaskTracker:
         with contained(f"task {base32(key.task)}") as failure:
             if key not in self._logs:
                 await self._track_until_final(key)
-        if failure.unforeseen:
-            await self._context.advance_requested(key, TaskLost(OurFault.kind, f"{failure.unforeseen} on this machine; the task may have run"))
-        elif failure.happened:
+        if failure.error is not None and failure.is_unforeseen:
+            await self._context.advance_requested(key, TaskLost(OurFault.kind, f"{failure.error.message} on this machine; the task may have run"))
+        elif failure.error is not None:
             await self._context.advance_requested(key, TaskLost("log", "the directory for the output was replaced or damaged on this machine; the task may have run"))
 
     async def _track_until_final(self, key: Key) -> None:

@@ -4,13 +4,25 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from typing import TypeVarTuple
 
 import trio
 
-from mesh.base.errors import OurFault, PeerFault
+from mesh.base.errors import Damaged, OurFault, PeerFault, mesh_error_in
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Directory, Incoming
 from node.messages.tasks import TASK_MESSAGES
-from node.tasks.state.containment import contained
+from node.supervisor import REPLACED, contained
+from node.system.build import is_replaced
+
+Ts = TypeVarTuple("Ts")
+
+
+async def serve_channel(serve: Callable[[Incoming, *Ts], Awaitable[None]], one: Incoming, *args: *Ts) -> None:
+    """Serve one channel. An error ends only that channel, and so that the peer cannot take it for an empty answer."""
+    with contained("a request of another machine") as failure:
+        await serve(one, *args)
+    if failure.error is not None:
+        one.channel.close_nowait(failure.error.message if failure.is_unforeseen or failure.error.message == REPLACED else failure.error.kind)
 
 
 async def serve_channels(
@@ -31,8 +43,7 @@ async def serve_channels(
 
     async def handle(one: Incoming, mine: bool) -> None:
         try:
-            with contained("a request of another machine"):
-                await serve(one)
+            await serve_channel(serve, one)
         finally:
             open_of[mine] -= 1
 
@@ -59,6 +70,10 @@ async def closing(channel: Channel) -> AsyncIterator[None]:
         yield
     except (PeerFault, OurFault) as fault:
         reason = fault.message
+        raise
+    except BaseException as error:
+        if isinstance(error, Damaged) or (isinstance(error, Exception) and mesh_error_in(error) is None):
+            reason = REPLACED if is_replaced() else "an error in its node"
         raise
     finally:
         with trio.move_on_after(CLOSE_S, shield=True):

@@ -12,8 +12,9 @@ from mesh.base.codec import encode
 from node.agents.pricing import PRICES, ModelTotal, estimate_micro
 from node.messages.agents import COST_MICRO_MAX
 from node.messages.steps import CONTEXT_TOKENS_MAX, LETTER_BYTES_MAX, HomeFile, StepReport
-from node.sessions.transcripts.reader import CONTENT_FAULTS, TranscriptFile, read_new
+from node.sessions.transcripts.reader import TranscriptFile, read_new
 from node.sessions.transcripts.workspace import Workspace
+from node.supervisor import contained
 from node.system.files import inner_place
 from node.system.open_at import open_file
 from node.tasks.agent.conversations import CONVERSATION_BYTES_MAX, CONVERSATION_FILE
@@ -56,7 +57,7 @@ def read_letter(at: int, name: str) -> HomeFile | None:
 def _facts(context: TaskContext, task: Task, agent: str) -> StepReport:
     """Read model, context and cost from the kept conversation; replies from before the task are those of the task that it continues."""
     copy = TranscriptFile(str(context.folder_of(task.key) / CONVERSATION_FILE), agent, "", False, 0, 0, 0, 0)
-    with suppress(*CONTENT_FAULTS):
+    with contained("reading a transcript"):
         if read := read_new(copy, None, CONVERSATION_BYTES_MAX, lambda text: "", lambda _: Workspace(None, None)):
             seen = read.position.state
             own = [one for one in read.usages if (read.times.get(one.message_id) or task.created_ms) >= task.created_ms]

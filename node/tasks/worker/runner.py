@@ -21,6 +21,7 @@ from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId, base32
 from node.control.protocol import NOTE
 from node.messages.tasks import has_result
+from node.supervisor import contained
 from node.system.processes import stat_fields
 from node.system.remove import remove_folder, remove_parts
 from node.tasks.agent.monitor import enforce_budget, with_agent_report
@@ -41,7 +42,6 @@ from node.tasks.launcher.executor_handle import (
 from node.tasks.launcher.fork_server import ForkServer
 from node.tasks.launcher.kill import continue_stopped, kill_processes, lacks_modules
 from node.tasks.launcher.temporary import drop_unused_links
-from node.tasks.state.containment import contained
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import CannotStart, ExecutorLost, Exited, Overspent, Started, WorkerEvent
 from node.tasks.state.output_reader import log_end
@@ -138,16 +138,16 @@ class TaskRunner:
         what = f"task {base32(key.task)}"
         with contained(what) as failure, self._context.sleep_inhibitor.held():
             await way(key)
-        if not failure.happened:
+        if failure.error is None:
             return
         with contained(what):
             task = self._context.store.get(key)
-            if not failure.unforeseen:
+            if not failure.is_unforeseen:
                 await self._advance(key, ExecutorLost(0))
             elif task is not None and not task.final:
                 if not task.spec.cluster:
                     await trio.to_thread.run_sync(kill_processes, self._context.folder_of(key), task.text_id, task.inode)
-                await self._advance(key, CannotStart(OurFault.kind, f"{failure.unforeseen} ended the task; to report it, there: hivemesh debug bundle"))
+                await self._advance(key, CannotStart(OurFault.kind, f"{failure.error.message}, which ended the task; on its machine, {failure.error.hint}"))
 
     def end_processes(self, key: Key) -> None:
         """Tell a task's executor to end all processes; an executor that is still starting gets the order once it runs."""

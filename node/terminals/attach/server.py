@@ -10,10 +10,12 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, mesh_error_in
+from mesh.base.errors import MeshError, PeerFault, Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Incoming
 from node.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX, Closed, Enter, Entered
+from node.supervisor import explain
+from node.tasks.state.channels import serve_channel
 from node.terminals.attach.text import serve_text
 from node.terminals.attach.tmux_client import open_tmux_client
 from node.terminals.attach.viewer import Viewer
@@ -92,7 +94,7 @@ class AttachServer:
         async with trio.open_nursery() as nursery:
             async for one in incoming:
                 if len(nursery.child_tasks) < SERVED_MAX:
-                    nursery.start_soon(self._serve_channel, one)
+                    nursery.start_soon(serve_channel, self._serve_channel, one)
                 else:
                     one.channel.close_nowait("too many viewers")
 
@@ -114,9 +116,7 @@ class AttachServer:
         try:
             await self._serve(wire, request, peer)
         except* Exception as group:  # Neither a viewer nor tmux may stop the node.
-            if (known := mesh_error_in(group)) is None:
-                _log.exception("serving a terminal failed")
-            last = closed_by(known or OurFault("the terminal's node failed", hint="see its log"))
+            last = closed_by(explain("showing the terminal", group))
         with trio.move_on_after(CLOSE_S), suppress(MeshError):
             await wire.send(last)
 

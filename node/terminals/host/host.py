@@ -24,6 +24,7 @@ from node.journal.journal import Journal
 from node.messages.tasks import KIND_TERMINAL, STATES, Hop, TaskSpec, TtySpec
 from node.messages.terminals import NAME_BYTES_MAX, PATH_BYTES_MAX, TerminalSpec
 from node.sessions.transcripts.workspace import read_place
+from node.supervisor import Supervisor, contained
 from node.system.open_at import inode_of
 from node.system.processes import start_time
 from node.system.remove import remove_folder, remove_parts
@@ -41,7 +42,6 @@ from node.tasks.launcher.executor_handle import (
     reattach,
 )
 from node.tasks.launcher.kill import continue_stopped, kill_processes
-from node.tasks.state.containment import contained
 from node.tasks.state.events import CancelAsked, CannotStart, ExecutorLost, Started, WorkerEvent
 from node.tasks.state.task import WORKED, Key, Task, TerminalState, truncate, with_state
 from node.tasks.state.terminal_spec import TERMINALS_MAX, agent_of, check_name, check_terminal
@@ -89,7 +89,7 @@ class TerminalHost:
     journal: Journal
     scrollback: Callable[[], int]
     is_running: Callable[[str, str], Awaitable[bool]]
-    nursery: trio.Nursery
+    nursery: Supervisor
     moved_to: Callable[[str, str], str | None] = lambda agent, session: None
     resume_options: Callable[[str, str], tuple[str, ...]] = lambda agent, session: ()
     _naming: trio.Lock = field(default_factory=trio.Lock)
@@ -101,7 +101,7 @@ class TerminalHost:
         for terminal in self.terminals.local():
             may_resume = not terminal.by_agent and not self.terminals.context.is_expelled(terminal.opener)
             self.nursery.start_soon(self._find_again, terminal.id, resume_lost and may_resume)
-        self.nursery.start_soon(self._open_accepted)
+        self.nursery.keep_running("terminals", self._open_accepted)
 
     async def _find_again(self, id_: str, resume_lost: bool) -> None:
         task = self.terminals.task(id_)
@@ -206,8 +206,8 @@ class TerminalHost:
                     await self._open(task)
             except MeshError as fault:
                 await self.queue.advance(task.key, CannotStart(_reason(fault), _sentence(fault)))
-        if failure.unforeseen:
-            await self.queue.advance(task.key, CannotStart(OurFault.kind, f"{failure.unforeseen}; to report it, there: hivemesh debug bundle"))
+        if failure.error is not None and failure.is_unforeseen:
+            await self.queue.advance(task.key, CannotStart(OurFault.kind, f"{failure.error.message}; on its machine, {failure.error.hint}"))
         self._busy.discard(task.key)
 
     async def _wait_for_brakes(self, task: Task) -> Task:
@@ -227,7 +227,7 @@ class TerminalHost:
             if task.final:
                 await self._discard(task, state)
                 return
-            await self._launch(task, setup)
+            await self._launch_or_fail(task, setup)
         except MeshError:
             await self._discard(task, state)
             raise
@@ -274,6 +274,14 @@ class TerminalHost:
             raise Usage("the path of that folder is too long")
         project = truncate((await trio.to_thread.run_sync(read_place, str(place))).project or "", NAME_BYTES_MAX)
         return TerminalState(session="" if spec.fork else spec.resume, project=project, cwd=os.fsencode(place), worktree=tree), None
+
+    async def _launch_or_fail(self, task: Task, setup: SetupState | None) -> None:
+        """Launch a listed terminal; an unforeseen error ends it as any other does, or it would stay ``starting`` and keep its name."""
+        with contained(f"terminal {task.text_id}", but=(MeshError,)) as failure:
+            await self._launch(task, setup)
+        if failure.error is not None:
+            await self._advance(task, CannotStart(OurFault.kind, _sentence(failure.error)))
+            raise failure.error
 
     async def _launch(self, task: Task, setup: SetupState | None) -> None:
         """Start the executor of a terminal that is recorded as starting; returns once its program or setup script runs.
@@ -381,8 +389,8 @@ class TerminalHost:
                     post.send_nowait(fault)
                 finally:
                     self._busy.discard(key)
-            if failure.happened:
-                post.send_nowait(OurFault(failure.unforeseen or "the terminal's files cannot be used", hint="to report it: hivemesh debug bundle"))
+            if failure.error is not None:
+                post.send_nowait(failure.error)
 
         self._busy.add(key)
         self.nursery.start_soon(run)
@@ -420,7 +428,7 @@ class TerminalHost:
             task = _next_attempt(self.terminals.task(id_), session, context.now_ms())
             await context.store.put(task)
         context.signals.wake(task.key)
-        await self._launch(task, None)
+        await self._launch_or_fail(task, None)
         self._record("terminal.restarted", task)
 
     async def rename(self, id_: str, name: str) -> None:

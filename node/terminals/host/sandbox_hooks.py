@@ -23,6 +23,7 @@ from node.hooks.protocol import SESSION_START, USER_PROMPT
 from node.hooks.server import Hooks
 from node.messages.terminals import SHELL
 from node.sessions.watcher import Watcher
+from node.supervisor import run_supervised
 from node.system.process_table import process_table
 from node.system.processes import descendants, start_time
 from node.tasks.launcher.executor_handle import read_main_process
@@ -79,6 +80,7 @@ class SandboxHooks:
     async def run(self) -> None:
         """Open and close the sockets as terminals start and end, until cancelled."""
         self.hooks.marks.sandbox_gate = self._gate_of
+        self._served.clear()
         async with trio.open_nursery() as nursery:
             while True:
                 changed = self.terminals.changed()
@@ -89,7 +91,7 @@ class SandboxHooks:
                 for id_ in wanted.keys() - self._served.keys():
                     tree = f"{INSIDE_TREE}/{project_folder(self.terminals.task(id_))}"
                     self._served[id_] = _Served(wanted[id_], tree, sessions=[wanted[id_].session] if wanted[id_].session else [])
-                    nursery.start_soon(self._serve, self._served[id_])
+                    nursery.start_soon(run_supervised, f"the hooks of terminal {id_}", self._serve, self._served[id_])
                 await changed.wait()
 
     async def _serve(self, served: _Served) -> None:

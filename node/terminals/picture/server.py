@@ -10,11 +10,13 @@ from dataclasses import dataclass, replace
 import trio
 
 from mesh.base.codec import Struct
-from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable, mesh_error_in
+from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
 from node.messages.screen import SCREEN_MESSAGES, WORDS_CHARS_MAX, AskPicture, AskView, Frame, NoPicture
+from node.supervisor import explain
 from node.system.key_frames import BEAT_S
+from node.tasks.state.channels import serve_channel
 from node.terminals.key_guard import KeyGuard
 from node.terminals.panes import SESSION_PREFIX, Panes
 from node.terminals.picture.capture import LineConverter, capture_once, in_messages
@@ -64,7 +66,7 @@ class PictureServer:
         """Answer other machines, until cancelled."""
         async with trio.open_nursery() as nursery:
             async for one in incoming:
-                nursery.start_soon(self._serve_channel, one)
+                nursery.start_soon(serve_channel, self._serve_channel, one)
 
     async def _serve_channel(self, one: Incoming) -> None:
         with suppress(MeshError):
@@ -79,9 +81,7 @@ class PictureServer:
         try:
             await self._serve(request, peer, port)
         except* Exception as error:  # A failing view must not stop the node.
-            if (fault := mesh_error_in(error)) is None:
-                _log.exception("the picture of a terminal failed")
-                fault = OurFault("the picture failed because of an error in the node", hint="see the log on the terminal's machine")
+            fault = explain("the picture", error)
             with trio.move_on_after(TAKE_S), suppress(Unreachable):
                 await port.send(_explained(fault))
 

@@ -16,6 +16,7 @@ import trio
 from mesh.base.clock import Now, rfc3339
 from mesh.base.errors import MeshError, OurFault, PortTaken
 from node.config.settings import Settings
+from node.supervisor import Supervisor
 from node.system.port_owner import port_taken
 from node.web.remote.certificate import RENEW, Certificate, load_certificate, stamp_of
 from node.web.remote.interfaces import Interface, read_interfaces
@@ -97,7 +98,7 @@ class OuterListener:
         url: Address of the page when it was last open; empty while it is not needed.
     """
 
-    def __init__(self, settings: Callable[[], Settings], clock: Callable[[], Now], serve: Serve, is_needed: Callable[[], bool], nursery: trio.Nursery) -> None:
+    def __init__(self, settings: Callable[[], Settings], clock: Callable[[], Now], serve: Serve, is_needed: Callable[[], bool], nursery: Supervisor) -> None:
         self.fault: MeshError | None = None
         self.url = ""
         self._settings, self._clock, self._serve, self._is_needed, self._nursery = settings, clock, serve, is_needed, nursery

@@ -18,7 +18,6 @@ from node.api.coordination.parts import CoordinationParts
 from node.control.call import Call
 from node.control.caller import CallingAgent, ProcessKey
 from node.gate.storage import read_object, write_object
-from node.mail.database import FAULTS
 from node.mail.handoffs.attachment import FILES_MAX, Attachment, attachment_untrusted
 from node.mail.handoffs.brief import parts_of
 from node.mail.handoffs.last import LastHandoffs
@@ -27,6 +26,7 @@ from node.mail.message import ENDS, NOTICE, Draft, Message, address_of
 from node.mail.service import Mail
 from node.mail.state import id_from
 from node.roles.party import Party
+from node.supervisor import contained
 from node.tasks.requester.submit import RunRequest
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 from node.tasks.state.task import REQUESTED
@@ -131,15 +131,13 @@ class Handoffs:
 
     async def _open(self, id_: str) -> None:
         """Submit the task of a hand-over that is taken, and tell both sides."""
-        try:
+        with contained(f"opening the hand-over {id_}"):
             async with self._opening:
                 message = self.mail.get(id_)
                 if message is not None and message.reader is not None and self._is_to_open(message):
                     await self._submit_and_tell(message, message.reader)
                 if message is None or message.taken_ms or message.state in ENDS:
                     self._set_due(id_, is_due=False)
-        except* FAULTS as group:
-            _log.error("hand-over %s is not opened: %s", id_, type(group.exceptions[0]).__name__)
 
     async def _submit_and_tell(self, message: Message, reader: Party) -> None:
         id_ = message.id

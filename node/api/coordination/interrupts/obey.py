@@ -14,14 +14,13 @@ from functools import partial, reduce
 
 import trio
 
-from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.errors import Refused, Usage
 from mesh.base.printable import one_line
 from node.api.coordination.parts import CoordinationParts
 from node.control.call import Call
 from node.inbox.decisions import Decision
 from node.limits.budgets.limit_lines import Subject
 from node.limits.budgets.pauses import PAUSED_MAX
-from node.mail.database import FAULTS
 from node.mail.handoffs.attachment import Attachment, attachment_untrusted
 from node.mail.interrupts.rights import BY_MAIL, Sender, lifted, ruling, source_of
 from node.mail.message import ANSWER, ENDS, INTERRUPTS, NOTICE, Address, Draft, Message
@@ -29,6 +28,7 @@ from node.mail.service import Mail
 from node.mail.state import id_from
 from node.roles.party import Party
 from node.roles.service import Roles
+from node.supervisor import contained
 from node.tasks.state.task import WORKED
 
 LOOK_S = 0.5
@@ -69,7 +69,7 @@ class Interrupts:
         mail.withheld.append(self._is_withheld)
         mail.on_arrival.append(lambda message: self._arrived.set() if message.kind in _OBEYED else None)
         mail.on_change.append(self._forget)
-        self.parts.nursery.start_soon(self._run)
+        self.parts.nursery.keep_running("interrupts", self._run)
 
     def _is_withheld(self, message: Message) -> bool:
         return message.kind in _OBEYED and message.id not in self._told
@@ -109,10 +109,9 @@ class Interrupts:
     async def _run(self) -> None:
         while True:
             self._arrived = trio.Event()
-            try:
+            with contained("obeying an interrupt") as failure:
                 is_left = await self._obey_all()
-            except FAULTS as fault:
-                _log.warning("an interrupt is not obeyed yet: %s", fault.message if isinstance(fault, MeshError) else type(fault).__name__)
+            if failure.error is not None:
                 is_left = True
                 await trio.sleep(10 * LOOK_S)
             with trio.move_on_after(LOOK_S if is_left else float("inf")):

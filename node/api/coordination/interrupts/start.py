@@ -63,6 +63,6 @@ def start_interrupts(parts: CoordinationParts) -> None:
     for extensions in (node.watcher.extensions, node.runs.session_extensions):
         extensions.append(partial(with_pause, pauses))
     pauses.listeners.append(node.watcher.announce)
-    parts.nursery.start_soon(serve_channels, node.channels.incoming(range(PURPOSE_HANDOFFS, PURPOSE_HANDOFFS + 1)), node.replica, serve, CHANNELS_MAX)
+    parts.nursery.keep_running("hand-overs", serve_channels, node.channels.incoming(range(PURPOSE_HANDOFFS, PURPOSE_HANDOFFS + 1)), node.replica, serve, CHANNELS_MAX)
     if os.access(node.home.handoffs_dir, os.F_OK):  # A hook does not wait as long as the loading takes.
-        parts.nursery.start_soon(contexts.load)
+        parts.nursery.keep_running("hand-overs", contexts.load)

@@ -37,14 +37,15 @@ async def assemble(parts: CoordinationParts) -> Mail:
     if IS_TRIAL:
         raise Refused("mail waits while this machine tries a new version", reason="busy", hint="try again in a minute")
     node, roles = parts.operate.node, await parts.roles.load()
+    addons = [await trio.to_thread.run_sync(import_module, name) for name in ADDONS]
     path, directory = node.home.mail_db, MailDirectory(node.replica, roles)
     opened = await trio.to_thread.run_sync(open_rebuilt, path, partial(Database, path, store.SCHEMA, check_later=True))
     database = MailDatabase(opened, node.home.mail_dir, directory.machine_of(node.replica.me.node), roles.node_party, node.replica.now_ms, node.journal)
     mail = Mail(database, directory, node.channels)
-    for name in ADDONS:
-        await (await trio.to_thread.run_sync(import_module, name)).connect(parts, mail)
+    for addon in addons:
+        await addon.connect(parts, mail)
     parts.operate.verbs.update(MailHandlers(mail, parts.party_of, partial(_is_own_task, parts)).by_name())
-    parts.nursery.start_soon(_run, parts, mail)
+    parts.nursery.keep_running("mail", _run, parts, mail)
     return mail
 
 

@@ -40,9 +40,9 @@ async def assemble(parts: CoordinationParts) -> Roles:
     sources = Sources(node.watcher, node.replica, node.sealer, read_clock, node.runs.agent_sessions, node.callers.first_project, terminal_ids, ruled)
     roles = Roles(node.home.roles_file, sources, node.journal)
     roles.on_lost.append(lambda key, lost, machine: parts.nursery.start_soon(_tell, parts, roles, key, lost, machine))
-    parts.nursery.start_soon(roles.run)
-    parts.nursery.start_soon(_run_terminals, terminals, roles)
-    parts.nursery.start_soon(_run_moves, node, roles)
+    parts.nursery.keep_running("roles", roles.run)
+    parts.nursery.keep_running("roles", _run_terminals, terminals, roles)
+    parts.nursery.keep_running("roles", _run_moves, node, roles)
     return roles
 
 

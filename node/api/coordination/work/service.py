@@ -63,7 +63,7 @@ class Work:
         self._store = Submissions(self._node.home.work_file)
         self._changed, self._starting = trio.Event(), trio.Lock()
         for one in self._store.untold():
-            parts.nursery.start_soon(self._follow, one.id)
+            parts.nursery.keep_running("submitted work", self._follow, one.id)
 
     def expects(self, task: str) -> bool:
         """Return whether a delegated task has submitted work whose end it has not been sent."""
@@ -92,7 +92,7 @@ class Work:
         else:
             with trio.CancelScope(shield=True):  # A task that has started must have its mail, whether or not the caller still listens.
                 one, notes = await self._start(one, order, earlier)
-        self._parts.nursery.start_soon(self._follow, one.id)
+        self._parts.nursery.keep_running("submitted work", self._follow, one.id)
         self._record("work.submitted", one, party, after=earlier and earlier.id)
         status = await self._results.status(one)
         return {name: status.get(name) for name in ("id", "kind", "state", "name", "agent", "budget_usd")} | {"notes": [*notes, "its end comes to you as mail"]}

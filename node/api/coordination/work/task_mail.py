@@ -207,5 +207,5 @@ async def assemble(parts: WorkParts) -> TaskMail:
     """Start the service."""
     service = TaskMail(parts, await parts.mail.load())
     (await parts.roles.load()).expected.append(service.callers)
-    parts.nursery.start_soon(service.run)
+    parts.nursery.keep_running("the mail of tasks", service.run)
     return service
