@@ -206,7 +206,7 @@ class Channels(Protocol):
     def incoming(self, purposes: range) -> trio.MemoryReceiveChannel[Incoming]:
         """Receive the channels that other machines open for these purposes.
 
-        At most 64 wait; a further one is refused.
+        At most 64 wait; a further one is refused. A second call with the same purposes returns the same queue.
         """
         ...
 

@@ -21,7 +21,7 @@ from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId, base32
 from node.control.protocol import NOTE
 from node.messages.tasks import has_result
-from node.supervisor import contained
+from node.supervisor import contained, run_supervised
 from node.system.processes import stat_fields
 from node.system.remove import remove_folder, remove_parts
 from node.tasks.agent.monitor import enforce_budget, with_agent_report
@@ -220,7 +220,7 @@ class TaskRunner:
                 nursery.start_soon(self._listen, key, executor, nursery)
                 self._watch(task, nursery)
                 if task.spec.agent is not None:
-                    nursery.start_soon(self._serve_door, task)
+                    nursery.start_soon(run_supervised, f"serving the tools of task {task.text_id}", self._serve_door, task)
                 overdue = await self._wait_until_overdue(key, executor)
                 nursery.cancel_scope.cancel()
         finally:
@@ -239,7 +239,7 @@ class TaskRunner:
         nursery.start_soon(self._inbox.listen, task)
         nursery.start_soon(enforce_budget, self._context, task, partial(self._advance, task.key, Overspent()))
         if task.spec.step is not None:
-            nursery.start_soon(self._watch_step, task)
+            nursery.start_soon(run_supervised, f"watching task {task.text_id}", self._watch_step, task)
         if self.meter is not None:
             nursery.start_soon(self.meter.follow, task)
 
