@@ -17,6 +17,7 @@ from mesh.records.sealing import FleetSealer
 from mesh.replica.replica import Replica
 from node.api.fleet_filter import FOCUSES, FleetFilter, FleetRow, names_and_status
 from node.control.call import Call
+from node.control.unheard import unheard_note
 from node.daemon.last_look import LastLook
 from node.daemon.machine_names import find_machine
 from node.gate.rules.grammar import parse_rule_untrusted
@@ -82,8 +83,7 @@ class FleetHandlers:
             await self.on_look(False)
         shared, silent = await self.shared.sessions(is_asked)
         if silent:
-            names = ", ".join(machine.name for machine in silent)
-            await call.event({"kind": "note", "text": f"no answer from {names}; sessions that are shared from there are missing"})
+            await call.event({"kind": "note", "text": unheard_note([machine.name for machine in silent], "shared sessions")})
         return self._select(call, wanted, shared)
 
     async def _watch(self, call: Call, wanted: FleetFilter, is_asked: Callable[[Member], bool]) -> None:

@@ -177,7 +177,7 @@ class MachineHandlers:
         return self.replica.members_now.certificates[member.node].not_after_s or 0
 
     async def peers(self, call: Call) -> object:
-        """List the other machines. Events say if this machine is no member any more, or if macOS may keep it from them."""
+        """List the other machines; with ``members``, none that has left. Events say if this machine is no member any more, or if macOS may keep it from them."""
         now = self.read_clock()
         if self.replica.me.state != "live":
             for warning in self._standing():
@@ -186,7 +186,7 @@ class MachineHandlers:
         hints = [(member, denial_hint(self.overlay.dial_failure(member.node))) for member in listed if member.state in ("stale", "gone")]
         if denied := next(((member, hint) for member, hint in hints if hint), None):
             await call.event({"kind": "warning", "text": f"{denied[0].name} is not reached: {MAY_BE_DENIED}; {denied[1]}"})
-        return [self._peer(member, now) for member in listed]
+        return [self._peer(member, now) for member in listed if member.is_in or not call.flag("members")]
 
     def _listed(self) -> list[Member]:
         """List the other machines without forgotten ones."""

@@ -9,7 +9,7 @@ import trio
 
 from mesh.base.errors import MeshError, PeerFault
 from mesh.base.names import NodeId, base32
-from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Channels, Member, Sealer
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, NOT_SERVED, Channel, Channels, Member, Sealer
 from mesh.base.printable import one_line
 from mesh.records.kinds import SESSION
 from mesh.replica.replica import Replica
@@ -17,7 +17,7 @@ from node.agents.transcript import fit
 from node.claims.claim import LIFE_S_MAX, Claim
 from node.claims.paths import is_valid_path
 from node.messages.claims import CLAIM_MESSAGES, ClaimRow, ClaimsEnd, ClaimsRequest
-from node.messages.purposes import PURPOSE_CLAIMS
+from node.messages.purposes import NO_CLAIMS, PURPOSE_CLAIMS
 from node.peers.on_demand import LINK_S, whom_to_ask
 from node.roles.party import Party
 from node.sessions.sharing.session_records import remote_bodies_untrusted
@@ -146,26 +146,31 @@ class Elsewhere:
     async def ask(self, member: Member, free: str = "") -> list[Claim] | None:
         """Ask a machine for its claims, or to end one; None if it does not answer."""
         found: list[Claim] = []
-        with suppress(MeshError), trio.move_on_after(ASK_S + LINK_S * (not member.linked)):
-            channel = await self._channels.open_channel(member.node, PURPOSE_CLAIMS, CLAIM_MESSAGES.encode(ClaimsRequest(free)))
-            async with closing(channel):
-                origin = base32(member.node), member.name, self._replica.now_ms()
-                while len(found) < ROWS_MAX and (claim := claim_of_untrusted(await channel.receive() or b"", *origin)):
-                    found.append(claim)
-            return found
+        try:
+            with trio.move_on_after(ASK_S + LINK_S * (not member.linked)):
+                channel = await self._channels.open_channel(member.node, PURPOSE_CLAIMS, CLAIM_MESSAGES.encode(ClaimsRequest(free)))
+                async with closing(channel):
+                    origin = base32(member.node), member.name, self._replica.now_ms()
+                    while len(found) < ROWS_MAX and (claim := claim_of_untrusted(await channel.receive() or b"", *origin)):
+                        found.append(claim)
+                return found
+        except MeshError as error:
+            if NO_CLAIMS in error.message or NOT_SERVED in error.message:
+                return []
         return None
 
     async def listed(self) -> tuple[list[Claim], list[str]]:
-        """Ask the machines that are live; returns their claims, and the names of those with claims that did not answer."""
+        """Ask the machines that are live; returns their claims, and the names of those that are down or did not answer."""
         found: list[Claim] = []
         with_claims = {member.node for member, _ in self._records()}
         asked, rest = whom_to_ask(self._members().values(), first=with_claims)
-        unheard = [member.name for member in rest if member.node in with_claims]
+        may_claim = {one.node: one for one in self._replica.members() if one.mine and one.is_in and "member" in one.roles & self._replica.me.roles}
+        unheard = [member.name for member in (*(one for one in rest if one.node in with_claims), *(one for one in may_claim.values() if one.state != "live"))]
 
         async def ask(member: Member) -> None:
             claims = await self.ask(member)
             found.extend(claims or ())
-            if claims is None and member.node in with_claims:
+            if claims is None and member.node in with_claims | may_claim.keys():
                 unheard.append(member.name)
 
         async with trio.open_nursery() as nursery:

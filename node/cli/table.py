@@ -116,12 +116,13 @@ def print_table(
         console: The console.
         heads: The columns.
         rows: Rows with a cell per column.
-        empty: The note for a table without rows.
+        empty: The note for a table without rows; a list that lacks some machines has none.
         below: Lines to print under each row, indented. With them no cell is cut but the last column is continued on the
             next line, because a person must be able to read all of it.
     """
     if not rows:
-        console.note(empty)
+        if empty:
+            console.note(empty)
         return
     head, *lines = table_lines(heads, rows, columns=None if below else console.columns, colour=console.coloured)
     console.line(head)

@@ -15,6 +15,8 @@ PURPOSE_HANDOFFS = 251
 PURPOSE_ROLES = 254
 PURPOSE_MAIL = 255
 PURPOSE_CLAIMS = 256
+NO_CLAIMS = "no claims"
+"""Reason with which a machine closes that channel if it has never had a claim."""
 PURPOSE_KEEPER = 257
 PURPOSE_RECORD = 260
 

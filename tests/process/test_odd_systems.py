@@ -69,10 +69,11 @@ def test_an_unforeseen_error_in_opening_a_terminal_fails_only_that_terminal(tmp_
         laptop, mini = network.node("laptop").up(), network.node("mini")
         mini.settings += '[terminals]\nallow = "mine"\n'
         network.pair(laptop, mini.up(through=after(FAILS_ONCE.format(step))))
-        said = laptop.run("new", "mini", code=1).err
+        said = laptop.run("new", "mini", "--name", "one", code=1).err
         assert "AttributeError" in said
         assert "secret" not in said
-        assert new(laptop, "mini")
+        assert new(laptop, "mini", "--name", "one")
+        assert "AttributeError" in "".join(mini.ask("status")["warnings"])
         mini.end()
         assert network.tracebacks(), "the log has it for a bug report"
         for log in [*mini.home.glob("log/*"), tmp_path / "mini.stderr"]:

@@ -363,11 +363,16 @@ def test_next_25_named_tokens_outlast_a_restart_but_not_a_copy_of_the_home(tmp_p
 
 
 @pytest.mark.soak
-def test_security_14_a_stated_port_that_is_taken_stops_the_start(tmp_path: Path):
+def test_security_14_a_stated_port_that_is_taken_gives_a_warning(tmp_path: Path):
     with open_network(tmp_path) as network, socket.create_server(("127.0.0.1", 0)) as taken:
         node = network.node("laptop")
-        error = node.fault("up", "-d", "--listen", "127.0.0.1:0", "--no-discovery", "--api", f"127.0.0.1:{taken.getsockname()[1]}", code=1)
-        assert (error["kind"], f"pid {os.getpid()}" in error["message"], "--api" in error["hint"]) == ("port_taken", True, True)
+        facts = node.ask("up", "-d", "--listen", "127.0.0.1:0", "--no-discovery", "--api", f"127.0.0.1:{taken.getsockname()[1]}")
+        try:
+            assert facts["api"] is None
+            assert [one for one in facts["warnings"] if f"pid {os.getpid()}" in one and one in node.ask("status")["warnings"]]
+            assert not (node.home / "run" / "api.json").exists(), "no token is offered for the port of another program"
+        finally:
+            node.run("down")
         assert node.fault("up", "-d", "--api", "0.0.0.0:0", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
         assert node.up().facts["api"] is None
         assert node.fault("dashboard", code=5)["reason"] == "api_off"

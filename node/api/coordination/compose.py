@@ -16,7 +16,7 @@ from node.api.operate.parts import OperateParts
 from node.control.call import Call
 from node.gate.storage import read_object
 from node.hooks.event import HookEvent, HookReply
-from node.messages.purposes import PURPOSE_CLAIMS, PURPOSE_KEEPER, PURPOSE_MAIL, PURPOSE_ROLES
+from node.messages.purposes import NO_CLAIMS, PURPOSE_CLAIMS, PURPOSE_KEEPER, PURPOSE_MAIL, PURPOSE_ROLES
 from node.supervisor import Supervisor, contained
 from node.system.build import IS_TRIAL
 from node.tasks.state.brakes import ResultCheck
@@ -84,7 +84,7 @@ async def start_claims(parts: CoordinationParts) -> None:
         if parts.claims.loaded:
             await parts.claims.loaded.serve(incoming)
         else:
-            incoming.channel.close_nowait("no claims")
+            incoming.channel.close_nowait(NO_CLAIMS)
 
     parts.operate.verbs.update({f"claim.{word}": handle for word in ("take", "list", "free")})
     node.hooks.advise(advise)

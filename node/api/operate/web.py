@@ -85,17 +85,14 @@ class TokenHandlers:
         return [token.json() for token in await self.tokens.revoke(call.text("token"))]
 
 
-async def open_api_listeners(wanted: Endpoint | None, *, stated: bool) -> tuple[list[trio.SocketListener], str]:
-    """Open the listeners; returns the reason if the default address cannot be used, which does not keep the node from starting."""
+async def open_api_listeners(wanted: Endpoint | None) -> tuple[list[trio.SocketListener], str]:
+    """Open the listeners; returns the warning if the address cannot be used, which does not keep the node from starting."""
     try:
-        try:
-            return await open_listeners([wanted] if wanted else []), ""
-        except PortTaken:
-            assert wanted is not None
-            raise PortTaken(port_taken(*wanted).message, hint="stop that program, or use another port: hivemesh up --api 127.0.0.1:PORT") from None
+        return await open_listeners([wanted] if wanted else []), ""
+    except PortTaken:
+        assert wanted is not None
+        return [], f"there is no HTTP interface: {port_taken(*wanted).message}; for another port: hivemesh config set api.listen 127.0.0.1:PORT"
     except OurFault as error:
-        if stated:
-            raise
         return [], f"there is no HTTP interface: {error.message}"
 
 
@@ -162,17 +159,13 @@ def _write_api_files(home: Home, tokens: TokenStore, bound: Endpoint, earlier: s
 
 
 async def start_web(parts: OperateParts, nursery: Supervisor) -> None:
-    """Listen, and add the handlers.
-
-    Raises:
-        PortTaken, OurFault: An address that the user has stated cannot be used.
-    """
+    """Listen, and add the handlers."""
     node, settings = parts.node, parts.node.live.current
     tokens = TokenStore(node.home.tokens_dir, read_clock, parts.is_restored, node.journal.record)
     (port, secret), wanted = _earlier(node.home), settings.api_listen
-    listeners, trouble = await open_api_listeners(wanted._replace(port=port) if wanted and port and not wanted.port else None, stated=False)
+    listeners, trouble = await open_api_listeners(wanted._replace(port=port) if wanted and port and not wanted.port else None)
     if not listeners:
-        listeners, trouble = await open_api_listeners(wanted, stated="api.listen" in settings.stated)
+        listeners, trouble = await open_api_listeners(wanted)
     bound = [Endpoint(*listener.socket.getsockname()[:2]) for listener in listeners]
     handlers, machines, work = TokenHandlers(tokens, next(iter(bound), None), trouble), MachineViews(parts.machines, parts.fleet), WorkViews(node, parts.verbs)
     parts.verbs.update({"dashboard": handlers.dashboard, "api.token": handlers.token, "api.tokens": handlers.listed, "api.revoke": handlers.revoke})

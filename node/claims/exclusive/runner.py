@@ -25,7 +25,7 @@ from node.control.caller import ProcessKey
 from node.gate.storage import write_object
 from node.messages.keeper import KEEPER_MESSAGES, Note
 from node.messages.purposes import PURPOSE_KEEPER
-from node.supervisor import Supervisor
+from node.supervisor import Supervisor, run_supervised
 from node.tasks.state.channels import closing
 
 REPOSITORIES_MAX = 256
@@ -192,7 +192,7 @@ class Runner:
             if isinstance(action, Send):
                 if action.node not in self._outboxes:
                     self._outboxes[action.node] = deque(maxlen=OUTBOX_MAX)
-                    self._nursery.keep_running("exclusive claims", self._drain, action.node)
+                    self._nursery.start_soon(run_supervised, "exclusive claims", self._drain, action.node)
                 self._outboxes[action.node].append(action.message)
             elif isinstance(action, Settle) and action.id in self.settled:
                 self.settled[action.id] = action

@@ -13,6 +13,7 @@ from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.table import Column, local_time, print_table
+from node.cli.unheard import warn_unheard
 
 _OPTIONS = {"mode": "--mode", "life": "--for", "wait": "--wait", "why": "--why", "session": "--session"}
 _HOURS_MAX = 8
@@ -81,14 +82,12 @@ def _list(console: Console) -> int:
     if console.as_json:
         console.json(found["claims"])
     else:
-        _print_claims(console, found["claims"])
-    console.flush()
-    if found["unheard"]:
-        console.warn(f"warning: the claims of {shown(', '.join(found['unheard']))} are missing: no answer")
+        _print_claims(console, found["claims"], is_whole=not found["unheard"])
+    warn_unheard(console, found["unheard"], "claims")
     return 0
 
 
-def _print_claims(console: Console, claims: list[Mapping[str, Any]]) -> None:
+def _print_claims(console: Console, claims: list[Mapping[str, Any]], *, is_whole: bool) -> None:
     has_reasons = any(one["why"] for one in claims)
     heads = [
         Column("CLAIM"), Column("PATHS", least=14), Column("MODE"), Column("HOLDER", least=8), Column("MACHINE", least=7),
@@ -101,7 +100,7 @@ def _print_claims(console: Console, claims: list[Mapping[str, Any]]) -> None:
         ]
         for one in claims
     ]  # fmt: skip
-    print_table(console, heads, rows, empty="nothing is claimed; an agent's edit takes a claim by itself")
+    print_table(console, heads, rows, empty="nothing is claimed; an agent's edit takes a claim by itself" * is_whole)
 
 
 def _free(console: Console, text: str) -> int:

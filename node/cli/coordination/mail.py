@@ -16,6 +16,7 @@ from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.coordination.pauses import pauses_in_force
 from node.cli.table import Column, local_time, print_table
+from node.cli.unheard import warn_unheard
 from node.control.protocol import REQUEST_BYTES_MAX
 
 ANSWER_S = 120.0
@@ -169,14 +170,13 @@ def _print_message(console: Console, row: Row) -> None:
 def _print_list(console: Console, found: Row, empty: str) -> None:
     columns = (Column("ID"), Column("FROM", 2, 10), Column("TO", 0, 8), Column("KIND", 1), Column("STATE"), Column("TEXT", 0, 12), Column("NOTE", 0, 16))
     rows = [(row["message"][:8], _who(row["from"]).removeprefix("a ").removeprefix("the "), _to(row), row["kind"], row["state"], " ".join(row["text"].split())[:60], _detail(row)) for row in found["messages"]]
-    print_table(console, columns, rows, empty=empty)
+    print_table(console, columns, rows, empty="" if found.get("unheard") else empty)
 
 
 def _print_rest(console: Console, found: Row, more: str) -> int:
     if found["more"]:
         console.note(more)
-    if found.get("unheard"):
-        console.warn(f"no answer from {shown(', '.join(found['unheard']))}; mail there is missing")
+    warn_unheard(console, found.get("unheard", ()), "mail")
     return 0
 
 
@@ -188,7 +188,7 @@ def _read(arguments: argparse.Namespace, console: Console) -> int:
         console.json(found["messages"])
     elif found.get("overview"):
         _print_list(console, found, "no open mail")
-    elif not found["messages"]:
+    elif not found["messages"] and not found.get("unheard"):
         console.note(f"no {'open' if arguments.peek else 'new'} mail{' for ' if found['role'] else ''}{shown(found['role'] or '')}")
     else:
         if found.get("note"):

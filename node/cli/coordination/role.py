@@ -6,12 +6,13 @@ import argparse
 import os
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, cast
 
 from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import Column, print_table
+from node.cli.unheard import warn_unheard
 
 ANSWER_S = 60.0
 """Longest wait for the node, which may ask other machines."""
@@ -86,13 +87,18 @@ def _bind(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    if (found := _call(console, "list")) is not None:
+    unheard: list[str] = []
+    found: Any = call(console.home, "role.list", timeout_s=ANSWER_S, on_event=lambda event: unheard.extend(cast("list[str]", event.get("unheard", []))))
+    if console.as_json:
+        console.json(found)
+    else:
         heads = (Column("ROLE", least=16), Column("MACHINE", least=8), "SESSION", Column("AGENT", 1), "STATUS", Column("BOUND TO", least=12))
         rows = [
             (address_of(row), row["name"], row["session"] and row["session"][:8], row["agent"], "away" if row["stale"] else row["status"], _bound_to(row))
             for row in found
         ]
-        print_table(console, heads, rows, empty="no role is bound; to bind one: hivemesh role bind NAME")
+        print_table(console, heads, rows, empty="" if unheard else "no role is bound; to bind one: hivemesh role bind NAME")
+    warn_unheard(console, unheard, "roles")
     return 0
 
 

@@ -10,6 +10,7 @@ from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
 from node.cli.jobs.job_text import money, next_steps, notable, print_document, short, summary, waiting_lines
 from node.cli.table import Column, local_time, print_table, table_lines
+from node.cli.unheard import warn_unheard
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,12 +31,11 @@ def list_jobs(arguments: argparse.Namespace, console: Console) -> int:
     else:
         heads = (Column("JOB"), Column("STATE"), Column("STEPS", 1), Column("COST", 4), Column("AGE", 2), Column("MACHINE", 5), Column("PROJECT", 3, 10), Column("WHAT", 0, 20))
         empty = f"no job is {arguments.state}" if arguments.state else 'no jobs; start one: hivemesh job start "TEXT", or hivemesh job run FILE'
-        print_table(console, heads, [_row(job) for job in found["jobs"]], empty=empty)
+        print_table(console, heads, [_row(job) for job in found["jobs"]], empty="" if found["unreachable"] else empty)
         console.flush()
         if waiting := [job for job in found["jobs"] if job.get("inbox")]:
             console.note(f"{counted(len(waiting), 'job')} with a question for you: hivemesh job show {short(waiting[0])}")
-    if found["unreachable"]:
-        console.warn(f"not reached: {', '.join(map(shown, found['unreachable']))}")
+    warn_unheard(console, found["unreachable"], "jobs")
     return 0
 
 

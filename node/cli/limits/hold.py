@@ -10,6 +10,7 @@ from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.table import Column, local_time, print_table
+from node.control.unheard import unheard_note
 
 _WORDS = {"on": "on", "off": "off", "status": "status", "drain": "on", "undrain": "off"}
 
@@ -50,7 +51,8 @@ def _hold(arguments: argparse.Namespace, console: Console) -> int:
     for hold in found["holds"]:
         console.text(("still " if word == "off" else "") + _hold_text(hold), indent=2)
     if word == "status" and not found["holds"]:
-        console.text("nothing is on hold here" if any(one["own_hold"] for one in found["machines"]) else "nothing is on hold")
+        unheard = unheard_note([one["name"] for one in found["machines"] if one["state"] == "unheard" and not one["too_old"]], "holds")
+        console.text(shown(unheard) or ("nothing is on hold here" if any(one["own_hold"] for one in found["machines"]) else "nothing is on hold"))
     for one in found["paused"]:
         console.text(f"session {shown(one['session'][:8])} is paused by {shown(one['source'])}", indent=2)
     if found["waiting"]:

@@ -85,7 +85,7 @@ def report_lines(report: _Row, rows_max: int | None) -> Iterator[str]:
     yield from section("Done", [(_head(row), _figures(row), _apply(row, here)) for row in reversed(report["done"])])
     yield from section("Stopped", [(_head(row), shown(row["why"]), _apply(row, here)) for row in reversed(report["stopped"])])
     yield ""
-    if not (waits or report["done"] or report["stopped"]):
+    if not (waits or report["done"] or report["stopped"] or report["unheard"]):
         yield "Nothing waits for you, was done or has stopped."
     yield f"Spent: {'unknown' if spent is None else f'${spent:.2f}'}"
     yield from map(shown, report["notes"])

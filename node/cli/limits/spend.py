@@ -12,6 +12,7 @@ from node.cli.client import call
 from node.cli.console import Console, age, shown
 from node.cli.since import parse_since_ms
 from node.cli.table import Column, local_time, print_table
+from node.cli.unheard import warn_unheard
 
 SINCE = "7d"
 """Age of the oldest use that counts without ``--since``."""
@@ -56,7 +57,7 @@ def print_spend(console: Console, found: Mapping[str, Any]) -> None:
     heads = ("COST", "TOKENS", "SESSIONS")
     widths = [max(map(len, column)) for column in zip(heads, *cells, strict=True)]
     rows = [(row["key"], *map(str.rjust, texts, widths)) for row, texts in zip(found["rows"], cells, strict=True)]
-    print_table(console, [Column(found["by"].upper(), least=12), *map(str.rjust, heads, widths)], rows, empty=f"no agent has used anything {since}")
+    print_table(console, [Column(found["by"].upper(), least=12), *map(str.rjust, heads, widths)], rows, empty="" if found["unheard"] else f"no agent has used anything {since}")
     if rows:
         console.line()
         console.text(f"{'at least ' * found['approximate']}{dollars(found['total_usd'])} and {token_count(found['tokens'])} tokens {since}")
@@ -69,7 +70,7 @@ def print_spend(console: Console, found: Mapping[str, Any]) -> None:
         console.note(shown(f"no price for {', '.join(found['unpriced'])}; on the machine that used it, add a line to {found['prices_file']}:"))
         console.note("  MODEL INPUT OUTPUT CACHE_READ WRITE_5M WRITE_1H  (dollars a million tokens)")
     if away := [name for name in found["unheard"] if name not in found["too_old"]]:
-        console.note(shown(f"unheard: {', '.join(away)}; counted as last heard"))
+        warn_unheard(console, away, "the latest use")
     if found["too_old"]:
         console.note(shown(f"not counted: {', '.join(found['too_old'])}; update hivemesh there"))
 

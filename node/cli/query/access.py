@@ -18,6 +18,7 @@ from node.cli.console import Console, shown
 from node.cli.query import access_audit, access_explain
 from node.cli.query.local_grants import grant_name, has_grants, open_grants
 from node.cli.table import Column, local_time, print_table
+from node.cli.unheard import empty_note
 
 HEADS = (
     Column("GRANT"), Column("PROJECT"), Column("SCOPES", 4), Column("LABEL", 2, 10), Column("EXPIRES", 3), Column("STATE", 1),
@@ -165,7 +166,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
          local_time(row.get("last_used_at")))
         for row in found
     ]  # fmt: skip
-    print_table(console, HEADS, rows, empty="no grants yet; create one: hivemesh access grant PROJECT")
+    print_table(console, HEADS, rows, empty="" if rows else empty_note(console, "grants", "no grants yet; create one: hivemesh access grant PROJECT"))
     return 0
 
 

@@ -12,6 +12,7 @@ from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.table import cut
 from node.cli.text_width import width_of
+from node.cli.unheard import warn_unheard
 
 SLOW_S = 120.0
 """Longest wait for the node, which asks the other machines and reads transcripts."""
@@ -45,9 +46,13 @@ def _list(_: argparse.Namespace, console: Console) -> int:
         console.text(f"{name:<{width}}  {source}")
         console.text("  " + cut(about, 150), indent=2)
     console.flush()
+    warn_unheard(console, [one["name"] for one in found["unheard"]], "skills")
     for one in found["unheard"]:
-        console.warn(f"not heard: {shown(one['reason'])}")
-    console.note("to read one and install it: hivemesh skills install NAME" if groups else "no machine that answered has a skill or command that this one lacks, and no prompt was typed five times")
+        console.note(f"  {shown(one['reason'])}")
+    if groups:
+        console.note("to read one and install it: hivemesh skills install NAME")
+    elif not found["unheard"]:
+        console.note("no other machine has a skill or command that this one lacks, and no prompt was typed five times")
     return 0
 
 

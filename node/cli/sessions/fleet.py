@@ -18,6 +18,7 @@ from node.cli.sessions.fleet_format import formatted
 from node.cli.sessions.fleet_table import STATUSES, FleetRow, in_order, pipe_lines, screen_lines, totals_line
 from node.cli.sessions.fleet_tree import tree_lines
 from node.cli.table import machine
+from node.cli.unheard import empty_note
 from node.cli.watch import HEAD_LINES, updates, watch
 
 FOCUSES = ("attention", "over-budget", "high-context", "unknown", "conflict")
@@ -75,7 +76,7 @@ def show_fleet(console: Console, args: Mapping[str, object], *, tree: bool = Fal
         return 0
     found = _sessions(console, {**args, "table": True})
     if not found:
-        console.note(_no_sessions(args))
+        console.note(empty_note(console, "sessions", _no_sessions(args)))
     elif console.on_terminal:
         console.line("\n".join([*_screen(console, found, tree=tree), "", totals_line(found)]))
     else:
@@ -111,7 +112,7 @@ def _screen(console: Console, found: list[FleetRow], *, tree: bool) -> list[str]
 def _draw(args: Mapping[str, object], console: Console, found: list[FleetRow], *, tree: bool) -> None:
     """Print as much of the table as fits on the screen, so that its top, with the sessions that need the user, stays."""
     if not found:
-        console.note(_no_sessions(args))
+        console.note(empty_note(console, "sessions", _no_sessions(args)))
         return
     lines = _screen(console, found, tree=tree)
     room = max(3, (os.get_terminal_size(sys.stdout.fileno()).lines or 24) - HEAD_LINES - 3)

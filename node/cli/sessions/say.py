@@ -10,6 +10,7 @@ from mesh.base.errors import Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, age, shown
 from node.cli.table import Column, print_table
+from node.cli.unheard import warn_unheard
 from node.control.terminal_names import terminal_row
 
 WAIT_S = 60.0
@@ -65,13 +66,12 @@ def say_to_session(console: Console, session: dict[str, Any], text: str) -> int:
 def list_messages(console: Console, session: str | None) -> int:
     """Print the messages that wait, for all sessions or for those whose id has a start."""
     found: Any = call(console.home, "session.say.list", {"session": session}, timeout_s=WAIT_S)
-    if found["unheard"]:
-        console.warn(f"warning: no answer from {shown(', '.join(found['unheard']))}; messages may wait there")
+    warn_unheard(console, found["unheard"], "messages that wait")
     if console.as_json:
         console.json(found["messages"])
         return 0
     rows = [(one["message"], one["name"], one["session"][:13], one["project"], one["by"], _age(one["at"]), one["text"]) for one in found["messages"]]
-    print_table(console, HEADS, rows, empty="no message waits")
+    print_table(console, HEADS, rows, empty="" if found["unheard"] else "no message waits")
     return 0
 
 

@@ -65,8 +65,7 @@ def check_ports(home: Home, settings: Settings) -> list[Check]:
     if taken := next(filter(None, map(_why_taken, settings.listen)), ""):
         checks = [Check("port", "fail", taken, "stop that program, or use another port: hivemesh config set listen :PORT", "port")]
     if settings.api_listen and (taken := _why_taken(settings.api_listen)):
-        state = "fail" if "api.listen" in settings.stated else "warn"  # Without the default port the node starts nevertheless.
-        checks.append(Check("http", state, taken, "stop that program, or use another port: hivemesh config set api.listen 127.0.0.1:PORT", "http"))
+        checks.append(Check("http", "warn", taken, "stop that program, or use another port: hivemesh config set api.listen 127.0.0.1:PORT", "http"))
     return checks
 
 

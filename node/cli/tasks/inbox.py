@@ -14,6 +14,7 @@ from node.cli.gate.insights import mention_new
 from node.cli.table import machine, print_table
 from node.cli.tasks.task_report import answer_command
 from node.cli.text_width import width_of
+from node.cli.unheard import empty_note
 from node.cli.watch import watch
 
 ANSWER_BYTES_MAX = 4096
@@ -64,7 +65,7 @@ def _print_inbox(console: Console, found: list[dict[str, Any]]) -> None:
     now = datetime.now(UTC)
     rows = [(str(row["id"])[:12], row["kind"], machine(row), age((now - datetime.fromisoformat(row["since"])).total_seconds())) for row in found]
     below = [item_lines(console, row, now) for row in found]
-    print_table(console, ("ID", "KIND", "MACHINE", "SINCE"), rows, empty="nothing waits for you", below=below)
+    print_table(console, ("ID", "KIND", "MACHINE", "SINCE"), rows, empty="" if rows else empty_note(console, "prompts", "nothing waits for you"), below=below)
 
 
 def _print_hooks(console: Console) -> None:

@@ -30,6 +30,7 @@ from node.cli.tui.options import Options
 from node.cli.tui.sidebar import WIDTH_MAX, WIDTH_MIN, Sidebar
 from node.cli.tui.state import INBOX_ARGS, FleetState, Row, run_poll, run_watch
 from node.cli.tui.tree import Entry, View, actions_of, entries, find_entry, key_of
+from node.control.unheard import away_names
 
 if TYPE_CHECKING:
     from node.cli.tui.actions import Actions
@@ -252,7 +253,7 @@ class FleetApp(App[None], inherit_bindings=False):
         if self.pane is not None:
             return
         if entry is None or entry.kind == "group":
-            self.inspector.show(overview_lines(entry, self.sidebar.entries, self.view, size[0]))
+            self.inspector.show(overview_lines(entry, self.sidebar.entries, self.view, size[0], away_names(self.state.peers)))
             return
         row, (key, mark, recent) = entry.row, self._recent
         if entry.kind == "session" and row["session"] and (key, mark) != (entry.key, mark := (row.get("last_active"), row["status"], row["stale"])):

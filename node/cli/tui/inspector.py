@@ -8,7 +8,7 @@ from itertools import accumulate, zip_longest
 from typing import Any
 
 from mesh.base.printable import escaped_exactly
-from node.cli.console import age, counted
+from node.cli.console import age, counted, shown
 from node.cli.sessions.fleet_table import context_text, cost_text, status_of, tokens_used, totals_line
 from node.cli.sessions.git_text import git_branch, git_words
 from node.cli.sessions.health_text import health_fields
@@ -17,6 +17,7 @@ from node.cli.tui.lines import Line, clipped, folded, spread
 from node.cli.tui.sidebar import glyph_of
 from node.cli.tui.state import FleetState, Row
 from node.cli.tui.tree import Entry, View, name_of, seconds
+from node.control.unheard import unheard_note
 
 LABEL_COLUMNS = 11
 TWO_COLUMNS_FROM = 72
@@ -67,10 +68,10 @@ def inspector_lines(entry: Entry, state: FleetState, recent: Sequence[Row], size
     return [*lines, (), *(clipped(event, columns) for event in events[-max(3, rows - len(lines) - 1) :])]
 
 
-def overview_lines(group: Entry | None, listed: Sequence[Entry], view: View, columns: int) -> list[Line]:
-    """Format a group, or say what to do with an empty list."""
+def overview_lines(group: Entry | None, listed: Sequence[Entry], view: View, columns: int, away: Sequence[str]) -> list[Line]:
+    """Format a group, or say what to do with an empty list, unless some machines are away."""
     if group is None:
-        empty = "No sessions yet.\n\nn opens a terminal with a shell or an agent. Agents that you start elsewhere appear by themselves."
+        empty = shown(unheard_note(away, "sessions")) or "No sessions yet.\n\nn opens a terminal with a shell or an agent. Agents that you start elsewhere appear by themselves."
         return [((part, ""),) for part in folded("Nothing matches; z clears the filters." if view.filtered else empty, columns)]
     below = [entry for entry in listed if entry.parent == group.key]
     sessions = [entry.row for entry in below if entry.kind == "session"]

@@ -50,3 +50,4 @@ export function redraw() {
 }
 
 export const redrawNow = () => draw();
+export const away = () => (state.peers ?? []).filter((peer) => peer.mine && ["stale", "gone"].includes(peer.state)).map((peer) => peer.name);

@@ -31,6 +31,8 @@ export const icon = (name) => h("svg.icon", { viewBox: "0 0 24 24", "aria-hidden
 export const dot = (word) => h("span.dot", { class: tone(word), "aria-hidden": true });
 export const badge = (word, colour = tone(word)) => h("span.badge", { class: colour }, words(word));
 export const empty = (title, ...text) => h("div.empty", h("p.strong", title), h("p", text));
+// In place of "none": a list that lacks the rows of some machines is never called empty.
+export const unheard = (names, what) => names.length > 0 && h("p.hint", `No answer from ${names.join(", ")}; ${what} there may be missing.`);
 export const loading = () => h("p.empty", { "aria-busy": true }, "Loading…");
 export const problem = (error) => error && h("p.problem", { role: "alert" }, error.message, error.hint && h("span.hint", error.hint));
 export const button = (label, onclick, props) => h("button", { type: "button", onclick, ...props }, label);

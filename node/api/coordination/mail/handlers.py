@@ -124,8 +124,9 @@ class MailHandlers:
         """Ask all own machines; each message is returned once, from its reader's machine if possible, with the names of those that were silent."""
         directory = self.mail.directory
         found: list[tuple[bool, Found]] = []
-        asked, rest = whom_to_ask(one for one in directory.others().values() if one.state != "gone" and not directory.refusal(one))
-        unheard = [member.name for member in rest]
+        others = [one for one in directory.others().values() if not directory.refusal(one)]
+        asked, _ = whom_to_ask(one for one in others if one.state != "gone")
+        unheard = [member.name for member in others if member not in asked]
 
         async def collect(machine: str, member: Member | None) -> None:
             try:

@@ -11,7 +11,7 @@ from typing import Any
 import trio
 
 from mesh.base.clock import rfc3339
-from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.errors import MeshError, Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Member
 from mesh.base.printable import one_line
@@ -21,6 +21,7 @@ from node.api.coordination.roles.orders import BY_AGENT, BY_PERSON, Orders
 from node.control.call import Call
 from node.control.caller import RUN_IT_YOURSELF
 from node.control.terminal_names import terminal_row
+from node.control.unheard import unheard_note
 from node.messages.roles import AskBindings, BindOrder, FreeOrder, RoleRequest
 from node.peers.on_demand import is_reachable, whom_to_ask
 from node.roles.address import (
@@ -73,12 +74,13 @@ class RoleHandlers:
         ]  # fmt: skip
         found.sort(key=lambda one: (one.project != party.project, one.stale, not one.role, one.role, one.name, one.session))
         details = {(row["node"], row["session"]): row for row in self.parts.operate.fleet.rows() if call.may_read(row["project"])}
+        away = sorted(one.name for one in self.parts.operate.node.replica.members() if one.mine and one.is_in and not is_reachable(one))
         rows = [_agent_row(one, details.get((one.node, one.session), {}), party) for one in found[:AGENTS_MAX]]
-        return {"agents": rows, "more": len(found) - len(rows)}
+        return {"agents": rows, "more": len(found) - len(rows), "unheard": away}
 
     async def list(self, call: Call) -> object:
         """List the roles of the fleet, also those that wait for a session."""
-        bindings, sessions = await self._ask_all(call, AskBindings()), self.roles.sessions()
+        (bindings, _), sessions = await self._ask_all(call), self.roles.sessions()
         rows = []
         for holder in (one for one in sessions if one.role and (one.running or not any(base32(member.node) == one.node for member, _ in bindings))):
             own = (one for member, one in bindings if (base32(member.node), one.role, one.since_ms) == (holder.node, holder.role, holder.since_ms))
@@ -116,7 +118,8 @@ class RoleHandlers:
             if own is None or own.folder or own.role != address.role or address.project not in ("", own.project):
                 raise Refused("an agent frees only the role that is bound to its own session", reason="agent_caller", hint=RUN_IT_YOURSELF)
             return {"freed": [self._binding_row(call, me, one) for one in await self.orders.free([own], BY_AGENT)]}
-        found = [(member, one) for member, one in await self._ask_all(call, AskBindings()) if one.role == address.role and address.project in ("", one.project)]
+        bindings, unheard = await self._ask_all(call)
+        found = [(member, one) for member, one in bindings if one.role == address.role and address.project in ("", one.project)]
         if session := _text(call, "session"):  # The screens free the role of one row, and leave that of its folder.
             found = [(member, one) for member, one in found if one.session == session]
             if not found:
@@ -126,6 +129,8 @@ class RoleHandlers:
         machines = {base32(member.node) for member, _ in found} or {one.node for one in self.roles.holders(address)}
         order = FreeOrder(address.role, projects[0] if projects else address.project, session)
         freed = [self._binding_row(call, member, one) for member in map(self._machine, machines) for one in await self._ask(member, order)]
+        if not freed and unheard:
+            raise Unreachable(f"{address} is bound on no machine that answered", hint=f"try again when {unheard[0]} is awake; see hivemesh peers")
         if not freed:
             raise Usage(f"nobody is {address}", hint="see hivemesh role list")
         return {"freed": freed}
@@ -176,30 +181,29 @@ class RoleHandlers:
         node = self.parts.operate.node
         return await (self.orders.carry_out(BY_PERSON, request) if member.node == node.replica.me.node else ask_machine(node.channels, member, request))
 
-    async def _ask_all(self, call: Call, request: RoleRequest) -> Sequence[tuple[Member, Binding]]:
-        """Ask all live machines of the owner; the caller is told of those that are silent."""
+    async def _ask_all(self, call: Call) -> tuple[Sequence[tuple[Member, Binding]], Sequence[str]]:
+        """Ask all machines of the owner for their bindings; also returns the names of those that did not answer, and tells the caller."""
         replica = self.parts.operate.node.replica
         found: list[tuple[Member, Binding]] = []
-        with_sessions, live = {one.node for one in self.roles.sessions()}, [one for one in replica.members() if one.mine and one.is_in and is_reachable(one)]
-        asked, rest = whom_to_ask(live, first={one.node for one in live if base32(one.node) in with_sessions})
-        silent: list[str] = []
+        with_sessions = {one.node for one in self.roles.sessions()}
+        others = {one.node: one for one in replica.members() if one.mine and one.is_in}
+        asked, _ = whom_to_ask(filter(is_reachable, others.values()), first={node for node in others if base32(node) in with_sessions})
+        silent = {one.node: one.name for one in (replica.me, *others.values()) if "member" in one.roles}
 
         async def ask(member: Member) -> None:
             try:
-                found.extend((member, one) for one in await self._ask(member, request))
-            except Refused:
-                return  # It has no roles, or this machine is only a viewer.
-            except MeshError:
-                silent.append(member.name)
+                found.extend((member, one) for one in await self._ask(member, AskBindings()))
+            except MeshError as error:
+                if not isinstance(error, Refused) or (error.reason != "version" and "member" in replica.me.roles):
+                    return
+            silent.pop(member.node, None)
 
         async with trio.open_nursery() as nursery:
             for member in (replica.me, *asked):
                 nursery.start_soon(ask, member)
-        if silent:
-            await call.event({"kind": "note", "text": f"no answer from {', '.join(sorted(silent))}; roles that no session holds there are missing"})
-        if rest:
-            await call.event({"kind": "note", "text": f"{len(rest)} machines were not asked, as there are too many; roles that no session holds there are missing"})
-        return found
+        if unheard := sorted(silent.values()):
+            await call.event({"kind": "note", "text": unheard_note(unheard, "roles"), "unheard": unheard})
+        return found, unheard
 
     def _binding_row(self, call: Call, member: Member, binding: Binding) -> Row:
         node = base32(member.node)

@@ -18,12 +18,13 @@ from textual import events
 
 from mesh.base.errors import OurFault
 from node.cli.client import NodeError
-from node.cli.console import age, counted
+from node.cli.console import age, counted, shown
 from node.cli.table import Column, machine, table_lines
 from node.cli.tasks.inbox import answer_elsewhere, item_notes
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, diff_style
 from node.cli.tui.panes.pane import CLOSE_KEYS, Act, ListPane, field_lines
+from node.control.unheard import away_names, unheard_note
 
 SETTLE_S = 0.7
 """Time for which an item must have been shown before a key answers it; longer than the delay before a held key repeats."""
@@ -111,6 +112,7 @@ class InboxPane(ListPane):
         self._since_s = 0.0
         self._unasked = False
         """The shown item came by itself, and no key has been refused for it yet."""
+        self._unheard = ""
         self._answered: object = None
         self._answers: list[str] = []
 
@@ -119,6 +121,7 @@ class InboxPane(ListPane):
         async with self.client.open("inbox", {"watch": True, "whole_bytes": 0}) as exchange:
             async for event, _ in exchange.events():
                 if event.get("kind") == "inbox":
+                    self._unheard = "" if event["inbox"] else unheard_note(away_names(await self.client.call("peers", {"members": True})), "prompts")
                     self.set_trouble("")
                     self._take(event["inbox"])
         raise OurFault("the node stopped")
@@ -161,7 +164,7 @@ class InboxPane(ListPane):
             self.call_after_refresh(self._drawn_now)
         self._shown = item
         self.set_title("Inbox", counted(len(self._items), "item") if self._items else "")
-        empty = [Line("reading…" if self._items is None else "nothing waits for you", DIM)]
+        empty = [Line("reading…" if self._items is None else shown(self._unheard) or "nothing waits for you", DIM)]
         self.show_detail(_identity(item), list(item_lines(item, datetime.now(UTC))) if item else empty)
         self.set_keys(self._hint_for(item))
 

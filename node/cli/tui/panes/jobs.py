@@ -14,6 +14,7 @@ from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.job_lines import known_shape, progress, state_word
 from node.cli.tui.panes.line_view import DIM, Line, LineView
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, Pane
+from node.control.unheard import unheard_note
 
 READ_S = 3.0
 """Time between two readings of the list."""
@@ -31,6 +32,7 @@ class JobsPane(Pane):
         super().__init__(client, self.view)
         self._wanted = subject and subject["job"]
         self._jobs: dict[str, tuple[object, ...]] | None = None
+        self._is_whole = True
 
     async def follow(self) -> None:
         """Read the list again and again."""
@@ -38,7 +40,8 @@ class JobsPane(Pane):
             found = await self.client.call("job.list")
             with known_shape():
                 self._jobs = {job["job"]: (state_word(job), progress(job), job["project"], job["name"], job["title"]) for job in found["jobs"]}
-            self.set_trouble(f"not heard, so their jobs are missing: {', '.join(found['unreachable'])}" if found["unreachable"] else "")
+            self._is_whole = not found["unreachable"]
+            self.set_trouble(unheard_note(found["unreachable"], "jobs"))
             self.draw()
             if self._wanted:
                 self.view.go_to(self._wanted)
@@ -50,7 +53,7 @@ class JobsPane(Pane):
         self.set_title("Jobs", counted(len(self._jobs), "job") if self._jobs else "")
         self.set_keys("Enter open  q close")
         if not self._jobs:
-            self.view.show([Line("reading…", DIM)] if self._jobs is None else list(map(Line, _EMPTY)))
+            self.view.show([Line("reading…", DIM)] if self._jobs is None else list(map(Line, _EMPTY * self._is_whole)))
             return
         head, *rows = table_lines(_HEADS, list(self._jobs.values()), columns=self.view.columns)
         self.view.show([Line(head, DIM, one_row=True), *(Line(row, item=job, one_row=True) for job, row in zip(self._jobs, rows, strict=True))])

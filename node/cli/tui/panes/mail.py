@@ -15,6 +15,7 @@ from node.cli.table import Column, local_time, table_lines
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line
 from node.cli.tui.panes.pane import CLOSE_KEYS, Act, ListPane, field_lines
+from node.control.unheard import away_names, unheard_note
 
 READ_S = 2.0
 """Time between two readings of the tab's list."""
@@ -85,19 +86,20 @@ class MailPane(ListPane):
         super().__init__(client)
         self._tab = TABS[0]
         self._rows: dict[str, Row] | None = None
+        self._unheard: list[str] = []
 
     async def follow(self) -> None:
         """Read the tab's list again and again."""
         while True:
-            self._rows, unheard = await self._read()
-            self.set_trouble(f"not heard, so their {self._tab} are missing: {', '.join(unheard)}" if unheard else "")
+            self._rows, self._unheard = await self._read()
+            self.set_trouble(unheard_note(self._unheard, self._tab))
             self.draw()
             await asyncio.sleep(READ_S)
 
     async def _read(self) -> tuple[dict[str, Row], list[str]]:
         call = self.client.call
         if self._tab == "roles":
-            return {f"{row['node']} {address_of(row)} {row['session']} {row['by']}": row for row in await call("role.list")}, []
+            return {f"{row['node']} {address_of(row)} {row['session']} {row['by']}": row for row in await call("role.list")}, away_names(await call("peers", {"members": True}))
         if self._tab == "claims":
             found = await call("claim.list")
             return {row["claim"] or f"{row['node']} {row['session']} {row['paths']}": row for row in found["claims"]}, found["unheard"]
@@ -113,7 +115,7 @@ class MailPane(ListPane):
         self.entries.display = bool(rows)
         self.entries.show([Line(head, DIM, one_row=True), *(Line(line, item=key, one_row=True) for key, line in zip(rows, lines, strict=True))])
         row = rows.get(str(self.entries.item))
-        self.show_detail(self.entries.item, _details(self._tab, row) if row else [Line("reading…" if self._rows is None else _EMPTY[self._tab], DIM)])
+        self.show_detail(self.entries.item, _details(self._tab, row) if row else [Line("reading…" if self._rows is None else "" if self._unheard else _EMPTY[self._tab], DIM)])
         self.set_keys(f"Tab next  {_KEYS[self._tab]}  q close")
 
     def press(self, key: str, event: events.Key) -> bool:

@@ -34,7 +34,7 @@ class SkillsPane(ListPane):
         self.set_keys("j k choose  q close")
         self.entries.show([Line(f"{row['name']}  " + (f"typed {row['typed']} times" if row["typed"] else f"on {row['from']}"), item=at, one_row=True) for at, row in enumerate(rows)])
         if not isinstance(at := self.entries.item, int):
-            self.show_detail(None, [Line("asking your machines…" if self._rows is None else "No other machine of yours has a skill or command that this one lacks.", DIM)])
+            self.show_detail(None, [Line("asking your machines…" if self._rows is None else "No machine that answered has a skill or command that this one lacks.", DIM)])
             return
         row = rows[at]
         command = shlex.join(["hivemesh", "skills", "install", row["name"], *([] if row["typed"] else ["--from", row["from"]])])

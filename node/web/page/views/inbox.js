@@ -4,8 +4,8 @@ import { path, post } from "../api.js";
 import { h } from "../dom.js";
 import { age, counted, duration, link, sessionLink } from "../format.js";
 import { isArmed } from "../guard.js";
-import { drafts, may, now, redraw, state } from "../state.js";
-import { action, badge, button, dot, draft, empty, field, heading, meta, paged, problem, refusal } from "../widgets.js";
+import { away, drafts, may, now, redraw, state } from "../state.js";
+import { action, badge, button, dot, draft, empty, field, heading, meta, paged, problem, refusal, unheard } from "../widgets.js";
 
 const SETTLED_MS = 4000;
 const LONG_LINES = 12;
@@ -167,5 +167,5 @@ export function inboxView() {
   return h("div.pane.narrow",
     heading("Inbox", meta(state.inbox.length > 0 && `${state.inbox.length} waiting`)),
     all.length ? paged("inbox", all, (shown) => h("div.requests", shown.map((place) => request(place, "h2"))))
-      : empty("Nothing waits for you", "Permission prompts, questions and tasks that need a yes appear here, from all your machines."));
+      : unheard(away(), "prompts") || empty("Nothing waits for you", "Permission prompts, questions and tasks that need a yes appear here, from all your machines."));
 }

@@ -4,8 +4,8 @@ import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { age, counted, cut, dollars, duration, link, words } from "../format.js";
 import { resource } from "../resource.js";
-import { drafts, may, state } from "../state.js";
-import { action, badge, button, detail, dot, draft, empty, facts, field, heading, lazy, loading, matching, meta, paged, problem, search, tabs, tone } from "../widgets.js";
+import { away, drafts, may, state } from "../state.js";
+import { action, badge, button, detail, dot, draft, empty, facts, field, heading, lazy, loading, matching, meta, paged, problem, search, tabs, tone, unheard } from "../widgets.js";
 import { listed, request } from "./inbox.js";
 
 /** Events come only for this machine's jobs, so those of others are asked for again. */
@@ -128,13 +128,12 @@ function jobDetail(id, part, chosen) {
 export function jobsView(id, part, step) {
   const { value, error } = current("jobs", path("jobs"));
   const rows = matching("jobs", value ?? [], (job) => [job.text, job.title, job.name, job.project, job.state, job.job]);
-  const away = state.peers.filter((peer) => peer.mine && ["stale", "gone"].includes(peer.state)).map((peer) => peer.name);
-  const none = draft("jobs") ? empty("No job matches", "Try fewer words.") : empty("No jobs yet", "Start one in a repository with ", h("code", 'hivemesh job start "TEXT"'), ".");
+  const none = draft("jobs") ? empty("No job matches", "Try fewer words.") : !away().length && empty("No jobs yet", "Start one in a repository with ", h("code", 'hivemesh job start "TEXT"'), ".");
   return [
     h("div.pane.master",
       heading("Jobs", search("jobs", "Search jobs")),
       problem(error),
-      away.length > 0 && h("p.hint", `Jobs of machines that are away are missing: ${away.join(", ")}.`),
+      unheard(away(), "jobs"),
       rows.length ? paged("jobs", rows, (shown) => h("ul.panel.list", shown.map((job) => jobRow(job, job.job === id)))) : value ? none : !error && loading()),
     id && jobDetail(id, part, step),
   ];

@@ -4,8 +4,8 @@ import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { age, clock, cut, link, words } from "../format.js";
 import { resource } from "../resource.js";
-import { drafts, may } from "../state.js";
-import { action, badge, button, detail, draft, empty, facts, field, form, heading, loading, matching, meta, paged, problem, search, table, tabs } from "../widgets.js";
+import { away, drafts, may } from "../state.js";
+import { action, badge, button, detail, draft, empty, facts, field, form, heading, loading, matching, meta, paged, problem, search, table, tabs, unheard } from "../widgets.js";
 
 const AGAIN_MS = 2000;
 const COLOURS = { waiting: "amber", arrived: "violet", shown: "green", taken: "green", done: "blue", expired: "red", refused: "red" };
@@ -17,7 +17,6 @@ const who = (party) => ({ person: "person", node: "hivemesh" })[party.kind] ?? p
 const to = (message) => (message.to_session ? message.to.slice(0, 8) : message.to);
 const address = (row) => [row.role, row.project].filter(Boolean).join("@");
 const sessionLink = (row, label) => (row.session ? h("a", { href: link("sessions", row.node, row.session) }, label) : label);
-const missing = (found) => found.unheard.length > 0 && h("p.hint", `No answer from ${found.unheard.join(", ")}; what is there is missing.`);
 
 function freeButton(what, url, body) {
   const freeing = action("free");
@@ -63,8 +62,8 @@ function messageDetail(message) {
 function messages(found, id) {
   const rows = matching("mail", found.messages, (one) => [one.text, who(one.from), to(one), one.project, one.kind, one.state]);
   return [
-    missing(found),
-    rows.length ? paged("mail", rows, (shown) => h("ul.panel.list", shown.map((one) => messageRow(one, one.message === id)))) : empty("No mail", "Agents write with their tool publish."),
+    unheard(found.unheard, "mail"),
+    rows.length ? paged("mail", rows, (shown) => h("ul.panel.list", shown.map((one) => messageRow(one, one.message === id)))) : !found.unheard.length && empty("No mail", "Agents write with their tool publish."),
     found.more && h("p.hint", "There is more: ", h("code", "hivemesh mail --all")),
     !id && writer("message", "Your message"),
   ];
@@ -76,7 +75,8 @@ function roles(found) {
     freeButton(address(row), path("roles", "free"), { role: address(row) }),
   ];
   const rows = matching("mail", found, (row) => [address(row), row.name, row.session, row.cwd]);
-  return rows.length ? h("div.panel", table("Roles", ["Role", "Machine", "Session", "Status", "Bound to", ">Action"], rows.map(cells))) : empty("No roles", "Open a session to give it one.");
+  const listed = h("div.panel", table("Roles", ["Role", "Machine", "Session", "Status", "Bound to", ">Action"], rows.map(cells)));
+  return [unheard(away(), "roles"), rows.length ? listed : !away().length && empty("No roles", "Open a session to give it one.")];
 }
 
 function claims(found) {
@@ -86,7 +86,7 @@ function claims(found) {
   ];
   const rows = matching("mail", found.claims, (row) => [...row.paths, row.project, who(row), row.name, row.mode]);
   const listed = h("div.panel", table("Claims", ["Paths", "Project", "Holder", "Mode", "Until", ">Action"], rows.map(cells)));
-  return [missing(found), rows.length ? listed : empty("No claims", "An agent's edits take them.")];
+  return [unheard(found.unheard, "claims"), rows.length ? listed : !found.unheard.length && empty("No claims", "An agent's edits take them.")];
 }
 
 export function mailView(part, id) {

@@ -4,8 +4,8 @@ import { get, path } from "../api.js";
 import { h } from "../dom.js";
 import { age, dollars, sessionId, sessionLink, sessionTitle, words } from "../format.js";
 import { resource } from "../resource.js";
-import { redraw, state } from "../state.js";
-import { badge, button, dot, draft, empty, heading, lazy, matching, meta, paged, problem, search } from "../widgets.js";
+import { away, redraw, state } from "../state.js";
+import { badge, button, dot, draft, empty, heading, lazy, matching, meta, paged, problem, search, unheard } from "../widgets.js";
 import { listed, request } from "./inbox.js";
 
 const ORDER = ["needs_you", "stuck", "limited", "your_turn", "working", "unknown", "ended"];
@@ -77,7 +77,7 @@ export function sessionsView(node, id, part) {
   const chosen = known.find(isChosen);
   const rows = matching("sessions", withEnded ? known : state.sessions, texts).toSorted(inOrder);
   const none = draft("sessions") ? empty("No session matches", "Try fewer words.")
-    : empty("No sessions yet", "Start Claude Code or Codex on one of your machines. To answer their prompts here, run ", h("code", "hivemesh init"), " there.");
+    : unheard(away(), "sessions") || empty("No sessions yet", "Start Claude Code or Codex on one of your machines. To answer their prompts here, run ", h("code", "hivemesh init"), " there.");
   const toggle = button("Older", () => ((withEnded = !withEnded), redraw()), { class: "toggle", "aria-pressed": String(withEnded) });
   return [
     h("div.pane.master",

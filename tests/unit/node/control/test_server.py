@@ -160,7 +160,7 @@ async def test_mesh_errors_are_reported_alone_or_in_groups(tmp_path):
             assert await ask(address, verb) == {"error": {"kind": "usage", "message": "do it so", "hint": "like this", "exit": 2}}
 
 
-async def test_any_failure_in_an_operation_is_logged_and_the_node_continues(tmp_path, caplog):
+async def test_any_failure_in_an_operation_is_logged_and_the_node_continues(tmp_path, caplog, bugs):
     async def broken(call: Call) -> object:
         async with trio.open_nursery():
             raise ZeroDivisionError("the secret detail")
@@ -175,6 +175,8 @@ async def test_any_failure_in_an_operation_is_logged_and_the_node_continues(tmp_
             assert "secret" not in json.dumps(got)
         assert await ask(address, "echo") == {"result": {}}
     assert "the secret detail" in caplog.text
+    assert {type(bug) for bug in bugs} == {ZeroDivisionError, TypeError}
+    bugs.clear()
 
 
 async def test_the_caller_is_checked_first(tmp_path):

@@ -61,7 +61,7 @@ async def never(_):
     await trio.sleep_forever()
 
 
-async def test_reports_are_clean_and_a_failing_observer_costs_nothing(home):
+async def test_reports_are_clean_and_a_failing_observer_costs_nothing(home, bugs):
     async with serving(home) as (hooks, events):
         hooks.observe(lambda _: 1 / 0)
         await hook(home, "PostToolUse", CALL | {"cwd": "/\ud800", "tool_input": {"\udc00": "\ud800"}, "tool_response": "x" * 10**6})
@@ -70,6 +70,8 @@ async def test_reports_are_clean_and_a_failing_observer_costs_nothing(home):
         await hook(home, "SubagentStop", CALL | {"agent_id": 5, "background_tasks": [{"type": "subagent"}, {"type": "shell"}, 3]})
         event = await events.receive()
         assert (event.subagent, event.background_tasks, event.complete, event.interactive) == ("", 1, True, True)
+    assert {type(bug) for bug in bugs} == {ZeroDivisionError}
+    bugs.clear()
 
 
 async def test_a_prompt_gets_its_answer_unless_it_was_cut_or_has_no_dialog(home):
@@ -202,3 +204,15 @@ async def test_one_idle_hook_of_a_session_waits_for_a_node_that_is_down(home):
         async with serving(home) as (hooks, _):
             hooks.respond("Idle", wake)
             assert await codes.receive() == 2
+
+
+async def test_a_denial_holds_although_another_adviser_fails(bugs):
+    async def denies(_):
+        return HookReply(verdict="deny")
+
+    async def fails(_):
+        raise ImportError
+
+    for advisers in ((denies, fails), (fails, denies)):
+        assert (await server._join_advice(*advisers, None)).verdict == "deny"
+    bugs.clear()

@@ -451,7 +451,7 @@ async def test_half_a_character_in_any_field_is_read(world, half):
 
 
 @pytest.mark.parametrize("place", ["read_new", "encode"])
-async def test_an_error_that_one_transcript_causes_costs_that_file_only(world, monkeypatch, place, caplog):
+async def test_an_error_that_one_transcript_causes_costs_that_file_only(world, monkeypatch, place, caplog, bugs):
     """Whatever the content causes, while it is read or while it is stored."""
     for name in ("s", "bad", "t"):
         session(name).write(world.claude)
@@ -470,12 +470,14 @@ async def test_an_error_that_one_transcript_causes_costs_that_file_only(world, m
     append(world.claude / "projects/-srv-demo/bad.jsonl", session("bad"))
     await world.scan()
     assert "bad.jsonl cannot be read and is left out" in world.watcher.trouble
-    assert len(caplog.records) == 1, "reported once, however often the file grows"
+    assert caplog.text.count("is left out") == 1, "reported once, however often the file grows"
     monkeypatch.setattr(module, place, real)
     session("bad", at_ms=START_MS + 5_000).write(world.claude)
     await world.scan()
     assert set(world.rows()) == {"s", "t", "bad"}
     assert world.watcher.trouble == ""
+    assert {type(bug) for bug in bugs} == {ZeroDivisionError}
+    bugs.clear()
 
 
 async def test_a_home_whose_name_is_not_utf8_is_read(tmp_path):

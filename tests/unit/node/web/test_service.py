@@ -16,7 +16,6 @@ import trio
 import trio.testing
 
 from mesh.base.clock import read_clock
-from mesh.base.errors import PortTaken
 from mesh.replica.kind_watchers import KindWatchers
 from node.api.operate.web import open_api_listeners
 from node.api.sessions import DIFFS_MAX, SessionHandlers
@@ -125,7 +124,7 @@ def test_next_2_and_5_rights_by_token_and_connection():
     assert answer_refusal(RIGHTS["script"], "permission", "deny")
 
 
-async def test_invalid_requests_get_a_reply_that_says_so(tmp_path: Path):
+async def test_invalid_requests_get_a_reply_that_says_so(tmp_path: Path, bugs: list[BaseException]):
     def post(body: str, kind: str = "application/json") -> Any:
         return served.ask("POST /api/tasks", f"Content-Type: {kind}", f"Content-Length: {len(body)}", body=body)
 
@@ -142,6 +141,8 @@ async def test_invalid_requests_get_a_reply_that_says_so(tmp_path: Path):
         assert "application/json" in (await post("{}", "text/plain"))[1].partition("\r\n\r\n")[2]
         status, text = await served.ask("GET /api/status")
         assert (status, "inner detail" in text) == (500, False)
+    assert {type(bug) for bug in bugs} == {RuntimeError}
+    bugs.clear()
 
 
 async def test_a_connection_serves_requests_in_turn_and_ends_when_idle_or_slow(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
@@ -239,12 +240,10 @@ def test_the_openapi_document_is_valid(tmp_path: Path):
     validate(json.loads(json.dumps(openapi_document(Service(Served(tmp_path).parts).routes))))
 
 
-async def test_only_a_stated_port_that_is_taken_keeps_the_node_from_starting():
+async def test_a_port_that_is_taken_gives_a_warning():
     with socket.create_server(("127.0.0.1", 0)) as taken:
-        listeners, warning = await open_api_listeners(Endpoint(*taken.getsockname()), stated=False)
+        listeners, warning = await open_api_listeners(Endpoint(*taken.getsockname()))
         assert (listeners, "is in use" in warning) == ([], True)
-        with pytest.raises(PortTaken):
-            await open_api_listeners(Endpoint(*taken.getsockname()), stated=True)
 
 
 async def test_only_a_few_diffs_of_work_trees_are_read_at_a_time():

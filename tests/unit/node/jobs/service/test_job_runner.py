@@ -128,7 +128,7 @@ async def test_an_action_that_meets_a_full_disk_is_carried_out_later(world: Worl
     assert (run.job.state, len(run.job.landings)) == ("ready", 2)
 
 
-async def test_a_fault_stops_its_job_alone_until_it_is_resumed(world: World) -> None:
+async def test_a_fault_stops_its_job_alone_until_it_is_resumed(world: World, bugs: list[BaseException]) -> None:
     faulty, sound = await world.new("faulty"), await world.new("sound")
     world.act = lambda action: action.id.startswith("faulty/two") and {}["missing"]  # type: ignore[var-annotated]
     async with trio.open_nursery() as nursery:
@@ -139,6 +139,8 @@ async def test_a_fault_stops_its_job_alone_until_it_is_resumed(world: World) -> 
         world.act, faulty.stop = lambda action: None, ""
         faulty.wake()
     assert faulty.job.state == "ready"
+    assert {type(bug) for bug in bugs} == {KeyError}
+    bugs.clear()
 
 
 async def test_a_second_result_of_an_action_is_refused(world: World) -> None:

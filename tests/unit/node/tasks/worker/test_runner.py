@@ -68,7 +68,7 @@ async def test_an_executor_that_cannot_start_fails_only_its_task(tmp_path: Path,
 
 
 @pytest.mark.parametrize("broken", ["build_job_spec", "enforce_budget"])
-async def test_an_unforeseen_error_before_or_after_the_start_fails_only_its_task(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, broken: str):
+async def test_an_unforeseen_error_before_or_after_the_start_fails_only_its_task(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, broken: str, bugs: list[BaseException]):
     async def fails_later(*_: object) -> None:
         await until(lambda: has_started(works._context.folder_of(task.key)))
         raise AttributeError("a secret")
@@ -84,6 +84,8 @@ async def test_an_unforeseen_error_before_or_after_the_start_fails_only_its_task
             assert "secret" not in over.detail
             await until(lambda: not has_executor(works._context.folder_of(task.key)))
             assert (await works.wait_final((await admit(works, offered(works, 2))).key)).state == "done"
+    assert {type(bug) for bug in bugs} == {AttributeError}
+    bugs.clear()
 
 
 async def test_a_cancel_during_the_checkout_never_starts_the_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

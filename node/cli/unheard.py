@@ -1,0 +1,27 @@
+"""Names the machines that a list lacks, in place of saying that it is empty."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from mesh.base.errors import MeshError
+from node.cli.client import call
+from node.cli.console import Console, shown
+from node.control.unheard import away_names, unheard_note
+
+
+def warn_unheard(console: Console, names: Sequence[str], what: str) -> None:
+    """Warn, below a list, of the machines that did not answer."""
+    if names:
+        console.flush()
+        console.warn(shown(unheard_note(names, what)))
+
+
+def empty_note(console: Console, what: str, empty: str) -> str:
+    """Return the note for an empty list of what machines have published: ``empty`` only if none of the owner's is down."""
+    try:
+        peers: Any = call(console.home, "peers", {"members": True})
+    except MeshError:  # The command has said that the node does not run.
+        return empty
+    return shown(unheard_note(away_names(peers), what)) or empty
