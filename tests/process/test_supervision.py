@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import re
 import shutil
-import sys
 from pathlib import Path
 
 import node as package
@@ -67,7 +66,7 @@ def test_every_service_works_again_after_an_error_and_lists_name_a_machine_that_
         until("all have failed", lambda: lazy <= {one.partition(" failed ")[0] for one in ask(ben, "status")["warnings"]})
         reaches(ana, job, "ready")
         until("the role is listed", lambda: ana.ask("role", "list"))
-        ben.run("send", "person", "hello", cwd=shop)
+        ben.run("send", "nobody", "hello", cwd=shop)
         until("mail is served", lambda: "hello" in ana.run("mail", "--all").out)
         assert len(ana.ask("claim", "list")) == 1
         assert ana.ask("report")["unheard"] == []
@@ -110,14 +109,13 @@ def test_a_node_outlives_its_files_and_its_job_goes_on_after_a_restart(tmp_path:
         assert "no answer from ana" in ben.run("role", "list").err
         assert "restart the node" in ana.fault("mail", "sent", code=1)["hint"]
         gate.touch()
-        until("the step has ended", lambda: ask(ben, "job.show", job=job)["steps"][0]["state"] != "running")
-        print(ben.run("job", "show", job).out, ana.run("status").out, file=sys.stderr)
+        until("the step has ended", lambda: ask(ben, "job.show", job=job)["steps"][0]["state"] == "done")
+        until("the next one waits", lambda: "must be restarted" in ben.run("job", "show", job).out)
         assert ana.run("down").out
         assert ana.end(None) == 0
 
         install()
         ana.up("--runs", "mine", through=own, listen=listen)
-        print(ana.run("job", "show", job).out, file=sys.stderr)
         reaches(ana, job, "ready")
         assert (starts(gate), "restart" in "".join(ask(ana, "status")["warnings"])) == (1, False)
 

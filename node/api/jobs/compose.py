@@ -21,8 +21,10 @@ from node.gate.storage import read_object
 from node.messages.jobs import GIVE, JOB_MESSAGES, PURPOSE_JOBS, JobCall, JobEnd
 from node.messages.profile import PURPOSE_PROFILE
 from node.supervisor import Supervisor, require_own_files
-from node.system.build import IS_TRIAL
+from node.system.build import IS_TRIAL, is_replaced
+from node.tasks.state.brakes import Wait
 from node.tasks.state.channels import closing, serve_channels
+from node.tasks.state.task import Task
 
 if TYPE_CHECKING:
     from node.api.jobs.parts import JobParts
@@ -135,11 +137,17 @@ class LazyJobs:
         return bool((read_object(node.home.idle_file) or {}).get("is_on") or self._count_jobs(node.replica.now_ms() - node.live.current.jobs_keep_d * 86_400_000))
 
 
+def _wait_for_restart(task: Task) -> Wait | None:
+    """Keep a step from starting with the files of another version, which could use up its attempts."""
+    return Wait("starting", "its files were replaced, and its node must be restarted") if task.spec.step is not None and is_replaced() else None
+
+
 async def start_jobs(parts: OperateParts, nursery: Supervisor, coordination: CoordinationParts) -> None:
     """Start the jobs of this machine, and add the handlers of their commands."""
     if parts.is_restored():
         with suppress(OSError):
             anchor_file(parts).unlink()
+    parts.node.runs.context.brakes.at_start.append(_wait_for_restart)
     jobs = LazyJobs(parts, nursery, coordination)
     parts.verbs.update(dict.fromkeys(OPERATIONS, jobs.call), down=partial(jobs.down, parts.verbs["down"]))
     nursery.keep_running("jobs", jobs.run)

@@ -48,6 +48,8 @@ from node.tasks.state.output_reader import log_end
 from node.tasks.state.state_machine import CANCELLED_CODE, TIMED_OUT_CODE
 from node.tasks.state.task import Key, Task, truncate
 from node.tasks.step.parcel import unpack
+from node.tasks.step.report import save_report
+from node.tasks.step.watch import watch_step
 from node.tasks.worker.collect_script import COLLECT_S_MAX
 from node.tasks.worker.hints import failure_hint, isolation_note
 from node.tasks.worker.job import build_job_spec
@@ -313,8 +315,6 @@ class TaskRunner:
                     self._open_doors.pop(scope).set()
 
     async def _watch_step(self, task: Task) -> None:
-        from node.tasks.step.watch import watch_step
-
         await watch_step(self._context, task, partial(self._inbox.prompts.is_waiting, task.key), lambda why: self._advance(task.key, Overspent(why)))
 
     async def _listen(self, key: Key, executor: ExecutorHandle, nursery: trio.Nursery) -> None:
@@ -404,8 +404,6 @@ class TaskRunner:
             if is_interrupted:
                 exited = dataclasses.replace(exited, code=TERMINATED_CODE, final_state=("lost", "interrupted", remark))
             if task.spec.step is not None:
-                from node.tasks.step.report import save_report
-
                 await save_report(self._context, task)
             await self._settle(task.key, await self.meter.finish(task, exited) if self.meter else exited)
             return
