@@ -387,7 +387,8 @@ async def open_node(
             membership = MemberHandlers(
                 identity, replica, keyring, overlay, database, runs, read_clock, busy(runs), move, over.set,
             )  # fmt: skip
-            _start_upkeep(nursery, machines, membership, recovery, access, AuditAnchor(replica, stores.grants, sealer), indexes)
+            for run in (AuditAnchor(replica, stores.grants, sealer).run, machines.forgotten.run, recovery.run, access.run, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
+                nursery.keep_running("the upkeep of members and grants", run)
             itself = NodeHandlers(home, machines, partial(live.reload, overlay.speak), ending.set)
             verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)
             parts = OperateParts(
@@ -398,16 +399,6 @@ async def open_node(
             yield Inside(parts.verbs, parts.admit, partial(start_facts, parts), over)
             overlay.close_nowait("the node is stopping")
             links_nursery.cancel_scope.cancel()
-
-
-def _start_upkeep(
-    nursery: Supervisor, machines: MachineHandlers, membership: MemberHandlers, recovery: RestoreRecovery, access: AccessHandlers, anchor: AuditAnchor, indexes: IndexUpdates
-) -> None:
-    for run in (machines.forgotten.run, membership.run_fleet_epochs, membership.run_renewals):
-        nursery.keep_running("the upkeep of members", run)
-    for run in (anchor.run, access.run, indexes.run):
-        nursery.keep_running("the upkeep of grants", run)
-    nursery.keep_running("the check for a restored home", recovery.run)
 
 
 def _keeping(live: LiveSettings, keeper: RestoreMarkFile, replica: Replica, links: dict[NodeId, HeldLink]) -> Keeping:

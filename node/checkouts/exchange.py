@@ -17,7 +17,7 @@ from mesh.records.kinds import CHECKOUT, DAY_MS
 from mesh.replica.replica import Replica
 from node.checkouts.records import unpack_untrusted
 from node.messages.git import LOOK_BYTES_MAX, LOOK_MESSAGES, PURPOSE_LOOK, GitState, Look, Looked
-from node.supervisor import Supervisor
+from node.supervisor import Supervisor, contained
 from node.tasks.state.channels import serve_channel
 
 RENEW_MS = DAY_MS
@@ -119,7 +119,7 @@ class RemoteLooks:
 
     async def _ask(self, node: NodeId, look: Look) -> None:
         started_s = trio.current_time()
-        with trio.move_on_after(ANSWER_S), suppress(MeshError):
+        with trio.move_on_after(ANSWER_S), contained("the state of checkouts"), suppress(MeshError):
             channel = await self._channels.open_channel(node, PURPOSE_LOOK, LOOK_MESSAGES.encode(look))
             try:
                 answer = LOOK_MESSAGES.decode_untrusted(await channel.receive() or b"", bytes_max=LOOK_BYTES_MAX)

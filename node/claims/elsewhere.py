@@ -22,7 +22,7 @@ from node.peers.on_demand import LINK_S, whom_to_ask
 from node.roles.party import Party
 from node.sessions.sharing.session_records import remote_bodies_untrusted
 from node.sessions.status.summary import CLAIMED_MAX, CLAIMED_PATHS_MAX, ClaimedBody, SessionBody
-from node.supervisor import Supervisor
+from node.supervisor import Supervisor, contained
 from node.tasks.state.channels import closing
 
 RECORD_BYTES_MAX = 512
@@ -134,7 +134,8 @@ class Elsewhere:
 
     def _refresh(self, member: Member, version: object) -> trio.Event:
         async def ask(done: trio.Event) -> None:
-            self._answers[member.node] = await self.ask(member) or []
+            with contained("claims"):
+                self._answers[member.node] = await self.ask(member) or []
             done.set()
 
         at_s, known, done = self._asked.get(member.node, (0.0, None, trio.Event()))

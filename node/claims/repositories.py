@@ -11,7 +11,7 @@ import trio
 
 from mesh.base.crypto import content_id
 from mesh.base.errors import MeshError
-from node.supervisor import Supervisor
+from node.supervisor import Supervisor, contained
 from node.tasks.git.command import Git
 from node.tasks.git.repository import find_repository
 
@@ -65,7 +65,7 @@ class Repositories:
 
     async def _read(self, known: _Known, top: str, project: str, done: trio.Event) -> None:
         key = known.key or repository_key(None, project)
-        with suppress(MeshError, OSError):
+        with contained("claims"), suppress(MeshError, OSError):
             if found := await find_repository(self._git, Path(top)):
                 key = repository_key(found.repository_id, found.project)
         is_new = key != known.key

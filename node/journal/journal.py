@@ -23,6 +23,7 @@ from mesh.base.errors import Damaged, OurFault
 from node.journal import store
 from node.journal.events import EVENTS, stored
 from node.journal.store import Entry
+from node.supervisor import contained
 
 KEPT_MS = 90 * 86_400_000
 """Age of a row; older ones are deleted."""
@@ -181,7 +182,8 @@ class Journal:
         self.counts[event] += 1
         entry = Entry(self._clock().wall_ms, event, stored(fields))
         for observe in self.observers:
-            observe(entry)
+            with contained("counting events"):
+                observe(entry)
         return entry
 
     async def _write(self, *more: Entry) -> None:

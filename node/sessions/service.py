@@ -18,7 +18,7 @@ from node.journal.journal import Journal
 from node.sessions.history import HealthHistory, SessionHistory
 from node.sessions.status.summary import SessionState, health_words, published
 from node.sessions.watcher import Watcher, run_watch
-from node.supervisor import run_supervised
+from node.supervisor import contained, run_supervised
 
 FACTS_PAUSE_S = 0.1
 """Least time between two writes of the gate's file of session figures."""
@@ -32,8 +32,9 @@ async def run_sessions(watcher: Watcher, hooks: Hooks, journal: Journal, home: H
     """Watch the sessions and record their changes, until cancelled."""
     history = SessionHistory(journal, clock().wall_ms)
     health = HealthHistory(journal, clock().wall_ms)
-    watcher.recall(history.recalled())
-    watcher.recall_findings(health.recalled())
+    with contained("the history of sessions"):
+        watcher.recall(history.recalled())
+        watcher.recall_findings(health.recalled())
     hooks.observe(watcher.observe)
     watcher.expect_hooks(partial(installed_since_ms, home))
 

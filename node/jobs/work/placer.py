@@ -23,7 +23,7 @@ from node.jobs.work.options import Option
 from node.jobs.work.seats import NoSeat, Offer, Seat, find_seat
 from node.messages.tasks import AskCapacity, Capacity
 from node.peers.on_demand import DIALLED_MAX, whom_to_ask
-from node.supervisor import Supervisor
+from node.supervisor import Supervisor, contained
 from node.tasks.api import Tasks
 from node.tasks.requester.placement import (
     ASKED_MAX,
@@ -250,7 +250,7 @@ class Placer:
     async def _ask(self, member: Member, question: AskCapacity, answer: _Answer) -> None:
         context, node, taken = self._context, member.node, self._taken[member.node]
         capacity, why_not = None, "did not answer in time"
-        with trio.move_on_after(answer_s(member)), suppress(OSError):
+        with trio.move_on_after(answer_s(member)), contained("jobs"), suppress(OSError):
             try:
                 capacity = self._tasks.capacity.own(context.directory.me, question) if node == context.me else await request_capacity(context, node, question)
             except MeshError as fault:

@@ -12,6 +12,7 @@ from mesh.base.errors import MeshError
 from node.control.call import Call
 from node.control.caller import CallingAgent
 from node.messages.hold import MACHINE, PROJECT, Hold
+from node.supervisor import contained
 from node.tasks.state.task import DETAIL_BYTES_MAX, REASON_BYTES_MAX, Task, truncate
 
 UNREADABLE = "unreadable"
@@ -120,10 +121,10 @@ class Brakes:
             return None
         if not self._ready:
             return NODE_STARTING
-        try:
+        with contained("checking holds and limits") as failure:
             wait = next((wait for brake in brakes if (wait := brake(task)) is not None), None)
-        except (MeshError, OSError) as fault:
-            wait = unreadable(fault)
+        if failure.error is not None:
+            wait = unreadable(failure.error)
         return wait and Wait(truncate(wait.reason, REASON_BYTES_MAX), truncate(wait.detail, DETAIL_BYTES_MAX))
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
+
 import pytest
 import trio
 
@@ -25,7 +27,7 @@ async def test_a_service_starts_again_after_ever_longer_pauses_and_is_named(auto
 
     with collect_failures() as failures:
         await run_supervised("mail", service)
-    assert [later - earlier for earlier, later in zip(starts, starts[1:], strict=False)] == [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 1001]
+    assert [later - earlier for earlier, later in pairwise(starts)] == [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 1001]
     assert failures.warnings() == ("mail failed 12 times lately: an unexpected error of HiveMesh (KeyError); to report it: hivemesh debug bundle",)
     assert len(bugs) == 4, "repetitions do not fill the log"
     bugs.clear()
