@@ -141,7 +141,7 @@ async def test_invalid_requests_get_a_reply_that_says_so(tmp_path: Path, bugs: l
         assert "application/json" in (await post("{}", "text/plain"))[1].partition("\r\n\r\n")[2]
         status, text = await served.ask("GET /api/status")
         assert (status, "inner detail" in text) == (500, False)
-    assert {type(bug) for bug in bugs} == {RuntimeError}
+    assert {type(bug) for bug in bugs} == {KeyError}
     bugs.clear()
 
 
