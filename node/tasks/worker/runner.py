@@ -21,6 +21,7 @@ from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId, base32
 from node.control.protocol import NOTE
 from node.messages.tasks import has_result
+from node.supervisor import contained, run_supervised
 from node.system.processes import stat_fields
 from node.system.remove import remove_folder, remove_parts
 from node.tasks.agent.monitor import enforce_budget, with_agent_report
@@ -41,13 +42,14 @@ from node.tasks.launcher.executor_handle import (
 from node.tasks.launcher.fork_server import ForkServer
 from node.tasks.launcher.kill import continue_stopped, kill_processes, lacks_modules
 from node.tasks.launcher.temporary import drop_unused_links
-from node.tasks.state.containment import contained
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import CannotStart, ExecutorLost, Exited, Overspent, Started, WorkerEvent
 from node.tasks.state.output_reader import log_end
 from node.tasks.state.state_machine import CANCELLED_CODE, TIMED_OUT_CODE
 from node.tasks.state.task import Key, Task, truncate
 from node.tasks.step.parcel import unpack
+from node.tasks.step.report import save_report
+from node.tasks.step.watch import watch_step
 from node.tasks.worker.collect_script import COLLECT_S_MAX
 from node.tasks.worker.hints import failure_hint, isolation_note
 from node.tasks.worker.job import build_job_spec
@@ -139,16 +141,16 @@ class TaskRunner:
         what = f"task {base32(key.task)}"
         with contained(what) as failure, self._context.sleep_inhibitor.held():
             await way(key)
-        if not failure.happened:
+        if failure.error is None:
             return
         with contained(what):
             task = self._context.store.get(key)
-            if not failure.unforeseen:
+            if not failure.is_unforeseen:
                 await self._advance(key, ExecutorLost(0))
             elif task is not None and not task.final:
                 if not task.spec.cluster:
                     await trio.to_thread.run_sync(kill_processes, self._context.folder_of(key), task.text_id, task.inode)
-                await self._advance(key, CannotStart(OurFault.kind, f"{failure.unforeseen} ended the task; to report it, there: hivemesh debug bundle"))
+                await self._advance(key, CannotStart(OurFault.kind, f"{failure.error.message}, which ended the task; on its machine, {failure.error.hint}"))
 
     def end_processes(self, key: Key) -> None:
         """Tell a task's executor to end all processes; an executor that is still starting gets the order once it runs."""
@@ -221,7 +223,7 @@ class TaskRunner:
                 nursery.start_soon(self._listen, key, executor, nursery)
                 self._watch(task, nursery)
                 if task.spec.agent is not None:
-                    nursery.start_soon(self._serve_door, task)
+                    nursery.start_soon(run_supervised, f"serving the tools of task {task.text_id}", self._serve_door, task)
                 overdue = await self._wait_until_overdue(key, executor)
                 nursery.cancel_scope.cancel()
         finally:
@@ -240,7 +242,7 @@ class TaskRunner:
         nursery.start_soon(self._inbox.listen, task)
         nursery.start_soon(enforce_budget, self._context, task, partial(self._advance, task.key, Overspent()))
         if task.spec.step is not None:
-            nursery.start_soon(self._watch_step, task)
+            nursery.start_soon(run_supervised, f"watching task {task.text_id}", self._watch_step, task)
         if self.meter is not None:
             nursery.start_soon(self.meter.follow, task)
 
@@ -314,8 +316,6 @@ class TaskRunner:
                     self._open_doors.pop(scope).set()
 
     async def _watch_step(self, task: Task) -> None:
-        from node.tasks.step.watch import watch_step
-
         await watch_step(self._context, task, partial(self._inbox.prompts.is_waiting, task.key), lambda why: self._advance(task.key, Overspent(why)))
 
     async def _listen(self, key: Key, executor: ExecutorHandle, nursery: trio.Nursery) -> None:
@@ -405,8 +405,6 @@ class TaskRunner:
             if is_interrupted:
                 exited = dataclasses.replace(exited, code=TERMINATED_CODE, final_state=("lost", "interrupted", remark))
             if task.spec.step is not None:
-                from node.tasks.step.report import save_report
-
                 await save_report(self._context, task)
             await self._settle(task.key, await self.meter.finish(task, exited) if self.meter else exited)
             return
