@@ -45,6 +45,10 @@ class Entry:
     received_ms: int
 
 
+READING_ROLES = ("member", "viewer")
+"""Roles that let a machine read its owner's work, and get the group key for it."""
+
+
 @dataclass(frozen=True, slots=True)
 class Member:
     """One machine of the mesh, as described by its certificate and its newest presence record.
@@ -77,6 +81,11 @@ class Member:
     def is_in(self) -> bool:
         """True if the machine still belongs to the mesh, however long it has been unreachable."""
         return self.state != "expelled" and not self.left
+
+    @property
+    def is_reader(self) -> bool:
+        """True for a machine of this owner with one of READING_ROLES."""
+        return self.mine and not self.roles.isdisjoint(READING_ROLES)
 
 
 class Records(Protocol):

@@ -30,12 +30,12 @@ from node.hooks.server import Hooks
 from node.journal.journal import Journal
 from node.messages import say as wire
 from node.peers.on_demand import whom_to_ask
+from node.peers.rights import SPEAK, may
 from node.say import store
 from node.say.delivery import OUTCOME_S, Delivery, check_text, open_delivery
 from node.say.queue import Entry, MessageQueue
 from node.say.wake_codex import wake_codex
 from node.sessions.watcher import Watcher
-from node.tasks.inbox.answer_rules import session_refusal
 
 REPLY_S = OUTCOME_S + 10.0
 """Seconds that another machine has to reply; then it counts as unreachable."""
@@ -198,7 +198,7 @@ async def open_say(
     """
 
     def refusal(sender: NodeId) -> Refused | None:
-        return None if sender == directory.me.node else session_refusal(directory.me, directory.member(sender), live.session_answerers())
+        return None if sender == directory.me.node else may(SPEAK, directory.me, directory.member(sender), live.rights()).refusal
 
     folders = live.current.sessions_codex_dir
 

@@ -12,6 +12,7 @@ from mesh.base.ports import Member
 from node.config.file import Value
 from node.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting
 from node.home.paths import Home
+from node.peers.rights import RightSettings
 from node.system.power import PowerState
 from node.system.processes import DARWIN
 from node.tasks.launcher.bwrap import refused_path
@@ -69,6 +70,11 @@ class LiveSettings:
     def session_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines that may allow the prompts of sessions here and speak to them."""
         return _machine_ids(self._settings.sessions_answer_from)
+
+    def rights(self) -> RightSettings:
+        """Return the settings that give other machines their rights here."""
+        now = self._settings
+        return RightSettings(self.session_answerers(), now.terminals_allow, now.runs, now.policy, now.updates)
 
     def task_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines of ``answer_from``; none means all of this owner."""

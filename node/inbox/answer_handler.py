@@ -22,6 +22,7 @@ from node.inbox.open_items import LIFE_MS, OpenItem, OpenItems
 from node.journal.journal import Journal
 from node.messages.inbox import DIALOG, PASS, PROPOSAL, THERE, SessionRequest
 from node.messages.tasks import AnswerBody, Answered
+from node.peers.rights import SPEAK, RightSettings, may
 from node.sessions.watcher import Watcher
 from node.tasks.inbox.answer_rules import ALLOW
 from node.tasks.inbox.history import answer_fields, item_fields
@@ -89,10 +90,15 @@ class AnswerHandler:
                 if answerer.node == one.barred:
                     raise Refused(f"the machine that asks cannot answer; do it on {self._directory.me.name} or on another machine", reason="requester")
                 check_decision(one.item, answer, self._directory.me, answerer, self._rights.task_answerers(), self._items.now_ms())
+                if one.passes_words and answer.decision == ALLOW and (refusal := self._speech_refusal(answerer)):
+                    raise refusal
                 return await self._settle(one, lambda yes: decide(yes, answer.reason), answer, answerer)
             return await self._apply(one, answer, answerer)
         finally:
             self._under_way.pop(answer.request).set()
+
+    def _speech_refusal(self, answerer: Member) -> Refused | None:
+        return may(SPEAK, self._directory.me, answerer, RightSettings(self._rights.session_answerers())).refusal
 
     def _check(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> bool:
         return check_session_answer(one.item, answer, self._directory.me, answerer, self._rights.session_answerers(), self._items.now_ms())

@@ -13,7 +13,8 @@ from node.inbox.call_text import PLAN_TOOL
 from node.inbox.item import Item
 from node.messages.inbox import DECISION, DIALOG, PASS, PROBLEM, PROPOSAL, THERE, SessionRequest
 from node.messages.tasks import AnswerBody, WaitingBody
-from node.tasks.inbox.answer_rules import ALLOW, check_expiry, may_answer, naming_command, session_refusal
+from node.peers.rights import SPEAK, RightSettings, may, naming_command
+from node.tasks.inbox.answer_rules import ALLOW, check_expiry, may_answer
 from node.tasks.inbox.prompt_format import with_answers
 
 DENIED = "A person denied this call in the HiveMesh inbox."
@@ -113,7 +114,7 @@ def check_session_answer(item: Item, answer: AnswerBody, me: Member, answerer: M
         Refused: The answer is not valid.
     """
     request, allowed, short = item.request, answer.decision == ALLOW, base32(answer.request)[:12]
-    refusal, remote = session_refusal(me, answerer, named), answerer.node != me.node
+    refusal, remote = may(SPEAK, me, answerer, RightSettings(named)).refusal, answerer.node != me.node
     if refusal is not None and refusal.reason != "not_named":
         raise refusal
     if expired := check_expiry(answer, now_ms):

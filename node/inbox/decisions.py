@@ -32,6 +32,7 @@ class Decision:
         settle: Commits the option and the words, and returns a note for the person; after a ``MeshError`` the item stays open.
         options: Words that answer it; ``allow`` means the first and ``deny`` the last.
         barred: A machine that may not answer, because the request is its own.
+        passes_words: The answer reaches a model as HiveMesh's own words, so all but a denial needs the right to speak.
     """
 
     key: str
@@ -42,6 +43,7 @@ class Decision:
     options: tuple[str, ...] = ()
     project: str = ""
     barred: NodeId | None = None
+    passes_words: bool = False
 
 
 def chosen(options: tuple[str, ...], allowed: bool, words: str) -> tuple[str, str]:
@@ -78,6 +80,7 @@ class Decisions:
             self.withdraw(decision.key)
             one = OpenItem(item, ("", decision.key), bound=content, barred=decision.barred, on_close=lambda: self._forget(decision.key, content))
             self._known[decision.key] = self._backlog[decision.key] = one
+        one.passes_words = decision.passes_words
         one.decide = lambda allowed, words: decision.settle(*chosen(decision.options, allowed, words))
         self._fill()
         return base32(one.item.body.request)

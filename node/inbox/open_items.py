@@ -63,6 +63,7 @@ class OpenItem:
     settle: Callable[[bool], Awaitable[str]] | None = None
     decide: Callable[[bool, str], Awaitable[str]] | None = None
     barred: NodeId | None = None
+    passes_words: bool = False
     settling: bool = False
     published: bool = True
     on_close: Callable[[], None] | None = None

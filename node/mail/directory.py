@@ -5,16 +5,18 @@ Mail names a machine by the id of its first key, so that nothing is lost when th
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from mesh.replica.replica import Replica
-from node.mail.message import Address, Message
+from node.mail.message import ANSWER, Address, Message
 from node.messages.mail import MAIL_REVISION, PLACES_MAX
 from node.messages.purposes import PURPOSE_MAIL, PURPOSES
 from node.peers.on_demand import is_reachable
+from node.peers.rights import SPEAK, RightSettings, may
 from node.roles import address as roles_address
 from node.roles.party import PERSON, SUPERVISOR, Party
 from node.roles.service import Roles
@@ -27,10 +29,15 @@ def without_mail(name: str) -> Refused:
 
 @dataclass(frozen=True, slots=True)
 class MailDirectory:
-    """Finds the machines of addresses."""
+    """Finds the machines of addresses.
+
+    Attributes:
+        rights: Returns the settings that give rights.
+    """
 
     replica: Replica
     roles: Roles
+    rights: Callable[[], RightSettings] = RightSettings
 
     def machine_of(self, node: NodeId) -> str:
         """Return the name of a machine in mail."""
@@ -43,6 +50,19 @@ class MailDirectory:
         found = {self.machine_of(one.node): one for one in sorted(members, key=lambda one: (one.linked, one.last_seen_ms or 0))}
         found.pop(self.machine_of(self.replica.me.node), None)
         return found
+
+    def speaks(self, message: Message) -> bool:
+        """Tell whether a message comes from this machine, or from one with the right to speak here."""
+        me = self.replica.me
+        return message.home == self.machine_of(me.node) or bool(may(SPEAK, me, self.others().get(message.home), self.rights()))
+
+    def with_proven_sender(self, letter: Message) -> Message:
+        """Name the machine that a letter came from as its sender's, unless that has the right to speak; a letter's own fields prove nothing."""
+        home = self.others().get(letter.home)
+        if home is None or self.speaks(letter) or (letter.kind in (ANSWER, "result") and letter.sender.kind != "node"):  # A reply names who replied.
+            return letter
+        is_its_key = self._machine_named(letter.sender.node) == letter.home
+        return replace(letter, sender=replace(letter.sender, node=letter.sender.node if is_its_key else base32(home.node), name=home.name))
 
     def refusal(self, member: Member) -> Refused | None:
         """Return the reason why this machine cannot exchange mail with another, or None."""

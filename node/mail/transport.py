@@ -193,7 +193,8 @@ class Transport:
             if isinstance(item, wire.End):
                 break
             if isinstance(item, Message) and item.home == machine and item.to.role not in (PERSON, SUPERVISOR):
-                received.append((state.by_own_clock(item, lead_ms), whole if len(whole) == item.size else b"", item.any and self.has_reader(item)))
+                letter = state.by_own_clock(self.directory.with_proven_sender(item), lead_ms)
+                received.append((letter, whole if len(whole) == item.size else b"", item.any and self.has_reader(item)))
             elif isinstance(item, state.Report):
                 reports.append(item)
             whole = whole + item.data if isinstance(item, wire.Piece) else b""

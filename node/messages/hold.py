@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import LATER, Count, Range, Registry, Size
 from node.messages.tasks import WallMs
 
 PURPOSE_HOLD = 230
@@ -81,11 +81,13 @@ class Waiting:
     Attributes:
         freed: Those of the ``tasks`` that the ends would let go.
         resumed: A pause by a rule was ended.
+        refused: Why a pause by a rule was not ended, or empty.
     """
 
     tasks: Annotated[int, Range(0, 1 << 32)]
     freed: Annotated[int, Range(0, 1 << 32)]
     resumed: bool = False
+    refused: Annotated[str, Size(0, 512)] = field(default="", metadata=LATER)
 
 
 HOLD_MESSAGES = Registry({230: AskWaiting, 231: Waiting})

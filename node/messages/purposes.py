@@ -1,7 +1,7 @@
 """The closed table of channel purposes, with who may open a channel for each.
 
 It is applied before a handler sees a channel, so a handler that forgets to ask whose machine it is gives nothing away.
-Handlers may ask for more, as the policy does for tasks and the table of shares for projects. A purpose without a row is refused.
+It checks owner and role; the settings behind a right are checked where the effect happens. A purpose without a row is refused.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from mesh.base.ports import NOT_SERVED, Member
+from node.peers.rights import BRAKE, INSTALL, READ, RUN, SPEAK, Right, roles_for
 from node.system.build import IS_TRIAL
 
 PURPOSE_HANDOFFS = 251
@@ -24,11 +25,13 @@ class Purpose:
     """One row of the table.
 
     Attributes:
-        own_only: Only machines of this machine's owner may open it; else every member.
-        role: Role that such a machine needs, or empty.
+        right: The right that it serves; single operations may need a higher one. None if it needs none of the five.
+        own_only: Only machines of this machine's owner may open it; else every member, and the handler decides.
+        role: Role that such a machine needs besides one for the right, or empty.
     """
 
     name: str
+    right: Right | None = None
     own_only: bool = True
     role: str = ""
 
@@ -37,37 +40,37 @@ PURPOSES = {
     20: Purpose("circuit", own_only=False),
     32: Purpose("key rotation", own_only=False),
     34: Purpose("owner's key", role="admin"),
-    64: Purpose("task offer", own_only=False),
+    64: Purpose("task offer", RUN, own_only=False),
     65: Purpose("task output", own_only=False),
     66: Purpose("task cancellation", own_only=False),
     67: Purpose("answer", own_only=False),
-    92: Purpose("capacity", own_only=False),
-    94: Purpose("task environment", own_only=False),
+    92: Purpose("capacity", RUN, own_only=False),
+    94: Purpose("task environment", RUN, own_only=False),
     97: Purpose("task input", own_only=False),
-    100: Purpose("session turns"),
-    102: Purpose("session prompt"),
-    110: Purpose("session message", role="member"),
-    122: Purpose("shared project", own_only=False),
-    140: Purpose("offer of files", role="member"),
-    160: Purpose("terminal order", role="member"),
-    170: Purpose("terminal keys", role="member"),
-    180: Purpose("terminal screen", role="member"),
-    190: Purpose("way to a session", role="member"),
-    200: Purpose("session move", role="member"),
-    215: Purpose("look at the fleet"),
-    220: Purpose("spending"),
-    230: Purpose("hold"),
-    240: Purpose("report"),
+    100: Purpose("session turns", READ),
+    102: Purpose("session prompt", READ),
+    110: Purpose("session message", SPEAK),
+    122: Purpose("shared project", READ, own_only=False),
+    140: Purpose("offer of files", INSTALL),
+    160: Purpose("terminal order", SPEAK),
+    170: Purpose("terminal keys", SPEAK),
+    180: Purpose("terminal screen", SPEAK),
+    190: Purpose("way to a session", SPEAK),
+    200: Purpose("session move", SPEAK),
+    215: Purpose("look at the fleet", READ),
+    220: Purpose("spending", READ),
+    230: Purpose("hold", BRAKE),
+    240: Purpose("report", READ),
     245: Purpose("clock"),
-    250: Purpose("update", role="member"),
-    PURPOSE_HANDOFFS: Purpose("hand-overs", role="member"),
-    252: Purpose("jobs"),
-    253: Purpose("profile", role="member"),
-    PURPOSE_ROLES: Purpose("roles", role="member"),
-    PURPOSE_MAIL: Purpose("mail", role="member"),
-    PURPOSE_CLAIMS: Purpose("soft claims", role="member"),
-    PURPOSE_KEEPER: Purpose("exclusive claims", role="member"),
-    PURPOSE_RECORD: Purpose("conversations and skills", role="member"),
+    250: Purpose("update", INSTALL),
+    PURPOSE_HANDOFFS: Purpose("hand-overs", READ, role="member"),
+    252: Purpose("jobs", READ),
+    253: Purpose("profile", READ, role="member"),
+    PURPOSE_ROLES: Purpose("roles", BRAKE, role="member"),
+    PURPOSE_MAIL: Purpose("mail", BRAKE, role="member"),
+    PURPOSE_CLAIMS: Purpose("soft claims", BRAKE, role="member"),
+    PURPOSE_KEEPER: Purpose("exclusive claims", BRAKE, role="member"),
+    PURPOSE_RECORD: Purpose("conversations and skills", READ, role="member"),
 }
 
 
@@ -85,6 +88,7 @@ def refusal(purpose: int, opener: Member | None) -> str:
         return "busy"
     if row.own_only and not (opener is not None and opener.mine and opener.is_in):
         return f"{row.name}: only for machines of the same owner"
-    if row.role and not (opener is not None and row.role in opener.roles):
-        return f"{row.name}: only for machines with the role {row.role}"
+    roles = (row.role,) if row.role else roles_for(row.right) if row.right and row.own_only else ()
+    if roles and (opener is None or opener.roles.isdisjoint(roles)):
+        return f"{row.name}: only for machines with the role {' or '.join(roles)}"
     return ""

@@ -11,9 +11,9 @@ from mesh.base.names import NodeId
 from node.journal.journal import Journal
 from node.move.records import Key, Records
 from node.move.transcripts import AgentFolders
+from node.peers.rights import SPEAK, RightSettings, may
 from node.sessions.watcher import Watcher
 from node.tasks.git.command import Git
-from node.tasks.inbox.answer_rules import session_refusal
 from node.tasks.state.context import TaskContext
 from node.terminals.host.host import TerminalHost
 from node.terminals.service import Terminals
@@ -72,7 +72,7 @@ class MoveContext:
         self.terminals.check_machine(asker)
         directory = self.tasks.directory
         sender = directory.me if asker == self.me else directory.member(asker)
-        if refused := session_refusal(directory.me, sender, self.terminals.access().answer_from):
+        if refused := may(SPEAK, directory.me, sender, RightSettings(self.terminals.access().answer_from)).refusal:
             raise refused
 
     def terminals_of(self, key: Key) -> list[Terminal]:

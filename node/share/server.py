@@ -29,6 +29,7 @@ from node.messages.share import (
     Done,
     IndexAnswer,
 )
+from node.peers.rights import READ, may
 from node.sessions.status.summary import SessionBody
 from node.share.levels import shared_sessions
 from node.share.table import RECORD_KINDS, ShareTable
@@ -161,7 +162,7 @@ class ShareServer:
 
     def _may_ask(self, node: NodeId, project: str) -> bool:
         asker = self.replica.member(node)
-        return asker is not None and asker.is_in and (asker.mine or project in self.table.levels_for(asker))
+        return asker is not None and asker.is_in and (bool(may(READ, self.replica.me, asker)) or project in self.table.levels_for(asker))
 
 
 async def _send(channel: Channel, *messages: Struct) -> None:

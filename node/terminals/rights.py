@@ -11,7 +11,7 @@ from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
 from node.messages.terminals import SHELL
-from node.tasks.inbox.answer_rules import naming_command
+from node.peers.rights import SPEAK, RightSettings, may, naming_command
 from node.terminals.terminal import Terminal
 
 SEE = "see"
@@ -34,7 +34,7 @@ def machine_refusal(me: Member, sender: Member | None, access: Access) -> Refuse
     """Return the refusal for a machine that may do nothing with any terminal of ``me``, else None."""
     if sender is not None and sender.node == me.node:
         return None
-    if sender is None or not sender.mine or not sender.is_in or sender.state == "expired" or "member" not in sender.roles:
+    if may(SPEAK, me, sender).reason == "role":
         return Refused(f"only its owner's machines with the role member can use the terminals of {me.name}", reason="role")
     if access.allow not in ("ask", "mine"):
         remedy = "to change that, type there: hivemesh config set terminals.allow ask"
@@ -58,10 +58,8 @@ def refusal(act: str, terminal: Terminal, me: Member, sender: Member | None, acc
     if refused := machine_refusal(me, sender, access):
         return refused
     assert sender is not None
-    if sender.node in (me.node, *access.answer_from):
-        return None
     of_agent = act == TYPE and (terminal.has_session or terminal.agent != SHELL)
-    if not of_agent and (access.allow == "mine" or sender.node == terminal.opener):
+    if may(SPEAK, me, sender, RightSettings(access.answer_from, access.allow), shell_of=None if of_agent else terminal.opener):
         return None
     what = f"{_WORDS[act]} {'an agent' if of_agent else 'this terminal'} on {me.name}"
     return Refused(f"{sender.name} may not {what}; to let it, type there: {naming_command(sender)}", reason="not_named")

@@ -10,8 +10,8 @@ from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import Member
 from node.agents.catalog import AGENTS
 from node.agents.transcript import one_line
+from node.peers.rights import naming_command
 from node.sessions.status.summary import NO_PROJECT, SessionBody, fleet_row
-from node.tasks.inbox.answer_rules import naming_command
 from node.terminals.panes import outside_terminal
 from node.terminals.rights import END, SEE, TYPE, Access, refusal
 from node.terminals.terminal import Terminal

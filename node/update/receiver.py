@@ -24,6 +24,7 @@ from node.inbox.proposals import Proposal, Proposals
 from node.journal.journal import Journal
 from node.messages.update import WHEEL_BYTES_MAX, UpdateOffer, UpdateReply, UpdateReport
 from node.peers.on_demand import is_reachable
+from node.peers.rights import INSTALL, RightSettings, may
 from node.system.build import BUILD, compare, label, read_build
 from node.system.files import read_plain
 from node.update.attempt import (
@@ -117,10 +118,8 @@ class Receiver:
         return UpdateReply("ready")
 
     def _check(self, sender: Member | None) -> None:
-        if sender is None or not (sender.mine and sender.is_in):
-            raise Refused("the machine that offered this is no longer one of yours", reason="policy")
-        if self.setting() == "off":
-            raise Refused("it takes no updates; to change that, there: hivemesh config set updates ask", reason="policy")
+        if not (answer := may(INSTALL, self.directory.me, sender, RightSettings(updates=self.setting()))):
+            raise Refused("the machine that offered this is no longer one of yours" if answer.reason == "role" else answer.message, reason="policy")
         if self._accepted is not None:
             raise Refused("another update is under way", reason="busy")
         self.installation.check()

@@ -30,7 +30,7 @@ from node.jobs.state.events import Order
 from node.jobs.state.job import Job
 from node.messages.jobs import GIVE
 from node.peers.on_demand import is_reachable, whom_to_ask
-from node.tasks.inbox.answer_rules import naming_command, session_refusal
+from node.peers.rights import SPEAK, may, naming_command
 
 ANSWER_S = 3.0
 """Time in which other machines must list their jobs; the rest is named as unreachable."""
@@ -40,7 +40,7 @@ HOMES_MAX = 1_000
 """Jobs of other machines whose home is remembered."""
 FIND, ACCEPTED = "job.find", "job.accepted"
 READING = frozenset({"job.list", "job.show", "job.follow", "job.diff", "job.prs", FIND, FETCH})
-"""Operations that every own machine may call."""
+"""Operations that need only the right to read."""
 STEERING = frozenset({"job.order", "job.cancel", "job.discard", "job.deliver", "job.watch", "job.comment", GIVE, ACCEPTED})
 """Operations that need the right to answer."""
 WRITING = frozenset({"job.accept", "job.apply"})
@@ -239,6 +239,9 @@ class FleetJobs:
         origin = None if verb == "job.list" else self.here.origin_of(self.id_here(call))
         if origin is not None and origin.given_to:
             raise Usage("this job runs on another machine")
+        # A job that was given to this machine is the work of the machine that gave it.
+        if verb == "job.discard" and not (origin is not None and origin.given_by == base32(sender.node)):
+            self._check_speaks(sender, "drops the job's work")
         if verb == FETCH:
             await self.handover.send_line(channel, sender, self.id_here(call))
             return None
@@ -258,9 +261,14 @@ class FleetJobs:
             raise Usage(f"{me.name} does not know this operation", hint=f"hivemesh update {me.name}")
         if verb not in READING and (refusal := decision_refusal(me, sender, live.task_answerers())):
             raise refusal
-        if verb in WRITING and (refusal := session_refusal(me, sender, live.session_answerers())):
-            raise Refused(f"this changes files on {me.name}, so type it there", reason=refusal.reason, hint=f"to allow it from {sender.name}, type there: {naming_command(sender)}")
+        if verb in WRITING:
+            self._check_speaks(sender, "changes files")
         return sender
+
+    def _check_speaks(self, sender: Member, effect: str) -> None:
+        me = self._node.replica.me
+        if not (answer := may(SPEAK, me, sender, self._node.live.rights())):
+            raise Refused(f"this {effect} on {me.name}, so type it there", reason=answer.reason, hint=f"to allow it from {sender.name}, type there: {naming_command(sender)}")
 
     async def _accepted(self, id_: str, origin: Origin | None, sender: Member, line: str) -> Json:
         with self.here.using(id_) as run:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from mesh.base.ports import Member
 from node.api.learning import NodeParts
 from node.messages.tasks import KIND_RUN, TaskSpec
-from node.tasks.inbox.answer_rules import session_refusal
+from node.peers.rights import SPEAK, may
 from node.tasks.policy.decide import Allow, decide
 from node.tasks.policy.rules import NO_CAPS
 
@@ -13,7 +13,7 @@ from node.tasks.policy.rules import NO_CAPS
 def may_give_commands(node: NodeParts, sender: Member) -> bool:
     """Return whether a machine can have commands run here anyway: by the policy, without limits, or through sessions."""
     me, context = node.replica.me, node.runs.context
-    if session_refusal(me, sender, node.live.session_answerers()) is None:
+    if may(SPEAK, me, sender, node.live.rights()):
         return True
     spec = TaskSpec(KIND_RUN, (), "", None, None, context.settings.timeout_s)
     verdict = decide(context.settings, me, sender, spec, sandbox=context.sandbox != "none")

@@ -33,6 +33,7 @@ from node.messages.hold import (
     Hold,
     HoldEnd,
 )
+from node.peers.rights import BRAKE, roles_for
 from node.tasks.api import Tasks
 from node.tasks.state.holds import StoredHolds
 from node.terminals.terminal import PREFIX_CHARS_MIN
@@ -45,7 +46,7 @@ def start_hold(parts: LimitParts, nursery: trio.Nursery) -> None:
     """Start the services, and add their handlers."""
     node, context = parts.node, parts.node.runs.context
     records = HoldRecords(node.replica, node.replica, node.sealer)
-    holds = Holds(context, records, parts.pauses, node.journal, node.home.tasks_db, partial(_is_too_old, node.replica))
+    holds = Holds(context, records, parts.pauses, node.journal, node.home.tasks_db, partial(_is_too_old, node.replica), node.live.rights)
     context.brakes.at_start.append(holds.wait_for_unstored)
     context.brakes.at_offer.append(holds.wait_for_worker)
     handlers = HoldHandlers(holds, node.runs, parts.fleet.rows, node.inbox.sessions.proposals)
@@ -76,6 +77,8 @@ class HoldHandlers:
     async def on(self, call: Call) -> object:
         """Set a hold; returns the status once the live machines have confirmed it."""
         scope, target = self._scope(call)
+        if scope != MACHINE and self.holds.context.directory.me.roles.isdisjoint(roles_for(BRAKE)):
+            raise Refused("only a machine with the role member or viewer holds other machines", reason="role", hint="to hold this one: hivemesh hold on --here")
         reason = plain(redact(call.optional_text("reason", bytes_max=REASON_BYTES_MAX) or ""), REASON_BYTES_MAX)
         if scope == SESSION and call.agent is not None:
             await self._check_started(call, target)
@@ -100,7 +103,9 @@ class HoldHandlers:
         if ends:
             await self.holds.end(ends)
             await self._wait_confirmed()
-        resumed = (bool(resume) and self.holds.resume_rules(resume)) or waiting.resumed
+        if waiting.refused:
+            raise Refused("the hold has ended, but " * bool(ends) + waiting.refused, reason="not_named")
+        resumed = self.holds.resume(resume, self.holds.context.directory.me)[0] or waiting.resumed
         found = await self._status(call, scope, target, waiting.tasks - waiting.freed)
         return found | {"ended": [hold_json(one) for one in named], "starting": waiting.freed, "resumed": resumed}
 
@@ -157,7 +162,7 @@ class HoldHandlers:
         return store.holds()
 
     def _others(self) -> list[Member]:
-        return sorted((one for one in self.holds.context.directory.members() if one.mine and one.is_in), key=lambda one: one.name)
+        return sorted(self.holds.others(), key=lambda one: one.name)
 
     async def _wait_confirmed(self) -> None:
         holds = self.holds

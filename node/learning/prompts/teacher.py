@@ -13,7 +13,7 @@ from hive.knowledge.lessons import Contribution
 from hive.sharing.selection import reason_to_stay
 from mesh.base.names import NodeId
 from mesh.base.ports import Directory
-from node.tasks.inbox.answer_rules import session_refusal
+from node.peers.rights import SPEAK, RightSettings, may
 
 BUILDING_MAX = 2
 """Curricula that are built at the same time; further ones wait."""
@@ -72,7 +72,7 @@ class Teacher:
         """Decide whose lessons may be told; None if none may."""
         curator, me = self._curator, self._directory.me
         named = [*self._answerers(), *filter(None, [requester])]
-        speakers = {node for node in named if session_refusal(me, self._directory.member(node), named) is None}
+        speakers = {node for node in named if may(SPEAK, me, self._directory.member(node), RightSettings(named))}
         if not self.count_max() or not len(curator.view) or (requester is not None and requester not in speakers):
             return None
         policy = curator.peers.sharing.policy() if requester else None

@@ -16,6 +16,8 @@ PAUSED_MAX = 1_000
 """Paused sessions; a further pause is refused."""
 REASON_CHARS_MAX = 400
 """Characters of a pause's reason; the rest is cut."""
+BY_MAIL = "mail:"
+"""Start of the source of a pause that a message set."""
 
 
 def store_brakes(gate_dir: str, name: str, fields: dict[str, Any], *, durable: bool = True) -> None:

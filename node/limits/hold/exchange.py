@@ -11,6 +11,7 @@ import trio
 from mesh.base.errors import MeshError, PeerFault
 from mesh.base.names import NodeId
 from mesh.base.ports import Incoming
+from mesh.base.printable import one_line
 from node.limits.hold.service import Holds
 from node.messages.hold import HOLD_MESSAGES, MESSAGE_BYTES_MAX, PURPOSE_HOLD, AskWaiting, HoldEnd, Waiting
 from node.peers.on_demand import is_reachable, whom_to_ask
@@ -40,13 +41,14 @@ async def count_waiting(holds: Holds, ends: Sequence[HoldEnd] = (), resume: str 
                 answer = HOLD_MESSAGES.decode_untrusted(await channel.receive() or b"", bytes_max=MESSAGE_BYTES_MAX)
                 answers.extend([answer] if isinstance(answer, Waiting) else [])
 
-    others = (one for one in context.directory.members() if one.mine and one.is_in and is_reachable(one) and not holds.is_too_old(one.node))
+    others = (one for one in holds.others() if is_reachable(one) and not holds.is_too_old(one.node))
     workers = {task.worker for task in context.store.live(REQUESTED)}
     with trio.move_on_after(ASK_S):
         async with trio.open_nursery() as nursery:
             for member in whom_to_ask(one for one in others if resume or one.linked or one.node in workers)[0]:
                 nursery.start_soon(ask, member.node)
-    return Waiting(sum(one.tasks for one in answers), sum(one.freed for one in answers), any(one.resumed for one in answers))
+    refused = next((one_line(one.refused, 512) for one in answers if one.refused), "")
+    return Waiting(sum(one.tasks for one in answers), sum(one.freed for one in answers), any(one.resumed for one in answers), refused)
 
 
 async def run_answers(holds: Holds) -> None:
@@ -59,9 +61,8 @@ async def run_answers(holds: Holds) -> None:
                 asked = HOLD_MESSAGES.decode_untrusted(incoming.request, bytes_max=MESSAGE_BYTES_MAX)
                 if not isinstance(asked, AskWaiting):
                     raise PeerFault("the first message does not fit the channel's purpose")
-                asker, waiting = context.directory.member(incoming.channel.peer), holds.waiting(asked.ends)
-                resumed = bool(asked.resume) and asker is not None and "member" in asker.roles and holds.resume_rules(asked.resume)
-                await incoming.channel.send(HOLD_MESSAGES.encode(Waiting(waiting.tasks, waiting.freed, resumed)))
+                waiting, (resumed, refused) = holds.waiting(asked.ends), holds.resume(asked.resume, context.directory.member(incoming.channel.peer))
+                await incoming.channel.send(HOLD_MESSAGES.encode(Waiting(waiting.tasks, waiting.freed, resumed, refused)))
         except MeshError as fault:
             _log.info("a question of another machine about holds failed: %s", fault)
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from mesh.base.codec import encode
-from node.messages.hold import ENDS_MAX, FLEET, MACHINE, PROJECT, Hold, HoldBody, HoldEnd
+from node.messages.hold import ENDS_MAX, FLEET, MACHINE, PROJECT, SESSION, Hold, HoldBody, HoldEnd
 from node.tasks.state.holds import StoredHolds
 
 PAGES_MAX = 7
@@ -29,6 +29,7 @@ class Published:
     """Content of all records of one machine.
 
     Attributes:
+        may_set: It has the right to brake; else its holds only confirm those of others.
         may_end: It has the role that may end holds of other machines.
         is_me: They are this machine's own, and bring back what a restored task store lacks.
     """
@@ -37,6 +38,7 @@ class Published:
     ends: tuple[HoldEnd, ...] = ()
     may_end: bool = False
     is_me: bool = False
+    may_set: bool = True
 
 
 def is_wide(hold: Hold) -> bool:
@@ -59,17 +61,20 @@ def ended_round(stored: StoredHolds, id_: bytes) -> int:
     return stored.ended.get(id_, (0, 0))[0]
 
 
-def news(stored: StoredHolds, published: Iterable[Published]) -> tuple[list[Hold], list[HoldEnd]]:
-    """Return the holds and ends that are published and not stored yet."""
+def news(stored: StoredHolds, published: Iterable[Published], my_name: str = "") -> tuple[list[Hold], list[HoldEnd]]:
+    """Return the holds and ends that are published and not stored yet.
+
+    A session's hold that another machine publishes in this one's name loses its reason, so that this one never vouches for it.
+    """
     known = {one.id: one for one in stored.in_force}
     holds: dict[bytes, Hold] = {}
     ends: dict[bytes, HoldEnd] = {}
     for theirs in published:
-        for hold in theirs.holds if theirs.is_me else shared(theirs.holds):
+        for hold in theirs.holds if theirs.is_me else shared(theirs.holds) if theirs.may_set else ():
             before = holds.get(hold.id) or known.get(hold.id)
             has_room = before or len(known) + len(holds) < IN_FORCE_MAX * (1 + is_wide(hold))
             if has_room and hold.round > (before.round if before else ended_round(stored, hold.id)):
-                holds[hold.id] = hold
+                holds[hold.id] = replace(hold, reason="") if (hold.scope, hold.by, theirs.is_me) == (SESSION, my_name, False) else hold
         for end in theirs.ends:
             is_ours = end.id in known and known[end.id].scope == MACHINE
             allowed = theirs.is_me or (theirs.may_end and not is_ours)

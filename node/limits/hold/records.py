@@ -14,6 +14,7 @@ from mesh.records.schemas import SealedBody
 from node.agents.transcript import one_line
 from node.limits.hold.merge import BODY_BYTES_MAX, ENDS_KEY, Published
 from node.messages.hold import REASON_BYTES_MAX, TARGET_BYTES_MAX, Hold, HoldBody
+from node.peers.rights import BRAKE, roles_for
 from node.tasks.state.task import truncate
 
 REFRESH_MS = 86_400_000
@@ -54,7 +55,7 @@ class HoldRecords:
             is_me = entry.author == self.directory.me.node
             author = self.directory.me if is_me else self.directory.member(entry.author)
             if author is not None and (body := self._body(entry)) is not None:
-                before = found.get(entry.author) or Published(may_end="member" in author.roles, is_me=is_me)
+                before = found.get(entry.author) or Published(may_end="member" in author.roles, is_me=is_me, may_set=not author.roles.isdisjoint(roles_for(BRAKE)))
                 found[entry.author] = replace(before, holds=before.holds + body.holds, ends=body.ends if entry.key == ENDS_KEY else before.ends)
         return found
 

@@ -14,9 +14,10 @@ import trio
 from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.names import NodeId, base32
+from mesh.base.ports import Member
 from mesh.records.kinds import ACCEPTANCE, HOLD
 from node.journal.journal import Journal
-from node.limits.budgets.pauses import Pauses
+from node.limits.budgets.pauses import BY_MAIL, Pauses
 from node.limits.hold.merge import (
     PAGES_MAX,
     Published,
@@ -31,6 +32,7 @@ from node.limits.hold.merge import (
 )
 from node.limits.hold.records import HoldRecords, plain
 from node.messages.hold import ROUND_MAX, SCOPES, SESSION, Hold, HoldEnd, Waiting
+from node.peers.rights import SPEAK, RightSettings, may, naming_command
 from node.tasks.state.brakes import Wait, is_braked, passes_hold, wait_for_hold
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.task import REQUESTED, WORKED, Task
@@ -54,6 +56,7 @@ class Holds:
     Attributes:
         store_path: The file ``tasks.db``.
         is_too_old: Tells whether a machine runs a version that knows no holds.
+        rights: Returns the settings that give rights.
         published: The records of the owner's machines, as last read.
         trouble: The error of the last try to store or publish holds, or empty.
     """
@@ -64,6 +67,7 @@ class Holds:
     journal: Journal
     store_path: Path
     is_too_old: Callable[[NodeId], bool]
+    rights: Callable[[], RightSettings]
     published: dict[NodeId, Published] = field(default_factory=dict)
     trouble: str = ""
     _unstored: Sequence[Hold] = ()
@@ -99,7 +103,7 @@ class Holds:
             before = self.published, self._unstored
             try:
                 self.published = self.records.read()
-                self._unstored, ends = news(self.context.store.holds(), self.published.values())
+                self._unstored, ends = news(self.context.store.holds(), self.published.values(), plain(self.context.directory.me.name, 64))
                 if self._unstored or ends:
                     await self._store(self._unstored, ends)
                 self._unstored = ()
@@ -148,7 +152,15 @@ class Holds:
             if source == SOURCE and (agent, session) not in held:
                 self.pauses.resume(agent, session, SOURCE)
         for (agent, session), hold in held.items():
-            self.pauses.pause(agent, session, SOURCE, hold.reason)
+            self.pauses.pause(agent, session, SOURCE, hold.reason if self._is_spoken(hold) else "")
+
+    def _is_spoken(self, hold: Hold) -> bool:
+        """Tell whether a hold was set here or by a machine that may speak here, because a model reads its reason as HiveMesh's words."""
+        directory = self.context.directory
+        if hold.by == plain(directory.me.name, 64):
+            return True
+        setters = (directory.member(node) for node, theirs in self.published.items() if hold in theirs.holds)
+        return any(one and hold.by == plain(one.name, 64) and may(SPEAK, directory.me, one, self.rights()) for one in setters)
 
     async def add(self, scope: int, target: str, reason: str, *, by_agent: bool) -> None:
         """Set a hold, or repeat this machine's own one as a new round; returns once it is on disk.
@@ -217,10 +229,25 @@ class Holds:
         still += [bool(covering(shared(left), project)) for project in unsent if covering(shared(holds), project)]
         return Waiting(len(still), still.count(False))
 
-    def resume_rules(self, target: str) -> bool:
-        """End the pauses that rules have put on a session here; returns whether there was one."""
-        agent, _, session = target.partition(":")
-        return sum(self.pauses.resume(agent, session, source) for source in self.pauses.of(agent, session) if source != SOURCE) > 0
+    def others(self) -> list[Member]:
+        """List the owner's other machines that obey holds; a mere relay starts nothing, and cannot read them."""
+        return [one for one in self.context.directory.members() if one.mine and one.is_in and (one.is_reader or "worker" in one.roles)]
+
+    def resume(self, target: str, asker: Member | None) -> tuple[bool, str]:
+        """End the pauses that rules and mail have put on a session here, as far as a machine may.
+
+        Returns:
+            Whether one has ended and none stays, and the reason if one stays.
+        """
+        (agent, _, session), me = target.partition(":"), self.context.directory.me
+        sources = [source for source in self.pauses.of(agent, session) if source != SOURCE]
+        speaks = may(SPEAK, me, asker, self.rights())
+        if asker is None or speaks.reason == "role":
+            return False, speaks.message if sources else ""
+        ended = [self.pauses.resume(agent, session, source) for source in sources if speaks or source.startswith(BY_MAIL)]
+        if len(ended) < len(sources):
+            return False, f"a rule of {me.name} has paused this session, and {asker.name} may not lift that; to let it, type there: {naming_command(asker)}"
+        return any(ended), ""
 
 
 def _check_room(in_force: Sequence[Hold], hold: Hold) -> None:

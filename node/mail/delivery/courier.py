@@ -268,7 +268,7 @@ class Courier:
         """Quote messages for a hook; returns the text, and the function that learns whether the hook got it."""
         if not messages:
             return "", None
-        text, given = quote_mail(messages, [one.id for one in self._orphans])
+        text, given = quote_mail(messages, [one.id for one in self._orphans], self.mail.directory.speaks)
         self._expect(reader, ids := [one.id for one in given])
         return text, partial(self._settle, reader, ids)
 

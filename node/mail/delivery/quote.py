@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from mesh.base.printable import escaped, one_line
 from node.agents.transcript import fit
@@ -25,18 +25,18 @@ def _name(text: str) -> str:
     return "".join(c if c.isalnum() or c in "._-@" else "_" for c in one_line(text, _NAME_CHARS_MAX))
 
 
-def _sender(party: Party) -> str:
-    who = {"person": "a person", "node": "HiveMesh", "task": f"task {_name(party.task)}"}.get(party.kind, f"session {_name(party.session)}")
+def _sender(party: Party, speaks: bool) -> str:
+    who = {"person": "a person", "node": "HiveMesh" if speaks else "a program", "task": f"task {_name(party.task)}"}.get(party.kind, f"session {_name(party.session)}")
     details = ", ".join(filter(None, (_name(party.agent), party.role and f"role {_name(party.role)}")))
     return f"{who}{details and f' ({details})'} on machine {_name(party.name)}"
 
 
-def quote_message(message: Message, *, again: bool = False) -> str:
-    """Quote one message; no text can end the quotation, close a tag of the agent or begin a line."""
+def quote_message(message: Message, *, again: bool = False, speaks: bool = True) -> str:
+    """Quote one message; no text can end the quotation, close a tag of the agent or begin a line. Only with ``speaks`` can it be from HiveMesh."""
     lines = (escaped(line.expandtabs(4)).replace("</", "<\\/") for line in fit(message.text, TEXT_BYTES_MAX + 4).split("\n"))
     whole = "\n".join(f"| {line}" for line in lines)
     text, id_ = fit(whole, TEXT_BYTES_MAX), _name(message.id)
-    head = f"Message {id_}, kind {_name(message.kind)}, from {_sender(message.sender)}, to {_name(str(message.to))}"
+    head = f"Message {id_}, kind {_name(message.kind)}, from {_sender(message.sender, speaks)}, to {_name(str(message.to))}"
     notes = {
         f"It answers message {_name(message.reply_to)}.": message.reply_to,
         "Its priority is high.": message.priority == "high",
@@ -47,11 +47,11 @@ def quote_message(message: Message, *, again: bool = False) -> str:
     return "\n".join([f"{head}:", text, *(note for note, holds in notes.items() if holds)])
 
 
-def quote_mail(messages: Sequence[Message], again: Sequence[str] = ()) -> tuple[str, list[Message]]:
+def quote_mail(messages: Sequence[Message], again: Sequence[str] = (), speaks: Callable[[Message], bool] = bool) -> tuple[str, list[Message]]:
     """Quote the first messages, as many as fit into a hook's reply and at least one; returns the text and these messages."""
     parts, room = [OPENING, _PREFACE], CONTEXT_BYTES_MAX - len(_PREFACE) - 200
     for message in messages:
-        quoted = quote_message(message, again=message.id in again)
+        quoted = quote_message(message, again=message.id in again, speaks=speaks(message))
         room -= len(quoted.encode()) + 1
         if room < 0 and len(parts) > 2:
             break

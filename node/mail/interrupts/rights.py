@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Literal
 
+from node.limits.budgets.pauses import BY_MAIL
 from node.roles.party import Party
 
 Sender = Literal["person", "itself", "starter", "other"]
@@ -12,8 +13,6 @@ Sender = Literal["person", "itself", "starter", "other"]
 Ruling = Literal["obey", "tell", "ask", "refuse"]
 """``tell`` delivers only the text, and ``ask`` leaves the act to a person."""
 
-BY_MAIL = "mail:"
-"""Start of the source of a pause that a message set."""
 BY_PERSON = f"{BY_MAIL}person"
 
 

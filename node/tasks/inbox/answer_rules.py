@@ -21,7 +21,6 @@ from dataclasses import dataclass
 
 from mesh.base.codec import encode
 from mesh.base.crypto import digest
-from mesh.base.errors import Refused
 from mesh.base.names import NodeId, base32, suffix
 from mesh.base.ports import Member
 from mesh.base.printable import escaped_exactly
@@ -180,32 +179,6 @@ def may_answer(worker: Member, answerer: Member | None, requester: NodeId, named
         return AnswerRejected("role", "the role of the machine that answered does not allow it to answer")
     if answerer.node == requester != worker.node:
         return AnswerRejected("requester", f"the machine that requested the task cannot approve it; answer on {worker.name} or on another machine")
-    return None
-
-
-def naming_command(machine: Member) -> str:
-    """Return the command that lets a machine answer the sessions of the machine on which it is typed."""
-    return f"hivemesh config add sessions.answer_from {shlex.quote(machine.name)}~{suffix(machine.node)}"
-
-
-def session_refusal(me: Member, sender: Member | None, named: Sequence[NodeId]) -> Refused | None:
-    """Check the right to allow the prompts of this machine's sessions and to speak to them.
-
-    Args:
-        me: Machine on which the session runs; it always has the right.
-        sender: Machine that wants to act, as known to this machine.
-        named: The setting ``sessions.answer_from``; empty means nobody.
-
-    Returns:
-        None if the sender has the right, else the error, whose message has the command that gives it.
-    """
-    if sender is not None and sender.node == me.node:
-        return None
-    if sender is None or not sender.mine or not sender.is_in or sender.state == "expired" or "member" not in sender.roles:
-        return Refused(f"only its owner's machines with the role member can act on the sessions of {me.name}", reason="role")
-    if sender.node not in named:
-        message = f"{sender.name} may not answer or speak to the sessions of {me.name}; to let it, type there: {naming_command(sender)}"
-        return Refused(message, reason="not_named")
     return None
 
 

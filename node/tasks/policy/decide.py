@@ -15,6 +15,7 @@ from mesh.base.ports import Member
 from node.agents.catalog import KEEPS_BUDGET
 from node.messages.tasks import INPUT_KINDS, KIND_AGENT, KIND_INPUT, KIND_RUN, TaskSpec, has_setup
 from node.messages.terminals import SHELL, TerminalSpec
+from node.peers.rights import RUN, Answer, RightSettings, may
 from node.tasks.policy.environment import denied_variable
 from node.tasks.policy.rules import NO_CAPS, TaskCaps, person_text, write_line
 from node.tasks.policy.settings import RunSettings
@@ -73,9 +74,9 @@ def decide(settings: RunSettings, me: Member, requester: Member | None, spec: Ta
     Returns:
         The verdict.
     """
-    denied = _check_membership(me, requester)
-    if denied is not None:
-        return denied
+    # Only the roles count here; the settings depend on the kind of task.
+    if not (answer := may(RUN, me, requester)) and answer.reason not in ("policy", "other_person"):
+        return Deny(answer.reason, answer.message)
     assert requester is not None, "a machine that is not a member is denied"
     if (denied := _check_cluster(me, requester, spec)) is not None:
         return denied
@@ -157,38 +158,21 @@ def check_requester(settings: RunSettings, me: Member, requester: Member | None)
         me: This machine.
         requester: Machine at the other end of the link, or None if it is not a member.
     """
-    denied = _check_membership(me, requester)
-    if denied is not None:
-        return denied
-    assert requester is not None, "a machine that is not a member is denied"
-    for line in settings.policy:
-        if line.concerns(requester) and line.decision != "deny":
-            return None
-        if line.concerns(requester) and not line.narrowed:
-            return Deny("policy", f"the policy of {me.name} has the line: {line}")
-    verdict = _by_default(settings, me, requester)
-    return verdict if isinstance(verdict, Deny) else None
+    answer = may(RUN, me, requester, RightSettings(runs=settings.runs, policy=settings.policy))
+    return None if answer else _denied(answer, requester)
 
 
-def _check_membership(me: Member, requester: Member | None) -> Deny | None:
-    if requester is None or requester.state in ("expelled", "expired"):
-        return Deny("not_a_member", "your machine is no longer a member of this mesh; join again with a new invite")
-    if "worker" not in me.roles:
-        return Deny("not_a_worker", f"{me.name} is not a worker; invite it again with the role worker")
-    if "member" not in requester.roles:
-        return Deny("role", "your machine's role does not allow it to start runs; ask for an invite with the role member")
-    return None
-
-
-def _by_default(settings: RunSettings, me: Member, requester: Member, *, agent: bool = False) -> Verdict:
+def _by_default(settings: RunSettings, me: Member, requester: Member, *, agent: bool) -> Verdict:
     """Decide on a task for which no policy line matches."""
-    if not requester.mine:
-        line = write_line("ask", person_text(requester.owner_name, requester.owner), caps=TaskCaps(lend_key=agent))
-        whose = me.owner_name or "somebody else"
-        return Deny("other_person", f"{me.name} belongs to {whose}, and no line of its policy allows this task; there: hivemesh config add policy {shlex.quote(line)}")
-    if settings.runs not in ("mine", "ask"):
-        return Deny("policy", f"{me.name} runs no tasks for other machines; to change that, there: hivemesh config set runs ask")
-    return Allow() if settings.runs == "mine" else Ask()
+    answer = may(RUN, me, requester, RightSettings(runs=settings.runs))
+    return Allow() if answer.word == "yes" else Ask() if answer else _denied(answer, requester, agent=agent)
+
+
+def _denied(answer: Answer, requester: Member | None, *, agent: bool = False) -> Deny:
+    if requester is None or answer.reason != "other_person":
+        return Deny(answer.reason, answer.message)
+    line = write_line("ask", person_text(requester.owner_name, requester.owner), caps=TaskCaps(lend_key=agent))
+    return Deny(answer.reason, f"{answer.message}; there: hivemesh config add policy {shlex.quote(line)}")
 
 
 def _check_task(settings: RunSettings, me: Member, spec: TaskSpec, caps: TaskCaps, sandbox: bool) -> Deny | None:

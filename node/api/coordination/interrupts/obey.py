@@ -20,13 +20,14 @@ from node.api.coordination.parts import CoordinationParts
 from node.control.call import Call
 from node.inbox.decisions import Decision
 from node.limits.budgets.limit_lines import Subject
-from node.limits.budgets.pauses import PAUSED_MAX
+from node.limits.budgets.pauses import BY_MAIL, PAUSED_MAX
 from node.mail.database import FAULTS
 from node.mail.handoffs.attachment import Attachment, attachment_untrusted
-from node.mail.interrupts.rights import BY_MAIL, Sender, lifted, ruling, source_of
+from node.mail.interrupts.rights import Sender, lifted, ruling, source_of
 from node.mail.message import ANSWER, ENDS, INTERRUPTS, NOTICE, Address, Draft, Message
 from node.mail.service import Mail
 from node.mail.state import id_from
+from node.roles.address import is_role
 from node.roles.party import Party
 from node.roles.service import Roles
 from node.tasks.state.task import WORKED
@@ -41,7 +42,7 @@ _log = logging.getLogger(__name__)
 
 def named(party: Party) -> str:
     """Name a sender in a sentence of the node."""
-    who = {"person": "a person", "node": "HiveMesh"}.get(party.kind) or f"the agent {party.role or (party.session or party.task)[:8]}"
+    who = {"person": "a person", "node": "HiveMesh"}.get(party.kind) or f"the agent {party.role if is_role(party.role) else (party.session or party.task)[:8]}"
     return one_line(f"{who} on {party.name}", 60)
 
 
@@ -150,7 +151,7 @@ class Interrupts:
             raise Refused(f"only a person may send {kind} to this session; send it with --when person", reason="not_yours")
         if kind == "input":
             await self._ask(message, session)
-        elif kind in _MAY_BE_TOLD and (found == "tell" or (kind == "compact" and not self._compact(session))):
+        elif kind in _MAY_BE_TOLD and (found == "tell" or (kind == "compact" and not (self.mail.directory.speaks(message) and self._compact(session)))):
             self._told.add(message.id)
             for observer in self.mail.on_arrival:
                 observer(message)
@@ -170,12 +171,21 @@ class Interrupts:
         if not to_lift:
             return "it was not paused"
         if is_free := set(to_lift) == pauses.of(session.agent, session.session).keys():  # First, since a paused session gets no mail.
-            words = f" Their words: {message.text}" if message.sender.kind == "person" and message.text != message.kind else ""
+            words = f" Their words: {message.text}" if message.sender.kind == "person" and self._has_words(message) else ""
             text = f"Your pause was ended by {named(message.sender)}. Go on with your work, and repeat the call that was denied.{words}"
             await self.mail.send(self.mail.me, Draft(_address(session), text, NOTICE, id=id_from("resumed", message.id)))
         for source in to_lift:
             pauses.resume(session.agent, session.session, source)
-        return "resumed" if is_free else "this pause has ended, but another one holds"
+        return "resumed" + self._unsaid(message) if is_free else "this pause has ended, but another one holds"
+
+    def _has_words(self, message: Message) -> bool:
+        """Tell whether an interrupt has a text that may stand in a sentence of the node."""
+        return message.text != message.kind and self.mail.directory.speaks(message)
+
+    def _unsaid(self, message: Message) -> str:
+        if message.text == message.kind or self._has_words(message):
+            return ""
+        return f"; the text was not passed on, because {message.sender.name} is not in sessions.answer_from of {self.mail.me.name}: send it as mail"
 
     async def _pause(self, message: Message, session: Party) -> str:
         operate, is_stop, source = self.parts.operate, message.kind == "stop", source_of(message.sender)
@@ -185,12 +195,12 @@ class Interrupts:
             for agent, gone, its, _ in all_:
                 if its.startswith(BY_MAIL) and gone not in listed:
                     pauses.resume(agent, gone, its)
-        reason = f"by {named(message.sender)}, until `hivemesh send {session.session[:13]} --kind resume`" + (f"; their words: {one_line(message.text, 200)}" if message.text != message.kind else "")
+        reason = f"by {named(message.sender)}, until `hivemesh send {session.session[:13]} --kind resume`" + (f"; their words: {one_line(message.text, 200)}" if self._has_words(message) else "")
         was_stopped = pauses.of(session.agent, session.session).get(source, {}).get("stop", False)
         pauses.pause(session.agent, session.session, source, reason, stop=is_stop or was_stopped)
         task = next((one for one in runs.context.store.live(WORKED) if one.text_id == session.session), None)
         if not is_stop or task is None:
-            return "stopped" if is_stop else "paused"
+            return ("stopped" if is_stop else "paused") + self._unsaid(message)
         await runs.cancel(task.key)
         return "its task is cancelled"
 
@@ -204,7 +214,7 @@ class Interrupts:
     async def _ask(self, message: Message, session: Party) -> None:
         what = f"{named(message.sender)} asks for your word to session {session.role or session.session[:8]}"
         text = f"Unchecked text from {named(message.sender)}:\n{message.text}"
-        decision = Decision(f"input {message.id}", "question", what, text, partial(self._answer, message, session), project=session.project)
+        decision = Decision(f"input {message.id}", "question", what, text, partial(self._answer, message, session), project=session.project, passes_words=True)
         await self.parts.operate.node.inbox.sessions.decisions.open(decision)
         self._asked.add(message.id)
 

@@ -74,7 +74,8 @@ class Summaries:
             if found := await _ask(endpoint, event.text, others):
                 what, text = f"pass a summary from {source.role} to {found[0]}", f"Unchecked text of the model, from the last words of {source.role}:\n{found[1]}"
                 settle = partial(self._settle, source, *found)
-                await node.inbox.sessions.decisions.open(Decision(f"summary {source.role}@{source.project}", "proposal", what, text, settle, ("send", "drop"), source.project))
+                key = f"summary {source.role}@{source.project}"
+                await node.inbox.sessions.decisions.open(Decision(key, "proposal", what, text, settle, ("send", "drop"), source.project, passes_words=True))
         except MeshError as error:
             _log.info("no summary is proposed: %s", error.message)
 

@@ -37,7 +37,7 @@ async def assemble(parts: CoordinationParts) -> Mail:
     if IS_TRIAL:
         raise Refused("mail waits while this machine tries a new version", reason="busy", hint="try again in a minute")
     node, roles = parts.operate.node, await parts.roles.load()
-    path, directory = node.home.mail_db, MailDirectory(node.replica, roles)
+    path, directory = node.home.mail_db, MailDirectory(node.replica, roles, node.live.rights)
     opened = await trio.to_thread.run_sync(open_rebuilt, path, partial(Database, path, store.SCHEMA, check_later=True))
     database = MailDatabase(opened, node.home.mail_dir, directory.machine_of(node.replica.me.node), roles.node_party, node.replica.now_ms, node.journal)
     mail = Mail(database, directory, node.channels)

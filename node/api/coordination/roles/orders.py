@@ -18,12 +18,12 @@ from node.gate.compiled import read_compiled
 from node.gate.repository import RulesInForce
 from node.gate.work_tree import TreeFinder
 from node.messages.roles import AskBindings, BindOrder, FreeOrder, RoleRequest
+from node.peers.rights import SPEAK, may
 from node.roles.address import Address, check_not_reserved, parse_role_untrusted
 from node.roles.bindings import Binding, LocalSession
 from node.roles.exchange import answer_request
 from node.roles.service import Roles
 from node.sessions.transcripts.workspace import read_place
-from node.tasks.inbox.answer_rules import session_refusal
 from node.terminals.service import Terminals
 
 
@@ -109,7 +109,7 @@ class Orders:
     async def serve(self, incoming: Incoming) -> None:
         """Answer another machine; a role that rules name takes the right to answer the sessions here."""
         sender = self.node.replica.member(incoming.channel.peer)
-        refused = session_refusal(self.node.replica.me, sender, self.node.live.session_answerers())
+        refused = may(SPEAK, self.node.replica.me, sender, self.node.live.rights()).refusal
         await answer_request(incoming, partial(self.carry_out, Giver(sender.name if sender else "", (refused.reason, "") if refused else None)))
 
     async def _check_rules(self, changed: set[str], project: str, giver: Giver) -> None:

@@ -138,7 +138,7 @@ class TaskMail:
         await self._wait(door, ANSWER_S if at_stop else 0, new)
         if not (messages := new()):
             return ""
-        text, given = quote_mail(messages)
+        text, given = quote_mail(messages, speaks=self._mail.directory.speaks)
         self._note_handed(door, given)
         await self._mail.offered(self._party(door), [message.id for message in given])
         return text
