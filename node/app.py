@@ -83,6 +83,7 @@ from node.config.live import LiveSettings, keep_host_name, machine_name
 from node.config.settings import Settings, load_settings
 from node.control.caller import CallerGuard
 from node.control.server import Admit, VerbHandler, open_control_socket, run_control
+from node.daemon import readers
 from node.daemon.audit_anchor import AuditAnchor
 from node.daemon.credentials import HandshakeFactory
 from node.daemon.databases import open_kept, open_rebuilt
@@ -255,14 +256,6 @@ async def _run_ending(ending: trio.Event, over: trio.Event) -> None:
     over.set()
 
 
-def _sealer(identity: Identity, keyring: GroupKeys, replica: Replica) -> FleetSealer:
-    def is_mine(node: NodeId) -> bool:
-        member = replica.member(node)
-        return member is not None and member.mine and member.state != "expelled"
-
-    return FleetSealer(identity.node_id, keyring.fleet, is_mine, entropy=secrets.token_bytes)
-
-
 @dataclass(frozen=True, slots=True)
 class _Stores:
     """The open databases."""
@@ -310,6 +303,7 @@ class _Base:
     sealer: FleetSealer
     addressed: AddressedSealer
     shares: ShareTable
+    keyring: GroupKeys
     task_changes: KindWatchers = field(default_factory=KindWatchers)
     on_resume: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
 
@@ -346,13 +340,13 @@ async def open_node(
         boot = make_boot(max(started.wall_ms, version_ms(replica.newest) + 1), secrets.token_bytes)
         keyring = GroupKeys(database, replica, read_clock, secrets.token_bytes)
         gatehouse = HandshakeFactory(identity, keyring, replica, boot)
-        sealer = _sealer(identity, keyring, replica)
+        sealer = readers.make_sealer(keyring, replica)
         addressed = AddressedSealer(sealer, identity.node, identity.node_id, replica.member, entropy=secrets.token_bytes)
         pairing = InviteIssuer(database, identity, replica, read_clock, secrets.token_bytes, keyring, lambda: keeper.restored)
         place = LocalPresence(live.name, software(), boot, reach.addresses, reach.loopback, partial(_load, stores.tasks, live))
         overlay = Overlay(replica, database, place, gatehouse.initiator, read_clock, secrets.token_bytes, links, gatehouse.responder, live.relays, keyring, refusal)
         doors = ListenerHandlers(gatehouse.responder, pairing.is_open, pairing.serve, lambda: reach.host_names, gatehouse.leaving_notice)
-        base = _Base(home, live, stores, identity, replica, overlay, OnDemandChannels(overlay, replica), sealer, addressed, ShareTable(database, replica, sealer, lambda: keeper.restored))
+        base = _Base(home, live, stores, identity, replica, overlay, OnDemandChannels(overlay, replica), sealer, addressed, ShareTable(database, replica, sealer, lambda: keeper.restored), keyring)
         async with (
             open_journal(stores.journal, read_clock) as journal,
             _maybe_discovery(settings, reach, gatehouse, replica) as discovery,
@@ -373,10 +367,10 @@ async def open_node(
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
             indexes = IndexUpdates(home.index_dir)
-            warnings: list[Callable[[], Sequence[str]]] = [partial(live.warnings, replica.member), *(part.warnings for part in (recovery, access, pairing, rotation, journal, sessions, indexes))]
+            warnings: list[Callable[[], Sequence[str]]] = [partial(live.warnings, replica.member), partial(readers.warnings, keyring, replica), *(part.warnings for part in (recovery, access, pairing, rotation, journal, sessions, indexes))]
             machines = MachineHandlers(
                 identity, replica, overlay, database, discovery, gatehouse.knows_tag, boot, started, VERSION, reach.addresses,
-                reach.listening, _joined(warnings), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica),
+                reach.listening, _joined(warnings), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica), live.rights,
             )  # fmt: skip
             move = MeshMove(identity, replica, keyring, overlay, partial(decide_move, Path(home.data_dir))).move
             letting_in = InviteHandlers(
@@ -545,7 +539,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **say.by_name(),
             **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
-        parts = NodeParts(base.home, base.live, replica, channels, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers, sender, curator)
+        parts = NodeParts(base.home, base.live, replica, channels, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers, sender, curator, base.keyring)
         async with (
             open_learning(curator, parts) as learning,
             open_terminals(parts, fleet, verbs) as (terminals, of_terminals),

@@ -87,6 +87,11 @@ class Member:
         """True for a machine of this owner with one of READING_ROLES."""
         return self.mine and not self.roles.isdisjoint(READING_ROLES)
 
+    @property
+    def is_mere_worker(self) -> bool:
+        """True for a worker of this owner that may not read; it gets only holds, quotas and what comes with a task."""
+        return self.mine and "worker" in self.roles and not self.is_reader
+
 
 class Records(Protocol):
     """The records of this mesh: signed entries that all machines store, and that only their author can replace."""

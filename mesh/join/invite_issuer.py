@@ -38,7 +38,7 @@ from mesh.records.certificates import Certified, Genesis
 from mesh.records.invite import ADDRESSES_MAX, BadInvite, InviteBody, OpenInvite, write_link
 from mesh.records.kinds import CERTIFICATE, EPOCH, EXPULSION, Category, Role
 from mesh.replica import store
-from mesh.replica.group_keys import GroupKeys
+from mesh.replica.group_keys import KEYLESS, GroupKeys, may_read
 from mesh.replica.keystore import Identity
 from mesh.replica.replica import Replica
 
@@ -145,7 +145,7 @@ class InviteIssuer:
             version=1,
             mesh=self._identity.mesh,
             issuer_key=self._identity.node.public,
-            invite=self._entropy(16),
+            invite=self._entropy(16) if for_person is not None or may_read(roles) else self._entropy(16 - len(KEYLESS)) + KEYLESS,
             seed=self._entropy(16),
             roles=int(roles),
             uses=uses,
@@ -214,6 +214,8 @@ class InviteIssuer:
                 reason="owner_key",
                 hint=f"run `invite` on a machine that has the key; or send the key from it, there: hivemesh mesh promote {own.name}",
             )
+        if mine and not self._keyring.has_group_key():
+            raise Refused("this machine has not got its owner's group key yet", reason="owner_key", hint="connect it to another member of yours, then try again")
 
     async def serve(self, pipe: JoinPipe, admitted: Callable[[], None] = lambda: None) -> None:
         """Serve one machine that joins, until it is a member or was refused.
@@ -284,7 +286,8 @@ class InviteIssuer:
             await self._refuse(pipe, invite.body.invite, used)
             raise used
         log.info("%s joined by invite %s", suffix(node_id(request.public_key)), base32(invite.body.invite)[:8])
-        await pipe.send(issuer.grant(record.wire, self._gates(), self._fleet_key(invite.body.mine), self._snapshot()))
+        fleet_key = self._keyring.first_key_for(Role(invite.body.roles)) if invite.body.mine else None
+        await pipe.send(issuer.grant(record.wire, self._gates(), fleet_key, self._snapshot()))
 
     async def _wait_for_approval(self, pipe: JoinPipe, invite: bytes, request: JoinRequest) -> None:
         """Wait until the user approves this machine; a refusal or no answer closes the invite."""
@@ -315,10 +318,6 @@ class InviteIssuer:
 
     def _gates(self) -> tuple[bytes, ...]:
         return tuple(gate.key for gate in self._keyring.ring())[:NETWORK_KEYS_MAX]
-
-    def _fleet_key(self, mine: bool) -> bytes | None:
-        # Later group keys arrive over the first link; each is accepted only if a record of this owner commits to it.
-        return self._keyring.fleet[0] if mine else None
 
     def _snapshot(self) -> tuple[bytes, ...]:
         """Select the control records that a new machine needs for its first link: admins, network key commitments, expulsions."""

@@ -148,7 +148,7 @@ _TABLE = (
     KindRule(SUCCESSION, "succession", Category.CONTROL, dict.fromkeys(_EVERY_ROLE, _OWN), False, None, 4, 512, terminal=True),
     KindRule(PRESENCE, "presence", Category.PRESENCE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 3_600_000, 1, 1024),
     KindRule(SESSION, "session", Category.INVENTORY, {Role.MEMBER: _OWN}, False, 900_000, 256, 2304),
-    KindRule(WAITING, "waiting", Category.INVENTORY, {Role.MEMBER: _OWN}, False, 900_000, 64, 2304),
+    KindRule(WAITING, "waiting", Category.INVENTORY, {Role.MEMBER: _OWN, Role.WORKER: _OWN}, False, 900_000, 64, 2304),
     KindRule(LESSON, "lesson", Category.HIVE, {Role.MEMBER: _OWN}, False, 180 * DAY_MS, 200, 2304),
     KindRule(ACCEPTANCE, "acceptance", Category.HIVE, {Role.MEMBER: _OWN}, False, 180 * DAY_MS, 200, 512),
     # The rules of an unknown kind: versions without this kind must compute the same category and lifetime.

@@ -2,19 +2,33 @@
 
 A body for all of an owner's machines is encrypted with the owner's group key, which a machine gets when it joins as the
 owner's own. A body for one machine is encrypted with a key that its author and that machine derive from their own keys.
+A worker that may not read gets the worker key in its place, which follows from the first group key and opens only holds and quotas.
 Everybody else sees only that a record exists. A body copied into another author's record cannot be decrypted.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
-from mesh.base.crypto import BadSeal, Entropy, SigningKey, seal, unseal
+from mesh.base.crypto import BadSeal, Entropy, SigningKey, derive, seal, unseal
 from mesh.base.errors import PeerFault, Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
 from mesh.records.schemas import SEALED_PLAIN_BYTES_MAX, SealedBody
+
+_STAND_IN = b"stand-in"
+
+
+def stand_in_key(first: bytes, *, is_worker: bool) -> bytes:
+    """Derive the key that a machine which may not read gets instead of the first group key: the worker key, or one that opens nothing."""
+    return derive(first, "worker key" if is_worker else "relay key")[: -len(_STAND_IN)] + _STAND_IN
+
+
+def is_stand_in(key: bytes) -> bool:
+    """Tell whether a key comes from :func:`stand_in_key`."""
+    return key.endswith(_STAND_IN)
 
 
 class FleetSealer:
@@ -23,7 +37,7 @@ class FleetSealer:
     Args:
         me: This machine, the author of what it encrypts.
         keys: Key version to group key. The last one encrypts; the mapping may change, and is read on each call.
-        is_mine: Returns whether a machine is proven to belong to this owner.
+        is_mine: Returns whether a machine is proven to belong to this owner, and its records count here.
         entropy: Source of randomness.
     """
 
@@ -51,6 +65,15 @@ class FleetSealer:
         epoch = list(self._keys)[-1]
         return encode(SealedBody(epoch, seal(self._keys[epoch], plain, entropy=self._entropy, associated=self._me)))
 
+    def seal_for_workers(self, plain: bytes) -> bytes:
+        """Encrypt a body as :meth:`seal` does, but so that workers without the group key can read it too."""
+        _check_size(plain)
+        return encode(SealedBody(0, seal(self._worker_key(), plain, entropy=self._entropy, associated=self._me)))
+
+    def _worker_key(self) -> bytes:
+        first = self._keys[0]
+        return first if is_stand_in(first) else stand_in_key(first, is_worker=True)
+
     def unseal(self, body: bytes, author: NodeId) -> bytes | None:
         """Decrypt a record's body; None where it is another owner's, was changed, or was encrypted with a group key that is missing here.
 
@@ -65,10 +88,15 @@ class FleetSealer:
             return None
         try:
             sealed = decode_untrusted(SealedBody, body, bytes_max=SEALED_PLAIN_BYTES_MAX + 128)
-            key = self._keys.get(sealed.epoch)
-            return None if key is None else unseal(key, sealed.sealed, associated=author)
-        except (Malformed, BadSeal):
+        except Malformed:
             return None
+        if (key := self._keys.get(sealed.epoch)) is None:
+            return None
+        with suppress(BadSeal):
+            return unseal(key, sealed.sealed, associated=author)
+        with suppress(BadSeal):
+            return unseal(self._worker_key(), sealed.sealed, associated=author) if sealed.epoch == 0 else None
+        return None
 
 
 class AddressedSealer:

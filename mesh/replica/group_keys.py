@@ -15,11 +15,13 @@ from mesh.base.codec import encode
 from mesh.base.crypto import KEY_BYTES, Entropy, digest
 from mesh.base.db import Connection, Database
 from mesh.base.names import NodeId
+from mesh.base.ports import READING_ROLES
 from mesh.link.messages import KEYS_MAX
 from mesh.records.certificates import EpochBody
-from mesh.records.kinds import EPOCH, FLEET_EPOCH
+from mesh.records.kinds import EPOCH, FLEET_EPOCH, Role, role_names
 from mesh.records.network_keys import RING_MAX, NetworkKey, lacking, network_key_commitment, ring
 from mesh.records.record import Record
+from mesh.records.sealing import is_stand_in, stand_in_key
 from mesh.replica import store
 from mesh.replica.keystore import FLEET, GATE
 from mesh.replica.replica import Replica
@@ -29,6 +31,13 @@ GROUP_KEY_NUMBER_MAX = 65_535
 GROUP_KEYS_MAX = 64
 """Maximum number of group keys that are kept; beyond that the oldest is forgotten, and records encrypted with
 it cannot be read any more."""
+KEYLESS = b"\0key"
+"""End of the id of an invite that hands out no group key. The id stands in the certificate, so every machine can tell."""
+
+
+def may_read(roles: Role) -> bool:
+    """Tell whether roles entitle a machine to its owner's group key."""
+    return any(name in READING_ROLES for name in role_names(roles))
 
 
 def group_key_commitment(key: bytes) -> bytes:
@@ -39,6 +48,10 @@ def group_key_commitment(key: bytes) -> bytes:
 def group_key_number(commitment: bytes) -> int:
     """Derive the number by which an encrypted body names its group key; 0 is an owner's first key, which has no commitment."""
     return 1 + int.from_bytes(commitment[:4], "big") % GROUP_KEY_NUMBER_MAX
+
+
+def _stand_ins(first: bytes) -> list[bytes]:
+    return [stand_in_key(first, is_worker=is_worker) for is_worker in (True, False)]
 
 
 class GroupKeys:
@@ -93,6 +106,20 @@ class GroupKeys:
     def _fleet_epochs(self) -> list[bytes]:
         return self._replica.members_now.fleet_epochs(self._replica.me.owner)[-GROUP_KEYS_MAX:]
 
+    def first_key_for(self, roles: Role) -> bytes:
+        """Return the key with which a machine of this owner joins; later group keys arrive over its first link."""
+        return self.fleet[0] if may_read(roles) else stand_in_key(self.fleet[0], is_worker=bool(roles & Role.WORKER))
+
+    def has_group_key(self) -> bool:
+        """Tell whether this machine has its owner's group key, and not only a stand-in."""
+        return not is_stand_in(self.fleet[0])
+
+    def joined_keyless(self, node: NodeId) -> bool:
+        """Tell whether a machine's invite gave it no group key; those of versions 0.1.0 and 0.2.0 gave it to every role."""
+        certificates = self._replica.members_now.certificates
+        first = certificates.get(NodeId(certificates[node].lineage)) if node in certificates else None
+        return first is not None and (first.invite or b"").endswith(KEYLESS)
+
     # Exchange of keys with other members.
 
     def lacking(self) -> tuple[bytes, ...]:
@@ -100,6 +127,8 @@ class GroupKeys:
         gates = (network_key_commitment(key) for key in store.secrets(self.database.reader, GATE).values())
         wanted = lacking(gates, self._replica.members_now.gate_epochs())
         fleet = [commitment for commitment in self._fleet_epochs() if group_key_number(commitment) not in self.fleet]
+        if not self.has_group_key():  # After a promotion it asks for the first key, which has no commitment, by its stand-in.
+            fleet = [group_key_commitment(self.fleet[0]), *fleet] if self._replica.me.is_reader else []
         return (*wanted, *fleet)[:KEYS_MAX]
 
     def keys_for(self, wanted: Sequence[bytes], peer: NodeId) -> tuple[bytes, ...]:
@@ -107,14 +136,15 @@ class GroupKeys:
 
         Args:
             wanted: Untrusted commitments.
-            peer: The requesting machine, authenticated by its link. Group keys are only for machines of this owner.
+            peer: The requesting machine, authenticated by its link. Group keys are only for this owner's members and viewers.
         """
         member = self._replica.member(peer)
         if member is None or member.state in ("expelled", "expired") or peer in self._replica.members_now.left:
             return ()
         held = {network_key_commitment(key): key for key in store.secrets(self.database.reader, GATE).values()}
-        if member.mine:
+        if member.is_reader and self.has_group_key():
             held |= {group_key_commitment(key): key for key in self.fleet.values()}
+            held |= {group_key_commitment(key): self.fleet[0] for key in _stand_ins(self.fleet[0])}
         return tuple(held[commitment] for commitment in dict.fromkeys(wanted) if commitment in held)[:KEYS_MAX]
 
     async def take_untrusted(self, keys: Sequence[bytes]) -> bool:
@@ -131,11 +161,14 @@ class GroupKeys:
         """
         wanted = set(self.lacking())
         gates = [key for key in keys if network_key_commitment(key) in wanted]
-        fleet = [key for key in keys if group_key_commitment(key) in wanted]
-        if gates or fleet:
+        fleet = [key for key in keys if group_key_commitment(key) in wanted and not is_stand_in(key)]
+        first = next((key for key in keys if self.fleet[0] in _stand_ins(key)), None) if self._replica.me.is_reader else None
+        if first is not None:
+            await self.database.write(lambda connection: store.replace_secret(connection, FLEET, 0, first))
+        if gates or fleet or first:
             await self.database.write(lambda connection: self._put(connection, gates, fleet))
             self._note_gain(gates, fleet)
-        return bool(gates or fleet)
+        return bool(gates or fleet or first)
 
     def _put(self, connection: Connection, gates: Sequence[bytes], fleet: Sequence[bytes]) -> None:
         for key in gates:

@@ -377,6 +377,11 @@ def put_secret(connection: Connection, purpose: str, epoch: int, key: bytes) -> 
     connection.execute("INSERT OR IGNORE INTO secret (purpose,epoch,key) VALUES (?,?,?)", (purpose, epoch, key))
 
 
+def replace_secret(connection: Connection, purpose: str, epoch: int, key: bytes) -> None:
+    """Replace a stored symmetric key."""
+    connection.execute("UPDATE secret SET key=? WHERE purpose=? AND epoch=?", (key, purpose, epoch))
+
+
 def add_secret(connection: Connection, purpose: str, key: bytes, *, count_max: int) -> None:
     """Store a key under the purpose's next version, unless it is already stored; beyond ``count_max`` the oldest is deleted."""
     if connection.execute("SELECT 1 FROM secret WHERE purpose=? AND key=?", (purpose, key)).fetchone() is None:

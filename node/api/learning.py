@@ -12,6 +12,7 @@ import trio
 from hive.knowledge.curator import Curator
 from mesh.base.clock import read_clock
 from mesh.base.ports import Channels, Sealer
+from mesh.replica.group_keys import GroupKeys
 from mesh.replica.replica import Replica
 from node.api.callers import Callers
 from node.api.gate.learned import start_gate
@@ -59,6 +60,7 @@ class NodeParts:
     callers: Callers
     notices: Notices
     curator: Curator
+    keyring: GroupKeys
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +81,7 @@ def _connect_prompts(curator: Curator, node: NodeParts, learning: Learning) -> T
     teacher = make_teacher(node)
     SessionLessons(teacher).connect(node.hooks)
     tasks = TaskLessons(teacher, curator, node.runs, node.journal)
-    node.runs.add_lessons(tasks.text_for)
+    node.runs.add_lessons(tasks.text_for, tasks.text_to_send)
     learning.verbs["hive.curriculum"] = partial(show_curriculum, teacher)
     return tasks
 

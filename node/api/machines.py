@@ -26,6 +26,7 @@ from node.control.call import Call
 from node.daemon.diagnosis import denial_hint
 from node.daemon.machine_names import GONE, find_gone, find_other, namesakes, title
 from node.daemon.offline_root import apply_records
+from node.peers.rights import RightSettings, explain
 
 if TYPE_CHECKING:
     from mesh.discovery.discovery import Discovery
@@ -45,6 +46,7 @@ class MachineHandlers:
         listening: Addresses on which this machine listens.
         runs: Returns the setting ``runs`` in effect.
         place: Returns the fields of ``status`` about the sandbox, agents and sleep.
+        rights: Returns the settings that give rights.
         api: Receives the addresses of the HTTP interface.
     """
 
@@ -64,6 +66,7 @@ class MachineHandlers:
     place: Callable[[], dict[str, object]]
     read_clock: Callable[[], Now]
     forgotten: ForgottenMachines
+    rights: Callable[[], RightSettings]
     api: list[str] = field(default_factory=list)
 
     # Reading ---------------------------------------------------------------------------------------------------
@@ -186,7 +189,8 @@ class MachineHandlers:
         hints = [(member, denial_hint(self.overlay.dial_failure(member.node))) for member in listed if member.state in ("stale", "gone")]
         if denied := next(((member, hint) for member, hint in hints if hint), None):
             await call.event({"kind": "warning", "text": f"{denied[0].name} is not reached: {MAY_BE_DENIED}; {denied[1]}"})
-        return [self._peer(member, now) for member in listed]
+        me, settings = self.replica.me, self.rights()
+        return [self._peer(member, now) | _rights_json(me, member, settings, in_full=call.flag("rights")) for member in listed]
 
     def _listed(self) -> list[Member]:
         """List the other machines without forgotten ones."""
@@ -313,6 +317,12 @@ class MachineHandlers:
                 hint=denial_hint(error) or "check the address, and that hivemesh runs there",
             ) from None
         return {"node": base32(link.peer), "name": member.name, "address": str(endpoint), "rtt_ms": _rounded(link.rtt_ms)}
+
+
+def _rights_json(me: Member, member: Member, settings: RightSettings, *, in_full: bool) -> dict[str, object]:
+    answers = explain(me, member, settings)
+    found: dict[str, object] = {"may": [right for right, answer in answers.items() if answer.word == "yes"]}
+    return found | ({"rights": [{"right": right, "answer": one.word, "because": one.because} for right, one in answers.items()]} if in_full else {})
 
 
 def _rounded(rtt_ms: float | None) -> float | None:

@@ -16,6 +16,7 @@ from mesh.replica.replica import Replica
 from node.control.call import Call
 from node.daemon.machine_names import find_other, title
 from node.daemon.offline_root import apply_records, sign_for
+from node.messages.tasks import RIGHTS_REVISION
 from node.peers.on_demand import is_reachable
 
 
@@ -81,6 +82,8 @@ class PromoteHandlers:
                 reason="no_root_key",
                 hint=f"use its 24 words: hivemesh mesh root sign admin {member.name} --out FILE; hivemesh mesh root apply FILE; then try again",
             )
+        if member.mine and not member.is_reader and member.revision is not None and member.revision < RIGHTS_REVISION:
+            raise Refused(f"{title(member)} runs a version that cannot get the group key later", reason="version", hint=f"hivemesh update {member.name}")
         owner_key = member.mine and self.identity.owner is not None
         already = "admin" in member.roles and (not owner_key or store.fact(self.database.reader, _fact(member)) is not None)
         return {

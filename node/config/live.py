@@ -74,7 +74,7 @@ class LiveSettings:
     def rights(self) -> RightSettings:
         """Return the settings that give other machines their rights here."""
         now = self._settings
-        return RightSettings(self.session_answerers(), now.terminals_allow, now.runs, now.policy, now.updates)
+        return RightSettings(self.session_answerers(), now.terminals_allow, now.runs, now.policy, now.updates, self.task_answerers())
 
     def task_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines of ``answer_from``; none means all of this owner."""

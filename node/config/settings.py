@@ -51,7 +51,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Rules for who may run what here, one per line. The first match decides; without one, the setting runs does. Other people need a rule.",
         stops=True,
     ),
-    Setting("answer_from", "machines", [], "Machines that may answer this machine's approval requests and questions; empty means all machines of its owner.", stops=True),
+    Setting("answer_from", "machines", [], "Machines that may answer this machine's approval requests and questions, and steer its jobs; empty means all machines of its owner.", stops=True),
     Setting("rules", "rules", [], "Rules for what agents may do here and for notices, one per line. deny beats ask beats allow, in any order.", stops=True),
     Setting("danger", "choice", "ask", "Verdict for a dangerous call of an agent, such as a force push: ask or deny.", choices=("ask", "deny"), stops=True),
     Setting("tools", "choice", "on", "HiveMesh's tools in the agents' sessions: on or off.", choices=("on", "off")),
@@ -122,7 +122,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("sessions.gemini_dir", "folders", "", "Folders of Gemini CLI's files; empty uses its default."),
     Setting("sessions.opencode_dir", "folders", "", "Folders with opencode's database; empty uses its default."),
     Setting("sessions.listed_h", "number", 24, "Hours after its last activity during which a session is listed.", 1, 720),
-    Setting("sessions.answer_from", "machines", [], "Machines that may allow the prompts of sessions here and speak to them; empty means none.", stops=True),
+    Setting("sessions.answer_from", "machines", [], "Machines with the right to speak here: allow prompts, say, type, move sessions, lift a rule's stop, accept and discard jobs; empty means none.", stops=True),
     Setting("sessions.codex_wait_s", "number", 2, "Seconds that Codex waits for an answer from another machine before it shows its own dialog.", 0, 600),
     Setting("sessions.checkpoints", "switch", True, "Keep the prompts, file names and open points of a session at compaction, and give them back after it."),
     Setting(

@@ -82,4 +82,22 @@ class SpendBody:
     projects: Annotated[tuple[ProjectUse, ...], Count(64)]
 
 
+@dataclass(frozen=True, slots=True)
+class PeriodUse:
+    """Use in one ``day``, ``week`` or ``ever``, of all projects or only of a task's."""
+
+    period: Annotated[str, Size(0, 8)]
+    is_of_project: bool
+    micro: _Amount
+    tokens: _Amount
+
+
+@dataclass(frozen=True, slots=True)
+class FleetUse:
+    """The sums that the limits of a worker need which may not read the ledger: the use of all other machines at one time."""
+
+    at_ms: _Number
+    periods: Annotated[tuple[PeriodUse, ...], Count(8)]
+
+
 SPEND_MESSAGES = Registry({220: AskEntries, 221: Entries})

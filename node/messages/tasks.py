@@ -12,6 +12,7 @@ from mesh.base.codec import LATER, Count, Range, Registry, Size
 from node.messages.agents import AgentReport, AgentSpec
 from node.messages.auto_setup import AutoSetup
 from node.messages.inbox import ItemAdvice, SessionRequest
+from node.messages.spend import FleetUse
 from node.messages.steps import ParcelChunk, StepSpec, WantParcel
 from node.messages.terminals import Cells, TerminalSpec
 from node.messages.transfer import (
@@ -26,6 +27,10 @@ from node.messages.transfer import (
 
 ARGUMENTS_MAX = 1024
 """Arguments of a command; one with more is a usage error."""
+RIGHTS_REVISION = 4
+"""Revision in the presence of machines that give a worker only what its tasks need, and that take this from a task."""
+LESSONS_BYTES_MAX = 8_000
+"""Bytes of the lessons that go with a task; longer ones stay behind."""
 ARGV_BYTES_MAX = 48 * 1024
 """Bytes of all arguments of a command together, because a signed offer must fit into one message; more are a usage error."""
 OUTPUT_BYTES_MAX = 48 * 1024
@@ -143,6 +148,8 @@ class TaskSpec:
         step: Terms of a task that belongs to a job, or None.
         cluster: Name of the worker's cluster that runs it; empty for the worker itself.
         auto_setup: Installs to run first, with the worker's toolchains and mirrors for its owner; or None.
+        fleet_use: For the limits of a worker that may not read the ledger; else None.
+        lessons: For the agent of a worker that may not read lessons; else empty.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -162,6 +169,8 @@ class TaskSpec:
     step: StepSpec | None = field(default=None, metadata=LATER)
     cluster: Word = field(default="", metadata=LATER)
     auto_setup: AutoSetup | None = field(default=None, metadata=LATER)
+    fleet_use: FleetUse | None = field(default=None, metadata=LATER)
+    lessons: Annotated[str, Size(0, LESSONS_BYTES_MAX)] = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal, Protocol
 
 from mesh.base.errors import Refused
@@ -58,6 +58,7 @@ class RightSettings:
     Attributes:
         speakers: The machines of ``sessions.answer_from``.
         terminals: ``terminals.allow``.
+        answerers: The machines of ``answer_from``.
     """
 
     speakers: Sequence[NodeId] = ()
@@ -65,6 +66,7 @@ class RightSettings:
     runs: str = "off"
     policy: Sequence[PolicyLine] = ()
     updates: str = "off"
+    answerers: Sequence[NodeId] = ()
 
 
 NO_SETTINGS = RightSettings()
@@ -129,6 +131,15 @@ def may(right: Right, me: Member, sender: Member | None, settings: RightSettings
     if right == INSTALL:
         return _by_setting("updates", settings.updates, "it takes no updates")
     return Answer("yes", f"role {role}" + ", which only sets holds" * (right == BRAKE and role != "member"))
+
+
+def explain(me: Member, sender: Member, settings: RightSettings) -> dict[Right, Answer]:
+    """Decide all five rights for a person to read; a member's ``run`` also names the two settings that go with it."""
+    found = {right: may(right, me, sender, settings) for right in RIGHTS}
+    if found[SPEAK].reason != "role":
+        named = "names it" if sender.node in settings.answerers else "leaves it out" if settings.answerers else "is empty (all)"
+        found[RUN] = replace(found[RUN], because=f"{found[RUN].because}; terminals.allow = {settings.terminals}; answer_from {named}")
+    return found
 
 
 def _is_current(member: Member) -> bool:

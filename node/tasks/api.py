@@ -23,7 +23,7 @@ from mesh.base.names import MeshId, NodeId, base32
 from mesh.base.ports import AddressedSealer, Channels, Directory, Records
 from node.control.caller import CallingAgent
 from node.journal.journal import Journal
-from node.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, Answered, AnswerRecord
+from node.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, Answered, AnswerRecord, TaskSpec
 from node.sessions.status.summary import SessionState
 from node.system.free_space import FreeBytes, free_bytes
 from node.system.inhibit_sleep import SleepInhibitor, holder_of
@@ -368,9 +368,9 @@ class Tasks:
         """Let the gate advise on the prompts of delegated agents."""
         self._inbox.prompts.gate = gate
 
-    def add_lessons(self, lessons: LessonSource) -> None:
-        """Give lessons to the delegated agents that start here."""
-        self._queue.runner.lessons = lessons
+    def add_lessons(self, lessons: LessonSource, to_send: Callable[[TaskSpec, Path], Awaitable[str]]) -> None:
+        """Give lessons to the delegated agents that start here, and to those that start on a worker which reads none."""
+        self._queue.runner.lessons, self._submitter.lessons = lessons, to_send
 
     def item_json(self, item: InboxItem) -> dict[str, object]:
         """Convert an inbox item to the JSON object that scripts rely on."""

@@ -47,6 +47,8 @@ def start_budgets(parts: LimitParts, nursery: trio.Nursery) -> None:
     budgets: Budgets = Budgets(gate_dir, ledger, node.watcher, meter, memory, sandboxes, acts, questions, read_clock, context.brakes.look_again)
 
     def wait_of(task: Task) -> Wait | None:
+        if task.spec.fleet_use is not None and context.is_mine(task.key.requester) and not context.directory.me.is_reader:
+            ledger.take_told(task.spec.project, task.spec.fleet_use)
         why, line = budgets.why_wait(task)
         return Wait("limit", f"{why}: {line}" if context.is_mine(task.key.requester) else why) if why else None
 

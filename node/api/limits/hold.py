@@ -13,10 +13,12 @@ from mesh.base.clock import rfc3339
 from mesh.base.errors import Damaged, MeshError, Refused, Usage
 from mesh.base.names import NodeId, base32, project_name
 from mesh.base.ports import Member
+from mesh.replica.group_keys import GroupKeys
 from mesh.replica.replica import Replica
 from node.api.fleet_filter import FleetRow
 from node.api.limits.parts import LimitParts
 from node.control.call import Call
+from node.daemon.readers import is_cut_off, make_brake_sealer
 from node.inbox.proposals import Proposal, Proposals
 from node.limits.hold.exchange import count_waiting, run_answers
 from node.limits.hold.merge import Published, agrees, covering, is_wide, shared
@@ -45,8 +47,8 @@ CONFIRM_S = 3.0
 def start_hold(parts: LimitParts, nursery: trio.Nursery) -> None:
     """Start the services, and add their handlers."""
     node, context = parts.node, parts.node.runs.context
-    records = HoldRecords(node.replica, node.replica, node.sealer)
-    holds = Holds(context, records, parts.pauses, node.journal, node.home.tasks_db, partial(_is_too_old, node.replica), node.live.rights)
+    records = HoldRecords(node.replica, node.replica, make_brake_sealer(node.keyring, node.replica))
+    holds = Holds(context, records, parts.pauses, node.journal, node.home.tasks_db, partial(_is_too_old, node.keyring, node.replica), node.live.rights)
     context.brakes.at_start.append(holds.wait_for_unstored)
     context.brakes.at_offer.append(holds.wait_for_worker)
     handlers = HoldHandlers(holds, node.runs, parts.fleet.rows, node.inbox.sessions.proposals)
@@ -57,8 +59,8 @@ def start_hold(parts: LimitParts, nursery: trio.Nursery) -> None:
     nursery.start_soon(run_answers, holds)
 
 
-def _is_too_old(replica: Replica, node: NodeId) -> bool:
-    return (heard := replica.heard.get(node)) is not None and heard.presence.revision < HOLD_REVISION
+def _is_too_old(keyring: GroupKeys, replica: Replica, node: NodeId) -> bool:
+    return (heard := replica.heard.get(node)) is not None and (heard.presence.revision < HOLD_REVISION or is_cut_off(keyring, replica, node))
 
 
 @dataclass(frozen=True, slots=True)

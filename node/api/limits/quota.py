@@ -14,6 +14,7 @@ from mesh.base.errors import MeshError
 from node.agents.catalog import CLAUDE
 from node.api.limits.parts import LimitParts
 from node.config.live import LiveSettings
+from node.daemon.readers import make_brake_sealer
 from node.limits.quota.logins import Logins
 from node.limits.quota.resume import Resumer
 from node.limits.quota.sources import SessionMeter, TaskMeter
@@ -31,7 +32,7 @@ def start_quota(parts: LimitParts, nursery: trio.Nursery) -> None:
     key = digest(context.mesh, node.replica.me.owner, person=b"hivemesh-logins")
     logins = Logins(key, context.me, context.environment, partial(_folders, node.live))
     file = StateFile(f"{node.home.data_dir}/quota.json")
-    tracker = parts.quota = QuotaTracker(file, logins, node.replica, node.sealer, node.journal, partial(_settings, node.live), read_clock)
+    tracker = parts.quota = QuotaTracker(file, logins, node.replica, make_brake_sealer(node.keyring, node.replica), node.journal, partial(_settings, node.live), read_clock)
     tracker.read_records()
 
     def brake(task: Task) -> Wait | None:

@@ -17,6 +17,7 @@ from node.agents.pricing import PRICES
 from node.api.limits.parts import LimitParts
 from node.control.call import Call
 from node.daemon.databases import open_rebuilt
+from node.daemon.readers import make_brake_sealer
 from node.limits.spend import store
 from node.limits.spend.exchange import Exchange
 from node.limits.spend.ledger import FleetLedger
@@ -110,7 +111,7 @@ def start_spend(parts: LimitParts, nursery: trio.Nursery) -> None:
     node = parts.node
     database = open_rebuilt(node.home.spend_db, partial(Database, node.home.spend_db, store.SCHEMA, check_later=True))
     ledger = FleetLedger(database, node.watcher, PriceFile(node.home.prices_file), read_clock, Calendar())
-    exchange = Exchange(ledger, node.replica, node.channels, node.sealer)
+    exchange = Exchange(ledger, node.replica, node.channels, make_brake_sealer(node.keyring, node.replica))
     handlers, earlier = SpendHandlers(ledger, exchange, node.replica, node.watcher), node.watcher.on_read
 
     def on_read() -> None:
@@ -128,6 +129,7 @@ def start_spend(parts: LimitParts, nursery: trio.Nursery) -> None:
     ledger.meters, ledger.on_prices = [sandboxes.look, tasks.look], on_prices
     if ledger.prices.table is not PRICES:
         on_prices()
+    node.runs.context.brakes.use_elsewhere = exchange.use_besides
     parts.verbs["spend"] = handlers.spend
     parts.warnings.append(handlers.warnings)
     nursery.start_soon(_run, ledger, exchange, tasks, sandboxes)

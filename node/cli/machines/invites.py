@@ -27,6 +27,12 @@ WATCH_S = 1.0
 JOIN_S = 180.0
 """Longest wait for the next line from the node during a join, which may have to find the inviting machine on the LAN."""
 
+ROLES_HELP = (
+    "repeatable; default: member, worker and relay. A member reads your sessions, lessons and spending, holds, denies and sends mail,"
+    " and does more where a machine's settings allow it. A viewer reads and can set holds. A worker runs your tasks and sees only those."
+    " A relay passes on encrypted traffic and reads nothing"
+)
+
 HEADS = (Column("INVITE"), Column("PERSON"), Column("ROLES", 4), Column("USES LEFT", 1), Column("EXPIRES", 2), Column("JOINED", 3))
 
 
@@ -39,7 +45,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         return
     parser.add_argument("--ssh", metavar="USER@HOST", help="add this machine at once: install hivemesh there over ssh, start its node and join it")
     parser.add_argument("--for", dest="person", metavar="PERSON", help="the machine belongs to a new person of this name; default: to you")
-    parser.add_argument("--role", metavar="R", action="append", help="viewer, member, worker or relay; repeatable")
+    parser.add_argument("--role", metavar="R", action="append", help=ROLES_HELP)
     parser.add_argument("--uses", metavar="N", type=int, default=1, help="how many machines can join with it")
     parser.add_argument("--ttl", metavar="24h", help="how long it is valid")
     form = parser.add_mutually_exclusive_group()
@@ -210,8 +216,10 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.text(f"joined as {shown(found['name'])}, a machine of {shown(found['owner'])}: {shown(', '.join(found['roles']))}; invited by {shown(found['via'])}")
     if invite.mine:
-        settle_runs(console)
-        settle_answer_from(console)
+        if invite.roles & Role.WORKER:
+            settle_runs(console)
+        if invite.roles & Role.MEMBER:
+            settle_answer_from(console)
     offer_service(console)
     return 0
 

@@ -6,7 +6,7 @@ import argparse
 from typing import Any
 
 from mesh.base.clock import parse_duration_s
-from mesh.base.errors import Usage
+from mesh.base.errors import Refused, Usage
 from node.cli.client import ANSWER_S, call
 from node.cli.console import Console, age, shown
 from node.cli.table import Column, local_time, machine, print_fields, print_table
@@ -49,6 +49,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         declare_approve(inner.add_parser("approve", help="approve the new key of another machine"))
         declare(inner.add_parser("root", help="use the root key, to add and remove admin machines"))
     else:
+        parser.add_argument("--rights", action="store_true", help="show what each machine may do on this one, and the setting behind it")
         parser.set_defaults(act=_peers)
         inner = parser.add_subparsers(metavar="forget")
         forget = inner.add_parser("forget", help="remove gone and expelled machines from the lists of all your machines")
@@ -58,12 +59,23 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _peers(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "peers", on_event=lambda event: console.warn(f"warning: {shown(event.get('text'))}"))
+    found: Any = call(console.home, "peers", {"rights": arguments.rights}, on_event=lambda event: console.warn(f"warning: {shown(event.get('text'))}"))
     if console.as_json:
         console.json(found)
-        return 0
-    print_table(console, PEERS_HEADS, [peer_cells(row) for row in found], empty=NO_PEERS)
+    elif arguments.rights and found:
+        _print_rights(console, found)
+    else:
+        print_table(console, PEERS_HEADS, [peer_cells(row) for row in found], empty=NO_PEERS)
     return 0
+
+
+def _print_rights(console: Console, found: list[dict[str, Any]]) -> None:
+    if "rights" not in found[0]:
+        raise Refused("the running node is too old to list rights", reason="version", hint="restart it: hivemesh down, then hivemesh up -d")
+    for row in found:
+        console.text(f"{shown(machine(row))}, of {shown(_person(row))}, as {shown(', '.join(row['roles']))}, may here:")
+        for one in row["rights"]:
+            console.line(f"  {one['right']:<9}{one['answer']:<5}{shown(one['because'])}")
 
 
 def peer_cells(row: dict[str, Any]) -> tuple[object, ...]:

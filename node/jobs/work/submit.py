@@ -138,7 +138,7 @@ class StepSubmitter:
         async with _new_folder(context, key) as folder:
             spec, now_ms = replace(spec, tree=await self._prepare_tree(known, site, str(spec.tree), folder / "sent")), context.now_ms()
             task = Task(
-                key, seat.node, spec, "queued", now_ms, until_ms=now_ms + int(context.times.reach_s * 1000), inode=inode_of(folder),
+                key, seat.node, context.with_fleet_use(spec, seat.node), "queued", now_ms, until_ms=now_ms + int(context.times.reach_s * 1000), inode=inode_of(folder),
                 hops=(Hop(STATES.index("queued"), now_ms),), origin=os.fsencode(known.repository.top), agent_depth=int(site.by_agent),
             )  # fmt: skip
             await parcel.store(context, task, parcel.PARCEL, content.parcel)

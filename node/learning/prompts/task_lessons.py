@@ -1,6 +1,6 @@
 """Gives lessons to the delegated agents that run here, and credits them when the task has ended.
 
-The worker chooses them from its own view, so no lesson travels with a task. The journal has their ids, for the credit after a restart.
+The worker chooses them from its own view, unless it may not read lessons; then they come with the task. The journal has their ids, for the credit after a restart.
 """
 
 from __future__ import annotations
@@ -8,20 +8,23 @@ from __future__ import annotations
 import logging
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 import trio
 
+from hive.advice.curriculum import Work
 from hive.knowledge.curator import Curator
 from hive.unit import FAILURE, LESSON
+from mesh.base.codec import encode
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError, Usage
 from node.journal.journal import Journal
 from node.learning.prompts.teacher import Teacher
 from node.learning.prompts.work import task_work
+from node.messages.tasks import ARGV_BYTES_MAX, LESSONS_BYTES_MAX, TaskSpec
 from node.tasks.api import Tasks
 from node.tasks.state.task import Task
 
@@ -40,6 +43,17 @@ def outcome_of(task: Task) -> bool | None:
     return False if task.state == "failed" and task.agent is not None and task.agent.output_tokens else None
 
 
+def _work_of(spec: TaskSpec, tree: Path) -> Callable[[], Work] | None:
+    """Return the function that describes a task's work; None if it gets no lessons.
+
+    A continued conversation and a job's step have their own already, and a slash command would take them for its arguments.
+    """
+    agent = spec.agent
+    if agent is None or agent.continues or spec.step is not None or _SLASH_COMMAND.match(agent.prompt):
+        return None
+    return partial(task_work, spec.project, str(tree), os.fsdecode(spec.folder), agent.prompt)
+
+
 class TaskLessons:
     """The lessons of the tasks that this machine runs."""
 
@@ -48,20 +62,24 @@ class TaskLessons:
         self._send, self._given = trio.open_memory_channel[tuple[Task, Sequence[str]]](0)
 
     async def text_for(self, task: Task, tree: Path) -> str:
-        """Return the lessons for a task that starts now.
-
-        A continued conversation and a job's step have their own already, and a slash command would take them for its arguments.
-        """
-        agent = task.spec.agent
-        if agent is None or agent.continues or task.spec.step is not None or _SLASH_COMMAND.match(agent.prompt):
+        """Return the lessons for a task that starts now."""
+        if (find_work := _work_of(task.spec, tree)) is None:
             return ""
-        find_work = partial(task_work, task.spec.project, str(tree), os.fsdecode(task.spec.folder), agent.prompt)
+        if task.spec.lessons and self._runs.context.is_mine(task.key.requester):
+            return task.spec.lessons.replace("\0", "")
         curriculum = await self._teacher.curriculum(find_work, task.key.requester)
         if lessons := curriculum.lessons:
             self._record(GIVEN, task, lessons=lessons)
             await self._journal.flush()
             await self._send.send((task, lessons))
         return curriculum.text
+
+    async def text_to_send(self, spec: TaskSpec, tree: Path) -> str:
+        """Return the lessons that go with a task of this machine; none if its offer would become too large."""
+        if (find_work := _work_of(spec, tree)) is None:
+            return ""
+        text = (await self._teacher.curriculum(find_work, self._runs.context.me)).text
+        return text if len(text.encode()) <= min(LESSONS_BYTES_MAX, ARGV_BYTES_MAX - len(encode(spec))) else ""
 
     async def run(self) -> None:
         """Credit lessons as their tasks end, until cancelled."""

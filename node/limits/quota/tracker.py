@@ -14,8 +14,8 @@ from mesh.base.clock import Now, rfc3339
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
-from mesh.base.ports import Sealer
 from mesh.records.kinds import ACCEPTANCE, QUOTA
+from mesh.records.sealing import FleetSealer
 from mesh.replica.replica import Replica
 from node.agents.catalog import AGENTS, CLAUDE, KNOWN
 from node.journal.journal import Journal
@@ -40,7 +40,7 @@ REPEAT_MS = 60_000
 """Time within which a reading that says the same as this machine's last one is dropped."""
 JUMP_MS = 60_000
 """Difference between the two clocks from which the reason for waiting mentions a jump."""
-_RECORD_KEY = b"q"
+_RECORD_KEY, _WORKERS_KEY = b"q", b"w"
 _WINDOW_NAMES = {"5h": "5-hour", "7d": "7-day"}
 
 _log = logging.getLogger(__name__)
@@ -70,7 +70,7 @@ class QuotaTracker:
     file: StateFile
     logins: Logins
     replica: Replica
-    sealer: Sealer
+    sealer: FleetSealer
     journal: Journal
     settings: Callable[[], QuotaSettings]
     clock: Callable[[], Now]
@@ -165,7 +165,7 @@ class QuotaTracker:
                 body = decode_untrusted(QuotaBody, self.sealer.unseal(entry.body, entry.author) or b"", bytes_max=512)
             except Malformed:
                 continue
-            if entry.author == self.replica.me.node:
+            if (entry.author, entry.key) == (self.replica.me.node, _RECORD_KEY):
                 self._published = body.readings
             yield from ((entry.author, reading) for reading in body.readings)
 
@@ -210,6 +210,8 @@ class QuotaTracker:
             return
         try:
             await self.replica.publish(QUOTA, _RECORD_KEY, self.sealer.seal(encode(QuotaBody(own))))
+            if self.replica.me.is_reader and any(one.is_mere_worker and one.is_in for one in self.replica.members()):
+                await self.replica.publish(QUOTA, _WORKERS_KEY, self.sealer.seal_for_workers(encode(QuotaBody(own))))
             self._published = own
         except MeshError as error:
             _log.warning("the quota was not published: %s", error.message)

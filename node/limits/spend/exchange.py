@@ -22,7 +22,15 @@ from node.limits.spend import store
 from node.limits.spend.entries import name_of
 from node.limits.spend.ledger import RETRY_S, FleetLedger
 from node.limits.spend.records import BODY_BYTES_MAX, own_bodies
-from node.messages.spend import PURPOSE_SPEND, SPEND_MESSAGES, SPEND_REVISION, AskEntries, Entries, SpendBody
+from node.messages.spend import (
+    PURPOSE_SPEND,
+    SPEND_MESSAGES,
+    SPEND_REVISION,
+    AskEntries,
+    Entries,
+    FleetUse,
+    SpendBody,
+)
 from node.peers.news import MEMBER_CHANGED, pause_s
 from node.peers.on_demand import whom_to_ask
 from node.sessions.transcripts.charges import SLOT_MS
@@ -79,7 +87,13 @@ class Exchange:
         self._tried_s: dict[NodeId, float] = {}
 
     def _others(self) -> list[Member]:
-        return [one for one in self._replica.members() if one.mine and one.is_in and "member" in one.roles]
+        """List the machines whose use counts here: the members, and the workers that have announced any."""
+        own = [one for one in self._replica.members() if one.mine and one.is_in] if self._replica.me.is_reader else []
+        return [one for one in own if "member" in one.roles or ("worker" in one.roles and self._replica.entries(SPEND, one.node))]
+
+    def use_besides(self, worker: NodeId, project: str) -> FleetUse:
+        """Sum up the use of all machines but a worker, which gets these sums with a task of a project."""
+        return self._ledger.use_besides(self._lineage(worker), project)
 
     def _lineage(self, node: NodeId) -> NodeId:
         """Return the id of a machine's first key; its entries are stored under it, so that they count once after a rotation."""
@@ -115,7 +129,7 @@ class Exchange:
             try:
                 state = (self._ledger.database.read(partial(store.serial_of, node=store.HERE)), me.node, me.roles, len(self._replica.members_now.certificates))
                 if state != published or trio.current_time() >= next_s:
-                    if "member" in me.roles and me.is_in:
+                    if not me.roles.isdisjoint(("member", "worker")) and me.is_in:
                         await self._publish()
                     published, next_s = state, trio.current_time() + LOOK_S
             except MeshError as error:
@@ -128,7 +142,9 @@ class Exchange:
     async def _publish(self) -> None:
         now_ms = self._ledger.clock().wall_ms
         fresh = {key: body for key, body, at_ms in self._bodies(self._replica.me.node) if abs(now_ms - at_ms) < RENEW_MS}
-        for key, body in reversed(self._ledger.database.read(partial(own_bodies, now_slot=now_ms // SLOT_MS)).items()):
+        for key, whole in reversed(self._ledger.database.read(partial(own_bodies, now_slot=now_ms // SLOT_MS)).items()):
+            # Other workers can open the records of a mere worker, so those only say that there is something to fetch.
+            body = whole if self._replica.me.is_reader else replace(whole, projects=())
             if fresh.get(key) != body:
                 await self._replica.publish(SPEND, key, self._sealer.seal(encode(body)))
 

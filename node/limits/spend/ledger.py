@@ -24,7 +24,7 @@ from node.limits.spend.price_file import PriceFile
 from node.limits.spend.records import UNNAMED_MODEL, Excess, excess
 from node.limits.spend.store import Sum
 from node.limits.spend.use import Period, Used
-from node.messages.spend import SpendBody
+from node.messages.spend import AMOUNT_MAX, FleetUse, PeriodUse, SpendBody
 from node.sessions.transcripts import charges
 from node.sessions.transcripts.charges import SLOT_MS, Account
 from node.sessions.watcher import Watcher
@@ -37,6 +37,7 @@ AHEAD_SLOTS = 7 * 96
 """Slots after the present whose use counts in the current period, since a clock was set back or is ahead."""
 RETRY_S = 5.0
 PRUNE_S = 86_400.0
+_TOLD: tuple[tuple[Period, bool], ...] = (("day", False), ("week", False), ("day", True), ("week", True), ("ever", True))
 
 _log = logging.getLogger(__name__)
 
@@ -60,6 +61,7 @@ class FleetLedger:
         self.troubles: dict[str, str] = {}
         self.meters: list[Callable[[], Awaitable[None]]] = []
         self.on_prices: Callable[[], None] = lambda: None
+        self._told: dict[str, FleetUse] = {}
         self._watcher = watcher
         self._period_clock = PeriodClock(clock())
         self._changed, self._due = trio.Event(), trio.Event()
@@ -104,7 +106,25 @@ class FleetLedger:
 
     def period(self, period: Period, project: str | None = None) -> Used:
         """Return the use in the current period."""
-        return self.since(self._start_ms(period), project)
+        start_ms = self._start_ms(period)
+        used, fresh = self.since(start_ms, project), (told for name, told in self._told.items() if project in (None, name) and told.at_ms >= start_ms)
+        sums = [one for told in fresh for one in told.periods if (one.period, one.is_of_project) == (period, project is not None)]
+        return replace(used, micro=used.micro + max(one.micro for one in sums), tokens=used.tokens + max(one.tokens for one in sums)) if sums else used
+
+    def use_besides(self, worker: NodeId, project: str) -> FleetUse:
+        """Sum up the use of all machines but one, which is named by its first key; periods that cannot be read are left out."""
+        found = []
+        with suppress(MeshError):
+            for period, is_of_project in _TOLD:
+                sums = [one for one in self.sums("node", self._start_ms(period), project if is_of_project else None) if one.key != worker]
+                found.append(PeriodUse(period, is_of_project, min(sum(one.micro for one in sums), AMOUNT_MAX), min(sum(one.tokens for one in sums), AMOUNT_MAX)))
+        return FleetUse(self.clock().wall_ms, tuple(found))
+
+    def take_told(self, project: str, told: FleetUse) -> None:
+        """Count the other machines' use that came with a task, unless a later sum for its project is known."""
+        if project not in self._told or told.at_ms > self._told[project].at_ms:
+            self._told[project] = told
+            self.note_change()
 
     def since(self, at_ms: int, project: str | None = None) -> Used:
         """Return the use since a time."""

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import dataclasses
 import logging
+from collections.abc import Sequence
 
 import trio
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.errors import OurFault, Refused
-from mesh.base.names import base32
+from mesh.base.names import NodeId, base32
 from mesh.base.ports import Entry
 from node.messages.tasks import WaitingBody
 from node.tasks.state.context import TaskContext
@@ -22,6 +23,8 @@ REQUEST_BYTES = 16
 """Length of a request's id, with which the key of its record begins."""
 QUOTA = 64
 """Records of this kind that the mesh keeps of one machine, the newest ones; withdrawn records count too."""
+READERS_MAX = 8
+"""Machines that see the requests of a worker without the group key, the requester first."""
 RETRY_S = 10.0
 """Pause after a write that the disk refused."""
 
@@ -68,10 +71,20 @@ class WaitingRecords:
                 for waiting in self._open.values():
                     await self._write(waiting)
 
+    def _readers(self, body: WaitingBody) -> Sequence[NodeId | None]:
+        """List the machines that get a copy of a request; None stands for all that have the group key."""
+        me, named = self._context.directory.me, self._context.settings.answer_from
+        if body.of_session is not None:
+            return [None] if "member" in me.roles else []
+        if named or me.is_reader:
+            return named or [None]
+        members = (one for one in self._context.directory.members() if one.is_reader and one.is_in)
+        return [one.node for one in sorted(members, key=lambda one: (one.node != body.requester, "member" not in one.roles, one.state != "live"))][:READERS_MAX]
+
     async def _write(self, body: WaitingBody) -> None:
         """Write a request's record; with the setting ``answer_from`` each machine in it gets its own copy of a task's request."""
         context = self._context
-        for reader in (body.of_session is None and context.settings.answer_from) or (None,):
+        for reader in self._readers(body):
             plain = encode_fitting(body if reader is None or context.is_mine(reader) else dataclasses.replace(body, advice=None))
             try:
                 await context.records.publish(WAITING_KIND, body.request + (reader or b""), context.sealer.seal(plain, reader))
@@ -121,5 +134,6 @@ class WaitingRecords:
             return None
         if body.request != entry.key[:REQUEST_BYTES]:
             return None
-        # Another person can address a record to this machine, and must not pass it off as one of the owner's sessions.
-        return body if entry.author == context.me or context.is_mine(entry.author) else dataclasses.replace(body, of_session=None, advice=None)
+        # Another person or a worker can address a record to this machine, and must not pass it off as one of the owner's sessions.
+        author = context.directory.member(entry.author)
+        return body if entry.author == context.me or (author is not None and author.mine and "member" in author.roles) else dataclasses.replace(body, of_session=None, advice=None)

@@ -116,7 +116,8 @@ async def _continue(context: TaskContext, submitter: TaskSubmitter, tracker: Tas
         auto_setup = before.spec.auto_setup
         if tree and auto_setup is not None and not before.spec.setup:  # The agent may have added a lock file.
             auto_setup = AutoSetup(await find_installs(context, tree, folder / "sent", os.fsdecode(before.spec.folder)))
-        spec = dataclasses.replace(before.spec, tree=tree, setup=setup, auto_setup=auto_setup, agent=dataclasses.replace(agent_request, prompt=follow_up.prompt, rules=rules, continues=before.key.task))
+        earlier = context.with_fleet_use(before.spec, before.worker)
+        spec = dataclasses.replace(earlier, lessons="", tree=tree, setup=setup, auto_setup=auto_setup, agent=dataclasses.replace(agent_request, prompt=follow_up.prompt, rules=rules, continues=before.key.task))
         now_ms = context.now_ms()
         until_ms = now_ms + int(context.times.reach_s * 1000)
         hops = (Hop(STATES.index("queued"), now_ms),)

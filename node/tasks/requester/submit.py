@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -117,11 +117,15 @@ class TaskSubmitter:
     Args:
         context: Shared dependencies of the task code.
         tracker: Tracks the tasks of this requester.
+
+    Attributes:
+        lessons: Returns the lessons that go with a task, given the top of its tree.
     """
 
     def __init__(self, context: TaskContext, tracker: TaskTracker) -> None:
         self._context = context
         self._tracker = tracker
+        self.lessons: Callable[[TaskSpec, Path], Awaitable[str]] | None = None
         self._sent: dict[Path, Path] = {}
 
     async def start(self, run_request: RunRequest) -> SubmittedTask:
@@ -160,7 +164,10 @@ class TaskSubmitter:
                 spec = dataclasses.replace(spec, kind=KIND_TTY if run_request.tty else KIND_INPUT, tty=run_request.tty)
             if run_request.terminal is not None:
                 spec = await self._for_terminal(spec, run_request)
-            new_task = self._new_task(key, run_request, _for_agent(spec, run_request.agent), snapshot)
+            spec = context.with_fleet_use(_for_agent(spec, run_request.agent), run_request.node)
+            if self.lessons is not None and context.needs_briefing(run_request.node):
+                spec = dataclasses.replace(spec, lessons=await self.lessons(spec, snapshot.repository.top if snapshot else folder))
+            new_task = self._new_task(key, run_request, spec, snapshot)
             async with limited_task(context, new_task, run_request.calling_agent) as limited:
                 task = self._offered_at_once(limited)
                 await context.store.put(task)

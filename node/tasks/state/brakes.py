@@ -9,9 +9,11 @@ from dataclasses import dataclass
 import trio
 
 from mesh.base.errors import MeshError
+from mesh.base.names import NodeId
 from node.control.call import Call
 from node.control.caller import CallingAgent
 from node.messages.hold import MACHINE, PROJECT, Hold
+from node.messages.spend import FleetUse
 from node.tasks.state.task import DETAIL_BYTES_MAX, REASON_BYTES_MAX, Task, truncate
 
 UNREADABLE = "unreadable"
@@ -74,6 +76,7 @@ class Brakes:
         quota_pct: Returns the used percentage of the fullest quota of an agent's login; None without a reading.
         session_left: Returns the cents that a ``limit`` line leaves to a caller's session, and that session's start; None without a line.
         job_cents: Returns the cost, or until their end the budget, of the jobs that a caller has started since a time.
+        use_elsewhere: Returns the use of all machines but a worker, for a task of a project.
         status: Each returns further fields of ``hold status``.
     """
 
@@ -85,6 +88,7 @@ class Brakes:
         self.quota_pct: Callable[[str], int | None] = lambda agent: None
         self.session_left: Callable[[CallingAgent], tuple[int, int] | None] = lambda agent: None
         self.job_cents: Callable[[bytes, int], int] = lambda caller, since_ms: 0
+        self.use_elsewhere: Callable[[NodeId, str], FleetUse | None] = lambda worker, project: None
         self.status: list[Callable[[], Mapping[str, object]]] = []
         self._ready = ready
         self._changed = trio.Event()

@@ -16,7 +16,7 @@ from mesh.base.crypto import Entropy, SigningKey
 from mesh.base.db import StorageFull
 from mesh.base.names import MeshId, NodeId, TaskId
 from mesh.base.ports import AddressedSealer, Channels, Directory, Records
-from node.messages.tasks import TaskSpec
+from node.messages.tasks import RIGHTS_REVISION, TaskSpec
 from node.system.free_space import FreeBytes
 from node.system.inhibit_sleep import SleepInhibitor
 from node.system.open_at import open_folder
@@ -174,6 +174,15 @@ class TaskContext:
         probe, cluster = SandboxProbe(self.probe.look), self.clusters.named.get(name)
         probe.found = cluster.sandbox if cluster else Sandbox(reason="there is no such cluster")
         return replace(self, probe=probe, read_settings=lambda: replace(self.settings, tools=False, check_env=()))
+
+    def needs_briefing(self, worker: NodeId) -> bool:
+        """Tell whether a worker gets lessons and the fleet's use only with a task."""
+        member = self.directory.member(worker)
+        return member is not None and member.is_mere_worker and (member.revision is None or member.revision >= RIGHTS_REVISION)
+
+    def with_fleet_use(self, spec: TaskSpec, worker: NodeId) -> TaskSpec:
+        """Add the sums that such a worker's limits need to an agent's task."""
+        return replace(spec, fleet_use=self.brakes.use_elsewhere(worker, spec.project)) if spec.agent and self.needs_briefing(worker) else spec
 
     def is_mine(self, node: NodeId) -> bool:
         """Return whether a machine belongs to the owner of this machine."""
