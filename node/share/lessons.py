@@ -9,6 +9,7 @@ from hive.sharing.selection import Audience, Policy, Target
 from mesh.base.crypto import SigningKey
 from mesh.base.errors import PeerFault
 from mesh.base.names import NodeId, OwnerId
+from mesh.base.ports import READING_ROLES
 from mesh.records.kinds import LESSON
 from mesh.replica.replica import Replica
 from node.peers.news import MEMBER_CHANGED
@@ -49,7 +50,9 @@ class LessonSharing:
         return Policy(_by_target(shares), _by_target(table.shares((HIDDEN,))), frozenset(classes), excluded)
 
     def pair_key(self, author: NodeId, reader: NodeId) -> bytes | None:
-        """Return the key that only these two machines have, one of which is this one; None if there is none."""
+        """Return the key that only these two machines have, one of which is this one; None if there is none, or the reader's role may not read."""
+        if (its_reader := self._replica.member(reader)) is None or its_reader.roles.isdisjoint(READING_ROLES):
+            return None
         if (author, reader) not in self._pair_keys:
             other = self._replica.member(reader if author == self._replica.me.node else author)
             if other is None:

@@ -25,7 +25,7 @@ from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted, enc
 from mesh.base.db import Database
 from mesh.base.errors import Damaged, MeshError, Refused
 from mesh.base.names import OwnerId
-from mesh.base.ports import Entry, Member, Sealer
+from mesh.base.ports import READING_ROLES, Entry, Member, Sealer
 from mesh.records.kinds import (
     CERTIFICATE,
     DAY_MS,
@@ -165,7 +165,7 @@ class ShareTable:
 
     def levels_for(self, machine: Member | None) -> dict[str, str]:
         """Return the level of each project that another person's machine may see now."""
-        if machine is None or not machine.is_in:
+        if machine is None or not machine.is_in or machine.roles.isdisjoint(READING_ROLES):
             return {}
         return {share.project: share.see for share in self.shares() if share.person == machine.owner and not self.is_suspended(share)}
 

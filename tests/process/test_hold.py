@@ -365,7 +365,7 @@ def test_a_released_machine_is_named_gets_no_task_and_its_lanes_stay_level(netwo
 
 
 @pytest.mark.soak
-def test_off_ends_the_pause_of_a_rule_from_either_machine(fleet):
+def test_off_ends_the_pause_of_a_rule_from_a_machine_that_may_speak(fleet):
     laptop, mini = fleet
     folder = repository(mini, "costly")
     with rules(mini, "when cost_usd=5 project=costly then=pause"):
@@ -374,6 +374,11 @@ def test_off_ends_the_pause_of_a_rule_from_either_machine(fleet):
             until("it is paused", lambda one=one: items(mini, one.id[:8]))
             until("it is listed", lambda one=one: any(row["session"] == one.id for row in ask(laptop, "fleet", all=True)))
             assert one.call()[0] == "end_turn"
+            if typed_at is laptop:
+                assert "sessions.answer_from laptop" in laptop.fault("hold", "off", "--session", one.id[:8], "--yes", code=5)["message"]
+                assert one.call()[0] == "end_turn"
+                mini.ask("config", "add", "sessions.answer_from", "laptop")
             assert "not paused any more" in typed_at.run("hold", "off", "--session", one.id[:8], "--yes").out
             until("its item is gone", lambda one=one: not items(mini, one.id[:8]))
             assert one.spend(1).call()[0] == "none"
+    mini.ask("config", "set", "sessions.answer_from", "")

@@ -8,6 +8,8 @@ from typing import Literal, Protocol
 
 import trio
 
+from node.messages.spend import FleetUse
+
 Period = Literal["day", "week", "ever"]
 """The calendar day or the week from Monday, in this machine's time zone, or all time."""
 
@@ -55,6 +57,10 @@ class Ledger(Protocol):
 
     def since(self, at_ms: int, project: str | None = None) -> Used:
         """Return the use since the start of the quarter of an hour in which a time lies."""
+
+    def take_told(self, project: str, told: FleetUse) -> None:
+        """Count the other machines' use that came with a task."""
+        ...
 
     def bounds_ms(self, period: Literal["day", "week"]) -> tuple[int, int]:
         """Return the start and end of the current period."""

@@ -12,7 +12,7 @@ import trio.testing
 from mesh.base.codec import encode
 from mesh.link.messages import KEYS_MAX
 from mesh.records.certificates import Expulsion
-from mesh.records.kinds import EXPULSION, SESSION, WAITING
+from mesh.records.kinds import EXPULSION, SESSION, WAITING, Role
 from mesh.records.network_keys import FULL_MAX, network_key_commitment
 from mesh.replica.group_keys import group_key_commitment, group_key_number
 from tests.fakes.overlays import Clock, founder, open_machine, open_two, until
@@ -129,3 +129,16 @@ async def test_a_machine_that_missed_an_expulsion_gets_a_full_link_and_the_expel
             member = sleeper.replica.member(gone.id)
             assert member is not None
             assert member.state == "expelled"
+
+
+@pytest.mark.parametrize("role", [Role.RELAY, Role.WORKER, Role.VIEWER])
+async def test_only_a_role_that_reads_gets_a_group_key_at_its_invite_or_later(tmp_path: Path, role: Role):
+    async with open_two(tmp_path) as (one, other), open_machine(tmp_path / "new", await one.invited("new", roles=role)) as new:
+        await until(lambda: new.linked(one, other))
+        first, reads = one.sealer.seal(b"first"), role == Role.VIEWER
+        await one.keyring.publish_with_new_keys([], gate=True, fleet=True)
+        await until(lambda: new.keyring.ring()[0].key == one.keyring.ring()[0].key and len(other.keyring.fleet) == 2 and len(new.keyring.fleet) == 1 + reads)
+        assert [new.sealer.unseal(body, one.id) is not None for body in (first, one.sealer.seal(b"later"))] == [reads, reads]
+        every_name = [group_key_commitment(key) for key in (*one.keyring.fleet.values(), *new.keyring.fleet.values())]
+        assert [bool(member.keyring.keys_for(every_name, new.id)) for member in (one, other)] == [reads, reads]
+        assert (new.sealer.unseal(one.sealer.seal_for_workers(b"hold"), one.id) is None, other.keyring.joined_keyless(new.id)) == (role == Role.RELAY, not reads)

@@ -17,7 +17,10 @@ from tests.process.nodes import ROOT
 
 FOR_OTHER_PEOPLE = {20, 32, 64, 65, 66, 67, 92, 94, 97, 122}
 """Circuits, new keys, tasks, about which the worker's policy decides, and projects, about which the shares do."""
-ROLES_NEEDED = {34: "admin", 110: "member", **dict.fromkeys((140, 160, 170, 180, 190, 200, 250, 251, 253, 254, 255, 256, 257, 260), "member")}
+OF_ANY_ROLE = {245}
+OF_VIEWERS = OF_ANY_ROLE | {100, 102, 215, 220, 230, 240, 252}
+OF_MEMBERS = OF_VIEWERS | {110, 140, 160, 170, 180, 190, 200, 250, 251, 253, 254, 255, 256, 257, 260}
+OF_ROLE = {"relay": OF_ANY_ROLE, "worker": OF_ANY_ROLE, "viewer": OF_VIEWERS, "member": OF_MEMBERS, "admin": OF_ANY_ROLE | {34}}
 
 
 def test_next_20_every_purpose_in_the_code_has_a_row():
@@ -29,7 +32,7 @@ def test_next_20_all_purposes_roles_and_owners():
     for roles, mine, state in itertools.product(range(ROLES_ALL + 1), (True, False), ("live", "expelled")):
         names = frozenset(role_names(Role(roles)))
         opener = Member(bytes(16), bytes(32), "mini", bytes(16), "ana", mine, names, state, None, True, (), None)
-        own = {purpose for purpose in PURPOSES if mine and state == "live" and ROLES_NEEDED.get(purpose) in (None, *names)}
+        own = OF_ANY_ROLE.union(*(OF_ROLE[name] for name in names)) if mine and state == "live" else set()
         assert {purpose for purpose in range(512) if not refusal(purpose, opener)} == FOR_OTHER_PEOPLE | own
     assert {purpose for purpose in range(512) if not refusal(purpose, None)} == FOR_OTHER_PEOPLE
 
