@@ -67,5 +67,5 @@ def _has_key(member: Member, name: str, where: str) -> str:
     return (
         f"{name} is neither member nor viewer, but an older version gave it the key to your sessions, lessons and spending. "
         f"To replace the key, {where}: hivemesh expel {shlex.quote(title(member))}; then: hivemesh invite --role {roles}; "
-        f"and on {member.name}: hivemesh join --leave-current -"
+        f"and on {member.name}: hivemesh leave --yes; hivemesh join -"
     )

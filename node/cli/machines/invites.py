@@ -216,6 +216,8 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.text(f"joined as {shown(found['name'])}, a machine of {shown(found['owner'])}: {shown(', '.join(found['roles']))}; invited by {shown(found['via'])}")
     if invite.mine:
+        if not invite.roles & (Role.MEMBER | Role.VIEWER):
+            console.note("with these roles it reads no sessions, lessons or spending of the other machines")
         if invite.roles & Role.WORKER:
             settle_runs(console)
         if invite.roles & Role.MEMBER:
