@@ -60,6 +60,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "rm": ("terminals.orders", "remove terminals, and on request their work trees"),
     "worktrees": ("terminals.worktrees", "list the work trees that were made for terminals"),
     "move": ("terminals.move", "move a session and its work tree to another machine"),
+    "undo": ("operate.undo", "list work that an agent or a command destroyed, and put it back"),
     "claim": ("coordination.claim", "reserve files against other sessions, and list who changes what"),
     "events": ("agents.events", "print what happened on this machine, one event a line"),
     "tasks": ("tasks.tasks", "list tasks, newest first"),
@@ -126,7 +127,7 @@ SHORT = frozenset("vqdfh")
 GLOBAL_HELP = "global options, before or after the command: --home DIR, --json, -v, -q, --yes"
 PAGES = (
     "two-machines", "team", "outsider", "cluster",
-    "cli", "environment", "jobs", "pull_requests", "sessions", "terminals", "tui", "record", "dashboard", "move", "profile", "spend", "hold", "interrupts", "mail", "claims", "health", "hooks", "tools", "delegating", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "http", "phone", "sharing",
+    "cli", "environment", "jobs", "pull_requests", "sessions", "terminals", "tui", "record", "dashboard", "move", "profile", "spend", "hold", "interrupts", "mail", "claims", "health", "hooks", "tools", "delegating", "undo", "rules", "hive", "gate", "review", "prompts", "model", "claude-code", "notices", "http", "phone", "sharing",
     "index", "search", "server", "access", "migrating", "operating", "macos", "scale", "metrics", "limits", "threats", "glossary",
 )  # fmt: skip
 """Pages of the documentation that are installed with the program, for ``hivemesh help PAGE``."""
