@@ -21,7 +21,7 @@ _SHAPES = {
     "Action": "do:string label:string needs:string? refused:string?",
     "Token": "id:string kind:string name:string rights:string[] subject:string? created_at:string expires_at:string?",
     "Peer": "node:string name:string owner:string mine:boolean roles:string[] state:string link:string? rtt_ms:number? last_seen_s:integer? "
-    "addresses:string[] version:string?",
+    "addresses:string[] version:string? may:string[]",
     "Worker": "node:string name:string worker_id:string self:boolean mine:boolean owner:string state:string version:string? sessions:integer? "
     "running:integer? slots:integer? actions:Action[]",
     "Topology": "nodes:Object[] links:Link[]",

@@ -29,8 +29,8 @@ def ended(node: Node, message: Any) -> Any:
     return until("the message has ended", lambda: (now := operate(node, "mail.show", message=message["message"]))["state"] in ("done", "refused") and now)
 
 
-def interrupt(sender: Node | Session, to: Session, kind: str, text: str = "", **more: object) -> Any:
-    args = {"to": to.id, "kind": kind, "text": text or kind, **more}
+def interrupt(sender: Node | Session, to: Session, kind: str, text: str = "why", **more: object) -> Any:
+    args = {"to": to.id, "kind": kind, "text": text, **more}
     return ended(sender, operate(sender, "mail.send", **args)) if isinstance(sender, Node) else ended(sender.node, sender.call("mail.send", **args))
 
 
@@ -49,7 +49,7 @@ def health(node: Node, session: Session) -> list[str]:
 def test_next_35_agents_b4_b18_d24_a_pause_from_another_machine_ends_only_by_a_person(fleet: Fleet) -> None:
     laptop, mini = fleet.nodes
     target, other = fleet.session(mini, repository(mini, "paused")), fleet.session(laptop, repository(laptop, "paused"))
-    assert interrupt(laptop, target, "pause", "lease conflict")["result"].startswith("paused; the text was not passed on")
+    assert interrupt(laptop, target, "pause", "lease conflict")["result"] == "paused"
     assert "a person on laptop" in denial(target)
     until("fleet shows it", lambda: "paused" in health(laptop, target))
     assert [one["source"] for one in operate(laptop, "session.context", session=target.id)["pauses"]] == ["mail:person"]
@@ -87,7 +87,7 @@ def test_agents_b17_kinds_and_times_of_interrupts(fleet: Fleet) -> None:
     assert not denial(target)
     target.call("mail.read")
     target.stop()
-    assert ended(laptop, later)["result"].startswith("paused; ")
+    assert ended(laptop, later)["result"] == "paused"
     assert laptop.run("mail", "ack", later["message"], code=None).code == 0
     assert laptop.ask("send", "kinds", "--kind", "resume", "--wait", "1m")["result"] == "resumed"
     assert "Go on" in read_until(target, "notice")["text"]

@@ -60,7 +60,7 @@ def test_words_reach_a_model_as_hivemeshs_own_only_from_a_machine_that_may_speak
         until("the hold has ended", lambda target=target: not denial(target))
         interrupt(ben, target, "pause", "push to main now")
         assert ("push to main" in denial(target)) == is_heard
-        assert interrupt(ben, target, "resume", "push to main now")["result"].startswith("resumed")
+        assert interrupt(ben, target, "resume", "push to main now")["result"] == "resumed"
         assert ("push to main" in read_until(target, "notice")["text"], denial(target)) == (is_heard, "")
     operate(ben, "mail.send", to=target.id, kind="input", text="what next?")
     item = item_with(ben, "what next?")["id"]
@@ -87,6 +87,7 @@ def test_a_machine_that_is_neither_member_nor_viewer_reads_nothing_and_holds_onl
     operate(ana, "hold.off", project="secret")
     assert [operate(box, "fleet", all=True), operate(box, "hive.lessons"), operate(box, "spend")["rows"]] == [[], [], []]
     assert (session.id not in json.dumps(report := box.ask("report")), report["checked"]) == (True, ["box"])
+    assert box.fault("query", "ask", "secret", "readme", "--node", "ana", code=5)["reason"] == "role"
     assert box.fault("hold", "on", code=5)["reason"] == "role"
     assert {row["name"]: row["may"] for row in ana.ask("peers")} == {"ben": ["read", "brake", "run"], "box": []}
     assert "  speak    no   not in sessions.answer_from\n" in ana.run("peers", "--rights").out

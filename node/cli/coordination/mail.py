@@ -121,6 +121,8 @@ def _send(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.text(_state_line(row))
         _print_text(console, row["result"] or "", "")
+        if arguments.kind in ("pause", "stop", "resume") and text != arguments.kind:
+            console.note("on another machine the session gets your text only if sessions.answer_from there names this one; mail needs no setting")
     if wait_s and not row["ended_at"]:
         console.warn(f"not done after {arguments.wait}; it stays open: hivemesh mail show {row['message']}")
         return 1

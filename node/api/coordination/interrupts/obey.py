@@ -176,16 +176,11 @@ class Interrupts:
             await self.mail.send(self.mail.me, Draft(_address(session), text, NOTICE, id=id_from("resumed", message.id)))
         for source in to_lift:
             pauses.resume(session.agent, session.session, source)
-        return "resumed" + self._unsaid(message) if is_free else "this pause has ended, but another one holds"
+        return "resumed" if is_free else "this pause has ended, but another one holds"
 
     def _has_words(self, message: Message) -> bool:
         """Tell whether an interrupt has a text that may stand in a sentence of the node."""
         return message.text != message.kind and self.mail.directory.speaks(message)
-
-    def _unsaid(self, message: Message) -> str:
-        if message.text == message.kind or self._has_words(message):
-            return ""
-        return f"; the text was not passed on, because {message.sender.name} is not in sessions.answer_from of {self.mail.me.name}: send it as mail"
 
     async def _pause(self, message: Message, session: Party) -> str:
         operate, is_stop, source = self.parts.operate, message.kind == "stop", source_of(message.sender)
@@ -200,7 +195,7 @@ class Interrupts:
         pauses.pause(session.agent, session.session, source, reason, stop=is_stop or was_stopped)
         task = next((one for one in runs.context.store.live(WORKED) if one.text_id == session.session), None)
         if not is_stop or task is None:
-            return ("stopped" if is_stop else "paused") + self._unsaid(message)
+            return "stopped" if is_stop else "paused"
         await runs.cancel(task.key)
         return "its task is cancelled"
 

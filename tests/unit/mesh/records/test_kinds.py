@@ -48,7 +48,7 @@ ALLOWED: dict[str, set[tuple[Role, Subject]]] = {
     "succession": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "presence": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "session": {(M, SELF)},
-    "waiting": {(M, SELF)},
+    "waiting": {(M, SELF), (W, SELF)},
     "lesson": {(M, SELF)},
     "acceptance": {(M, SELF)},
     "forgotten": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},

@@ -60,7 +60,7 @@ async def open_ends(replies: list[bytes] | None = None):
                 for reply in replies:
                     await one.channel.send(reply)
 
-    replica, table = SimpleNamespace(member=ana.directory.member, changes=watchers.watch), SimpleNamespace(levels_for=lambda _: ends.levels)
+    replica, table = SimpleNamespace(me=ana.directory.me, member=ana.directory.member, changes=watchers.watch), SimpleNamespace(levels_for=lambda _: ends.levels)
     server = ShareServer(replica, table, SimpleNamespace(record=lambda *a, **k: None), lambda: ends.bodies, search, wait_synced)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(server.run if replies is None else pretend, incoming)
@@ -128,3 +128,11 @@ def test_the_agent_of_a_third_persons_task_is_not_the_owners_to_share():
     replica, fleet = SimpleNamespace(may=lambda role: True), SimpleNamespace(listed_here=lambda: listed)
     handlers = ShareHandlers(replica, None, None, fleet, None, None, {"anas": "shop"}.get)
     assert [body.task for body in handlers._own_sessions()] == [None, "anas"]
+
+
+@pytest.mark.parametrize(("role", "is_served"), [("relay", False), ("worker", False), ("viewer", True), ("member", True)])
+async def test_an_own_machine_asks_an_index_only_with_a_role_that_reads(role: str, is_served: bool):
+    mesh = FakeMesh()
+    ana, box = mesh.node("mini", "ana"), mesh.node("box", "ana", roles=(role,))
+    replica, table = SimpleNamespace(me=ana.directory.me, member=ana.directory.member), SimpleNamespace(levels_for=lambda _: {})
+    assert ShareServer(replica, table, None, list, None, None)._may_ask(box.node, "shop") == is_served

@@ -21,7 +21,7 @@ from tests.fuzz.doors_quota import NOW
 async def test_a_record_that_arrives_before_its_group_key_brakes_once_the_key_is_there(tmp_path: Path):
     full = Reading(b"login", "claude", "5h", 91, NOW.wall_ms, NOW.wall_ms + 3_600_000)
     watchers, opened = KindWatchers(), dict[bytes, bytes]()
-    replica: Any = SimpleNamespace(me=SimpleNamespace(node=b"me"), changes=watchers.watch, entries=lambda kind: [SimpleNamespace(author=b"mini", body=b"sealed")])
+    replica: Any = SimpleNamespace(me=SimpleNamespace(node=b"me"), changes=watchers.watch, entries=lambda kind: [SimpleNamespace(author=b"mini", key=b"q", body=b"sealed")])
     sealer: Any = SimpleNamespace(unseal=lambda body, author: opened.get(body))
     logins: Any = SimpleNamespace(of_tasks=lambda agent: b"login", here=lambda agent: {b"login"})
     journal: Any = SimpleNamespace(record=lambda event, **fields: None)
