@@ -118,7 +118,7 @@ class ShareClient:
             Unreachable: The machine is away, or does not answer.
             Usage, Refused, PeerFault: See :func:`read_reply`; also if it runs a version without such requests.
         """
-        if not self._directory.me.is_reader:
+        if not self.directory.me.is_reader:
             raise Refused("only a machine with the role member or viewer can ask another's index", reason="role")
         with trio.move_on_after(ANSWER_S):
             async with self._open(machine, request) as channel:

@@ -94,6 +94,11 @@ def _handoff_lines(arguments: argparse.Namespace) -> list[str]:
     return [f"{part}: {getattr(arguments, part)}" for part in given]
 
 
+def _note_right(console: Console, kind: str, text: str | None) -> None:
+    if kind in ("pause", "stop", "resume") and text != kind:
+        console.note("on another machine the session gets your text only if sessions.answer_from there names this one; mail needs no setting")
+
+
 def _send(arguments: argparse.Namespace, console: Console) -> int:
     parts = _handoff_lines(arguments)
     to, text = (None, arguments.to) if arguments.reply and arguments.text is None else (arguments.to, arguments.text)
@@ -121,8 +126,7 @@ def _send(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.text(_state_line(row))
         _print_text(console, row["result"] or "", "")
-        if arguments.kind in ("pause", "stop", "resume") and text != arguments.kind:
-            console.note("on another machine the session gets your text only if sessions.answer_from there names this one; mail needs no setting")
+        _note_right(console, arguments.kind, text)
     if wait_s and not row["ended_at"]:
         console.warn(f"not done after {arguments.wait}; it stays open: hivemesh mail show {row['message']}")
         return 1
