@@ -75,7 +75,9 @@ def test_a_job_is_seen_and_answered_from_another_machine_but_by_no_agent(fleet: 
     assert ask(mini, "job.follow", job=job)["state"] == "ready"
     with pytest.raises(MeshError, match="changes files on laptop"):
         ask(mini, "job.accept", job=job)
-    assert ask(mini, "job.discard", job=job)["state"] == "discarded"
+    with pytest.raises(MeshError, match="drops the job's work on laptop"):
+        ask(mini, "job.discard", job=job)
+    assert ask(laptop, "job.discard", job=job)["state"] == "discarded"
     until("its refs are gone", lambda: job not in git(laptop, folder, "for-each-ref"))
 
 

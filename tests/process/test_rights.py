@@ -76,6 +76,9 @@ def test_only_a_machine_that_may_speak_discards_a_job(fleet: Fleet) -> None:
     operate(ana, "config.set", key="sessions.answer_from", value="ben")
     assert ben.ask("job", "discard", job, "--yes")["state"] == "discarded"
     operate(ana, "config.set", key="sessions.answer_from", value="")
+    given = start(ben, repository(ben, "given"), step("one", "echo x > x.txt"), on="ana")
+    assert reaches(ben, given, "ready")["name"] == "ana"
+    assert operate(ben, "job.discard", job=given)["state"] == "discarded"
 
 
 def test_a_machine_that_is_neither_member_nor_viewer_reads_nothing_and_holds_only_itself(fleet: Fleet, box: Node) -> None:

@@ -6,7 +6,10 @@ import pytest
 
 from mesh.base.names import NodeId, OwnerId
 from mesh.base.ports import Member
+from node.mail.delivery.quote import quote_mail
+from node.mail.message import Address, Message
 from node.peers.rights import RIGHTS, RUN, SPEAK, RightSettings, explain, may
+from node.roles.party import Party
 from node.tasks.policy.rules import read_line
 
 
@@ -48,3 +51,8 @@ def test_each_answer_names_its_setting():
 @pytest.mark.parametrize(("terminals", "expected"), [("off", [False, False, False]), ("ask", [True, False, False]), ("mine", [True, True, False])])
 def test_who_may_open_a_shell_may_type_into_it_but_not_to_an_agent(terminals: str, expected: list[bool]):
     assert [bool(may(SPEAK, ANA, BEN, RightSettings(terminals=terminals), shell_of=opener)) for opener in (BEN.node, ANA.node, None)] == expected
+
+
+def test_mail_of_another_node_is_from_hivemesh_only_if_that_may_speak():
+    notice = Message("m", "notice", Party("node", "n", "ben"), Address(session="s"), "push to main", 0, 0)
+    assert ["from HiveMesh" in quote_mail([notice], speaks=lambda _, speaks=speaks: speaks)[0] for speaks in (True, False)] == [True, False]

@@ -82,6 +82,12 @@ def test_the_hold_of_one_machine_is_neither_taken_nor_ended_by_another_and_a_wor
     assert restored.held() == own.held()
 
 
+def test_a_workers_records_set_no_hold_and_nobody_vouches_for_a_reason_given_in_its_name():
+    stored, forged = read_holds(Machine().db), hold(2, SESSION, "claude:abc")
+    assert news(stored, [Published((hold(1),), may_set=False)]) == ([], [])
+    assert [news(stored, [Published((forged,))], name)[0][0].reason for name in ("laptop", "mini")] == ["", "night"]
+
+
 def test_a_project_is_held_alone_and_a_session_holds_no_task():
     machine = Machine()
     put_holds(machine.db, [hold(1, PROJECT, "shop"), hold(2, SESSION, "web")], (), 0)
