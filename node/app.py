@@ -67,6 +67,7 @@ from node.api.operate.compose import start_facts
 from node.api.operate.parts import OperateParts
 from node.api.operate.web import remove_api_files
 from node.api.pair import PairHandlers
+from node.api.projects import Projects
 from node.api.promote import PromoteHandlers
 from node.api.results import EditGate
 from node.api.rules import RuleHandlers
@@ -528,7 +529,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         shown = SessionHandlers(fleet, Conversations(base.stores.sessions, watcher, redact), channels, say.delivery, partial(session_diff, base.home, watcher))
         hooks.observe(shown.conversations.hook_rows.observe)
         callers = Callers(watcher, replica, runs.task)
-        sharing = ShareHandlers(replica, base.overlay, base.shares, fleet, journal, base.home.index_dir, callers.task_project)
+        sharing = ShareHandlers(replica, base.overlay, base.shares, fleet, journal, Projects(base.home, base.live, watcher, base.shares), callers.task_project)
         for run in (shown.run, callers.run, sharing.run, partial(last_look.run, watcher.list_since)):
             nursery.start_soon(run)
         nursery.start_soon(SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
@@ -551,7 +552,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             open_terminals(parts, fleet, verbs) as (terminals, of_terminals),
             open_limits(LimitParts(parts, fleet, terminals, sender, say.delivery)) as limits,
         ):
-            warnings = _joined([rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings, *limits.warnings])
+            warnings = _joined([rules_file.warnings, sender.warnings, sharing.warnings, sharing.projects.warnings, *learning.warnings, *limits.warnings])
             yield _Sessions(parts, fleet, limits, {**verbs, **learning.verbs, **of_terminals, **limits.verbs}, warnings)
         nursery.cancel_scope.cancel()
 

@@ -24,7 +24,7 @@ from hive.unit import (
     text_pattern,
 )
 from mesh.base.errors import Usage
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ def _scope(statement: Statement) -> str:
         raise Usage("a lesson is for a project or for a language, not both")
     if language and not is_language(language):
         raise Usage(f"{redact(language)[:40]!r} is not the name of a language", hint="use one word, such as python or rust")
-    return scope_of(statement.project and project_name(statement.project), language)
+    return scope_of(statement.project and typed_project(statement.project), language)
 
 
 def _files(typed: tuple[str, ...]) -> tuple[str, ...]:

@@ -157,6 +157,24 @@ def project_name(text: str) -> str:
 
 
 def project_from(text: str) -> str:
-    """Turn any folder name into a project name: lower case, other characters become dashes."""
-    folded = re.sub(r"[^a-z0-9._-]+", "-", unicodedata.normalize("NFKC", text).casefold()).strip("-.")
-    return folded[:PROJECT_BYTES_MAX] or "project"
+    """Turn any folder name into a project name: lower case, other characters become dashes.
+
+    A name with characters outside ASCII gets two dashes and its hash added, where there is room, because every released
+    version refuses such characters, and dropping them would give ``店铺`` and ``薪资`` one name.
+    """
+    whole = unicodedata.normalize("NFKC", text).casefold()
+    folded = re.sub(r"[^a-z0-9._-]+", "-", whole).strip("-.")[:PROJECT_BYTES_MAX] or "project"
+    if whole.isascii():
+        return folded
+    hashed = f"{folded}--{hashlib.blake2b(whole.encode(errors='surrogatepass'), digest_size=4).hexdigest()}"
+    return hashed if len(hashed) <= PROJECT_BYTES_MAX else folded
+
+
+def typed_project(text: str) -> str:
+    """Return the project that a person means by its name, or by the name of its folder if that is not ASCII.
+
+    Raises:
+        Usage: It is neither.
+    """
+    is_folder = not text.isascii() and len(text) <= 255 and not any(c in "/*" or unicodedata.category(c) in ("Cc", "Cs") for c in text)
+    return project_from(text) if is_folder else project_name(text)

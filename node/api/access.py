@@ -10,14 +10,15 @@ import logging
 import os
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 import trio
 
 from mesh.base.clock import Now, parse_duration_s, read_clock, rfc3339
 from mesh.base.codec import Malformed, decode_untrusted, encode
-from mesh.base.errors import MeshError, Refused, Usage
-from mesh.base.names import GrantId, NodeId, base32, project_name
+from mesh.base.errors import MeshError, Usage
+from mesh.base.names import GrantId, NodeId, base32, typed_project
 from mesh.base.ports import Entry, Sealer
 from mesh.records.invite import OpenInvite
 from mesh.records.kinds import CERTIFICATE, GRANT, GRANT_REVOCATION, Role
@@ -27,6 +28,7 @@ from node.control.call import Call
 from node.home.paths import Home
 from node.peers.news import MEMBER_CHANGED
 from node.share.grant_records import grant_of, make_room, needs_plain_names, seal_names, unseal_names
+from node.share.index_source import check_grant
 from query.access.grant_store import Register
 from query.access.grants import GrantName, GrantRow, find_grant
 from query.access.messages import (
@@ -50,6 +52,9 @@ LOST_SHOWN_MAX = 5
 """Lost grants that the warning in `status` names."""
 PUBLISH_S = 60.0
 """Longest time until grants that could not be published are published again."""
+
+_LOST = b"lost"
+"""End of the key of a revocation that only reports a loss; versions up to 0.2.0 list such a grant as revoked."""
 
 log = logging.getLogger(__name__)
 
@@ -75,9 +80,9 @@ class AccessHandlers:
         now = read_clock()
         named, expires, url = (call.optional_text(name, bytes_max=TEXT_BYTES_MAX) for name in ("parent", "expires", "url"))
         parent = None if named is None else self._own_grant(named, now)
-        project = project_name((call.optional_text("child_project") or parent.project) if parent else call.text("project"))
+        project = typed_project((call.optional_text("child_project") or parent.project) if parent else call.text("project"))
         life_s, until_ms = (None, None) if expires is None else expiry_from(expires)
-        await self._require_index(call, project)
+        await self._check_index(call, project, now)
         await self._warn_of_clock(call, now)
         async with self._publishing:
             await make_room(self.replica)
@@ -100,16 +105,19 @@ class AccessHandlers:
         if warning := self.register.clock_warning(now):
             await call.event({"kind": "warning", "text": warning})
 
-    async def _require_index(self, call: Call, project: str) -> None:
-        """Refuse a project without an index, since every question about it gets status 404; only warn a caller who insists."""
-        if self.home is None or os.path.isfile(self.home.index_dir / f"{project}.db"):  # noqa: ASYNC240 - one stat in the home
+    async def _check_index(self, call: Call, project: str, now: Now) -> None:
+        """Refuse a grant for another repository than the caller's own of that name, and warn of a project without an index."""
+        if self.home is None:
+            return
+        has_index = os.path.isfile(self.home.index_dir / f"{project}.db")  # noqa: ASYNC240 - one stat in the home
+        is_in_use = has_index or any(row.project == project and row.state(now.wall_ms) == "active" for row in self.register.list())
+        await trio.to_thread.run_sync(partial(check_grant, self.home, project, call.optional_text("folder", bytes_max=4096), is_in_use=is_in_use))
+        if has_index:
             return
         import difflib
 
         close = difflib.get_close_matches(project, [path.stem for path in self.home.index_dir.glob("*.db")], 1)
-        message = f"{project} has no index on this machine" + (f"; did you mean {close[0]}?" if close else "")
-        if not call.flag("no_index"):
-            raise Refused(message, reason="no_index", hint=f"add --no-index, or create it: hivemesh query index PATH --project {project}")
+        message = f"{project} has no index on this machine" + (f"; did you mean {close[0]}?" if close else f"; create it: hivemesh query index PATH --project {project}")
         await call.event({"kind": "warning", "text": f"questions get status 404 for now, because {message}"})
 
     async def rotate(self, call: Call) -> object:
@@ -186,6 +194,8 @@ class AccessHandlers:
         state = "expired" if body.expires_s * 1000 <= now.wall_ms else "lost" if self._is_mine(entry) else "active"
         if body.grant in self._revoked():
             state = "revoked"
+        elif state == "active" and any(_is_loss(one, end) and end.grant == body.grant for one, _, end in self._endings()):
+            state = "lost"
         return {
             "grant": base32(body.grant),
             "project": body.project,
@@ -209,7 +219,7 @@ class AccessHandlers:
 
     def _revoked(self) -> set[bytes]:
         """Return the ids of grants that a record in the mesh revokes."""
-        return {end.grant for _, _, end in self._endings() if isinstance(end, RevocationBody)}
+        return {end.grant for entry, _, end in self._endings() if isinstance(end, RevocationBody) and not _is_loss(entry, end)}
 
     def _endings(self) -> Iterator[tuple[Entry, NodeId, Ending]]:
         """List the revocations and rotations in the mesh, each with the machine that serves its grant."""
@@ -275,7 +285,18 @@ class AccessHandlers:
             if last and row.state(now_ms) == "active" and not any(one.grant == row.grant and one.rotated_ms >= last.rotated_ms for one in published):
                 await self.replica.publish(GRANT_REVOCATION, row.grant + b"rotation", encode(AboutBody(me, encode(last))))
         await self.register.mark_published([row.grant for row in granted], [end.grant for end in revoked])
+        await self._publish_losses()
         await self._convert_records()
+
+    async def _publish_losses(self) -> None:
+        """Tell the other machines which grants are lost, and take that back for those that a later restore has brought back."""
+        me = self.replica.me.node
+        lost = {body.grant for entry, body in self._replicated_grants(read_clock()) if self._is_mine(entry)}
+        told = {end.grant for entry, _, end in self._endings() if entry.author == me and _is_loss(entry, end)}
+        for grant in lost - told - self._revoked():
+            await self.replica.publish(GRANT_REVOCATION, grant + _LOST, encode(AboutBody(me, encode(RevocationBody(grant)))))
+        for grant in told - lost:
+            await self.replica.withdraw(GRANT_REVOCATION, grant + _LOST)
 
     def _hides_names(self) -> bool:
         return not needs_plain_names(self.replica) or not all(invite.body.mine for invite in self.invites())
@@ -306,7 +327,7 @@ class AccessHandlers:
 
     async def _run_revocations(self) -> None:
         """Apply received revocations of this machine's grants, until cancelled."""
-        changes = self.replica.changes({GRANT_REVOCATION})
+        changes = self.replica.changes({GRANT, GRANT_REVOCATION})  # The record of a lost grant comes back from another machine.
         while True:
             pause_s = PUBLISH_S
             try:
@@ -324,6 +345,10 @@ class AccessHandlers:
         self._merge_file()
         self.register.apply_endings(self._own_rotations(), read_clock())
         known = {row.grant for row in self.register.list() if row.revoked_ms is not None}
-        for _, node, end in self._endings():
-            if isinstance(end, RevocationBody) and self.replica.members_now.is_same_machine(node, me) and end.grant not in known:
+        for entry, node, end in self._endings():
+            if isinstance(end, RevocationBody) and not _is_loss(entry, end) and self.replica.members_now.is_same_machine(node, me) and end.grant not in known:
                 await self.register.apply_remote_revocation(end, read_clock())
+
+
+def _is_loss(entry: Entry, end: Ending) -> bool:
+    return entry.key == end.grant + _LOST

@@ -10,7 +10,7 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import Usage
-from mesh.base.names import base32
+from mesh.base.names import base32, project_from
 from mesh.base.ports import Member
 from mesh.records.kinds import CHECKOUT, SESSION, TERMINAL, TERMINAL_ACCESS
 from mesh.records.sealing import FleetSealer
@@ -123,7 +123,7 @@ class FleetHandlers:
             everything=call.flag("all"),
             looked_ms=self.last_look.at_ms() if call.flag("table") else None,
             status=call.optional_text("status"),
-            project=call.optional_text("project"),
+            project=project if (project := call.optional_text("project")) is None or project.isascii() else project_from(project),
             node=None if named is None else base32(find_machine(named, [self.replica.me, *self.replica.members()]).node),
             search=call.optional_text("search"),
             focus=focus,

@@ -9,6 +9,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms
+from node.gate.projects.names import names_of
 
 ENDED_MS_MIN = 12 * 3_600_000
 """Time for which the table shows an ended session, however often the user looks."""
@@ -85,7 +86,7 @@ class FleetFilter:
 
 
 def _exceeds(row: FleetRow, pairs: Mapping[str, str]) -> bool:
-    in_scope = all(fnmatchcase(row.get(key) or "", pairs[key]) for key in ("project", "branch", "agent", "role") if key in pairs)
+    in_scope = all(any(fnmatchcase(one, pairs[key]) for one in names_of(row.get(key) or "")) for key in ("project", "branch", "agent", "role") if key in pairs)
     return in_scope and row["cost_usd"] is not None and row["cost_usd"] >= float(pairs["cost_usd"])
 
 

@@ -6,9 +6,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+import trio
+
 from mesh.base.errors import MeshError, Refused, Usage
 from node.config.file import read_keys
 from node.config.settings import add_to_setting, remove_from_setting
+from node.gate.always import keep_rule
 from node.gate.repository import end_rule
 from node.gate.rules.grammar import masked, parse_rule_untrusted
 from node.home.paths import Home
@@ -89,6 +92,8 @@ class RuleHandlers:
             raise Refused(f"rules add {action} was refused: an agent may add only deny and ask", reason="agent_caller", hint=hint)
         if call.agent is not None and read_keys(self._home.config_file) != self._applied:
             raise unapplied_edits("config reload")
+        if action == "allow":
+            await trio.to_thread.run_sync(keep_rule, self._home.gate_dir, line, call.optional_text("folder", bytes_max=4096))
         found = add_line(self._home, line)
         return found | await self._apply(call)
 

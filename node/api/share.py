@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import trio
 
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Refused, Usage
-from mesh.base.names import NodeId, base32, name_key, project_name
+from mesh.base.names import NodeId, base32, name_key, typed_project
 from mesh.base.ports import Member
 from mesh.overlay.overlay import Overlay
 from mesh.records.kinds import Role
@@ -20,6 +19,7 @@ from mesh.replica.replica import Replica
 from node.agents.transcript import encodable, fit
 from node.api.fleet import FleetHandlers
 from node.api.people import find_person
+from node.api.projects import Projects
 from node.control.call import Call
 from node.control.server import VerbHandler
 from node.daemon.machine_names import find_machine
@@ -53,19 +53,20 @@ class ShareHandlers:
     table: ShareTable
     fleet: FleetHandlers
     journal: Journal
-    index_dir: Path
+    projects: Projects
     task_project: Callable[[str], str | None]
 
     def by_name(self) -> dict[str, VerbHandler]:
         """Return the handlers by the name of their operation."""
-        return {"share": self.share, "unshare": self.unshare, "share.list": self.list_shares, "query.ask": self.ask}
+        return {"share": self.share, "unshare": self.unshare, "share.list": self.list_shares, "query.ask": self.ask, "project.assign": self.projects.assign}
 
     async def run(self) -> None:
         """Keep the table current, and answer other machines, until cancelled."""
-        search = partial(search_index, self.index_dir)
-        server = ShareServer(self.replica, self.table, self.journal, self._own_sessions, search, self._wait_synced)
+        search = partial(search_index, self.projects.home.index_dir)
+        server = ShareServer(self.replica, self.table, self.journal, self._own_sessions, search, self._wait_synced, self._shares_index)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.table.run, self._is_synced_with_own)
+            nursery.start_soon(self.projects.run)
             nursery.start_soon(run_version_watch, self.replica)
             await server.run(self.overlay.incoming(range(PURPOSE_SHARE, PURPOSE_SHARE + 1)))
 
@@ -77,14 +78,18 @@ class ShareHandlers:
 
     async def share(self, call: Call) -> object:
         """Share a project with a person, or change the level."""
-        project, see = project_name(call.text("project")), call.optional_text("see") or LEVELS[0]
+        project, see = typed_project(call.text("project")), call.optional_text("see") or LEVELS[0]
         if see not in LEVELS:
             raise Usage(f"see must be one of {', '.join(LEVELS)}")
         self.check_may_share()
         theirs = self.machines_of(call.text("person", bytes_max=256))
+        repository = await self.projects.repository_at(call.optional_text("folder", bytes_max=4096), project)
         with trio.CancelScope(shield=True):
-            new, old = await self.table.add(project, theirs[0], see)
+            new, old = await self.table.add(project, theirs[0], see, repository)
             await self.record("share.added", [new])
+        await self.projects.look()
+        for warning in self.projects.warnings(project):
+            await call.event({"kind": "warning", "text": warning})
         return _share_json(new) | {
             "machines": await self.confirm([new], old, theirs),
             "their_machines": [{"node": base32(one.node), "name": one.name} for one in theirs],
@@ -94,7 +99,7 @@ class ShareHandlers:
 
     async def unshare(self, call: Call) -> object:
         """End the shares of a project, with one person or with all."""
-        project, person = project_name(call.text("project")), call.optional_text("person", bytes_max=256)
+        project, person = typed_project(call.text("project")), call.optional_text("person", bytes_max=256)
         self.check_role()
         shares = self.table.shares((*LEVELS, LESSONS))
         found = [share for share in shares if share.target[0] == f"project:{project}" and (person is None or _is_with(share, person))]
@@ -115,7 +120,7 @@ class ShareHandlers:
 
     async def ask(self, call: Call) -> object:
         """Ask the index of one of the user's machines, or of a person who shares it."""
-        project = project_name(call.text("project"))
+        project = typed_project(call.text("project"))
         call.check_read(project, "this index")
         question = fit(encodable(call.text("question", bytes_max=8_192)), 8_192)
         if not question.strip():
@@ -124,7 +129,7 @@ class ShareHandlers:
         me = self.replica.me
         machine = find_machine(call.text("node", bytes_max=256), [me, *self.replica.members()])
         if machine.node == me.node:
-            return read_reply(await search_index(self.index_dir, request), me, request)
+            return read_reply(await search_index(self.projects.home.index_dir, request), me, request)
         return await self.fleet.shared.ask(machine, request)
 
     def check_may_share(self) -> None:
@@ -161,10 +166,14 @@ class ShareHandlers:
         states = await self.fleet.shared.confirm([*whom_to_ask(own)[0], *(one for one in theirs if one.linked)], change) | {me.node: "confirmed"}
         return [{"node": base32(one.node), "name": one.name, "state": states.get(one.node, "pending")} for one in (me, *own)]
 
-    def _own_sessions(self) -> list[SessionBody]:
-        """List the sessions that are the user's to share: not the agents that run other people's tasks here."""
+    def _own_sessions(self, asker: Member | None) -> list[SessionBody]:
+        """List the sessions that are shared with a machine: never the agents that run other people's tasks here."""
         listed = newest_first(self.fleet.listed_here()) if self.replica.may(Role.MEMBER) else []
-        return [state.body for state in listed if state.body.task is None or self.task_project(state.body.task)]
+        own = (state.body for state in listed if state.body.task is None or self.task_project(state.body.task))
+        return self.projects.shared(self.table.shares_for(asker), own)
+
+    async def _shares_index(self, asker: Member, project: str) -> bool:
+        return await self.projects.shares_index(self.table.shares_for(asker), project)
 
     async def _wait_synced(self, node: NodeId) -> None:
         while (held := self.overlay.links.get(node)) and not held.exchange.has_grants:

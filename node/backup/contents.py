@@ -43,7 +43,7 @@ CARRY = "carry/"
 # In the order of copying. What records progress comes before what it refers to (read positions before lessons and spending, the head of
 # the audit log before the log), so that work which goes on during the backup is repeated after a restore, and not skipped.
 PARTS = (
-    Part(Fate.SAVED, "settings and rules", ("config.toml", "prices.txt", "profiles.json", "gate/learned.json")),
+    Part(Fate.SAVED, "settings and rules", ("config.toml", "prices.txt", "profiles.json", "gate/learned.json", "gate/projects.json")),
     Part(Fate.SAVED, "private files for tasks", (CARRY,)),
     Part(Fate.SAVED, "this machine's key", (NODE_KEY, NEXT_KEY)),
     Part(Fate.ASKED, "the owner's key", (OWNER_KEY,)),

@@ -105,6 +105,7 @@ COMMANDS: dict[str, tuple[str, str]] = {
     "query": ("query.command", "index a project, search it, and answer outsiders"),
     "share": ("query.share", "show another person a project, or one session by a link"),
     "unshare": ("query.share", "stop sharing a project or a session"),
+    "project": ("query.project", "say which repository the allow lines and shares of a name are for"),
     "role": ("coordination.role", "show and bind the roles by which sessions get mail"),
     "send": ("coordination.mail", "send mail to a role, a session or a person"),
     "mail": ("coordination.mail", "read, take and acknowledge mail, and see what became of yours"),

@@ -11,6 +11,7 @@ from mesh.base.names import NodeId, clean_name, unbase32
 from mesh.base.ports import Member
 from node.config.file import Value
 from node.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting
+from node.gate.always import keep_rule
 from node.home.paths import Home
 from node.system.power import PowerState
 from node.system.processes import DARWIN
@@ -111,6 +112,7 @@ class LiveSettings:
             kept_bytes_max=now.tasks_kept_bytes_max,
             keep=now.tasks_keep,
             carry=now.tasks_carry,
+            gate_dir=self._home.gate_dir,
             carry_folder=os.path.join(self._home.config_dir, "carry"),
             kept=self._hidden_folders(),
             policy=now.policy,
@@ -151,12 +153,13 @@ class LiveSettings:
         ]
         return (*self._settings.warnings, *gone, *(f"tasks.sandbox_read: tasks cannot see {path}: {reason}" for path, reason in refused if reason))
 
-    def add_rule(self, line: str) -> None:
-        """Add a line to the setting ``rules`` and apply it at once.
+    def add_rule(self, line: str, folder: str | None = None) -> None:
+        """Add a line to the setting ``rules`` and apply it at once; an ``allow`` line is for the repository around ``folder``.
 
         Raises:
             Usage, Damaged, OurFault: The line could not be written.
         """
+        keep_rule(self._home.gate_dir, line, folder)
         add_to_setting(self._home, "rules", line)
         self.reload(lambda: None)
 

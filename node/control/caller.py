@@ -52,6 +52,7 @@ PRIVILEGED = frozenset(
         "access.audit.accept",
         "share",
         "unshare",
+        "project.assign",
         "config.set",
         "config.reload",
         "doctor.accept_restore",

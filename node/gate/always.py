@@ -6,10 +6,11 @@ import os
 
 from hive.commands.invocation import joined
 from hive.commands.placeholders import is_unknown
-from mesh.base.errors import Refused
+from mesh.base.errors import OurFault, Refused
 from node.gate.call import Call
 from node.gate.danger import ROWS, find_dangers
 from node.gate.places import Places
+from node.gate.projects.owners import FILE_NAME, assign, named_tree, subject_of
 from node.gate.rules.grammar import InvalidRule, format_rule, parse_rule_untrusted
 
 _IMPLIED = {
@@ -42,6 +43,20 @@ def exact_rule(verdict: str, *, agent: str, project: str | None, cwd: str, tool:
     except InvalidRule as error:
         raise _refused(error.why) from None
     return line
+
+
+def keep_rule(gate_dir: str, line: str, folder: str | None) -> None:
+    """Give an ``allow`` line to the repository in which it is written, if it names that one's project.
+
+    Raises:
+        OurFault: That cannot be stored.
+    """
+    rule = parse_rule_untrusted(line).compiled("rule ")
+    try:
+        if rule["action"] == "allow" and (tree := named_tree(folder, rule.get("project", ""))):
+            assign(gate_dir, rule["project"], [subject_of(rule)], tree, also=True)
+    except OSError as error:
+        raise OurFault(f"cannot write {gate_dir}/{FILE_NAME}: {error.strerror or error}") from None
 
 
 def named_files(cwd: str, tool: str, tool_input: object) -> list[str]:

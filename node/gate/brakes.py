@@ -9,6 +9,7 @@ import os
 import time
 
 from node.gate.decide import outcome, quoted
+from node.gate.projects.names import names_of
 from node.gate.storage import read_object
 
 TYPE_CHECKING = False
@@ -50,13 +51,15 @@ def pause_outcome(gate_dir: str, agent: str, session: str) -> Json | None:
 
 def applies(line: Mapping[str, Any], agent: str, project: str | None, *, task: bool) -> bool:
     """Return whether a limit line binds a session; that of an unknown project is under the lines of all projects."""
-    return line.get("agent", agent) == agent and project in (None, line.get("project", project)) and (task or line.get("per") != "task")
+    is_in_project = project is None or line.get("project", project) in names_of(project)
+    return line.get("agent", agent) == agent and is_in_project and (task or line.get("per") != "task")
 
 
 def stored_standing(stored: Json, agent: str, session: str, project: str | None) -> list[Json]:
     """Select the reached limits of a session from the content of ``limits.json``."""
-    own, now_ms = {"agent": agent, "session": session, "project": project}, time.time_ns() // 1_000_000
-    reached = (one for one in stored.get("reached", ()) if all(own[name] == value for name, value in one["scope"].items()))
+    own = {"agent": (agent,), "session": (session,), "project": names_of(project) if project else (project,)}
+    now_ms = time.time_ns() // 1_000_000
+    reached = (one for one in stored.get("reached", ()) if all(value in own[name] for name, value in one["scope"].items()))
     # Only the node can tell the end of a period from a clock that jumped.
     return [one if now_ms < (one["until_ms"] or now_ms + 1) else uncounted(one["rule"], "a new period has begun") for one in reached]
 

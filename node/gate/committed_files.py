@@ -1,4 +1,4 @@
-"""Reads files of HEAD with ``git cat-file``, so that nothing which the repository configures is started."""
+"""Reads files and root commits of HEAD with git's plumbing, so that nothing which the repository configures is started."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from node.system.processes import descendants, stat_fields
 ASLEEP_S = 0.1
 """Seconds that git may sleep on Linux, as it does on a named pipe; waiting for the processor or the disk does not count."""
 _LOOK_S = 0.02
+_ROOTS_BYTES_MAX = 1 << 20
 _FOLDERS = ("/opt/homebrew/bin", "/usr/local/bin", "/usr/bin", "/bin", "/run/current-system/sw/bin")
 _SETTINGS = ("core.fsmonitor=", "core.hooksPath=/dev/null", "core.useReplaceRefs=false", "core.warnAmbiguousRefs=false")
 _ENVIRONMENT = {
@@ -39,11 +40,7 @@ def read_committed(tree: WorkTree, names: Sequence[str], bytes_max: int, timeout
     Raises:
         OSError: Git is missing, failed or took too long, or the files are too large; the message is the cause.
     """
-    config = f"{tree.common_dir}/config"
-    if timeout_s <= 0 or (os.path.exists(config) and not os.path.isfile(config)):
-        raise OSError("git does not answer")
-    settings = [word for setting in _SETTINGS for word in ("-c", setting)]
-    argv = [_find_git(tree), "--no-pager", f"--git-dir={tree.git_dir}", *settings, "cat-file", "--batch", "--follow-symlinks"]
+    argv = [*_git(tree, timeout_s), "cat-file", "--batch", "--follow-symlinks"]
     asked = [*names, *map(os.path.dirname, names)]
     output = _run(argv, "".join(f"HEAD:{name}\n" for name in asked).encode(), len(names) * (bytes_max + 200), timeout_s)
     files: dict[str, bytes | None] = {}
@@ -61,6 +58,18 @@ def read_committed(tree: WorkTree, names: Sequence[str], bytes_max: int, timeout
     if any(name not in files and f" {os.path.basename(name)}\0".encode() in folders.get(os.path.dirname(name), b"") for name in names):
         raise OSError("this clone lacks the file's content; fetch or check it out")
     return files
+
+
+def root_commits(tree: WorkTree, timeout_s: float) -> list[bytes]:
+    """List the commits of HEAD's history that have no parent; raises as :func:`read_committed` does, and TimeoutError for the time."""
+    return _run([*_git(tree, timeout_s), "rev-list", "--max-parents=0", "HEAD", "--"], b"", _ROOTS_BYTES_MAX, timeout_s).split()
+
+
+def _git(tree: WorkTree, timeout_s: float) -> list[str]:
+    config = f"{tree.common_dir}/config"
+    if timeout_s <= 0 or (os.path.exists(config) and not os.path.isfile(config)):
+        raise TimeoutError("git does not answer")
+    return [_find_git(tree), "--no-pager", f"--git-dir={tree.git_dir}", *(word for setting in _SETTINGS for word in ("-c", setting))]
 
 
 def _find_git(tree: WorkTree) -> str:
@@ -92,7 +101,7 @@ def _run(argv: list[str], request: bytes, bytes_max: int, timeout_s: float) -> b
                 while not poller.poll(1000 * _LOOK_S):
                     asleep_s = asleep_s + _LOOK_S if _is_asleep(git.pid) else 0.0
                     if asleep_s >= ASLEEP_S or time.monotonic() > until:
-                        raise OSError("git does not answer")
+                        raise TimeoutError("git does not answer")
                 if not (piece := git.stdout.read(65_536)):
                     if git.wait(timeout_s):
                         raise OSError("git cannot read the repository")
@@ -100,7 +109,7 @@ def _run(argv: list[str], request: bytes, bytes_max: int, timeout_s: float) -> b
                 output += piece
             raise OSError("the file is too large")
         except subprocess.TimeoutExpired:
-            raise OSError("git does not answer") from None
+            raise TimeoutError("git does not answer") from None
         finally:
             if git.returncode is None:
                 os.killpg(git.pid, signal.SIGKILL)

@@ -12,6 +12,7 @@ from node.gate.compiled import ANY_ROLE, FACTS
 from node.gate.danger import ROWS, find_dangers, statements
 from node.gate.patterns import MAYBE, NO, YES, allows_command, match_command, match_url
 from node.gate.places import Places
+from node.gate.projects.names import names_of
 from node.gate.work_tree import resolved
 
 TYPE_CHECKING = False
@@ -20,8 +21,10 @@ if TYPE_CHECKING:
     from typing import Any
 
     from node.gate.repository import RulesInForce
+    from node.gate.work_tree import WorkTree
 
     Rule = dict[str, Any]
+    Scope = dict[str, tuple[str, ...]]
 
 MATCH_CPU_S = 0.15
 """Processor seconds for matching one call; after them it asks."""
@@ -59,7 +62,9 @@ class Decider:
         self._read_facts = facts
         self._facts: dict[str, Any] | None = None
         self._met: dict[tuple[str, int], list[Rule]] = {}
-        self._scopes: list[dict[str, str | None]] = []
+        self._scopes: list[tuple[WorkTree, Scope]] = []
+        self._gate_dir = repositories.gate_dir
+        self._given: dict[tuple[str, str], bool] = {}
         self._plain: dict[Invocation, list[str] | None] = {}
         self._allowing = [rule for rule in compiled["rules"] if rule["action"] == "allow"]
         sql = [Invocation(words[:16], "/") for command in call.commands for words in statements(command)[:200]]
@@ -170,18 +175,31 @@ class Decider:
             return False
         if not (scoped := _SCOPES & rule.keys()):
             return True
-        fitting = [all(_is_in_scope(name, rule[name], scope) for name in scoped) for scope in self._scope()]
         if rule["action"] != "allow":
-            return any(fitting)
-        return fitting[0] if rule.get("exact") == "yes" else all(fitting)
+            return any(all(_is_in_scope(name, rule[name], scope) for name in scoped) for _, scope in self._scope())
+        scopes = self._scope()[:1] if rule.get("exact") == "yes" else self._scope()
+        return all(all(_is_in_scope(name, rule[name], scope) for name in scoped) and self._is_given_for(rule, tree, scope) for tree, scope in scopes)
 
-    def _scope(self) -> list[dict[str, str | None]]:
+    def _is_given_for(self, rule: Rule, tree: WorkTree, scope: Scope) -> bool:
+        """Check that an ``allow`` line is for this repository, and not for another one of its name."""
+        if "project" not in rule or rule.get("has_repositories"):
+            return True
+        if "*" in rule["project"] or self._compiled["project"]:  # A task gets only the lines for its repository.
+            return fits(rule["project"], scope["project"][0])
+        from node.gate.projects.owners import holds_in, subject_of  # slow to import
+
+        if (key := (rule["id"], tree.top)) not in self._given:
+            self._given[key] = holds_in(self._gate_dir, rule["project"], subject_of(rule), tree)
+        return self._given[key]
+
+    def _scope(self) -> list[tuple[WorkTree, Scope]]:
         if not self._scopes:
             call = self._call
             trees = [call.tree, *(call.finder.nearest(resolved(folder)) for folder in {command.folder for command in call.commands})]
             trees += [tree for access in call.accesses for tree in call.finder.around(access.real)[:1] if tree.git_dir]
             for tree in {tree.top: tree for tree in trees}.values():
-                self._scopes.append({"project": self._compiled["project"] or tree.project(), "branch": tree.branch()})
+                project, branch = self._compiled["project"] or tree.project(), tree.branch()
+                self._scopes.append((tree, {"project": names_of(project) if project else (), "branch": (branch,) if branch else ()}))
         return self._scopes
 
     def _has_fact(self, name: str, wanted: str) -> bool:
@@ -283,9 +301,8 @@ def _may_change_branch(command: Invocation) -> bool:
     return command.program in ("git", "gh") and not {"checkout", "switch", "rebase", "branch"}.isdisjoint(command.arguments.operands[:2])
 
 
-def _is_in_scope(name: str, wanted: str, scope: dict[str, str | None]) -> bool:
-    value = scope[name.removeprefix("not_")]
-    return value is not None and fits(wanted, value) != name.startswith("not_")
+def _is_in_scope(name: str, wanted: str, scope: Scope) -> bool:
+    return any(fits(wanted, value) != name.startswith("not_") for value in scope[name.removeprefix("not_")])
 
 
 def _names_tool(rule: Rule, names: set[str]) -> bool:

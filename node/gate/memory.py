@@ -51,9 +51,8 @@ class Entry:
     def change(self, changed: Callable[[dict[str, Any]], dict[str, Any]]) -> bool:
         """Replace it by a function of its present content; returns False if it is damaged or cannot be written."""
         try:
-            lock = os.open(self.gate_dir, os.O_RDONLY | os.O_DIRECTORY)
+            lock = lock_folder(self.gate_dir, LOCK_S)
             try:
-                _acquire(lock)
                 present = self.read()
                 if present is None:
                     return False
@@ -68,15 +67,22 @@ class Entry:
         return True
 
 
-def _acquire(lock: int) -> None:
+def lock_folder(folder: str, timeout_s: float) -> int:
+    """Lock a folder against other writers until the returned descriptor is closed; raises OSError."""
     import fcntl
 
-    for _ in range(int(LOCK_S / 0.002)):
-        try:
-            return fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            time.sleep(0.002)
-    raise TimeoutError
+    lock = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        for _ in range(int(timeout_s / 0.002)):
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                return lock
+            except BlockingIOError:
+                time.sleep(0.002)
+        raise TimeoutError("another process has its lock")
+    except OSError:
+        os.close(lock)
+        raise
 
 
 def _prune(folder: str) -> None:

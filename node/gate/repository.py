@@ -9,7 +9,7 @@ import os
 import time
 
 from node.gate.memory import Entry
-from node.gate.storage import digest, read_start
+from node.gate.storage import digest, read_object, read_start
 from node.gate.work_tree import RULE_FILES, TreeFinder, WorkTree, is_within, resolved
 from node.gate.work_tree import RULES_FILE as RULES_FILE
 
@@ -49,7 +49,7 @@ class RulesInForce:
     """
 
     def __init__(self, gate_dir: str, *, remember: bool, built_in: dict[str, Any] | None = None) -> None:
-        self._gate_dir = gate_dir
+        self.gate_dir = gate_dir
         self._remember = remember
         self._built_in = built_in or {"rules": [], "versions": {}}
         self._until = time.monotonic() + GIT_S
@@ -60,13 +60,13 @@ class RulesInForce:
 
     def add_session(self, agent: str, session: str, trees: list[WorkTree], start: str = "") -> None:
         """Add the work trees of a call, and those that its session met earlier; ``start`` is given when the session begins."""
-        entry = Entry(self._gate_dir, "sessions", f"{agent} {session}")
+        entry = Entry(self.gate_dir, "sessions", f"{agent} {session}")
         stored = self._stored(entry) if session else {}
         earlier, self.start = stored.get("trees", {}), stored.get("start", "")
         met = {tree.common_dir: tree.top for tree in trees if self._add_tree(tree) or (not earlier and tree is trees[0])}
         for common_dir, top in earlier.items():
             if common_dir not in met:
-                self._add_rules(self._stored(Entry(self._gate_dir, "repositories", common_dir)).get("rules", ()))
+                self._add_rules(self._stored(Entry(self.gate_dir, "repositories", common_dir)).get("rules", ()))
                 self._add_tree(WorkTree(top), is_current=False)
         if len(earlier | met) > TREES_MAX:
             self.broken.append(_broken(RULES_FILE, f"the session has met more than {TREES_MAX} repositories with rules"))
@@ -90,7 +90,7 @@ class RulesInForce:
             return False
         self.tops.append(tree.top)
         in_main = tree.linked and tree.common_dir.endswith("/.git") and self._add_tree(WorkTree(tree.common_dir[:-5]), is_current=False)
-        entry = Entry(self._gate_dir, "repositories", tree.common_dir)
+        entry = Entry(self.gate_dir, "repositories", tree.common_dir)
         stored = self._stored(entry)
         news = _read_news(tree, self._built_in["versions"] | stored.get("versions", {}), self._until - time.monotonic())
         if news["versions"] and self._remember:
@@ -107,6 +107,13 @@ class RulesInForce:
 def read_repository(top: str) -> dict[str, Any]:
     """Read the lines of a work tree and its HEAD, for a gate that has no memory."""
     return _read_news(WorkTree(resolved(top)), {}, _PATIENT_GIT_S)
+
+
+def remembered_folders(gate_dir: str) -> list[str]:
+    """List the main work trees of the repositories that hooks have met."""
+    folder = f"{gate_dir}/repositories"
+    entries = (read_object(f"{folder}/{name}") or {} for name in (os.listdir(folder) if os.path.isdir(folder) else ()))
+    return [one["common_dir"].removesuffix("/.git") for one in entries if "common_dir" in one]
 
 
 def list_rules(gate_dir: str, folder: str) -> dict[str, Any] | None:

@@ -51,13 +51,21 @@ class WorkTree:
         return project_from(name)
 
     def _configured(self) -> str:
-        section = found = ""
+        valid = [value for value in self._settings("hivemesh", "project") if 0 < len(value) <= 64 and not value.lower().strip(_PROJECT_CHARS)]
+        return valid[-1] if valid else ""
+
+    def origin(self) -> str:
+        """Return the address of the remote ``origin``, or empty."""
+        return "".join(self._settings('remote "origin"', "url")[:1])
+
+    def _settings(self, wanted_section: str, wanted_name: str) -> list[str]:
+        section, found = "", []
         for line in _read(f"{self.common_dir}/config").splitlines():
             name, _, value = (part.strip() for part in line.partition("#")[0].partition(";")[0].partition("="))
             if name.startswith("["):
                 section = name.strip("[] \t").lower()
-            elif (section, name.lower()) == ("hivemesh", "project") and not (value := value.strip('"')).lower().strip(_PROJECT_CHARS):
-                found = value if 0 < len(value) <= 64 else found
+            elif (section, name.lower()) == (wanted_section, wanted_name):
+                found.append(value.strip('"'))
         return found
 
     def branch(self) -> str | None:
@@ -114,6 +122,14 @@ def resolved(path: str) -> str:
         return os.path.realpath(path if len(path) <= 4096 else os.path.normpath(path)[:4096]) if path.startswith("/") else path[:4096]
     except (OSError, ValueError, RecursionError):
         return os.path.normpath(path)[:4096]
+
+
+def working_folder() -> str | None:
+    """Return this process's folder; None if it is deleted, or its name is not UTF-8."""
+    try:
+        return os.getcwd().encode().decode()
+    except (OSError, UnicodeError):
+        return None
 
 
 def is_within(path: str, folder: str) -> bool:

@@ -46,8 +46,8 @@ class Rights(Protocol):
         """Return the machines of ``answer_from``."""
         ...
 
-    def add_rule(self, line: str) -> None:
-        """Add a line to the setting ``rules`` and apply it."""
+    def add_rule(self, line: str, folder: str | None) -> None:
+        """Add a line to the setting ``rules`` and apply it; an ``allow`` line is for the repository around ``folder``."""
         ...
 
 
@@ -103,7 +103,7 @@ class AnswerHandler:
         if one.settle is not None:
             return await self._settle(one, one.settle, answer, answerer)
         line = _always(one, allowed) if answer.always else one.line if allowed else ""
-        written = line if answerer.node == me.node else ""
+        written, folder = line if answerer.node == me.node else "", one.call.cwd if one.call else one.folder
         if allowed:
             await self._check_files(one)
         self._items.close_ended()
@@ -111,14 +111,14 @@ class AnswerHandler:
             return None
         speaks = self._check(one, answer, answerer)  # Again, because its mode or the rights may have changed meanwhile.
         if written and one.mode != DIALOG:
-            self._rights.add_rule(written)  # No hook can end here, so a failure leaves the item open.
+            self._rights.add_rule(written, folder)  # No hook can end here, so a failure leaves the item open.
         if not await self._deliver(one, allowed, answer.reason if speaks else ""):
             return None
         self._tell(one.call, allowed, answer.reason if speaks else "")
         notes = await self._record(one, answer, answerer) + _notes(one, allowed)
         if written and one.mode == DIALOG:
             try:
-                self._rights.add_rule(written)
+                self._rights.add_rule(written, folder)
             except (Usage, Damaged, OurFault) as error:
                 raise OurFault(f"the answer was taken, but its rule was not written: {error.message}", hint=error.hint) from None
         if answer.reason and not speaks:
@@ -198,7 +198,7 @@ class AnswerHandler:
             asked = answered.item.request
             request = SessionRequest(PROPOSAL, asked.agent, asked.project, until_ms=self._items.now_ms() + LIFE_MS[PROPOSAL])
             text = CallText(f"would get this rule, proposed on {answerer.name},", "text", line)
-            one = OpenItem(self._items.make(PROPOSAL, answered.session[1], text, request), answered.session, line=line)
+            one = OpenItem(self._items.make(PROPOSAL, answered.session[1], text, request), answered.session, line=line, folder=answered.call.cwd if answered.call else None)
             if not self._items.add(one):
                 return "no rule was proposed, because the inbox there is full"
         return f"the rule was only proposed; to accept it on {self._directory.me.name}, type there: hivemesh allow {one.short_id}"

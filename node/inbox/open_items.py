@@ -43,6 +43,7 @@ class OpenItem:
         bound: Digest of the call or proposal.
         files: Digest of its files when they were shown.
         line: The rule that an answer with ``--always`` proposed.
+        folder: Folder of the call for which it was proposed.
         settle: Applies the answer to any other proposal.
         decide: Applies the answer to a decision, with its words.
         barred: A machine that may not answer that decision.
@@ -60,6 +61,7 @@ class OpenItem:
     bound: bytes = b""
     files: bytes = b""
     line: str = ""
+    folder: str | None = None
     settle: Callable[[bool], Awaitable[str]] | None = None
     decide: Callable[[bool, str], Awaitable[str]] | None = None
     barred: NodeId | None = None

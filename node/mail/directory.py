@@ -56,13 +56,13 @@ class MailDirectory:
 
     def resolve(self, text: str, sender: Party) -> Address:
         """Find the address that a sender means; raises Usage or Refused."""
-        found = self.roles.resolve(text, sender.project)
+        found = self.roles.resolve(text, sender.project, sender.repository)
         node = next((one.node for one in self.roles.sessions() if one.session == found.session), "") if found.session else ""
-        return Address(found.role, found.project, found.session, node)
+        return Address(found.role, found.project, found.session, node, found.repository)
 
     def _holders(self, message: Message) -> list[roles_address.Holder]:
         to = message.to
-        return self.roles.holders(roles_address.Address(to.role, to.project, to.session), message.sender.project)
+        return self.roles.holders(roles_address.Address(to.role, to.project, to.session, to.repository), message.sender.project)
 
     def route(self, message: Message) -> tuple[tuple[str, ...], str]:
         """Return the places and the project of an unread message; while nobody holds its address, it stays where it is."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from node.gate.projects.identity import differs
 from node.roles.party import PERSON, SUPERVISOR, Party
 
 State = Literal["waiting", "arrived", "shown", "taken", "done", "expired", "refused"]
@@ -28,12 +29,14 @@ class Address:
     Attributes:
         project: With a role, the only project whose holder is meant; empty for any, that of the sender first.
         node: Its machine when it was addressed, for a session that the list of agents does not have.
+        repository: With a role, the identity of the one that is meant among the repositories with the project's name; empty for any.
     """
 
     role: str = ""
     project: str = ""
     session: str = ""
     node: str = ""
+    repository: str = ""
 
     def __str__(self) -> str:
         """Write it as a sender does."""
@@ -118,10 +121,15 @@ class Message:
     home: str = ""
 
 
+def is_for_namesake(message: Message, reader: Party) -> bool:
+    """Tell whether mail to a role is meant for another repository with the name of a reader's project."""
+    return reader.project == (message.to.project or message.sender.project) and differs(message.to.repository, reader.repository)
+
+
 def address_of(party: Party) -> Address:
     """Return the address at which a party gets answers; a role outlives its session."""
     if party.kind in ("person", "node"):
         return Address(PERSON if party.kind == "person" else SUPERVISOR)
     if party.role:
-        return Address(party.role, party.project)
+        return Address(party.role, party.project, repository=party.repository)
     return Address(session=party.session or party.task, node=party.node)

@@ -16,12 +16,13 @@ from mesh.base.errors import MeshError, Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Channels
 from node.agents.transcript import fit
+from node.gate.projects.identity import differs
 from node.mail import letters, state, store
 from node.mail.database import FAULTS, MailDatabase
 from node.mail.directory import MailDirectory
 from node.mail.drafts import check_draft, clean_text, id_prefix
 from node.mail.ledger import Ledger
-from node.mail.message import ENDS, Address, Draft, Message, address_of
+from node.mail.message import ENDS, Address, Draft, Message, address_of, is_for_namesake
 from node.mail.trails import HOPS_MAX, STREAK_MAX, Trails
 from node.mail.transport import Transport
 from node.messages import mail as wire
@@ -189,11 +190,12 @@ class Mail:
             return False
         if message.to.session:
             return party.session == self.directory.roles.current(message.to.session) or party.task == message.to.session
-        return store.box_of(message.to.role, message.project, is_any=message.any) in self._role_boxes(party)
+        return store.box_of(message.to.role, message.project, is_any=message.any) in self._role_boxes(party) and not is_for_namesake(message, party)
 
     def may_read(self, message: Message, party: Party) -> bool:
         """Tell whether a party may see a message's text."""
         is_own_project = bool(party.project) and message.sender.project == party.project == message.project and not message.held and message.to.role != PERSON
+        is_own_project = is_own_project and not any(differs(one.repository, party.repository) for one in (message.sender, message.to))
         return is_own_project or self.is_for(message, party) or self._is_sender(message, party)
 
     def _own_box(self, party: Party) -> str:
@@ -212,7 +214,7 @@ class Mail:
 
     def _has_reader(self, message: Message) -> bool:
         roles = self.directory.roles
-        return any(self.is_for(message, Party("session", one.node, "", one.agent, one.session, "", one.role, one.project)) for one in roles.sessions() if one.node == roles.node and one.running)
+        return any(self.is_for(message, Party("session", one.node, "", one.agent, one.session, "", one.role, one.project, one.repository)) for one in roles.sessions() if one.node == roles.node and one.running)
 
     def _in_boxes(self, reader: Party, start: str, steps: Collection[str], kinds: Collection[str], limit: int) -> list[Message]:
         earlier = [one for one in self.database.read(store.sessions_with_mail, start) if self.directory.roles.current(one) == reader.session]
@@ -226,6 +228,8 @@ class Mail:
             wanted *= 4
 
     def _is_visible(self, message: Message, reader: Party) -> bool:
+        if is_for_namesake(message, reader):
+            return False
         if message.any and (self._is_sender(message, reader) or (message.taken_ms and not state.is_same(self._renamed(message.reader), reader))):
             return False
         is_alive = message.taken_ms or self.database.now_ms() < message.expires_ms

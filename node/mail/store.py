@@ -81,7 +81,7 @@ def put(connection: Connection, message: Message, me: str) -> None:
     to, is_home, is_open = message.to, message.home == me, message.state not in ENDS
     box = (NEW if is_new(message) else READ) + box_of(to.role, message.project, to.session, is_any=message.any) if is_offered(message, me) else None
     is_listed = box is not None or (is_home and is_open and (is_new(message) or bool(message.places)))
-    route = json.dumps([str(to), to.node, message.sender.project, message.any, message.project, message.places])
+    route = json.dumps([str(to), to.node, message.sender.project, message.any, message.project, message.places, *filter(None, [to.repository])])
     derived = (
         due_ms(message), to.role if is_listed else None, str(to) if is_listed and is_new(message) else None,
         route if is_home and is_new(message) and not message.held else None, box,

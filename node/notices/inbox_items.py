@@ -10,6 +10,7 @@ import math
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
 
+from node.gate.projects.names import names_of
 from node.notices.triggers import REMEMBERED_MAX, Notice, Row, Sent, Trigger
 
 GAP_S = 10.0
@@ -21,7 +22,7 @@ LOOK_S = 5.0
 def _holds(trigger: Trigger, item: Row) -> bool:
     pairs = trigger.pairs
     return pairs["inbox"] in ("any", item["kind"]) and all(
-        item[name] is not None and fnmatchcase(item[name], pairs[name]) for name in ("project", "agent") if name in pairs
+        item[name] is not None and any(fnmatchcase(one, pairs[name]) for one in names_of(item[name])) for name in ("project", "agent") if name in pairs
     )
 
 

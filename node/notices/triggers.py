@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from mesh.base.clock import Now, parse_rfc3339_ms
 from mesh.base.crypto import digest
+from node.gate.projects.names import names_of
 from node.gate.rules.grammar import SESSION_ACTS, Rule, format_rule
 
 QUIET_S = 30.0
@@ -64,7 +65,8 @@ class Trigger:
             return False  # The session was just opened, and has nothing to go on with.
         return (
             all(row.get(name) == pairs[name] for name in ("status", "agent", "role") if name in pairs)
-            and all(row[name] is not None and fnmatchcase(row[name], pairs[name]) for name in ("project", "branch") if name in pairs)
+            and ("project" not in pairs or (row["project"] is not None and any(fnmatchcase(one, pairs["project"]) for one in names_of(row["project"]))))
+            and ("branch" not in pairs or (row["branch"] is not None and fnmatchcase(row["branch"], pairs["branch"])))
             and all(row[name] is not None and row[name] >= float(pairs[name]) for name in _THRESHOLDS if name in pairs)
             and ("health" not in pairs or pairs["health"] in _health(row))
             and ("conflict" not in pairs or ("conflict" in _health(row)) == (pairs["conflict"] == "yes"))

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 
 from mesh.base.errors import Refused, Usage
+from mesh.base.names import project_from
 from mesh.base.printable import one_line
+from node.gate.projects.identity import differs
 from node.roles.party import PERSON, SUPERVISOR
 
 ROLE_CHARS_MAX = 32
@@ -31,14 +33,20 @@ class Address:
     Attributes:
         project: Of a role; empty for any.
         session: A whole id.
+        repository: Identity of the one that is meant among the repositories with the project's name; empty for any.
     """
 
     role: str = ""
     project: str = ""
     session: str = ""
+    repository: str = field(default="", compare=False)
 
     def __str__(self) -> str:
         return self.session or (f"{self.role}@{self.project}" if self.project else self.role)
+
+    def is_same_role(self, other: Address) -> bool:
+        """Tell whether two addresses are one role of one repository, as far as that is known."""
+        return self == other and not differs(self.repository, other.repository)
 
     @property
     def reserved(self) -> bool:
@@ -69,6 +77,12 @@ class Holder:
     by: Literal["session", "cwd"] = "session"
     since_ms: int = 0
     stale: bool = False
+    repository: str = ""
+
+    @property
+    def address(self) -> Address:
+        """Its role in its repository."""
+        return Address(self.role, self.project, repository=self.repository)
 
     @property
     def running(self) -> bool:
@@ -91,7 +105,7 @@ def parse_role_untrusted(text: str) -> Address:
     if len(text) > ADDRESS_CHARS_MAX or not role.isascii() or not is_role(role.lower()) or (at and not (project and project.isprintable())):
         hint = f"a role begins with a letter and has at most {ROLE_CHARS_MAX} letters, digits, - and _, like impl or impl@shop"
         raise Usage(f"{one_line(text, 40)!r} is no role", hint=hint)
-    return Address(role.lower(), project)
+    return Address(role.lower(), project if project.isascii() else project_from(project))
 
 
 def check_not_reserved(role: str) -> None:
@@ -106,13 +120,14 @@ def check_not_reserved(role: str) -> None:
         raise Refused(f"the role {role} is reserved", reason="reserved", hint="name the work instead, like impl or reviewer")
 
 
-def resolve_untrusted(text: str, sessions: Sequence[Holder], near: str = "") -> Address:
+def resolve_untrusted(text: str, sessions: Sequence[Holder], near: str = "", repository: str = "") -> Address:
     """Find the role or session that a text means; a role that is held goes before the start of an id.
 
     Args:
         text: A role, ``role@project``, or a session's id or its start.
         sessions: All sessions of the fleet, also ended ones.
         near: The project that is meant if several have the role.
+        repository: The one that is meant among the repositories with that name.
 
     Raises:
         Usage: The text is invalid or ambiguous, or an id that no session has.
@@ -131,15 +146,20 @@ def resolve_untrusted(text: str, sessions: Sequence[Holder], near: str = "") -> 
     if address.reserved:
         return Address(address.role)
     check_not_reserved(address.role)
-    if address.project:
-        return address
-    known = [one for one in sessions if one.role == address.role]
-    if near and any(one.project == near for one in known):
-        return Address(address.role, near)
-    projects = sorted({one.project for one in known if one.running} or {one.project for one in known})
+    known = [one for one in sessions if one.role == address.role and address.project in ("", one.project)]
+    if near and (address.project == near or any(one.project == near for one in known)):
+        return Address(address.role, near, repository=repository)
+    known = [one for one in known if one.running] or known
+    projects = sorted({one.project for one in known})
     if len(projects) > 1:
         raise Usage(f"{address.role} exists in several projects", hint=f"write one of: {', '.join(f'{address.role}@{one}' for one in projects[:5])}")
-    return Address(address.role, projects[0] if projects else "")
+    if not known:
+        return Address(address.role, address.project, repository="" if address.project else repository)
+    first = max(known, key=lambda one: (bool(one.repository), one.since_ms))
+    if other := next((one for one in known if differs(one.repository, first.repository)), None):
+        ids = " or ".join(one.session for one in (first, other) if one.session)
+        raise Usage(f"{first.address} exists in several repositories of that name", hint=f"give the id of a session{': ' * bool(ids)}{ids}")
+    return first.address
 
 
 def holders_of(address: Address, sessions: Iterable[Holder], near: str = "") -> list[Holder]:
@@ -150,7 +170,8 @@ def holders_of(address: Address, sessions: Iterable[Holder], near: str = "") -> 
     running = sorted((one for one in sessions if one.running), key=lambda one: (-one.since_ms, one.node, one.session))
     if address.session:
         return sorted((one for one in running if one.session == address.session), key=lambda one: one.stale)[:1]
-    found = [one for one in running if one.role == address.role]
+    named = address.project or near
+    found = [one for one in running if one.role == address.role and not (one.project == named and differs(one.repository, address.repository))]
     project = address.project or next((one.project for one in sorted(found, key=lambda one: one.project != near)), "")
     found = [one for one in found if one.project == project]
     if found and found[0].by == "session":

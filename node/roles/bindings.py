@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import PurePath
 
+from node.gate.projects.identity import differs
+from node.gate.projects.names import names_of
 from node.roles.address import Address, Holder
 
 BINDINGS_MAX = 200
@@ -23,6 +25,7 @@ class Binding:
         folder: Set if it is bound to a folder; without links.
         process: Id and start time of the process that showed the session last, by which it is found after ``/clear``.
         terminal: Id of the terminal whose sessions get the role.
+        repository: Identity of the repository of its session or folder, or empty.
     """
 
     role: str
@@ -33,6 +36,7 @@ class Binding:
     folder: str = ""
     process: str = ""
     terminal: str = ""
+    repository: str = ""
 
     @property
     def key(self) -> Key:
@@ -42,7 +46,7 @@ class Binding:
     @property
     def address(self) -> Address:
         """Its role and project."""
-        return Address(self.role, self.project)
+        return Address(self.role, self.project, repository=self.repository)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +63,7 @@ class LocalSession:
     folder: str = ""
     process: str = ""
     terminal: str = ""
+    repository: str = ""
 
 
 def with_binding(bindings: Iterable[Binding], new: Binding) -> tuple[list[Binding], list[Binding]]:
@@ -70,7 +75,7 @@ def with_binding(bindings: Iterable[Binding], new: Binding) -> tuple[list[Bindin
     for old in bindings:
         if any(getattr(new, name) and getattr(old, name) == getattr(new, name) for name in ("folder", "session", "terminal")):
             continue
-        if old.address != new.address or (old.folder and not new.folder):
+        if not old.address.is_same_role(new.address) or (old.folder and not new.folder):
             kept.append(old)
         elif not old.folder:
             lost.append(old)
@@ -88,19 +93,20 @@ def followed(bindings: Sequence[Binding], sessions: Sequence[LocalSession]) -> l
             found.append(binding)
             continue
         bound.add(session.key)
-        found.append(replace(binding, agent=session.key[0], session=session.key[1], project=session.project, process=session.process or binding.process))
+        moved = replace(binding, agent=session.key[0], session=session.key[1], project=session.project, process=session.process or binding.process)
+        found.append(replace(moved, repository=session.repository or binding.repository))
     return found
 
 
 def _is_heir(session: LocalSession, binding: Binding) -> bool:
-    if binding.session and session.project != binding.project:
+    if binding.session and (binding.project not in names_of(session.project) or differs(session.repository, binding.repository)):
         return False
     return bool(binding.process and session.process == binding.process) or bool(binding.terminal and session.terminal == binding.terminal)
 
 
 def winner_over(binding: Binding, elsewhere: Iterable[Holder], node: str) -> Holder | None:
     """Return a running session of another machine that got a session's role later; at equal times the machines' ids decide."""
-    rivals = (one for one in elsewhere if one.running and one.session != binding.session and Address(one.role, one.project) == binding.address)
+    rivals = (one for one in elsewhere if one.running and one.session != binding.session and one.address.is_same_role(binding.address))
     return None if binding.folder else next((one for one in rivals if (-one.since_ms, one.node) < (-binding.since_ms, node)), None)
 
 
@@ -113,10 +119,11 @@ def binding_at(folder: str, bindings: Iterable[Binding]) -> Binding | None:
 def assigned(bindings: Sequence[Binding], sessions: Sequence[LocalSession], elsewhere: Iterable[Holder]) -> Mapping[Key, Binding]:
     """Return the binding of each session that has a role; one of its own beats that of its folder."""
     held = {one.key: one for one in bindings if one.session}
-    taken = [(one.role, one.project, one.since_ms) for one in elsewhere if one.role and one.running and one.by == "session"]
-    taken += [(own.role, own.project, own.since_ms) for one in sessions if (own := held.get(one.key))]
+    taken = [(one.address, one.since_ms) for one in elsewhere if one.role and one.running and one.by == "session"]
+    taken += [(own.address, own.since_ms) for one in sessions if (own := held.get(one.key))]
     for session in sessions:
         binding = None if session.key in held else binding_at(session.folder, bindings)
-        if binding and not any((role, project) == (binding.role, session.project) and at_ms > binding.since_ms for role, project, at_ms in taken):
+        wanted = Address(binding.role if binding else "", session.project, repository=session.repository)
+        if binding and not any(address.is_same_role(wanted) and at_ms > binding.since_ms for address, at_ms in taken):
             held[session.key] = binding
     return held

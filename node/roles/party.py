@@ -19,6 +19,7 @@ class Party:
         task: Id of the delegated task or terminal that it runs in.
         role: Its role, or empty.
         project: Empty for a person, who may read every project.
+        repository: Identity of its repository, or empty.
     """
 
     kind: Literal["person", "session", "task", "node"]
@@ -29,3 +30,4 @@ class Party:
     task: str = ""
     role: str = ""
     project: str = ""
+    repository: str = ""

@@ -27,7 +27,7 @@ from node.roles.store import read_bindings, write_bindings
 from node.sessions.sharing.session_records import remote_bodies_untrusted
 from node.sessions.status.session_list import RunningSession
 from node.sessions.status.summary import NO_PROJECT, RoleBody, SessionBody, SessionState
-from node.sessions.transcripts.workspace import read_place
+from node.sessions.transcripts.workspace import read_identified_place, read_place
 from node.sessions.watcher import Watcher
 from node.system.processes import start_time
 
@@ -35,6 +35,8 @@ HEIRS_MAX = 1_000
 """Cleared sessions whose new id is remembered; beyond it the oldest are forgotten."""
 PAUSE_S = 0.05
 """Least time between two checks for changed holders."""
+IDENTIFY_S = 0.5
+"""Longest time that the node waits for git when it meets the first session of a repository."""
 RETRY_S = 10.0
 """Pause after the bindings could not be written."""
 
@@ -119,7 +121,7 @@ class Roles:
         local = next((one for one in self._local if one.key == key), None)
         project = local.project if local else next((one.project for one in self._here() if (one.agent, one.session) == key), "")
         task, role = local.terminal if local else "", binding.role if binding else ""
-        return Party("session", self.node, self._replica.me.name, agent, session, task, role, project)
+        return Party("session", self.node, self._replica.me.name, agent, session, task, role, project, local.repository if local else "")
 
     def node_party(self) -> Party:
         """Describe this node as the sender of its own messages."""
@@ -131,11 +133,11 @@ class Roles:
         known = [*self._here(), *self._elsewhere()]
         return [*known, *(one for source in self.expected for one in source() if all(other.session != one.session for other in known))]
 
-    def resolve(self, text: str, near: str = "") -> Address:
+    def resolve(self, text: str, near: str = "", repository: str = "") -> Address:
         """Find the role or session that a text means, by :func:`node.roles.address.resolve_untrusted`."""
         sessions = self.sessions()
-        unheld = [Holder(self.node, "", "", "", one.project, "ended", role=one.role) for one in self._bindings]
-        return resolve_untrusted(text, [*sessions, *unheld], near)
+        unheld = [Holder(self.node, "", "", "", one.project, "ended", role=one.role, repository=one.repository) for one in self._bindings]
+        return resolve_untrusted(text, [*sessions, *unheld], near, repository)
 
     def holders(self, address: Address, near: str = "") -> list[Holder]:
         """List the running holders of an address, first the one that gets its mail."""
@@ -255,7 +257,7 @@ class Roles:
         for session in local:
             old = self._held.get(session.key)
             if old and old.folder and old in kept and session.key not in held:
-                rivals = holders_of(Address(old.role, session.project), elsewhere)
+                rivals = holders_of(Address(old.role, session.project, repository=session.repository), elsewhere)
                 machine = rivals[0].name if rivals and rivals[0].by == "session" else self._replica.me.name
                 self._lose(replace(old, agent=session.key[0], session=session.key[1], project=session.project), machine)
         if (kept, held) != (self._bindings, self._held):
@@ -267,7 +269,10 @@ class Roles:
         pid = session.terminal_pid if session.key[0] == "codex" else session.pid
         process = "" if pid is None else known.process if known and known.process.startswith(f"{pid} ") else f"{pid} {start_time(pid)}"
         folder = _real(session.folder) if os.path.isabs(session.folder) and "\0" not in session.folder else ""
-        return LocalSession(session.key, project, folder, process, terminals.get(session.key[1], ""))
+        repository = self._watcher.repository_of(session.folder)
+        if repository is None:  # Mail is offered as a session starts, which can be before the watcher's next pass.
+            repository = known.repository if known and known.folder == folder else read_identified_place(session.folder, IDENTIFY_S).repository
+        return LocalSession(session.key, project, folder, process, terminals.get(session.key[1], ""), repository)
 
     def _note_heirs(self, local: Sequence[LocalSession]) -> None:
         """Remember the new id of each cleared session."""
@@ -299,7 +304,7 @@ class Roles:
         found = {(s.body.agent, s.body.session): _holder(s.body, self.node, me.name) for s in (*self._watcher.listed(), *self._sources.at_work())}
         for key, session in local.items():
             holder = found.get(key) or Holder(self.node, me.name, *key)
-            holder = replace(holder, project=session.project, status=holder.status if holder.running else "unknown")
+            holder = replace(holder, project=session.project, repository=session.repository, status=holder.status if holder.running else "unknown")
             if binding := self._held.get(key):
                 holder = replace(holder, role=binding.role, by="cwd" if binding.folder else "session", since_ms=binding.since_ms)
             found[key] = holder
@@ -321,7 +326,7 @@ class Roles:
 
 def _holder(body: SessionBody, node: str, name: str, *, stale: bool = False) -> Holder:
     project = "" if body.project == NO_PROJECT else body.project
-    holder = Holder(node, name, body.agent, body.session, project, body.status, body.task or "", stale=stale)
+    holder = Holder(node, name, body.agent, body.session, project, body.status, body.task or "", stale=stale, repository=body.repository)
     if body.role is None or not is_role(body.role.name):
         return holder
     return replace(holder, role=body.role.name, by="cwd" if body.role.by_folder else "session", since_ms=body.role.since_ms)

@@ -35,7 +35,7 @@ from node.sessions.transcripts.ingest import Transcripts
 from node.sessions.transcripts.scan import roots
 from node.sessions.transcripts.store import Key, PromptDecision
 from node.sessions.transcripts.transcript_state import Redact
-from node.sessions.transcripts.workspace import Workspace, read_place, work_tree_file
+from node.sessions.transcripts.workspace import Workspace, read_identified_place, work_tree_file
 
 PERIOD_S = 1.0
 """Seconds between two checks of recently changed transcripts."""
@@ -146,6 +146,14 @@ class Watcher:
         for extend in self.extensions:
             listed = list(map(extend, listed))
         return [state for state in listed if state.alive or (state.body.agent, state.body.session) not in self._moved] if self._moved else listed
+
+    def repositories(self) -> dict[str, str]:
+        """Return the identity of each work tree with a listed session, by its top folder."""
+        return {place.top: place.repository for place in self._places.values() if place.top}
+
+    def repository_of(self, folder: str) -> str | None:
+        """Return the identity of the repository around a session's folder; None until the next pass has read it."""
+        return self._places[folder].repository if folder in self._places else None
 
     def announce(self) -> None:
         """Notify the subscribers that the list has changed."""
@@ -428,7 +436,7 @@ class Watcher:
         wanted = old | (self._listing.folders() - self._places.keys())
         if not wanted:
             return
-        self._places |= await trio.to_thread.run_sync(lambda: {cwd: read_place(cwd) for cwd in wanted})
+        self._places |= await trio.to_thread.run_sync(lambda: {cwd: read_identified_place(cwd) for cwd in wanted})
         self._places_read_s |= dict.fromkeys(wanted, now.steady_s)
         for cwd in self._places.keys() - self._listing.folders():
             del self._places[cwd], self._places_read_s[cwd]

@@ -42,6 +42,7 @@ class LessonSharing:
         table, (classes, tools) = self._table, self._settings()
         lowest = {(share.project, share.person): share for share in table.shares()}
         shares = [*(share for share in lowest.values() if share.has_lessons), *table.shares((LESSONS,))]
+        shares = [share for share in shares if not table.has_namesake(share)]  # A lesson knows only the name of its project.
         if not with_suspended:
             # An own record that came back shows a restore before the node has noted it.
             shares = [] if self._replica.own_came_back else [share for share in shares if not table.is_suspended(share)]

@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
+from functools import partial
 
 import trio
 
@@ -64,17 +65,19 @@ class ShareServer:
     """Answers the channels about shared projects.
 
     Attributes:
-        sessions: Lists the owner's sessions on this machine, the most recently active first.
+        sessions: Lists the sessions on this machine that are shared with another, the most recently active first.
         search: Answers a question from an index of this machine.
         wait_synced: Waits until this machine has the records of a linked one, which may include the end of a share.
+        shares_index: Returns whether an index here is that of the repository which is shared with a machine under its name.
     """
 
     replica: Replica
     table: ShareTable
     journal: Journal
-    sessions: Callable[[], Iterable[SessionBody]]
+    sessions: Callable[[Member | None], Iterable[SessionBody]]
     search: Callable[[AskIndex], Awaitable[IndexAnswer | Declined]]
     wait_synced: Callable[[NodeId], Awaitable[None]]
+    shares_index: Callable[[Member, str], Awaitable[bool]]
     _limits: dict[OwnerId, _Limits] = field(default_factory=dict)
     _searches: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(SEARCHES_MAX))
 
@@ -132,8 +135,8 @@ class ShareServer:
         sent, due_s = None, 0.0
         with self.replica.changes({SESSION, *RECORD_KINDS}) as changes:
             while True:
-                levels = self.table.levels_for(self.replica.member(channel.peer))
-                listed = shared_sessions(self.sessions(), levels) if levels else []
+                levels = self.table.levels_for(asker := self.replica.member(channel.peer))
+                listed = shared_sessions(self.sessions(asker), levels) if levels else []
                 if listed != sent or trio.current_time() >= due_s:
                     scope.deadline = trio.current_time() + REQUEST_S
                     await _send(channel, *listed, Done())
@@ -151,7 +154,10 @@ class ShareServer:
         if not self._may_ask(asker.node, request.project):
             return Declined("not_found")
         async with limits.searching, self._searches:
-            found = await self.search(request)
+            is_shared = partial(self.shares_index, asker, request.project)
+            found = await self.search(request) if asker.mine or await is_shared() else Declined("not_found")
+            if isinstance(found, IndexAnswer) and not asker.mine and not await is_shared():  # It was replaced meanwhile.
+                found = Declined("not_found")
         if not self._may_ask(asker.node, request.project):
             return Declined("not_found")
         if not asker.mine:

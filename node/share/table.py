@@ -13,15 +13,15 @@ from __future__ import annotations
 import logging
 import math
 import secrets
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Annotated
 
 import trio
 
 from mesh.base.clock import version_ms
-from mesh.base.codec import Count, Malformed, Range, Size, decode_untrusted, encode
+from mesh.base.codec import LATER, Count, Malformed, Range, Size, decode_untrusted, encode
 from mesh.base.db import Database
 from mesh.base.errors import Damaged, MeshError, Refused
 from mesh.base.names import OwnerId
@@ -81,6 +81,7 @@ class Share:
         since_ms: Time of its creation, for display only.
         has_lessons: The project's lessons are included; never in a share of a version that did not say so.
         lesson: Key of the only lesson concerned, or empty.
+        repository: Identity of the project's repository; empty while the machine that made it knows none, or several.
     """
 
     key: ShareKey
@@ -91,6 +92,7 @@ class Share:
     since_ms: Annotated[int, Range(0, (1 << 47) - 1)]
     has_lessons: bool = False
     lesson: Annotated[bytes, Size(0, 16)] = b""
+    repository: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
 
     @property
     def target(self) -> tuple[str, bytes]:
@@ -134,6 +136,9 @@ class ShareTable:
         sealer: Encrypts for the owner's machines.
         is_restored: Returns whether the node has detected a restore and not resumed yet.
 
+    Attributes:
+        has_namesake: Returns whether another repository than a share's own has its project's name on this machine.
+
     Raises:
         Damaged: The stored part of the table cannot be read.
     """
@@ -143,6 +148,7 @@ class ShareTable:
         self._replica = replica
         self._sealer = sealer
         self.is_restored = is_restored
+        self.has_namesake: Callable[[Share], bool] = lambda share: False
         self._writing = trio.Lock()
         self._changes = replica.changes(RECORD_KINDS)
         self._cached: dict[int, list[Entry]] = {}
@@ -165,9 +171,34 @@ class ShareTable:
 
     def levels_for(self, machine: Member | None) -> dict[str, str]:
         """Return the level of each project that another person's machine may see now."""
+        return {share.project: share.see for share in self.shares_for(machine)}
+
+    def shares_for(self, machine: Member | None) -> list[Share]:
+        """List the shares that are served to another person's machine now, one for each project."""
         if machine is None or not machine.is_in:
-            return {}
-        return {share.project: share.see for share in self.shares() if share.person == machine.owner and not self.is_suspended(share)}
+            return []
+        return list({share.project: share for share in self.shares() if share.person == machine.owner and not self.is_suspended(share)}.values())
+
+    def is_made_here(self, share: Share) -> bool:
+        """Return whether this machine keeps a share's record."""
+        return share in self._stored.made
+
+    def changes(self) -> trio.MemoryReceiveChannel[None]:
+        """Subscribe to changes of the shares, until the channel is closed."""
+        return self._replica.changes(RECORD_KINDS)
+
+    async def set_repositories(self, identities: Mapping[bytes, str]) -> None:
+        """Store the repositories of shares that were made here, by their keys, which stay, so that an end elsewhere still holds.
+
+        Raises:
+            OurFault: The disk cannot be written; nothing has changed.
+        """
+        async with self._writing:
+            made = tuple(replace(one, repository=identities.get(one.key, one.repository)) for one in self._stored.made)
+            for share in set(made) - set(self._stored.made):
+                self._published_s.pop((GRANT, share.key), None)
+            await self._store(replace(self._stored, made=made))
+        self._replica.wake({LESSON})
 
     def is_suspended(self, share: Share) -> bool:
         """Return whether a share is not served here, because its end may be missing in a restored backup."""
@@ -184,8 +215,10 @@ class ShareTable:
         begun, ended = ({entry.key for entry in self._entries(kind) if entry.owner == owner} for kind in (GRANT, GRANT_REVOCATION))
         return begun.issuperset(wanted.begun) and ended.issuperset(wanted.ended)
 
-    async def add(self, project: str, person: Member, see: str) -> tuple[Share, list[Share]]:
+    async def add(self, project: str, person: Member, see: str, repository: str = "") -> tuple[Share, list[Share]]:
         """Share a project durably with the owner of a machine; returns the share, and those that it replaces.
+
+        Without a ``repository`` it is for that of the share that it replaces.
 
         Raises:
             Refused: There are too many shares, or shares and grants.
@@ -194,7 +227,8 @@ class ShareTable:
         async with self._writing:
             old = [share for share in self.shares() if (share.project, share.person) == (project, person.owner)]
             key = _PREFIX + secrets.token_bytes(16)
-            new = Share(key, project, person.owner, person.owner_name, see, self._replica.now_ms(), has_lessons=see != LEVELS[0])
+            repository = repository or next((share.repository for share in old), "")
+            new = Share(key, project, person.owner, person.owner_name, see, self._replica.now_ms(), see != LEVELS[0], repository=repository)
             await self._change([new], old)
         return new, old
 
@@ -297,8 +331,9 @@ class ShareTable:
             for key in {*just_ended, *(standing & ended)}:
                 await self._publish_once(GRANT_REVOCATION, key, b"")
                 await self._replica.withdraw(GRANT, key)
+            outdated = {one.key for one in self._decoded.values() if one not in self._stored.made}
             for share in self._stored.made:
-                if not self.is_suspended(share) and self._replica.now_ms() - mine.get(share.key, -RENEW_MS) >= RENEW_MS:
+                if not self.is_suspended(share) and (share.key in outdated or self._replica.now_ms() - mine.get(share.key, -RENEW_MS) >= RENEW_MS):
                     await self._publish_once(GRANT, share.key, self._sealer.seal(encode(share)))
         except MeshError as fault:
             _log.error("shares were not published: %s", fault.message)

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import Usage
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 from query.indexing.head import check_stale
 from query.search.answer import answer
 from query.search.evaluation import Case, Judged, judge
@@ -87,7 +87,7 @@ def judge_local(
 
 
 def _index_of(index_dir: Path, project: str, reranker: Reranker | None = None) -> Index:
-    name = project_name(project)
+    name = typed_project(project)
     try:
         return Index(index_path(index_dir, name), reranker)
     except NoIndex as error:

@@ -14,7 +14,7 @@ from typing import Any
 
 from mesh.base.db import sync
 from mesh.base.errors import MeshError, Usage
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 from mesh.base.readonly_db import remove_leftovers
 from query.indexing.build import Progress, build_index
 from query.indexing.git_source import commit_of, git_folder_of, locate, project_of
@@ -70,6 +70,7 @@ class IndexReport:
 def index_repository(
     path: Path, project: str | None, index_dir: Path, progress: Progress | None = None, *, rebuild: bool = False,
     follow: bool = False, on_wait: Callable[[], None] | None = None, vector_progress: Progress | None = None,
+    admit: Callable[[str, Path], None] | None = None,
 ) -> IndexReport:  # fmt: skip
     """Index the committed files of a repository.
 
@@ -83,6 +84,7 @@ def index_repository(
         follow: Let the node index each commit of the current branch from now on.
         on_wait: Called if another process is changing this index, before waiting for it.
         vector_progress: Called after each vector that is computed.
+        admit: Called under the lock with the project and the repository's folder; it raises to keep the index as it is.
 
     Returns:
         The report. The new index is on disk and in use.
@@ -93,7 +95,7 @@ def index_repository(
     """
     began_s = time.monotonic()
     root, git = locate(path)
-    files = ProjectFiles(index_dir, project_name(project) if project else project_of(git))
+    files = ProjectFiles(index_dir, typed_project(project) if project else project_of(git))
     if any("\ud800" <= character <= "\udfff" for character in str(root)):
         raise Usage("the path of the repository is not UTF-8", hint="rename its folder")
     no_commit = Usage(f"the repository {git} has no commits yet", hint="only committed files are indexed: commit first")
@@ -105,6 +107,8 @@ def index_repository(
             raise no_commit
         if follow and not branch:
             raise Usage("HEAD is detached, so there is no branch to follow", hint="check out a branch first")
+        if admit:
+            admit(files.project, root)
         if not files.index_state() or not files.followed_branch(str(root)):
             _delete(files.follow)
         if follow:
@@ -124,7 +128,7 @@ def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = No
         The report; None if the index stays as it is, as it does while the repository is gone.
 
     Raises:
-        Usage: The index was removed.
+        Usage: The index was removed, or another repository is in its folder.
         Damaged, OurFault, StorageFull: The index, git or the disk failed.
     """
     began_s = time.monotonic()
@@ -138,6 +142,8 @@ def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = No
         branch, stamp = read_head(root, git)
         chosen = watched or (meta.repository, files.followed_branch(meta.repository))
         if branch and chosen == (meta.repository, branch) and stamp.commit not in ("", meta.commit):
+            if not commit_of(git, meta.commit):
+                raise Usage(f"{root} lacks the indexed commit, so it may be another repository now; run there: hivemesh query index --project {project}")
             return _index(git, files, branch, stamp, began_s, None, rebuild=False)
         write_json(files.stamp, stamp)
         if chosen[1]:
@@ -177,7 +183,7 @@ def remove_index(index_dir: Path, project: str, on_wait: Callable[[], None] | No
 
 
 def _existing(index_dir: Path, project: str) -> ProjectFiles:
-    files = ProjectFiles(index_dir, project_name(project))
+    files = ProjectFiles(index_dir, typed_project(project))
     if not files.index_state() and not os.path.exists(files.ledger):
         raise Usage(f"the project {project} has no index on this machine", hint="list the indexes: hivemesh query status")
     return files

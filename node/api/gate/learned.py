@@ -11,7 +11,7 @@ from hive.knowledge.curator import Curator
 from hive.unit import APPROVE, PERMISSION
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import Refused, Usage
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 from node.agents.transcript import encodable
 from node.config.live import LiveSettings
 from node.config.settings import set_setting
@@ -163,7 +163,7 @@ class GateHandlers:
 
 def _project(call: Call) -> str:
     name = call.optional_text("project", bytes_max=256)
-    return "" if name is None else project_name(name)
+    return "" if name is None else typed_project(name)
 
 
 def _answer(stance: str) -> str:

@@ -9,7 +9,7 @@ from typing import Any
 import trio
 
 from mesh.base.errors import Usage
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 from mesh.base.printable import escaped
 from node.api.gate.learned import GateHandlers
 from node.control.call import Call
@@ -53,7 +53,7 @@ class ReviewHandlers:
     async def decisions(self, call: Call) -> object:
         """Complete the journal's file for a command that reads it, and name the project to which that command must keep."""
         asked = call.optional_text("project", bytes_max=256)
-        project = project_name(asked) if asked else call.agent.project if call.agent else None
+        project = typed_project(asked) if asked else call.agent.project if call.agent else None
         call.check_read(project, "this decision")
         await self.journal.flush()
         return {"project": project}

@@ -14,7 +14,7 @@ from hive.sharing.lesson_file import unit_json
 from hive.sharing.selection import EVERYBODY, Route, Target
 from hive.unit import SHORT_CHARS, is_language, scope_of
 from mesh.base.errors import MeshError, Usage
-from mesh.base.names import OwnerId, base32, project_name
+from mesh.base.names import OwnerId, base32, typed_project
 from node.api.share import ShareHandlers
 from node.control.call import Call
 from node.control.server import VerbHandler
@@ -105,7 +105,7 @@ class LessonShareHandlers:
         if language and not is_language(language.lower()):
             raise Usage(f"{language[:40]!r} is not the name of a language", hint="for example: --language python")
         if not lesson:
-            return scope_of(project and project_name(project), language.lower()), b""
+            return scope_of(project and typed_project(project), language.lower()), b""
         # An entry outlasts its lesson, and can still be changed by its id.
         named = {entry.target for entry in self._entries() if _target_json(entry.target)["lesson"] == lesson}
         if len(named) == 1:

@@ -11,7 +11,7 @@ import trio
 from hive.redaction.redact import redact
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Damaged, MeshError, Refused, Usage
-from mesh.base.names import NodeId, base32, project_name
+from mesh.base.names import NodeId, base32, typed_project
 from mesh.base.ports import Member
 from mesh.replica.replica import Replica
 from node.api.fleet_filter import FleetRow
@@ -117,7 +117,7 @@ class HoldHandlers:
             raise Usage("give only one of --here, --project and --session")
         if session is not None:
             return SESSION, self._find_session(session)
-        return (PROJECT, project_name(project)) if project is not None else (MACHINE if call.flag("here") else 0, "")
+        return (PROJECT, typed_project(project)) if project is not None else (MACHINE if call.flag("here") else 0, "")
 
     def _find_session(self, text: str) -> str:
         """Return ``AGENT:SESSION`` for the start of an id or a terminal's name; a paused session need not be listed any more."""

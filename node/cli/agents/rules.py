@@ -21,9 +21,11 @@ from node.cli.node.offline_change import open_change, write_journal
 from node.config.file import read_keys
 from node.config.settings import parse_setting, remove_from_setting, set_setting
 from node.control.caller import refuse_agents_here
+from node.gate.always import keep_rule
 from node.gate.repository import RULES_FILE, end_rule, list_rules
 from node.gate.rules.claudectl_import import Part, convert_untrusted
 from node.gate.rules.grammar import ACTIONS, InvalidRule, masked, parse_rule_untrusted, quoted
+from node.gate.work_tree import working_folder
 from node.home.lock import lock_holder
 from node.system.files import inner_place, opened_folder
 
@@ -178,7 +180,7 @@ def _read_lines(console: Console) -> list[str]:
 def add_rule(line: str, console: Console) -> Any:
     """Add a valid line, with the node up or down; returns the answer of ``rules add``."""
     if lock_holder(console.home) is not None:
-        return call(console.home, "rules.add", {"line": line}, on_event=console.show_event)
+        return call(console.home, "rules.add", {"line": line, "folder": working_folder()}, on_event=console.show_event)
     action, by = parse_rule_untrusted(line).action, "person"
     try:
         refuse_agents_here(f"rules add {action}", console.home)
@@ -187,6 +189,7 @@ def add_rule(line: str, console: Console) -> Any:
             raise
         by = "agent"
     with open_change(console, by) as outcome:
+        keep_rule(console.home.gate_dir, line, working_folder())
         found = add_line(console.home, line)
     return found | outcome
 

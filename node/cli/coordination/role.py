@@ -31,6 +31,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     commands.add_parser("list", help="list the roles on all your machines").set_defaults(act=_list)
     free = commands.add_parser("free", help="end a role's bindings")
     free.add_argument("role", metavar="NAME", help="such as impl or impl@shop")
+    free.add_argument("--session", metavar="ID", help="only the binding to the session with this whole id")
     free.set_defaults(act=_free)
     suggest = commands.add_parser("suggest", help="suggest free roles by title, folder and branch")
     suggest.add_argument("--session", metavar="ID", help="for this session")
@@ -104,7 +105,7 @@ def _bound_to(row: Mapping[str, Any]) -> str:
 
 
 def _free(arguments: argparse.Namespace, console: Console) -> int:
-    for row in (_call(console, "free", role=arguments.role) or {}).get("freed", ()):
+    for row in (_call(console, "free", role=arguments.role, session=arguments.session) or {}).get("freed", ()):
         console.text(f"{address_of(row)} is no longer bound to {_holder(row)}")
     return 0
 

@@ -6,7 +6,7 @@ import argparse
 import time
 from typing import Any
 
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 from node.cli.client import stream
 from node.cli.console import Console, age, shown
 from node.cli.since import parse_since_ms
@@ -23,7 +23,7 @@ def _stats(arguments: argparse.Namespace, console: Console) -> int:
     from node.journal.coordination import coordination_stats
     from node.mail.message import INTERRUPTS
 
-    project = None if arguments.project is None else project_name(arguments.project)
+    project = None if arguments.project is None else typed_project(arguments.project)
     with stream(console.home, "events", {"since_ms": parse_since_ms(arguments.since, int(1000 * time.time()))}) as conversation:
         pages: Any = (event.get("events", ()) for event, _ in conversation.events())
         found = coordination_stats((row for page in pages for row in page if project in (None, row["project"])), INTERRUPTS)

@@ -15,7 +15,7 @@ from itertools import chain, islice
 from typing import Any
 
 from mesh.base.errors import Usage
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.since import parse_since_ms
@@ -57,7 +57,7 @@ def chosen(arguments: argparse.Namespace, console: Console, *, newest_first: boo
         raise Usage("--pid must be the id of a process")
     if arguments.session == "":
         raise Usage("--session needs the start of an id", hint="list the sessions: hivemesh fleet --all")
-    allowed: Any = call(console.home, "gate.decisions", {"project": None if arguments.project is None else project_name(arguments.project)})
+    allowed: Any = call(console.home, "gate.decisions", {"project": None if arguments.project is None else typed_project(arguments.project)})
     wanted = DecisionFilter(since_ms, allowed["project"], arguments.session and shown(arguments.session), arguments.pid)
     return decisions_in(console.home.journal_db, wanted, newest_first=newest_first, brief=brief)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.gate.insights import mention_new
@@ -30,7 +30,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def show_status(arguments: argparse.Namespace, console: Console) -> int:
     """Print the mode."""
-    project = "" if arguments.project is None else project_name(arguments.project)
+    project = "" if arguments.project is None else typed_project(arguments.project)
     if lock_holder(console.home) is not None:
         return _print(console, call(console.home, "gate.status", {"project": arguments.project}))
     from node.learning.gate.lines import Lines
@@ -40,7 +40,7 @@ def show_status(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _set(arguments: argparse.Namespace, console: Console) -> int:
-    project = "" if arguments.project is None else project_name(arguments.project)
+    project = "" if arguments.project is None else typed_project(arguments.project)
     if lock_holder(console.home) is not None:
         return _print(console, call(console.home, "gate.mode", {"mode": arguments.mode, "project": arguments.project}))
     from node.cli.node.offline_change import open_change

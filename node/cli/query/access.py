@@ -12,12 +12,13 @@ from typing import Any
 
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import NotRunning, Usage
-from mesh.base.names import GrantId, base32, project_name, unbase32
+from mesh.base.names import GrantId, base32, typed_project, unbase32
 from node.cli import client
 from node.cli.console import Console, shown
 from node.cli.query import access_audit, access_explain
 from node.cli.query.local_grants import grant_name, has_grants, open_grants
 from node.cli.table import Column, local_time, print_table
+from node.gate.work_tree import working_folder
 
 HEADS = (
     Column("GRANT"), Column("PROJECT"), Column("SCOPES", 4), Column("LABEL", 2, 10), Column("EXPIRES", 3), Column("STATE", 1),
@@ -31,7 +32,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``access``."""
     inner = parser.add_subparsers(required=True)
     grant = inner.add_parser("grant", help="create a token for questions about one project")
-    grant.add_argument("project", metavar="PROJECT", nargs="?", help="name of an indexed project; default: that of --parent")
+    grant.add_argument("project", metavar="PROJECT", nargs="?", help="name of a project; default: that of --parent")
     grant.add_argument("--scope", metavar="query|docs", action="append", default=[], help="ask questions (default), read whole documents, or both: query,docs")
     grant.add_argument("--expires", metavar="30d", help="how long it is valid, or until when: 2030-01-31T18:00:00Z")
     grant.add_argument("--label", metavar="L", default="", help="a name for the grant, such as who gets the token")
@@ -39,7 +40,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     grant.add_argument("--per-day", metavar="N", type=int, help="questions a day; default: 500")
     grant.add_argument("--parent", metavar="GRANT", help="share the limits of this grant, and end with it")
     grant.add_argument("--url", metavar="URL", help=_URL)
-    grant.add_argument("--no-index", action="store_true", help="create it although the project has no index yet")
+    grant.add_argument("--no-index", action="store_true", help="has no effect: a project without an index only gets a warning")
     grant.set_defaults(act=_grant)
     inner.add_parser("list", help="list the grants of all your machines").set_defaults(act=_list)
     show = inner.add_parser("show", help="show the limits and the use of a grant")
@@ -62,7 +63,7 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
 
     if arguments.project is None and arguments.parent is None:
         raise Usage("the project is missing", hint="hivemesh access grant PROJECT")
-    project = None if arguments.project is None else project_name(arguments.project)
+    project = None if arguments.project is None else typed_project(arguments.project)
     scopes = {scope_from(name) for given in arguments.scope for name in given.replace(",", " ").split() or [given]}
     if arguments.expires is not None:
         expiry_from(arguments.expires)
@@ -80,7 +81,8 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
         "rate_per_min": arguments.rate,
         "per_day": arguments.per_day,
         "url": arguments.url,
-        "no_index": arguments.no_index or console.yes or None,
+        "no_index": True,  # A running node of version 0.2.0 refuses without it.
+        "folder": working_folder(),
     }
     return _issue(console, "access.grant", given)
 

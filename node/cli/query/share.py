@@ -11,6 +11,7 @@ from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import Column, local_time, machine, print_table
+from node.gate.work_tree import working_folder
 
 SEEN = {
     "status": "the status of its sessions",
@@ -70,7 +71,7 @@ def _share(arguments: argparse.Namespace, console: Console) -> int:
         if arguments.project == "list" and arguments.see is None:
             return _list(console)
         raise Usage("share needs --with PERSON", hint="hivemesh share PROJECT --with PERSON, hivemesh share ID --watch 1h, or: hivemesh share list")
-    found: Any = call(console.home, "share", {"project": arguments.project, "person": arguments.person, "see": arguments.see})
+    found: Any = call(console.home, "share", {"project": arguments.project, "person": arguments.person, "see": arguments.see, "folder": working_folder()}, on_event=console.show_event)
     if console.as_json:
         console.json(found)
         return 0

@@ -8,7 +8,7 @@ import shlex
 from typing import Any
 
 from mesh.base.errors import Damaged, OurFault
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 from node.cli.console import Console, counted, shown
 from node.cli.query.index import branch_name
 
@@ -30,7 +30,7 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
 
     folder = console.home.index_dir
     if arguments.project is not None:
-        rows = [index_status(folder, project_name(arguments.project), with_files=True)]
+        rows = [index_status(folder, typed_project(arguments.project), with_files=True)]
     else:
         rows = []
         for project in indexed_projects(folder):

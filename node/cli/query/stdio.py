@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 
 from mesh.base.errors import MeshError, Usage
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 from node.cli.console import Console
 
 
@@ -31,7 +31,7 @@ def _stdio(arguments: argparse.Namespace, console: Console) -> int:
     from query.server.mcp.stdio import run_stdio
 
     index_dir = console.home.index_dir
-    project = current_project(index_dir) if arguments.project is None else project_name(arguments.project)
+    project = current_project(index_dir) if arguments.project is None else typed_project(arguments.project)
     if not os.path.isfile(index_path(index_dir, project)):
         console.warn(f"warning: {project} has no index yet; create it: hivemesh query index PATH --project {project}")
     if sys.stdin.isatty():

@@ -54,7 +54,7 @@ _FORMS = {
     "errors": (r"[0-9]{1,6}", "a whole number"),
     "times": (r"[1-9][0-9]{0,5}", "a whole number above 0"),
     "for": (r"[0-9]{1,6}[smhd]?", "a duration such as 30s, 5m or 2h"),
-    "project": (r"[a-z0-9._*-]{1,66}", "a project's name as `hivemesh fleet` shows it"),
+    "project": (r"[a-z0-9._*-]{1,66}", "a project's name as `hivemesh fleet` shows it, or the whole name of its folder"),
     "role": (r"[a-z][a-z0-9_-]{0,31}", "a role's name without its project, such as reviewer"),
     "agent": ("claude|codex|gemini|opencode", "claude, codex, gemini or opencode"),
     "inbox": ("any|permission|question|task|proposal|problem|gate", "any, permission, question, task, proposal, problem or gate"),
@@ -216,6 +216,10 @@ def _pairs(action: str, words: list[str]) -> dict[str, str]:
             raise ValueError(f"{action} has no {name[:20]}=; use {', '.join(_NAMES[action])}")
         if name in pairs:
             raise ValueError(f"{name}= is given twice; write two lines")
+        if name == "project" and not value.isascii() and not {"*", "/"} & set(value):
+            from mesh.base.names import project_from  # slow to import
+
+            value = project_from(value)
         if name in _FORMS:
             value = value.lower()
             if not re.fullmatch(_FORMS[name][0], value):

@@ -53,8 +53,8 @@ class Machine:
 class RoleMail(Protocol):
     """Mail to the sessions that hold roles; the methods raise ``MeshError``."""
 
-    async def offer(self, action: str, to: str, text: str, work: str, *, only_here: bool) -> Message | None:
-        """Send an action's message once; None if no session holds the role. All attempts of a step have the same ``work``."""
+    async def offer(self, action: str, to: str, text: str, work: str, *, top: Path, only_here: bool) -> Message | None:
+        """Send an action's message once; None if no session holds the role in the repository at ``top``. All attempts of a step have the same ``work``."""
 
     async def wait(self, id_: str, until: Callable[[Message], bool]) -> Message:
         """Wait for a state of a message."""

@@ -94,7 +94,7 @@ class RoleRun:
         """Return the end of the turn, or the reason why no session does it."""
         action, only_here = self.action, offer.base != offer.start
         to, work = f"{offer.role.partition('@')[0]}@{offer.project}", f"{self.site.job}/{action.step}"
-        message = await mail.offer(action.id, to, await self._text(offer), work, only_here=only_here)
+        message = await mail.offer(action.id, to, await self._text(offer), work, top=self.site.top, only_here=only_here)
         if message is None:
             return f"no session holds the role {to}" + " on this machine, which has the work of the earlier steps" * only_here
         with self._waiting:

@@ -24,7 +24,7 @@ from node.learning.observe.languages import languages_of
 from node.messages.inbox import FIELD_BYTES_MAX, REASONS_MAX, SCORE_ZERO, AdviceReason, ItemAdvice
 from node.tasks.state.task import truncate
 
-_UNCONDITIONAL = frozenset({"id", "action", "text", "words", "command", "tool", "path", "url", "plain", "exact", "project"})
+_UNCONDITIONAL = frozenset({"id", "action", "text", "words", "command", "tool", "path", "url", "plain", "exact", "project", "has_repositories"})
 
 
 @dataclass(frozen=True, slots=True)

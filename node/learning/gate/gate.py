@@ -21,6 +21,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from node.gate.call import input_for, tool_name
 from node.gate.learned import line_keys
+from node.gate.projects.names import names_of
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.protocol import PERMISSION_REQUEST
 from node.hooks.report import text_of
@@ -118,7 +119,7 @@ class Gate:
         return await trio.to_thread.run_sync(work, limiter=self._threads)
 
     def _lines_in(self, project: str) -> list[Line]:
-        return [line for line in self.lines.state.lines if line.rule.get("project", project) == project]
+        return [line for line in self.lines.state.lines if line.rule.get("project", project) in names_of(project)]
 
     def verdict(self, found: Evidence) -> str:
         """Return the automatic answer to a call: ``allow``, ``deny``, ``none``, or ``ask`` if other people's caution holds it back."""

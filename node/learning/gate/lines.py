@@ -17,6 +17,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import base32, project_from, unbase32
 from mesh.replica.keystore import sync_folder
+from node.gate.projects.names import former_name
 from node.gate.rules.grammar import InvalidRule, parse_rule_untrusted
 from node.gate.storage import read_object, write_object
 
@@ -60,7 +61,7 @@ class Line:
     @cached_property
     def rule(self) -> dict[str, Any]:
         """The form that the gate matches."""
-        return parse_rule_untrusted(self.text).compiled(self.id)
+        return parse_rule_untrusted(self.text).compiled(self.id) | ({"has_repositories": True} if self.repositories else {})
 
 
 @dataclass(frozen=True)
@@ -165,7 +166,8 @@ class Lines:
 
     def mode(self, project: str, default: str) -> str:
         """Return a project's mode. With a damaged file it is never ``auto``, since the project may have had another one."""
-        mode = self.state.modes.get(project, default)
+        former = self.state.modes.get(former_name(project), AUTO)  # Under a former name only caution is inherited.
+        mode = self.state.modes.get(project, default if former == AUTO else former)
         return ADVISE if self.damaged and mode == AUTO else mode
 
     def status(self, project: str, default: str) -> dict[str, Any]:

@@ -13,6 +13,7 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.errors import MeshError
 from node.gate.brakes import LIMITS
+from node.gate.projects.names import names_of
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.protocol import CLAUDE, CODEX
 from node.limits.budgets.acts import Acts
@@ -307,7 +308,7 @@ class Budgets:
 
 def _is_of_project(line: Line, project: str) -> bool:
     """Return whether a line binds a project, and counts no other."""
-    return line.pairs["project"] == project if "project" in line.pairs else line.per not in ("day", "week")
+    return line.pairs["project"] in names_of(project) if "project" in line.pairs else line.per not in ("day", "week")
 
 
 def _holding(standings: Sequence[Standing]) -> list[Standing]:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from mesh.base.codec import encode
+from node.gate.projects.names import names_of
 from node.messages.hold import ENDS_MAX, FLEET, MACHINE, PROJECT, Hold, HoldBody, HoldEnd
 from node.tasks.state.holds import StoredHolds
 
@@ -46,7 +47,7 @@ def is_wide(hold: Hold) -> bool:
 
 def covering(holds: Iterable[Hold], project: str) -> list[Hold]:
     """List the holds that apply to the tasks of a project."""
-    return [one for one in holds if is_wide(one) or (one.scope, one.target) == (PROJECT, project)]
+    return [one for one in holds if is_wide(one) or (one.scope == PROJECT and one.target in names_of(project))]
 
 
 def shared(holds: Iterable[Hold]) -> list[Hold]:

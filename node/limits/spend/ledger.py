@@ -17,6 +17,7 @@ from mesh.base.db import Connection, Database
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from node.agents.pricing import ModelTotal
+from node.gate.projects.names import names_of
 from node.limits.spend import store
 from node.limits.spend.entries import Amount, Place, growth, name_of, priced, settle
 from node.limits.spend.periods import Calendar, PeriodClock
@@ -141,7 +142,7 @@ class FleetLedger:
 
         found, ahead = self.database.read(read)
         for one in ahead:
-            if one.slot >= first and (name is None or one.use.project in (name, None)):
+            if one.slot >= first and (name is None or one.use.project in (*names_of(name), None) or name in names_of(one.use.project or "")):
                 keys = {"project": one.use.project or name or "", "node": one.node, "model": UNNAMED_MODEL, "day": self.calendar.day_of(one.slot).isoformat()}
                 found.append(Sum(keys.get(by), one.use.micro, one.use.tokens, frozenset([UNNAMED_MODEL] * one.use.unpriced), 0))
         return found

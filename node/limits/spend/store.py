@@ -10,6 +10,7 @@ from datetime import date, timedelta
 from typing import Any, NamedTuple
 
 from mesh.base.db import Connection
+from node.gate.projects.names import former_name
 from node.limits.spend.entries import Amount, Place
 from node.limits.spend.periods import Calendar
 from node.messages.spend import PAGE_ENTRIES_MAX, Entries, Entry
@@ -183,7 +184,7 @@ def sums(connection: Connection, calendar: Calendar, by: str, first: int, last_d
         by: ``project``, ``node``, ``model`` or ``day``; empty for one sum, without a number of sessions.
         first: The first slot.
         last_day: The last day.
-        project: The only project, or None for all.
+        project: The only project, or None for all. Its former name counts too, and for a former name all that had it.
     """
     assert by in ("project", "node", "model", "day", ""), by
     day = calendar.day_of(first)
@@ -192,8 +193,8 @@ def sums(connection: Connection, calendar: Calendar, by: str, first: int, last_d
         f"SELECT {by or 'NULL'}, sum(micro), sum(tokens), group_concat(DISTINCT iif(unpriced, hex(model), NULL)), {'group_concat(sessions)' if by else 'NULL'} "
         "FROM (SELECT * FROM days WHERE day BETWEEN ?1 AND ?2 UNION ALL "
         "SELECT ?3, node, project, model, micro, tokens, unpriced, session FROM entries WHERE slot>=?4 AND slot<?5) "
-        f"WHERE ?6 IS NULL OR project=?6 {f'GROUP BY {by}' if by else ''}",
-        (whole.isoformat(), last_day.isoformat(), day.isoformat(), first, calendar.first_slot(whole), project),
+        f"WHERE ?6 IS NULL OR project IN (?6, ?7) OR project GLOB ?6 || '--{'[0-9a-f]' * 8}' {f'GROUP BY {by}' if by else ''}",
+        (whole.isoformat(), last_day.isoformat(), day.isoformat(), first, calendar.first_slot(whole), project, project and former_name(project)),
     )
     return [
         Sum(key, micro, tokens, frozenset(bytes.fromhex(one).decode() for one in models.split(",")) if models else frozenset(), len(set(ids.split(","))) if ids else 0)

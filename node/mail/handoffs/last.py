@@ -6,6 +6,7 @@ import os
 from dataclasses import dataclass
 from typing import Any
 
+from node.gate.projects.identity import differs
 from node.gate.storage import digest, read_object, write_object
 from node.mail.handoffs.attachment import attachment_untrusted
 from node.mail.message import TTL_MS, Message
@@ -26,9 +27,11 @@ class LastHandoffs:
     def _path(self, project: str) -> str:
         return f"{self.folder}/{digest(project)}.json"
 
-    def read(self, project: str, now_ms: int) -> dict[str, Any] | None:
-        """Return a project's last hand-over, unless it is older than mail gets, or was refused or has expired."""
+    def read(self, project: str, now_ms: int, repository: str = "") -> dict[str, Any] | None:
+        """Return a project's last hand-over, unless it is older than mail gets, was refused, has expired or is of another repository."""
         found = read_object(self._path(project))
+        if found and differs(found.get("repository", ""), repository):
+            return None
         return found if found and now_ms - found["at_ms"] < TTL_MS and found["state"] not in ("refused", "expired") else None
 
     def note(self, message: Message) -> None:
@@ -40,6 +43,7 @@ class LastHandoffs:
             "message": message.id, "at_ms": message.created_ms, "state": message.state, "text": message.text[:TEXT_CHARS_MAX],
             "by_person": sender.kind == "person", "name": sender.name, "role": message.to.role,
             "session": reader.session if reader and message.taken_ms else message.to.session, "commit": attachment_untrusted(message.data).commit,
+            "repository": message.to.repository or (sender.repository if sender.project == message.project else ""),
         }  # fmt: skip
         write_object(self._path(message.project), fields, durable=False)
         if known is None:

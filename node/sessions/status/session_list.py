@@ -412,6 +412,7 @@ def _facts(session: _Session, status: Status, places: Mapping[str, Workspace], *
         started_ms=seen.first_ms or stored.last_active_ms,
         pid=session.life.pid,
         hooks_only=session.used and not session.written,
+        repository=first.repository,
     )
 
 

@@ -115,6 +115,7 @@ class SessionBody:
         typing: Somebody has just typed in its terminal.
         overdue: It is older than ``sessions.listed_h``, and listed only because its user has not looked since.
         findings: The health checks that are on.
+        repository: Identity of its repository; empty if it has none, or its machine does not say.
     """
 
     session: Annotated[str, Size(1, 64)]
@@ -148,6 +149,7 @@ class SessionBody:
     findings: Annotated[tuple[Finding, ...], Count(FINDINGS_MAX)] = field(default=(), metadata=LATER)
     role: RoleBody | None = field(default=None, metadata=LATER)
     claimed: Annotated[tuple[ClaimedBody, ...], Count(CLAIMED_MAX)] = field(default=(), metadata=LATER)
+    repository: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +207,7 @@ class SessionFacts:
     pid: int | None = None
     hooks_only: bool = False
     findings: tuple[Finding, ...] = ()
+    repository: str = ""
 
 
 def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> SessionState:
@@ -253,6 +256,7 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         typing=facts.typing,
         overdue=facts.overdue,
         findings=tuple(replace(one, text=text(one.text, "finding") or "", since_ms=_time(one.since_ms) or 0) for one in facts.findings),
+        repository=facts.repository,
     )
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
         body = _with_subagents(body, subagents, SUBAGENTS_MAX)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath, PureWindowsPath
 
 from mesh.base.names import project_from
-from node.gate.work_tree import TreeFinder
+from node.gate.projects.identity import ROOTS_S, identify
+from node.gate.work_tree import TreeFinder, WorkTree, resolved
 
 _WINDOWS = re.compile(r"[A-Za-z]:[\\/]|\\\\")
 
@@ -22,12 +23,14 @@ class Workspace:
         branch: The branch that is checked out, or None.
         present: The folder exists and is in a repository, so the project is certain.
         top: Top of the work tree, or empty.
+        repository: Identity of the repository; only :func:`read_identified_place` sets it.
     """
 
     project: str | None
     branch: str | None
     present: bool = False
     top: str = field(default="", compare=False)
+    repository: str = ""
 
 
 def read_place(cwd: str | None) -> Workspace:
@@ -43,6 +46,12 @@ def read_place(cwd: str | None) -> Workspace:
         return Workspace(_folder_name(cwd or ""), None)
     tree = TreeFinder().nearest(str(Path(cwd)))
     return Workspace(tree.project(), tree.branch(), os.path.isdir(cwd), tree.top) if tree.git_dir else Workspace(_folder_name(cwd), None)
+
+
+def read_identified_place(cwd: str | None, timeout_s: float = ROOTS_S) -> Workspace:
+    """Return what :func:`read_place` does, with the identity of the repository; blocks, at times for git."""
+    place = read_place(cwd)
+    return replace(place, repository=identify(WorkTree(resolved(place.top)), timeout_s)) if place.top else place
 
 
 def work_tree_file(path: str, folder: str | None) -> str | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from node.agents.transcript import one_line
+from node.gate.projects.identity import identity_of_roots
 from node.messages.tasks import WaitingBody
 from node.sessions.status.summary import SessionBody, SessionState
 from node.tasks.state.task import Task
@@ -40,5 +41,6 @@ def session_of(task: Task, asked: WaitingBody | None) -> SessionState:
         task=task.text_id,
         last_active_ms=since_ms,
         source="task",
+        repository=identity_of_roots(task.spec.repository),
     )
     return SessionState(body, alive=True, source="task", helpers=0, bad_lines=0, unpriced=())

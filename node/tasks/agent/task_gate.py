@@ -18,10 +18,13 @@ from dataclasses import dataclass
 
 from node.agents.catalog import GATE, HOOK, QUESTIONS, TaskTools
 from node.gate.compiled import compile_rules
+from node.gate.projects.identity import identity_of_roots
+from node.gate.projects.owners import is_for_another, read_names
 from node.gate.rules.grammar import parse_rule_untrusted
 from node.tasks.launcher.bundle import IMPORTER, collect
 from node.tasks.launcher.bwrap import SYSTEM_FOLDERS
 from node.tasks.launcher.mounts import Bind, is_below
+from node.tasks.policy.settings import RunSettings
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
@@ -68,7 +71,7 @@ def build_task_gate(context: TaskContext, task: Task, agent: str, inside_home: s
     folder, settings = context.folder_of(task.key), context.settings
     homes = list(dict.fromkeys((f"{folder}/home", inside_home)))
     compiled = compile_rules(
-        task_lines(settings.rules, trusted=context.is_mine(task.key.requester) and not task.request),
+        task_lines(lines_for(settings, task), trusted=context.is_mine(task.key.requester) and not task.request),
         danger=settings.danger,
         protected=[f"{home}/{name}" for home in homes for name in (GATE, QUESTIONS)],
         hook={"ask": ["/bin/sh", "-c", HOOK, "ask", str(int(wait_s))], "reports": f"{inside_home}/{QUESTIONS}", **_step_settings(task, homes)},
@@ -121,6 +124,12 @@ use(modules)
 from {module} import {hook}
 {hook}({arguments}).run()
 """
+
+
+def lines_for(settings: RunSettings, task: Task) -> list[str]:
+    """List this machine's lines without the ``allow`` lines of another repository with the name of a task's project."""
+    names, identity = read_names(settings.gate_dir) if settings.gate_dir else {}, identity_of_roots(task.spec.repository)
+    return [line for line in settings.rules if not is_for_another(names, parse_rule_untrusted(line).compiled("rule "), identity)]
 
 
 def task_lines(lines: Iterable[str], *, trusted: bool) -> list[str]:

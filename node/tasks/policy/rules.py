@@ -20,9 +20,10 @@ from typing import Annotated, Literal
 from mesh.base.clock import parse_duration_s
 from mesh.base.codec import Range, Size
 from mesh.base.errors import Usage
-from mesh.base.names import ID_BYTES, OwnerId, base32, project_name, unbase32
+from mesh.base.names import ID_BYTES, OwnerId, base32, typed_project, unbase32
 from mesh.base.ports import Member
 from mesh.records.certificates import nobody
+from node.gate.projects.names import names_of
 from node.messages.tasks import TIMEOUT_S_MAX, TaskSpec
 
 LINES_MAX = 64
@@ -114,7 +115,7 @@ class PolicyRule:
         return (
             self.concerns(requester)
             and self.repository in (None, spec.repository or b"")
-            and self.project in (None, spec.project)
+            and self.project in (None, *(names_of(spec.project) if self.decision != "allow" or self.repository else (spec.project,)))
             and self.agent in (None, spec.agent.agent if spec.agent else "")
         )
 
@@ -222,7 +223,7 @@ def _repository(text: str, value: str) -> bytes:
 
 def _project(text: str, value: str) -> str:
     try:
-        return project_name(value)
+        return typed_project(value)
     except Usage as error:
         raise _bad(text, error.message) from None
 

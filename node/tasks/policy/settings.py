@@ -35,6 +35,7 @@ class RunSettings:
         keep: Folders in the tree, or in the home after ``~/``, that are cached after a setup script.
         carry: Files of this machine that are copied into the trees of its owner's tasks.
         carry_folder: Folder that contains these files, in one folder for each project.
+        gate_dir: The gate's folder, which has the repository of each ``allow`` line.
         kept: Folders that no task may see, nor any folder in or around them; links are resolved.
         policy: Lines that state who may run what here; the first matching one decides, or ``runs`` if none matches.
         answer_from: Machines that may answer requests waiting here; empty allows all of this owner.
@@ -69,6 +70,7 @@ class RunSettings:
     keep: tuple[str, ...] = (".venv", "node_modules", "target")
     carry: tuple[str, ...] = ()
     carry_folder: str = ""
+    gate_dir: str = ""
     kept: tuple[str, ...] = ()
     policy: tuple[PolicyRule, ...] = ()
     answer_from: tuple[NodeId, ...] = ()

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from mesh.base.db import Connection
+from node.gate.projects.names import former_name
 from node.messages.hold import FLEET, MACHINE, PROJECT, Hold, HoldEnd
 
 SCHEMA = """
@@ -49,8 +50,8 @@ def read_holds(connection: Connection) -> StoredHolds:
 
 def hold_on(connection: Connection, project: str) -> Hold | None:
     """Read the widest hold that keeps the tasks of a project from starting here."""
-    query = f"{_IN_FORCE} AND (scope IN (?, ?) OR (scope = ? AND target = ?)) ORDER BY scope, since_ms LIMIT 1"
-    return next(map(_hold, connection.execute(query, (FLEET, MACHINE, PROJECT, project)).fetchall()), None)
+    query = f"{_IN_FORCE} AND (scope IN (?, ?) OR (scope = ? AND target IN (?, ?))) ORDER BY scope, since_ms LIMIT 1"
+    return next(map(_hold, connection.execute(query, (FLEET, MACHINE, PROJECT, project, former_name(project))).fetchall()), None)
 
 
 def put_holds(connection: Connection, holds: Iterable[Hold], ends: Iterable[HoldEnd], now_ms: int, *, own: bool = False) -> None:

@@ -25,6 +25,7 @@ import trio
 
 from mesh.base.errors import Refused
 from mesh.base.names import base32
+from node.gate.projects.names import names_of
 from node.messages.auto_setup import Install
 from node.messages.tasks import SETUP_PATH, has_setup
 from node.system.files import inner_place, read_inner
@@ -208,9 +209,10 @@ def _exclude(folder: Path, patterns: Collection[str]) -> None:
 def carry_files(settings: RunSettings, project: str, tree: int) -> list[str]:
     """Copy a project's ``tasks.carry`` files that an open tree lacks into it, and return their names."""
     copied = []
+    folder = next((one for one in names_of(project) if os.path.isdir(Path(settings.carry_folder, one))), project)
     for name in settings.carry:
         with suppress(OSError):
-            content = Path(settings.carry_folder, project, name).read_bytes()
+            content = Path(settings.carry_folder, folder, name).read_bytes()
             with inner_place(tree, name.encode(), make=True) as (at, last):
                 fd = os.open(last, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=at)
             with os.fdopen(fd, "wb") as file:

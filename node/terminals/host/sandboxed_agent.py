@@ -29,7 +29,7 @@ from node.tasks.agent.setup import (
     login_here,
     program_of,
 )
-from node.tasks.agent.task_gate import HOOK_MODULES, PYTHON, hook_start, python_binds, task_lines
+from node.tasks.agent.task_gate import HOOK_MODULES, PYTHON, hook_start, lines_for, python_binds, task_lines
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
 from node.tasks.launcher.mounts import Bind
 from node.tasks.state.context import TaskContext
@@ -140,7 +140,7 @@ def write_rules(context: TaskContext, task: Task, start: str | None = None) -> N
     folder, settings = context.folder_of(task.key), context.settings
     gate = f"{folder}/{HOOKS_FOLDER}/gate"
     first = read_compiled(gate)
-    lines = task_lines(settings.rules, trusted=not task.request)
+    lines = task_lines(lines_for(settings, task), trusted=not task.request)
     compiled: dict[str, Any] = compile_rules(
         lines, danger=settings.danger, protected=[INSIDE_HOOKS], tree=None if first else f"{folder}/tree", project=task.spec.project, start=start
     )

@@ -86,7 +86,7 @@ class Contexts:
             return HookReply()
         party = self.roles.party(event.agent, event.session)
         project = party.project or (await trio.to_thread.run_sync(read_place, event.cwd)).project or ""
-        last = self.last.read(project, self.parts.operate.node.replica.now_ms())
+        last = self.last.read(project, self.parts.operate.node.replica.now_ms(), party.repository)
         return HookReply(text=context_text(last, party, is_cleared=event.reason == "clear") if last else "")
 
     async def show(self, call: Call) -> object:
@@ -124,7 +124,7 @@ class Contexts:
             raise Usage("this session is no longer listed")
         party = self.roles.party(state.body.agent, session)
         lessons = await self.teacher.curriculum(partial(session_work, state.cwd) if state.cwd else partial(Work, party.project))
-        last = self.last.read(party.project, operate.node.replica.now_ms())
+        last = self.last.read(party.project, operate.node.replica.now_ms(), party.repository)
         text = "\n\n".join(filter(None, (lessons.text, context_text(last, party) if last else "")))
         pauses = [Pause(source, one["reason"], one["stop"]) for source, one in operate.limits.pauses.of(party.agent, session).items()]
         claims = [one for one in (await loaded.claims.listed())[0] if one.holder.session == session][:LISTED_MAX] if (loaded := self.parts.claims.loaded) else []

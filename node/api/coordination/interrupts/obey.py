@@ -84,7 +84,7 @@ class Interrupts:
         if draft.any or draft.to.role in ("person", "supervisor"):
             raise Usage(f"a message of the kind {draft.kind} goes to one session or role", hint="see hivemesh role list")
         call = args.get("call")
-        holders = self.roles.holders(self.roles.resolve(str(draft.to), sender.project), sender.project) if sender.kind != "person" else []
+        holders = self.roles.holders(self.roles.resolve(str(draft.to), sender.project, sender.repository), sender.project) if sender.kind != "person" else []
         target = holders[0].session if holders else ""
         data = Attachment(started=target if isinstance(call, Call) and self._has_started(call, target) else "")
         is_asked = ruling(draft.kind, _relation(sender, data, target), "", ()) == "ask"

@@ -6,7 +6,7 @@ import os
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import trio
@@ -26,6 +26,7 @@ from node.messages.handoffs import Fetch
 from node.roles.address import parse_role_untrusted
 from node.roles.party import Party
 from node.roles.service import Roles
+from node.sessions.transcripts.workspace import read_identified_place
 from node.tasks.git.repository import Repository
 from node.update.attempt import write_durably
 
@@ -105,9 +106,10 @@ class StepMail:
     parts: CoordinationParts
     roles: Roles
 
-    async def offer(self, action: str, to: str, text: str, work: str, *, only_here: bool) -> Message | None:
+    async def offer(self, action: str, to: str, text: str, work: str, *, top: Path, only_here: bool) -> Message | None:
         """Send an action's message once; None if no session holds the role."""
-        address, id_ = parse_role_untrusted(to), id_from("step", action)
+        place = await trio.to_thread.run_sync(read_identified_place, str(top))
+        address, id_ = replace(parse_role_untrusted(to), repository=place.repository), id_from("step", action)
         holder = next(iter(self.roles.holders(address)), None)
         is_held = holder is not None and not holder.stale and holder.task != holder.session and (not only_here or holder.node == self.roles.node_party().node)
         if not is_held and not os.access(Path(self.parts.operate.node.home.data_dir, "mail.db"), os.F_OK):
@@ -115,7 +117,7 @@ class StepMail:
         mail = await self.parts.mail.load()
         if (sent := mail.get(id_)) is not None or not is_held:
             return sent
-        return await mail.send(mail.me, Draft(Address(address.role, address.project), text, "task", "turn", data=Attachment(work=digest(work)).encoded(), id=id_))
+        return await mail.send(mail.me, Draft(Address(address.role, address.project, repository=address.repository), text, "task", "turn", data=Attachment(work=digest(work)).encoded(), id=id_))
 
     async def wait(self, id_: str, until: Callable[[Message], bool]) -> Message:
         """Wait for a state of a message."""

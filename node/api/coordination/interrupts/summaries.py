@@ -82,7 +82,7 @@ class Summaries:
         if option == "drop":
             return "nothing is sent"
         mail, text = await self.parts.mail.load(), f"A summary of the work of {source.role}, which a person passed on: {summary if option else words}"
-        return f"sent as message {(await mail.send(mail.me, Draft(Address(role, source.project), text))).id[:12]}"
+        return f"sent as message {(await mail.send(mail.me, Draft(Address(role, source.project, repository=source.repository), text))).id[:12]}"
 
 
 async def _ask(endpoint: Endpoint, words: str, others: dict[str, str]) -> tuple[str, str] | None:

@@ -21,6 +21,7 @@ from node.api.coordination.roles.orders import BY_AGENT, BY_PERSON, Orders
 from node.control.call import Call
 from node.control.caller import RUN_IT_YOURSELF
 from node.control.terminal_names import terminal_row
+from node.gate.projects.identity import differs
 from node.messages.roles import AskBindings, BindOrder, FreeOrder, RoleRequest
 from node.peers.on_demand import is_reachable, whom_to_ask
 from node.roles.address import (
@@ -104,7 +105,8 @@ class RoleHandlers:
             binding = next(iter(await self._ask(member, order)), Binding(address.role, address.project, 0))
         else:
             member, binding = me, await self.orders.bind_folder(address, folder or _text(call, "cwd", PATH_BYTES_MAX))
-        former = [one for one in holders_of(binding.address, before) if one.session != binding.session and (one.by == "session" or not binding.folder)]
+        bound = next((one.repository for one in before if one.session == binding.session), "")  # Another machine's answer has none.
+        former = [one for one in holders_of(replace(binding.address, repository=binding.repository or bound), before) if one.session != binding.session and (one.by == "session" or not binding.folder)]
         return self._binding_row(call, member, binding) | {"taken_from": [{"name": one.name, "session": one.session} for one in former]}
 
     async def free(self, call: Call) -> object:
@@ -123,6 +125,10 @@ class RoleHandlers:
                 raise Usage(f"{address} is not bound to this session, but perhaps to its folder", hint=f"hivemesh role free {address}")
         if len(projects := sorted({one.project for _, one in found})) > 1:
             raise Usage(f"{address.role} exists in several projects", hint=f"write one of: {', '.join(f'{address.role}@{one}' for one in projects[:5])}")
+        known = {one.session: one.repository for one in self.roles.sessions()}
+        identities = [one.repository or known.get(one.session, "") for _, one in found]
+        if any(differs(one, other) for one in identities for other in identities) and (ids := [one.session for _, one in found if one.session]):
+            raise Usage(f"{address} exists in several repositories of that name", hint=f"choose one: hivemesh role free {address} --session {ids[0]}")
         machines = {base32(member.node) for member, _ in found} or {one.node for one in self.roles.holders(address)}
         order = FreeOrder(address.role, projects[0] if projects else address.project, session)
         freed = [self._binding_row(call, member, one) for member in map(self._machine, machines) for one in await self._ask(member, order)]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 import trio
@@ -22,7 +22,7 @@ from node.roles.address import Address, check_not_reserved, parse_role_untrusted
 from node.roles.bindings import Binding, LocalSession
 from node.roles.exchange import answer_request
 from node.roles.service import Roles
-from node.sessions.transcripts.workspace import read_place
+from node.sessions.transcripts.workspace import Workspace, read_identified_place
 from node.tasks.inbox.answer_rules import session_refusal
 from node.terminals.service import Terminals
 
@@ -80,14 +80,14 @@ class Orders:
             await self._check_rules({address.role, old.role} if old else {address.role}, project, giver)
         agent, id_ = session.key if session else ("", "")
         binding = Binding(address.role, project, order.since_ms, agent, id_, process=session.process if session else "", terminal=order.terminal)
-        return await self.roles.bind(binding, giver.name)
+        return await self.roles.bind(replace(binding, repository=session.repository) if session else binding, giver.name)
 
     async def bind_folder(self, address: Address, folder: str) -> Binding:
         """Bind a role to a folder, for a person; raises Usage if there is no such folder."""
         check_not_reserved(address.role)
-        real, project = await trio.to_thread.run_sync(_read_folder, folder)
-        _check_project(address.project, project)
-        return await self.roles.bind(Binding(address.role, project, 0, folder=real), BY_PERSON.name)
+        real, place = await trio.to_thread.run_sync(_read_folder, folder)
+        _check_project(address.project, place.project or "")
+        return await self.roles.bind(Binding(address.role, place.project or "", 0, folder=real, repository=place.repository), BY_PERSON.name)
 
     async def free(self, bindings: Sequence[Binding], giver: Giver) -> Sequence[Binding]:
         """End bindings; raises Refused if a rule names their role."""
@@ -120,13 +120,13 @@ class Orders:
                 raise Refused(message, reason=giver.refusal[0], hint=giver.refusal[1])
 
 
-def _read_folder(folder: str) -> tuple[str, str]:
+def _read_folder(folder: str) -> tuple[str, Workspace]:
     if "\0" in folder or not os.path.isabs(folder) or not os.path.isdir(folder):
         raise Usage(f"{one_line(folder, 200)} is no folder")
     real = os.path.realpath(folder)
     if not real.isprintable():
         raise Usage("the folder's path has characters that cannot be shown", hint="bind the role with --session")
-    return real, read_place(real).project or ""
+    return real, read_identified_place(real)
 
 
 def _check_project(written: str, actual: str) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 import trio
 
 from mesh.base.errors import MeshError, Refused, Usage
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 from node.api.coordination.work.door import party_with_tools
 from node.api.coordination.work.inner_call import InnerCall
 from node.api.coordination.work.parts import WorkParts
@@ -57,7 +57,7 @@ class Questions:
     async def ask_project(self, call: Call) -> object:
         """Search the project's index on this machine, or else on the first other own machine that has one."""
         await party_with_tools(self.parts, call)
-        node, project = self.parts.operate.node, project_name(call.text("project"))
+        node, project = self.parts.operate.node, typed_project(call.text("project"))
         call.check_read(project, "this index")
         if not (question := call.text("question", bytes_max=8_192)).strip():
             raise Usage("the question is empty")

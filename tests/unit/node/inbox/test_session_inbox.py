@@ -44,7 +44,7 @@ class Desk:
         self.directory = self.fleet.machine("laptop").directory
         self.journal = Journal(database, self.clock)
         self.rules: list[str] = []
-        rest: Any = SimpleNamespace(session_answerers=tuple, prompt_answered=lambda *key: None, add_rule=self.rules.append)
+        rest: Any = SimpleNamespace(session_answerers=tuple, prompt_answered=lambda *key: None, add_rule=lambda line, folder: self.rules.append(line))
         self.settings = rest
         self.inbox = SessionInbox(self.directory, rest, self.journal, rest, lambda: 2, [folder], self.clock)
         self.call = HookEvent("claude", "PreToolUse", "s", self.now_ms, str(folder), tool="Bash", tool_input={"command": "./build.sh"})

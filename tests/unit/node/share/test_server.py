@@ -6,6 +6,7 @@ import json
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -61,7 +62,7 @@ async def open_ends(replies: list[bytes] | None = None):
                     await one.channel.send(reply)
 
     replica, table = SimpleNamespace(member=ana.directory.member, changes=watchers.watch), SimpleNamespace(levels_for=lambda _: ends.levels)
-    server = ShareServer(replica, table, SimpleNamespace(record=lambda *a, **k: None), lambda: ends.bodies, search, wait_synced)
+    server = ShareServer(replica, table, SimpleNamespace(record=lambda *a, **k: None), lambda _: ends.bodies, search, wait_synced, AsyncMock(return_value=True))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(server.run if replies is None else pretend, incoming)
         yield ends

@@ -1,0 +1,1 @@
+"""Tells repositories with one project name apart, and keeps each permission with the one that it was given for."""

@@ -1,0 +1,18 @@
+"""The name that a project had up to version 0.2.0, under which rules, holds and spending may be stored."""
+
+from __future__ import annotations
+
+NAMELESS = "project"
+"""Former name of every folder without a Latin letter or digit."""
+
+
+def former_name(project: str) -> str:
+    """Return a name without the hash that ``mesh.base.names.project_from`` adds for letters outside ASCII."""
+    stem, _, suffix = project.rpartition("--")
+    return stem if stem and len(suffix) == 8 and not suffix.strip("0123456789abcdef") else project
+
+
+def names_of(project: str) -> tuple[str, ...]:
+    """List the names by which a stored line can mean a project, the present one first."""
+    former = former_name(project)
+    return (project,) if former == project else (project, former)
