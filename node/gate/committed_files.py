@@ -1,4 +1,4 @@
-"""Reads files and root commits of HEAD with git's plumbing, so that nothing which the repository configures is started."""
+"""Reads files of HEAD with ``git cat-file``, so that nothing which the repository configures is started."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _LOOK_S = 0.02
 _ROOTS_BYTES_MAX = 1 << 20
 _FOLDERS = ("/opt/homebrew/bin", "/usr/local/bin", "/usr/bin", "/bin", "/run/current-system/sw/bin")
 _SETTINGS = ("core.fsmonitor=", "core.hooksPath=/dev/null", "core.useReplaceRefs=false", "core.warnAmbiguousRefs=false")
-_ENVIRONMENT = {
+ENVIRONMENT = {
     "PATH": "/usr/bin:/bin",
     "GIT_CONFIG_NOSYSTEM": "1",
     "GIT_CONFIG_GLOBAL": "/dev/null",
@@ -40,7 +40,8 @@ def read_committed(tree: WorkTree, names: Sequence[str], bytes_max: int, timeout
     Raises:
         OSError: Git is missing, failed or took too long, or the files are too large; the message is the cause.
     """
-    argv = [*_git(tree, timeout_s), "cat-file", "--batch", "--follow-symlinks"]
+    _check_start(tree, timeout_s)
+    argv = [*git_command(tree), "cat-file", "--batch", "--follow-symlinks"]
     asked = [*names, *map(os.path.dirname, names)]
     output = _run(argv, "".join(f"HEAD:{name}\n" for name in asked).encode(), len(names) * (bytes_max + 200), timeout_s)
     files: dict[str, bytes | None] = {}
@@ -62,13 +63,22 @@ def read_committed(tree: WorkTree, names: Sequence[str], bytes_max: int, timeout
 
 def root_commits(tree: WorkTree, timeout_s: float) -> list[bytes]:
     """List the commits of HEAD's history that have no parent; raises as :func:`read_committed` does, and TimeoutError for the time."""
-    return _run([*_git(tree, timeout_s), "rev-list", "--max-parents=0", "HEAD", "--"], b"", _ROOTS_BYTES_MAX, timeout_s).split()
+    _check_start(tree, timeout_s)
+    return _run([*git_command(tree), "rev-list", "--max-parents=0", "HEAD", "--"], b"", _ROOTS_BYTES_MAX, timeout_s).split()
 
 
-def _git(tree: WorkTree, timeout_s: float) -> list[str]:
+def _check_start(tree: WorkTree, timeout_s: float) -> None:
     config = f"{tree.common_dir}/config"
     if timeout_s <= 0 or (os.path.exists(config) and not os.path.isfile(config)):
         raise TimeoutError("git does not answer")
+
+
+def git_command(tree: WorkTree) -> list[str]:
+    """Return the start of a git command that runs no hook or monitor of a repository; run it with ``ENVIRONMENT``.
+
+    Raises:
+        OSError: Git is not installed.
+    """
     return [_find_git(tree), "--no-pager", f"--git-dir={tree.git_dir}", *(word for setting in _SETTINGS for word in ("-c", setting))]
 
 
@@ -88,7 +98,7 @@ def _is_asleep(pid: int) -> bool:
 
 def _run(argv: list[str], request: bytes, bytes_max: int, timeout_s: float) -> bytes:
     pipe, output = subprocess.PIPE, b""
-    with subprocess.Popen(argv, 0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, env=_ENVIRONMENT, cwd="/", process_group=0) as git:
+    with subprocess.Popen(argv, 0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL, env=ENVIRONMENT, cwd="/", process_group=0) as git:
         assert git.stdin is not None
         assert git.stdout is not None
         until, poller = time.monotonic() + timeout_s, select.poll()
