@@ -25,10 +25,11 @@ from mesh.records.kinds import CERTIFICATE, GRANT, GRANT_REVOCATION, Role
 from mesh.records.schemas import AboutBody
 from mesh.replica.replica import Replica
 from node.control.call import Call
+from node.gate.projects.names import NAMELESS
 from node.home.paths import Home
 from node.peers.news import MEMBER_CHANGED
 from node.share.grant_records import grant_of, make_room, needs_plain_names, seal_names, unseal_names
-from node.share.index_source import check_grant
+from node.share.index_source import check_grant, nameless_warnings
 from query.access.grant_store import Register
 from query.access.grants import GrantName, GrantRow, find_grant
 from query.access.messages import (
@@ -110,7 +111,7 @@ class AccessHandlers:
         if self.home is None:
             return
         has_index = os.path.isfile(self.home.index_dir / f"{project}.db")  # noqa: ASYNC240 - one stat in the home
-        is_in_use = has_index or any(row.project == project and row.state(now.wall_ms) == "active" for row in self.register.list())
+        is_in_use = has_index or self._has_active(project, now)
         await trio.to_thread.run_sync(partial(check_grant, self.home, project, call.optional_text("folder", bytes_max=4096), is_in_use=is_in_use))
         if has_index:
             return
@@ -176,9 +177,13 @@ class AccessHandlers:
         return self.replica.members_now.is_same_machine(entry.author, self.replica.me.node)
 
     def warnings(self) -> list[str]:
-        """Return the warnings about lost grants and about the clock."""
-        clock = self.register.clock_warning(read_clock())
-        return self._lost_warnings() + ([clock] if clock else [])
+        """Return the warnings about lost grants, grants whose repository is not certain, and the clock."""
+        clock = self.register.clock_warning(now := read_clock())
+        unsure = nameless_warnings(self.home) if self.home and self._has_active(NAMELESS, now) else []
+        return self._lost_warnings() + unsure + ([clock] if clock else [])
+
+    def _has_active(self, project: str, now: Now) -> bool:
+        return any(row.project == project and row.state(now.wall_ms) == "active" for row in self.register.list())
 
     def _lost_warnings(self) -> list[str]:
         """Return one warning if grants are lost: created on this machine after the backup from which its grants database was restored."""
@@ -187,7 +192,7 @@ class AccessHandlers:
         if not lost:
             return []
         names = ", ".join(lost[:LOST_SHOWN_MAX]) + (", ..." if len(lost) > LOST_SHOWN_MAX else "")
-        return [f"grants are missing in the restored backup, so their tokens no longer work: {names}. To remove them from the lists of your machines: hivemesh access revoke GRANT"]
+        return [f"grants are missing in the restored backup, so their tokens no longer work: {names}. To end this warning: hivemesh access revoke GRANT"]
 
     def _replicated(self, entry: Entry, body: GrantBody, now: Now) -> dict[str, Any]:
         member = None if self._is_mine(entry) else self.replica.member(entry.author)

@@ -45,7 +45,7 @@ PAUSE_S = 1.0
 LOOK_S = 60.0
 """Longest time between two of them."""
 CHOICES_MAX = 3
-"""Repositories that one warning offers."""
+"""Repositories of one name that ``status`` asks about."""
 
 _log = logging.getLogger(__name__)
 
@@ -151,7 +151,7 @@ class Projects:
         names, subjects = read_names(self.home.gate_dir), self._subjects()
         if names is None:
             return [f"{self.home.gate_dir}/{FILE_NAME} is damaged, so allow lines with project= do not hold. In each of their repositories, run: hivemesh project assign"]
-        found = [_question(name, known, unsure) for name, known in names.items() if only in ("", name) and (unsure := _open(known, subjects.get(name, ())))]
+        found = [one for name, known in names.items() if only in ("", name) for one in _questions(name, known, _open(known, subjects.get(name, ())))]
         mixed = {_name_of(one) for one in self._shares() if (one.has_lessons or one.see == LESSONS) and only in ("", _name_of(one)) and self._has_namesake(one)}
         rename = "Give the other one its own name, in its folder: git config hivemesh.project NAME"
         return found + [f"the lessons of {name} are not shared from this machine, because another repository has that name here. {rename}" for name in sorted(mixed)]
@@ -192,13 +192,14 @@ def _open(known: Name, subjects: Iterable[str]) -> list[str]:
     return [one for one in (*subjects, *{LEARNED} & known.owners.keys()) if known.is_open(one)]
 
 
-def _question(name: str, known: Name, subjects: Sequence[str]) -> str:
+def _questions(name: str, known: Name, subjects: Sequence[str]) -> list[str]:
+    """Write one warning for each repository that open subjects may be for, so that each ends with one command."""
     what = " and ".join(sorted({"shares" if one.startswith("share ") else "allow lines" for one in subjects}))
-    guesses = {folder for one in subjects if one in known.guessed for folder in known.owners[one]}
-    meanwhile = f"those that went to {min(guesses)}, the first one met, hold only there" if guesses else "they hold in none"
-    folders = list(known.repositories())[:CHOICES_MAX]
-    commands = " or: ".join(f"hivemesh project assign {shlex.quote(folder)} --project {name}" for folder in folders)
-    return f"which repository are the {what} of {name} for? For now {meanwhile}. Say it with: {commands}"
+    found = []
+    for folder, identity in list(known.repositories().items())[: CHOICES_MAX if subjects else 0]:
+        now = "They hold there for now" if all(known.is_for(one, identity) for one in subjects) else "They do not hold there yet"
+        found.append(f"are the {what} of {name} for {folder}? {now}. If so: hivemesh project assign {shlex.quote(folder)} --project {name}")
+    return found
 
 
 def _look(home: Home, subjects: dict[str, set[str]], bound: dict[str, str], folders: list[str]) -> dict[str, Name]:

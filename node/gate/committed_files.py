@@ -61,10 +61,11 @@ def read_committed(tree: WorkTree, names: Sequence[str], bytes_max: int, timeout
     return files
 
 
-def root_commits(tree: WorkTree, timeout_s: float) -> list[bytes]:
-    """List the commits of HEAD's history that have no parent; raises as :func:`read_committed` does, and TimeoutError for the time."""
+def root_commits(tree: WorkTree, timeout_s: float) -> dict[bytes, bytes]:
+    """Return the tree of each commit of HEAD's history that has no parent; raises as :func:`read_committed` does, TimeoutError for the time."""
     _check_start(tree, timeout_s)
-    return _run([*git_command(tree), "rev-list", "--max-parents=0", "HEAD", "--"], b"", _ROOTS_BYTES_MAX, timeout_s).split()
+    words = _run([*git_command(tree), "rev-list", "--max-parents=0", "--format=%T", "HEAD", "--"], b"", _ROOTS_BYTES_MAX, timeout_s).split()
+    return dict(zip(words[1::3], words[2::3], strict=False))
 
 
 def _check_start(tree: WorkTree, timeout_s: float) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,6 +11,7 @@ from pathlib import Path
 from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.names import project_from
 from node.gate.projects.identity import identify, is_same
+from node.gate.projects.names import NAMELESS
 from node.gate.projects.owners import FILE_NAME, INDEX, Name, change_names, folder_of, named_tree, read_names
 from node.gate.work_tree import WorkTree
 from node.home.paths import Home
@@ -93,6 +95,20 @@ def check_grant(home: Home, project: str, folder: str | None, *, is_in_use: bool
     elif here and (source := index_source(home, project)) and not source.is_in(here):
         hint = f"run this outside it to grant that one; for this one: hivemesh query index --project {other_name(project, here.folder)}"
         raise Refused(f"the index of {project} is for {source.folder}, not for this repository", reason="other_repository", hint=hint)
+
+
+def nameless_warnings(home: Home) -> list[str]:
+    """Ask about the grants of the name that an older version gave to many folders, until their repository is stored."""
+    from query.indexing.head import readable_indexes  # slow to import
+
+    if INDEX in (read_names(home.gate_dir) or {}).get(NAMELESS, Name({})).owners:
+        return []
+    asked = (one.repository for one in readable_indexes(home.index_dir) if one.project == NAMELESS and not os.path.basename(one.repository).isascii())
+    why = "An older version gave that name to every folder without Latin letters, and kept the last index"
+    return [
+        f"are the grants of {NAMELESS} for {folder}, which they quote? {why}. If not, revoke them. If so: hivemesh query index {shlex.quote(folder)} --project {NAMELESS}"
+        for folder in asked
+    ]
 
 
 def other_name(project: str, folder: str) -> str:

@@ -2,6 +2,7 @@
 
 An identity is a text of marks with spaces between them. A mark is a letter and a hash: ``p`` for the place of the git
 folder, ``o`` for the address of ``origin``, ``r`` for the root commits. It is empty for a folder without a repository.
+One without ``origin`` also has ``t`` for its first files and ``m`` for the machine, which prove nothing; see :func:`differs`.
 """
 
 from __future__ import annotations
@@ -23,24 +24,24 @@ KEPT_MAX = 1_024
 _HASH_CHARS = 12
 
 _roots: dict[str, tuple[str, str, float]] = {}
-"""By the mark of a place: the mark of its root commits, the version of HEAD, and the time until which they are kept."""
+"""By the mark of a place: the marks of its root commits, the version of HEAD, and the time until which they are kept."""
 
 
 def is_same(one: str, other: str) -> bool:
     """Return whether two identities are known to be of one repository; a permission needs this."""
-    return not set(one.split()).isdisjoint(other.split())
+    return any(mark[0] in "por" for mark in set(one.split()) & set(other.split()))
 
 
 def differs(one: str, other: str) -> bool:
-    """Return whether two identities are known to be of different repositories; an older machine states none."""
+    """Return whether two identities are known to be of different repositories; an older machine states none.
+
+    Files that were copied to another machine and committed anew there are not known to be another project.
+    """
     if not one or not other or is_same(one, other):
         return False
-    return not ({mark[0] for mark in one.split()} & {mark[0] for mark in other.split()}).isdisjoint("ro")
-
-
-def has_roots(identity: str) -> bool:
-    """Return whether an identity names the root commits."""
-    return any(mark[0] == "r" for mark in identity.split())
+    ours, theirs = ({mark[0]: mark for mark in identity.split()} for identity in (one, other))
+    is_copy = "t" in ours and ours["t"] == theirs.get("t") and ours.get("m") != theirs.get("m")
+    return not is_copy and any(kind in ours and kind in theirs for kind in "ro")
 
 
 def identity_of_roots(repository_id: bytes | None) -> str:
@@ -74,14 +75,17 @@ def identify(tree: WorkTree, timeout_s: float = ROOTS_S) -> str:
         if len(_roots) >= KEPT_MAX:
             _roots.clear()
         try:
-            roots = _mark("r", b"\n".join(sorted(root_commits(tree, timeout_s))))
+            found = root_commits(tree, timeout_s)
+            roots = _mark("r", b"\n".join(sorted(found))) + " " + _mark("t", b"\n".join(sorted(found.values())))
             _roots[place] = roots, head, now_s + KEPT_S
         except TimeoutError:
             if timeout_s >= ROOTS_S:
                 _roots[place] = roots, head, now_s + RETRY_S
         except OSError:  # There is no commit yet, or no git.
             return quick
-    return f"{quick} {roots}".strip()
+    if roots and quick == place:
+        return f"{place} {roots} {_mark('m', os.uname().nodename + os.path.expanduser('~'))}"
+    return f"{quick} {roots.partition(' ')[0]}".strip()
 
 
 def _mark(kind: str, content: str | bytes) -> str:

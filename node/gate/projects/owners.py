@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 
 from node.gate.memory import lock_folder
-from node.gate.projects.identity import differs, has_roots, identify, is_same, quick_identity
+from node.gate.projects.identity import differs, identify, is_same, quick_identity
 from node.gate.projects.names import NAMELESS, names_of
 from node.gate.storage import digest, read_object, write_object
 from node.gate.work_tree import TreeFinder, WorkTree, resolved
@@ -173,7 +173,7 @@ def holds_in(gate_dir: str, name: str, subject: str, tree: WorkTree) -> bool:
     if known.is_for(subject, quick):
         return True
     seen = known.seen.get(folder, "")
-    identity = seen if seen.startswith(quick) and has_roots(seen) else identify(tree)
+    identity = seen if seen.startswith(f"{quick} r") else identify(tree)
 
     def note(names: dict[str, Name]) -> Name:
         known = names.setdefault(name, Name({}))

@@ -127,7 +127,7 @@ async def test_newer_own_records_at_another_member_suspend_the_node(tmp_path: Pa
 
 
 async def test_grants_that_a_backup_lacks_are_lost_and_can_be_revoked(tmp_path: Path):
-    """Also with another machine of the owner, which lists them as active until then."""
+    """Also on another machine of the owner."""
     folder, now = tmp_path / "one", read_clock()
     async with open_machine(folder, founder()) as one, open_machine(tmp_path / "two", await one.invited("two")) as two:
         register, far = Register(folder / "grants.db"), AccessHandlers(two.replica, Register(tmp_path / "two" / "grants.db"), two.sealer)
@@ -149,6 +149,10 @@ async def test_grants_that_a_backup_lacks_are_lost_and_can_be_revoked(tmp_path: 
         assert await states(access) == {"before": ("active", None), "after": ("lost", None)}
         (warning,) = access.warnings()
         assert "no longer work: after." in warning
+        await access.publish()
+        await until(lambda: two.replica.entries(GRANT_REVOCATION) and len(two.replica.entries(GRANT)) == 2)
+        assert await states(far) == {"before": ("active", "one"), "after": ("lost", "one")}
+        assert (await states(access), access.warnings()) == ({"before": ("active", None), "after": ("lost", None)}, [warning])
         await access.revoke(_Revoke())
         assert await states(access) == {"before": ("active", None), "after": ("revoked", None)}
         assert access.warnings() == []
