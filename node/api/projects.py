@@ -160,22 +160,26 @@ class Projects:
         """Give the ``allow`` lines and shares of a name whose repository is not certain to the one around a folder."""
         folder, typed = call.text("folder", bytes_max=4096), call.optional_text("project")
         tree = await trio.to_thread.run_sync(TreeFinder().nearest, resolved(folder))
-        if not tree.git_dir or not os.path.isdir(folder):  # noqa: ASYNC240 - the folder was just read
-            raise Usage(f"{folder} is not in a git repository", hint="give the repository's folder: hivemesh project assign FOLDER")
         own = names_of(tree.project() or "")
-        if (name := own[0] if typed is None else typed_project(typed)) not in own:
-            raise Usage(f"the project of {tree.top} is {own[0]}, not {name}", hint=f"hivemesh project assign {shlex.quote(tree.top)}")
+        name = own[0] if typed is None else typed_project(typed)
         await self.look()
         known = (read_names(self.home.gate_dir) or {}).get(name, Name({}))
+        place, identity = folder_of(tree), await trio.to_thread.run_sync(identify, tree)
+        if folder in known.seen:  # Also one that is bare, or only indexed under this name.
+            place, identity = folder, known.seen[folder]
+        elif not identity or not os.path.isdir(folder):  # noqa: ASYNC240 - the folder was just read
+            raise Usage(f"{folder} is not in a git repository", hint="give the repository's folder: hivemesh project assign FOLDER")
+        elif name not in own:
+            raise Usage(f"the project of {tree.top} is {own[0]}, not {name}", hint=f"hivemesh project assign {shlex.quote(tree.top)}")
         listed = self._subjects().get(name, set())
         moved = sorted({*_open(known, listed), *(one for one in listed if one not in known.owners or one in known.guessed)})
         try:
-            await trio.to_thread.run_sync(owners.assign, self.home.gate_dir, name, moved, tree)
+            await trio.to_thread.run_sync(owners.assign, self.home.gate_dir, name, moved, place, identity)
         except OSError as error:
             raise OurFault(f"cannot write {self.home.gate_dir}/{FILE_NAME}: {error.strerror or error}") from None
         await self.look()
         shares = sum(one.startswith("share ") for one in moved)
-        return {"project": name, "repository": folder_of(tree), "lines": len(moved) - shares, "shares": shares}
+        return {"project": name, "repository": place, "lines": len(moved) - shares, "shares": shares}
 
 
 def _name_of(share: Share) -> str:

@@ -10,7 +10,8 @@ from mesh.base.errors import OurFault, Refused
 from node.gate.call import Call
 from node.gate.danger import ROWS, find_dangers
 from node.gate.places import Places
-from node.gate.projects.owners import FILE_NAME, assign, named_tree, subject_of
+from node.gate.projects.identity import identify
+from node.gate.projects.owners import FILE_NAME, assign, folder_of, named_tree, subject_of
 from node.gate.rules.grammar import InvalidRule, format_rule, parse_rule_untrusted
 
 _IMPLIED = {
@@ -54,7 +55,7 @@ def keep_rule(gate_dir: str, line: str, folder: str | None) -> None:
     rule = parse_rule_untrusted(line).compiled("rule ")
     try:
         if rule["action"] == "allow" and (tree := named_tree(folder, rule.get("project", ""))):
-            assign(gate_dir, rule["project"], [subject_of(rule)], tree, also=True)
+            assign(gate_dir, rule["project"], [subject_of(rule)], folder_of(tree), identify(tree), also=True)
     except OSError as error:
         raise OurFault(f"cannot write {gate_dir}/{FILE_NAME}: {error.strerror or error}") from None
 

@@ -134,9 +134,8 @@ def change_names(gate_dir: str, change: Callable[[dict[str, Name]], object], *, 
         os.close(lock)
 
 
-def assign(gate_dir: str, name: str, subjects: Iterable[str], tree: WorkTree, *, also: bool = False) -> None:
+def assign(gate_dir: str, name: str, subjects: Iterable[str], folder: str, identity: str, *, also: bool = False) -> None:
     """Give subjects to a repository on a person's word; raises OSError."""
-    folder, identity = folder_of(tree), identify(tree)
 
     def change(names: dict[str, Name]) -> None:
         known = names.setdefault(name, Name({}))

@@ -100,7 +100,7 @@ def test_a_line_without_a_repository_goes_to_the_only_one_known_and_else_to_none
     assert verdicts(gate, acme, globex) == ["none", "none"]
     rule = parse_rule_untrusted(later).compiled("rule 1")
     assert read_names(gate.dir)["docs"].is_open(subject_of(rule))
-    assign(gate.dir, "docs", [subject_of(rule)], WorkTree(str(globex)))
+    assign(gate.dir, "docs", [subject_of(rule)], str(globex), identity(globex))
     assert verdicts(gate, acme, globex) == ["none", "allow"]
     assert [is_for_another(read_names(gate.dir), rule, identity(one)) for one in (acme, globex)] == [True, False]
     Path(gate.dir, FILE_NAME).write_text("{}")
