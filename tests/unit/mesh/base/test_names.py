@@ -116,7 +116,7 @@ def test_any_folder_name_gives_a_project_name(text: str):
     assert project_name(project_from(text)) == project_from(text)
 
 
-@pytest.mark.parametrize(("text", "project"), [("My Repo", "my-repo"), ("..", "project"), ("", "project"), ("a" * 99, "a" * 64), ("Ünï", "n"), ("x_y.z-1", "x_y.z-1")])
+@pytest.mark.parametrize(("text", "project"), [("My Repo", "my-repo"), ("..", "project"), ("", "project"), ("a" * 99, "a" * 64), ("Ünï", "n--119bcfac"), ("x_y.z-1", "x_y.z-1")])
 def test_folder_names_become_projects(text: str, project: str):
     assert project_from(text) == project
 

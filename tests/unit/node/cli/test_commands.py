@@ -84,7 +84,7 @@ def is_remote(words: str) -> bool:
 
 
 def test_every_command_is_called_here():
-    with_their_own_tests = "undo record skills claim role send mail mcp slash job jobs goal goals profile models idle up down dashboard phone update backup restore debug metrics join pair doctor query demo diff init hook events rules notify import claudectl anthrex attach tui"
+    with_their_own_tests = "undo record skills claim project role send mail mcp slash job jobs goal goals profile models idle up down dashboard phone update backup restore debug metrics join pair doctor query demo diff init hook events rules notify import claudectl anthrex attach tui"
     assert {words.split()[0] for words in ASKING + COMPUTING + OF_TERMINALS + OF_LIMITS + ALONE} | set(with_their_own_tests.split()) >= set(COMMANDS)
     for name in ("hive", "lessons", "gate", "stats"):
         subcommands = {(name, word) for action in command_parser(name)._actions for word in action.choices or ()}
@@ -292,7 +292,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
             ("invite --for b --role worker --role viewer --ttl 1h --no-addresses", "invite", {"for": "b", "roles": ["worker", "viewer"], "uses": 1, "ttl": "1h", "no_addresses": True, "code": False, "words": False}),
             ("fleet --node mini", "fleet", {"all": False, "node": "mini", "table": True}),
             ("logs t --since 5 -f", "logs", {"task": "t", "since": 5, "follow": True}),
-            ("access grant p --scope query --expires 2d --label l --rate 3 --per-day 9", "access.grant", {"project": "p", "scopes": ["query"], "expires": "2d", "label": "l", "rate_per_min": 3, "per_day": 9}),
+            ("access grant p --scope query --expires 2d --label l --rate 3 --per-day 9", "access.grant", {"project": "p", "scopes": ["query"], "expires": "2d", "label": "l", "rate_per_min": 3, "per_day": 9, "no_index": True, "folder": str(tmp_path)}),
             ("run mini --timeout 2h --no-tree --detach -- sh -c 'a --json -- b'", "run", {"node": "mini", "argv": ["sh", "-c", "a --json -- b"], "cwd": str(tmp_path), "tree": False, "detach": True, "yes": False, "timeout": "2h"}),
             ("hive show -- les", "hive.show", {"lesson": "les"}),
             ("deny wait-1 --always --reason 'not now'", "answer", {"id": "wait-1", "answer": "deny", "digest": "d1g3st", "always": True, "reason": "not now"}),

@@ -21,13 +21,13 @@ def filled(body) -> set[str]:
 
 
 def test_security_33_a_canary_in_each_field_of_what_is_sent():
-    body = replace(BODY, findings=(Finding("no_edits", 15, 1, "it has spent $5.00"),))
+    body = replace(BODY, repository="r1", findings=(Finding("no_edits", 15, 1, "it has spent $5.00"),))
     body = replace(body, role=RoleBody(name="impl", by_folder=True, since_ms=1), claimed=(ClaimedBody(bytes(16), "main", ("a.py",), False),))
     assert asdict(body).keys() - filled(body) == {"overdue"}
     status, detail, cost = (filled(body_untrusted(shared_sessions([body], {"shop": see})[0].body)) for see in LEVELS)
     assert status == {"session", "agent", "project", "status", "since_ms", "last_active_ms"}
     assert cost - detail == {"input", "output", "cache_read", "cache_write", "cost_micro"}
-    assert filled(body) - cost == {"last_words", "limit", "task", "typing", "findings", "role", "claimed"}
+    assert filled(body) - cost == {"last_words", "limit", "task", "typing", "findings", "role", "claimed", "repository"}
     assert status < detail < cost
     assert tuple(SEEN) == LEVELS
 

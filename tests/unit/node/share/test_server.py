@@ -127,5 +127,5 @@ async def test_a_watch_drops_the_rows_of_a_silent_machine_and_asks_again(autojum
 def test_the_agent_of_a_third_persons_task_is_not_the_owners_to_share():
     listed = [SimpleNamespace(body=replace(BODY, task=task), alive=True) for task in (None, "anas", "carls")]
     replica, fleet = SimpleNamespace(may=lambda role: True), SimpleNamespace(listed_here=lambda: listed)
-    handlers = ShareHandlers(replica, None, None, fleet, None, None, {"anas": "shop"}.get)
-    assert [body.task for body in handlers._own_sessions()] == [None, "anas"]
+    handlers = ShareHandlers(replica, None, SimpleNamespace(shares_for=lambda _: []), fleet, None, SimpleNamespace(shared=lambda _, bodies: bodies), {"anas": "shop"}.get)
+    assert [body.task for body in handlers._own_sessions(None)] == [None, "anas"]

@@ -9,6 +9,7 @@ import pytest
 from mesh.base.clock import Now
 from mesh.base.codec import encode
 from mesh.base.db import Database, StorageFull
+from mesh.base.names import project_from
 from node.agents import price_list
 from node.agents.event_stream import ModelReply
 from node.agents.pricing import PRICES, ModelTotal, parse_prices_untrusted
@@ -340,3 +341,10 @@ def test_the_transcripts_of_a_sandbox_are_read_without_following_links(tmp_path)
     assert read_home("claude", tmp_path / "other", "api", {})[0] == []
     path.write_text(json.dumps({}) + "\n")
     assert read_home("claude", tmp_path / "home", "api", positions)[2] == {("claude", "s")}
+
+
+async def test_use_under_a_former_name_counts_for_each_project_that_had_it_and_theirs_for_that_name(here):
+    names = ["project", project_from("店铺"), project_from("薪资"), "project-x"]
+    for number, name in enumerate(names):
+        await here.ledger.book_task(f"task{number}", 1, name, NOON_MS, [], DOLLAR << number)
+    assert [sum(one.micro for one in here.ledger.sums("", 0, name)) // DOLLAR for name in names] == [7, 3, 5, 8]

@@ -72,7 +72,7 @@ def test_without_a_repository_the_folder_names_it(tmp_path):
     ("cwd", "project"),
     [
         (None, None), ("", None), ("/", None), ("C:\\", None), ("relative/x", "x"), ("/srv/x/", "x"), ("/a\0b", "a-b"), ("/" + "x/" * 3_000, "x"),
-        ("/\ud800", "project"), ("C:\\Users\\dev\\src\\Shop", "shop"), ("C:/Users/dev/shop", "shop"), (r"\\server\share\src\shop", "shop"),
+        ("/\ud800", "project--38da57e7"), ("C:\\Users\\dev\\src\\Shop", "shop"), ("C:/Users/dev/shop", "shop"), (r"\\server\share\src\shop", "shop"),
     ],
 )  # fmt: skip
 def test_a_folder_that_is_not_here_is_a_project_by_its_name(cwd, project):
