@@ -186,6 +186,8 @@ def parse_prices_untrusted(data: bytes, base: PriceTable) -> tuple[PriceTable, l
         if not (words := line.partition("#")[0].split()):
             continue
         model = words[0] if _MODEL.fullmatch(words[0]) else EVERY_MODEL
+        if model not in base.models and base.of(model.lower()):
+            model = model.lower()  # Agents report it in lower case, so the line would change no price.
         if fault := _fault(model, words[1:]) or ("the model has a line already" if model in own else ""):
             doubted.add(model)
             wrong.append(f"line {number}: {fault}, so {'every price' if model == EVERY_MODEL else f'the price of {model}'} is unknown")

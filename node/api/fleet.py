@@ -47,6 +47,7 @@ class FleetHandlers:
         rules: Returns the lines of the setting ``rules``.
         extensions: Add the rows of terminals, and further fields, to the rows that ``fleet`` returns; applied in order.
         on_look: Called before a list is returned, and with True before each list of a watch.
+        warnings: Returns the protections of this machine that are not in force.
     """
 
     replica: Replica
@@ -59,6 +60,7 @@ class FleetHandlers:
     rules: Callable[[], Iterable[str]] = tuple
     extensions: list[Callable[[list[FleetRow]], list[FleetRow]]] = field(default_factory=list)
     on_look: Callable[[bool], Awaitable[None]] | None = None
+    warnings: Callable[[], Awaitable[list[str]]] | None = None
 
     def rows(self) -> list[FleetRow]:
         """Return the sessions of all machines of the owner."""
@@ -76,6 +78,9 @@ class FleetHandlers:
         def is_asked(machine: Member) -> bool:
             return not own and wanted.node in (None, base32(machine.node))
 
+        if self.warnings is not None and call.flag("warnings"):
+            for text in await self.warnings():
+                await call.event({"kind": "warning", "text": text})
         if call.flag("watch"):
             await self._watch(call, wanted, is_asked)
         if self.on_look is not None:

@@ -154,10 +154,10 @@ def _edit(path: Path, changes: Mapping[str, Callable[[dict[str, Any], str], None
         raise Usage(f"{path} cannot be edited automatically", hint=f"change {keys} in the file with an editor") from None
     if len(written.encode(errors="replace")) > FILE_BYTES_MAX:
         raise Usage(f"{path} would be larger than {FILE_BYTES_MAX} bytes", hint=f"remove values of {keys} first")
-    _replace_file(path, written, None if expected_hash is None else data)
+    replace_file(path, written, None if expected_hash is None else data)
 
 
-def _replace_file(path: Path, text: str, expected: bytes | None) -> None:
+def replace_file(path: Path, text: str, expected: bytes | None = None) -> None:
     """Atomically replace the file, with mode 0600; it is on disk when this returns.
 
     An editor takes no lock, so an expected content is compared once more after the slow part, right before the rename.
@@ -237,6 +237,11 @@ def read_keys(path: Path) -> dict[str, object]:
         Damaged: The file cannot be read.
     """
     return _flat(path, _decoded(path, _read_bytes(path)))
+
+
+def read_text(path: Path) -> str:
+    """Read a settings file without parsing it; raises as :func:`read_keys` does."""
+    return _decoded(path, _read_bytes(path))
 
 
 def read_version(path: Path) -> tuple[dict[str, object], str]:

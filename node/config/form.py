@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from mesh.base.errors import Refused, Usage
 from node.config.file import FileChanged, Value, read_keys, read_version, write_keys
+from node.config.last_used import remember_settings
 from node.config.live import LIVE_KEYS
 from node.config.setting import LISTS, Setting, check_value
 from node.config.settings import SETTINGS, how_to_fix, load_settings, setting_of, value_of
@@ -114,6 +115,7 @@ def save_form(
             known = before if isinstance(before, list) else []
             raw = [complete(setting, item) if isinstance(item, str) and item not in known else item for item in raw]
         values[key] = check_value(setting, raw)
+    remember_settings(home)
     try:
         write_keys(home.config_file, values, file_hash)
     except FileChanged as changed:

@@ -10,6 +10,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, clean_name, unbase32
 from mesh.base.ports import Member
 from node.config.file import Value
+from node.config.last_used import remember_settings
 from node.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting
 from node.home.paths import Home
 from node.system.power import PowerState
@@ -56,6 +57,7 @@ class LiveSettings:
         self._settings = settings
         self._overrides = overrides
         self._listeners: list[Callable[[], None]] = []
+        remember_settings(home)
 
     @property
     def current(self) -> Settings:
@@ -65,6 +67,10 @@ class LiveSettings:
     def on_reload(self, listener: Callable[[], None]) -> None:
         """Call a function whenever the settings have been read again."""
         self._listeners.append(listener)
+
+    def is_overridden(self, key: str) -> bool:
+        """Return whether a setting was given for this run, in place of that of the file."""
+        return key in self._overrides
 
     def session_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines that may allow the prompts of sessions here and speak to them."""
@@ -186,6 +192,7 @@ class LiveSettings:
             Usage, Damaged: The file is invalid; the previous settings stay.
         """
         self._settings = load_settings(self._home, os.environ, self._overrides)
+        remember_settings(self._home)
         for listener in (changed, *self._listeners):
             listener()
         return LIVE_KEYS - self._overrides.keys()

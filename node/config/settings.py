@@ -17,6 +17,7 @@ from mesh.base.names import clean_name
 from node.agents.roles import split_key
 from node.config.addresses import API_PORT, MESH_PORT, Endpoint, parse_endpoint
 from node.config.file import Value, insert_item, read_keys, remove_item, write_key
+from node.config.last_used import remember_settings
 from node.config.setting import LISTS, Setting, check_value, read_typed
 from node.home.paths import Home
 from node.tasks.policy.rules import PolicyRule, read_line
@@ -441,6 +442,7 @@ def set_setting(home: Home, key: str, text: str) -> Value:
         OurFault: The file cannot be written; the old one stays.
     """
     value = parse_setting(key, text)
+    remember_settings(home)
     write_key(home.config_file, key, value)
     return value
 
@@ -469,6 +471,7 @@ def add_to_setting(home: Home, key: str, text: str, before: int | None = None) -
     place = len(current) if before is None else before
     whole = check_value(setting, [*current[:place], *added, *current[place:]])
     assert isinstance(whole, list)
+    remember_settings(home)
     insert_item(home.config_file, key, place, whole)
     return whole
 

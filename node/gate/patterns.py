@@ -12,7 +12,7 @@ from hive.commands.placeholders import NAME, WORDS, fits, is_glob, is_unknown, m
 NO, MAYBE, YES = range(3)
 """Results of a match. ``MAYBE`` depends on text that is only known when the line runs."""
 
-_WITH_SUBCOMMAND = (
+WITH_SUBCOMMAND = (
     "git", "npm", "pnpm", "bun", "cargo", "go", "pip", "pip3", "uv", "poetry", "gem", "docker", "podman", "kubectl", "oc", "helm", "terraform",
     "tofu", "pulumi", "aws", "gh", "brew", "apt", "apt-get", "systemctl", "claude", "codex", "hivemesh", "deno", "dotnet", "redis-cli", "yarn",
 )  # fmt: skip
@@ -52,7 +52,7 @@ def _match_arguments(pattern: list[str], command: Invocation) -> int:
     wanted = Arguments(command.program, [word.rstrip("*") if word[:1] == "-" and word[1:2].isalnum() else word for word in words])
     results = [_match_option(name, values, command) for name, values in wanted.options.items()]
     for position, operand in enumerate(wanted.operands):
-        leads = position == 0 and command.program in _WITH_SUBCOMMAND and pattern[0] != "*" and 0 not in wanted.doubtful
+        leads = position == 0 and command.program in WITH_SUBCOMMAND and pattern[0] != "*" and 0 not in wanted.doubtful
         results.append(_match_operand(operand, _subcommands(command) if leads else _operands(command, position), command.folder))
     return min(results, default=YES)
 

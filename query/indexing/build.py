@@ -14,6 +14,7 @@ from query.indexing.ledger import Ledger, Outcome, Screened
 from query.indexing.parser_pool import ParserPool
 from query.indexing.project_files import ProjectFiles, read_json, write_json
 from query.indexing.selection import excluded_files, rule_files
+from query.indexing.unmatched_ignores import check_ignores
 from query.indexing.writer import IndexedFile, number_files, update_index, write_index
 from query.search.index import IndexMeta
 
@@ -83,7 +84,7 @@ class _Run:
 
     def __init__(self, git: Path, blobs: BlobReader, meta: IndexMeta, old: Ledger | None) -> None:
         self._blobs, self._meta, self._old = blobs, meta, old
-        entries = list_tree(git, meta.commit)
+        self._entries = entries = list_tree(git, meta.commit)
         self._rules = rule_files(entries)
         self._excluded = excluded_files(entries, self._rules, blobs, old)
         self._shas = {path: sha for _, sha, path in entries if path not in self._excluded}
@@ -105,6 +106,7 @@ class _Run:
         elif self._numbers or self._removed or self._old.commit != meta.commit:
             update_index(files.index, meta, self._removed, added)
         ledger = Ledger(meta.repository, meta.commit, files.index_state(), VERSION, self._rules, self._excluded, self._read)
+        check_ignores(files, meta.repository, self._entries, self._rules, self._blobs)
         write_json(files.ledger, ledger)
         return ledger, len(self._numbers)
 

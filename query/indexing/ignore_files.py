@@ -98,6 +98,11 @@ def parse_pattern_untrusted(line: str, *, any_case: bool = False) -> Pattern | N
     return Pattern(parts, anchored, folders_only, negated, named if anchored else 0)
 
 
+def parse_ignore_line(line: str) -> Pattern | None:
+    """Parse a line of ``.queryignore``. A backslash before a letter escapes nothing: it separates folders, as on Windows."""
+    return parse_pattern_untrusted(re.sub(r"\\(?=\w|$)", "/", line), any_case=True)
+
+
 def _glob(piece: str) -> str:
     """Translate the parts of git's globs that ``fnmatch`` lacks: backslashes, ``[^a]`` and named classes."""
     for name, members in _CLASSES.items():
@@ -136,9 +141,7 @@ class Exclusions:
             if text is None or len(globs) > PATTERNS_MAX or not all(map(_is_usable, globs)):
                 self._unreadable.add(base)
             elif is_ignore_file:
-                # A backslash before a letter escapes nothing: it separates folders, as on Windows.
-                patterns = (parse_pattern_untrusted(re.sub(r"\\(?=\w|$)", "/", line), any_case=True) for line in lines)
-                self._ignores.setdefault(base, []).extend(filter(None, patterns))
+                self._ignores.setdefault(base, []).extend(filter(None, map(parse_ignore_line, lines)))
             else:
                 parsed = ((parse_pattern_untrusted(glob), values) for glob, values in rows)
                 self._attributes.setdefault(base, []).extend((pattern, values) for pattern, values in parsed if pattern)

@@ -171,7 +171,7 @@ def remove_index(index_dir: Path, project: str, on_wait: Callable[[], None] | No
     """
     files = _existing(index_dir, project)
     with files.open_lock(on_wait):
-        for path in (vectors_path(index_dir, files.project), files.index, files.follow, files.stamp, files.ledger):
+        for path in (vectors_path(index_dir, files.project), files.index, files.follow, files.stamp, files.ledger, files.ignores):
             remove_leftovers(path)
             _delete(path)
 

@@ -25,6 +25,7 @@ class ProjectFiles:
         self._private = index_dir.with_name(f"{index_dir.name}-private")
         self.ledger = self._private / f"{project}.ledger"
         self.follow = self._private / f"{project}.follow"
+        self.ignores = self._private / f"{project}.ignores"
 
     def index_state(self) -> str:
         """Return a text that changes with the index file; empty if there is none."""

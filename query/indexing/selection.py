@@ -57,7 +57,7 @@ def _by_path(paths: Sequence[str], rules: Mapping[str, str], blobs: BlobReader) 
     from query.indexing.never_indexed import is_denied, path_text_untrusted
     from query.indexing.secret_scan import has_secret
 
-    exclusions = Exclusions(_rule_texts(rules, blobs))
+    exclusions = Exclusions(rule_texts(rules, blobs))
     end_s = time.process_time() + SELECT_CPU_S_MAX
 
     def reason_of(path: str) -> str | None:
@@ -76,7 +76,7 @@ def _by_path(paths: Sequence[str], rules: Mapping[str, str], blobs: BlobReader) 
     return {path: reason for path in paths if (reason := reason_of(path))}
 
 
-def _rule_texts(rules: Mapping[str, str], blobs: BlobReader) -> dict[str, str | None]:
+def rule_texts(rules: Mapping[str, str], blobs: BlobReader) -> dict[str, str | None]:
     """Read the ignore and attributes files; None for one that cannot be read. Git ignores attributes files that are links."""
     from query.indexing.encoding import decode_untrusted
 

@@ -8,6 +8,7 @@ from typing import Any
 
 from query.indexing.build import VERSION, read_ledger
 from query.indexing.head import check_stale, read_meta
+from query.indexing.ignore_warnings import index_warnings
 from query.indexing.ledger import Counts, Ledger
 from query.indexing.project_files import ProjectFiles
 from query.indexing.secret_scan import secret_ranges
@@ -38,6 +39,7 @@ def index_status(index_dir: Path, project: str, *, with_files: bool) -> dict[str
         "bytes": stat.st_size,
         **(ledger.counts()._asdict() if ledger else dict.fromkeys(Counts._fields)),
         "spans": meta.spans,
+        "warnings": index_warnings(index_dir, project),
     }
     return found | {"left_out": _left_out(ledger) if ledger else None} if with_files else found
 

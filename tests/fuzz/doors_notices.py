@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from hive.knowledge.by_hand import evidence_of
 from mesh.base.errors import OurFault, Usage
 from node.cli.imports.claudectl_files import lessons_untrusted
+from node.gate.rules.claudectl_file import parse_lines_untrusted
 from node.gate.rules.claudectl_import import convert_untrusted
 from node.notices.notices import sent_untrusted
 from node.notices.post import status_untrusted
@@ -47,7 +48,16 @@ def take_reply(data: bytes) -> None:
         assert 0 <= status_untrusted(data) <= 999
 
 
+def take_lines(data: bytes) -> None:
+    keys = parse_lines_untrusted(data.decode(errors="replace"))[0]
+    with suppress(Usage):
+        convert_untrusted(keys)
+
+
 NOTICES = {
+    "node.gate.rules.claudectl_file.parse_lines_untrusted": Door(
+        take_lines, (b'budget = 5\n[budget]\ndaily_limit = 2\n[rules.a b]\nmatch_command = [\n"a, b", # c\n]\naction = deny\n[hooks.on_idle]\nrun = ls\n',)
+    ),
     "node.gate.rules.claudectl_import.convert_untrusted": Door(
         take_settings,
         (b'{"rules":[{"action":"approve","match_command":["cargo"]}],"hooks.on_idle":{"run":"echo \'{cwd}\'"}}',),

@@ -10,6 +10,7 @@ from node.api.operate.doctor import sandbox_warnings, start_doctor
 from node.api.operate.metrics import start_metrics
 from node.api.operate.parts import OperateParts
 from node.api.operate.phone import start_phone
+from node.api.operate.protections import start_protections
 from node.api.operate.update import start_update
 from node.api.operate.upkeep import start_upkeep
 from node.api.operate.web import start_web
@@ -17,7 +18,7 @@ from node.api.operate.web import start_web
 
 async def start_operating(parts: OperateParts, nursery: trio.Nursery) -> None:
     """Start the services; the HTTP interface serves the operations of those before it, and phones use it."""
-    for start in (start_doctor, start_metrics, start_update, start_backup, start_upkeep, start_web, start_phone):
+    for start in (start_protections, start_doctor, start_metrics, start_update, start_backup, start_upkeep, start_web, start_phone):
         await start(parts, nursery)
 
 
@@ -30,5 +31,5 @@ def start_facts(parts: OperateParts) -> dict[str, object]:
         "listen": list(machines.listening),
         "advertise": list(machines.advertised()),
         "api": next(iter(machines.api), None),
-        "warnings": [*parts.api_warnings, *sandbox_warnings(parts.node)],
+        "warnings": [*parts.api_warnings, *sandbox_warnings(parts.node), *parts.protection_warnings],
     }

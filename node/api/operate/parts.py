@@ -31,6 +31,7 @@ class OperateParts:
         is_restored: Returns whether the home was restored from a backup and has not resumed.
         on_resume: Receives what has to be done before it resumes.
         api_warnings: Receives the warnings about the HTTP interface, which ``up`` prints too.
+        protection_warnings: Receives the protections that are not in force at the start, which ``up`` prints too.
         web: The HTTP interface; set by ``start_web``.
     """
 
@@ -49,4 +50,5 @@ class OperateParts:
     metrics: Callable[[], Awaitable[bytes]] | None = None
     collectors: list[Callable[[Values], None]] = field(default_factory=list)
     api_warnings: list[str] = field(default_factory=list)
+    protection_warnings: list[str] = field(default_factory=list)
     web: WebServer = field(init=False)

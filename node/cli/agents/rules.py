@@ -7,24 +7,31 @@ import os
 import re
 import shlex
 import sys
+from contextlib import suppress
 from itertools import groupby
 from pathlib import Path
 from typing import Any
 
-from mesh.base.errors import OurFault, Refused, Usage
+from mesh.base.errors import MeshError, OurFault, Refused, Usage
+from node.api.protections import plugins_here, sentence, stray_warnings, unhooked_warnings
 from node.api.rules import CAUTIOUS, LINE_BYTES_MAX, add_line, own_lines
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
 from node.cli.folder import current_folder
 from node.cli.gate.ask import compiled_rules, declare_question
+from node.cli.imports.claudectl_settings import read_settings
 from node.cli.node.offline_change import open_change, write_journal
 from node.config.file import read_keys
-from node.config.settings import parse_setting, remove_from_setting, set_setting
+from node.config.last_used import lost_warnings, remember_settings
+from node.config.settings import load_settings, parse_setting, remove_from_setting, set_setting
 from node.control.caller import refuse_agents_here
+from node.gate.misnamed import misnamed_files
 from node.gate.repository import RULES_FILE, end_rule, list_rules
 from node.gate.rules.claudectl_import import Part, convert_untrusted
 from node.gate.rules.grammar import ACTIONS, InvalidRule, masked, parse_rule_untrusted, quoted
+from node.gate.rules.unmatched import find_unmatched
 from node.home.lock import lock_holder
+from node.hooks.plugins.reach import check_reach
 from node.system.files import inner_place, opened_folder
 
 TEMPLATE = """\
@@ -53,7 +60,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     remove.add_argument("number", metavar="N", type=int, help="its number in `hivemesh rules`")
     remove.set_defaults(act=_remove)
     inner.add_parser("init", help=f"create {RULES_FILE} in this repository").set_defaults(act=_init)
-    inner.add_parser("check", help="name the lines that are invalid or ignored").set_defaults(act=_check)
+    inner.add_parser("check", help="name the lines that are invalid, ignored or may never match").set_defaults(act=_check)
     declare_question(inner.add_parser("test", help="show what the rules decide about a tool call in this folder, and why"))
     taking = inner.add_parser("import", help="convert the rules, hooks and webhook of claudectl")
     taking.add_argument("file", metavar="FILE", nargs="?", help=f"default: {' and '.join(OWN_FILES)}")
@@ -66,6 +73,7 @@ def _rows(console: Console) -> list[Row]:
 
     def add(rule: str, origin: str, file: str, line: int | None, state: str, why: str | None) -> None:
         rows.append({"number": len(rows) + 1, "rule": rule, "origin": origin, "file": file, "line": line, "state": state, "why": why})
+        rows[-1] |= _doubt(rule if state == "active" else "")
 
     for text in own_lines(console.home):
         why = _fault(text)
@@ -74,10 +82,39 @@ def _rows(console: Console) -> list[Row]:
         for group, state in (("rules", "active"), ("broken", "invalid"), ("ignored", "ignored")):
             for one in found[group]:
                 add(one["text"], one.get("origin", "work tree"), os.path.join(found["top"], one["file"]), one["line"], state, one.get("why"))
+        for path, line in misnamed_files(found["top"]).items():
+            add("", "work tree", path, line, "ignored", f"only {RULES_FILE} is read; move the lines there")
     for key in read_keys(console.home.config_file):
         if key.endswith(".rules") or key.startswith("rules."):
             console.warn(f"warning: {shown(key[:64])} in config.toml is ignored: rules is a list above the first [table]")
     return rows
+
+
+def _doubt(line: str) -> Row:
+    found = find_unmatched(line)
+    return {"warning": found and found.why, "instead": found.instead if found else []}
+
+
+def _print_doubt(row: Row, console: Console) -> None:
+    where = f" (line {row['line']})" if row["line"] else ""
+    console.text(shown(f"      ^ may never match{where}: {row['warning']}"), indent=8)
+    for number, line in enumerate(row["instead"]):
+        console.line(shown(f"        {'and:  ' if number else 'write:'} {line}"))
+
+
+def _warn_unprotected(console: Console) -> None:
+    """Say what keeps all rules from holding."""
+    home = console.home
+    remember_settings(home)
+    found = lost_warnings(home)
+    with suppress(MeshError):  # Invalid settings are reported as that.
+        settings = load_settings(home, console.environ)
+        plugins = plugins_here(home, settings)
+        found += [sentence(problem) for plugin in plugins if (problem := check_reach(plugin))]
+        found += [*unhooked_warnings(home, settings.rules, plugins), *stray_warnings(home, settings.rules)]
+    console.flush()
+    for text in found:
+        console.warn(f"warning: {shown(text)}")
 
 
 def _fault(line: str) -> str | None:
@@ -100,6 +137,8 @@ def _print(rows: list[Row], console: Console) -> None:
             where = f" (line {row['line']})" if row["line"] else ""
             if remark := f"{row['state']}{where}: {row['why']}" if row["why"] else _ORIGINS.get(row["origin"]):
                 console.text(shown(f"      ^ {remark}"), indent=8)
+            if row["warning"]:
+                _print_doubt(row, console)
     console.flush()
     invalid = [row for row in rows if row["state"] == "invalid"]
     if invalid and invalid[0]["origin"] == "own":
@@ -116,6 +155,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
         _print(rows, console)
     else:
         console.note("no rules; only the danger table decides. Add one: hivemesh rules add 'deny command=\"npm publish\"'")
+    _warn_unprotected(console)
     return 0
 
 
@@ -123,13 +163,16 @@ def _check(arguments: argparse.Namespace, console: Console) -> int:
     rows = _rows(console)
     problems = [row for row in rows if row["state"] != "active"]
     invalid = sum(row["state"] == "invalid" for row in problems)
+    doubted = [row for row in rows if row["warning"]]
     if not invalid:
         compiled_rules(console)
     if console.as_json:
-        console.json({"ok": not invalid, "active": len(rows) - len(problems), "problems": _masked(problems)})
+        console.json({"ok": not invalid, "active": len(rows) - len(problems), "problems": _masked(problems), "warnings": _masked(doubted)})
     else:
-        _print(problems, console)
-        console.line(f"{counted(len(rows) - len(problems), 'valid rule')}, {invalid} invalid, {len(problems) - invalid} ignored")
+        _print([row for row in rows if row["state"] != "active" or row["warning"]], console)
+        never = f"; {len(doubted)} may never match" if doubted else ""
+        console.line(f"{counted(len(rows) - len(problems), 'valid rule')}, {invalid} invalid, {len(problems) - invalid} ignored{never}")
+    _warn_unprotected(console)
     return 1 if invalid else 0
 
 
@@ -152,11 +195,21 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
             console.json(found)
         else:
             console.text(shown(f"{'added as' if found['added'] else 'is already'} rule {found['number']}: {found['rule']}"))
+        _warn_unmatched(line, found["number"], console)
+    _warn_unprotected(console)
     if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "when" for line in lines):
         console.note("notices are sent only while the node runs: hivemesh up -d")
     if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "limit" for line in lines):
         console.note("only the node counts; until it runs, calls under a limit ask: hivemesh up -d")
     return 0
+
+
+def _warn_unmatched(line: str, number: int, console: Console) -> None:
+    if unmatched := find_unmatched(line):
+        console.flush()
+        console.warn(shown(f"warning: rule {number} may never match: {unmatched.why}"))
+        for other in unmatched.instead:
+            console.warn(shown(f"  instead: {console.advice('hivemesh rules add ')}{shlex.quote(other)}"), quotes=True)
 
 
 def _read_lines(console: Console) -> list[str]:
@@ -271,7 +324,7 @@ def _import(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _convert(file: str) -> list[Part]:
-    keys = read_keys(Path(file))
+    keys = read_settings(Path(file))
     try:
         parts = convert_untrusted(keys)
         for setting in filter(None, (part.setting for part in parts)):
@@ -324,6 +377,8 @@ def _take(part: Part, console: Console) -> Row:
 
 def _print_part(console: Console, part: Part, state: str, line: str, command: str | None) -> None:
     console.text(shown(f"{state:<8} {part.origin}: {line or part.note}"), indent=11)
+    if unmatched := find_unmatched(part.line):
+        console.text(shown(f"{'':9}(may never match: {unmatched})"), indent=11)
     if line and part.note:
         console.text(shown(f"{'':9}({part.note})"), indent=11)
     if command:

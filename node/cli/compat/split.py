@@ -150,10 +150,10 @@ def _warn_of_rules(console: Console) -> None:
     from pathlib import Path
 
     from node.api.rules import own_lines
-    from node.config.file import read_keys
+    from node.cli.imports.claudectl_settings import read_settings
 
     with suppress(Usage, Damaged):
-        wanted = [part.line for part in convert_untrusted(read_keys(Path(path))) if part.line and not part.needs_yes]
+        wanted = [part.line for part in convert_untrusted(read_settings(Path(path))) if part.line and not part.needs_yes]
         if missing := set(wanted).difference(str(parse_rule_untrusted(line)) for line in own_lines(console.home)):
             console.warn(f"warning: {counted(len(missing), 'rule')} of {_SETTINGS} not in force; move that file away, or: hivemesh import claudectl")
 

@@ -31,10 +31,10 @@ from node.cli.imports.claudectl_files import (
     price_lines,
     project_names,
 )
+from node.cli.imports.claudectl_settings import read_settings
 from node.cli.imports.plan import Item, Plan, rule_item, setting_item
 from node.cli.node.autostart import ensure_node
 from node.cli.node.offline_change import open_change
-from node.config.file import read_keys
 from node.gate.learned import lesson_lines
 from node.gate.rules.claudectl_import import Part, convert_untrusted
 from node.gate.rules.grammar import InvalidRule, format_rule
@@ -149,7 +149,7 @@ def _mode(console: Console, path: Path) -> list[Item]:
 
 
 def _settings(console: Console, path: Path) -> list[Item]:
-    keys = read_keys(path)
+    keys = read_settings(path)
     try:
         parts = convert_untrusted({key: value for key, value in keys.items() if not key.startswith("models.")})
         return [*(_item(part, console) for part in parts), *(_price(console, name, lines) for name, lines in price_lines(keys))]

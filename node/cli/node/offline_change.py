@@ -10,6 +10,7 @@ from pathlib import Path
 from mesh.base.errors import MeshError, Usage
 from node.api.rules import changes, own_lines, unapplied_edits
 from node.cli.console import Console, shown
+from node.config.last_used import remember_settings
 from node.config.settings import load_settings
 from node.gate.compiled import read_compiled
 from node.home.lock import make_home
@@ -40,6 +41,7 @@ def open_change(console: Console, by: str = "person") -> Iterator[dict[str, obje
         yield outcome
         try:
             write_rules_file(home, load_settings(home, console.environ))
+            remember_settings(home)
             outcome["applied"] = True
         except Usage as error:
             console.warn(f"warning: saved, but not in force: {shown(error.message)}")

@@ -102,8 +102,10 @@ def _indexed_project(word: str, index_dir: Path) -> str:
 
 
 def _show(console: Console, report: IndexReport) -> None:
-    if report.warning:
-        console.warn(f"warning: {shown(report.warning)}")
+    from query.indexing.ignore_warnings import index_warnings
+
+    for warning in filter(None, (report.warning, *index_warnings(console.home.index_dir, report.project))):
+        console.warn(f"warning: {shown(warning)}")
     if console.as_json:
         console.json(report.as_json())
     else:

@@ -73,6 +73,8 @@ def _show(console: Console, row: dict[str, Any], files_max: int | None) -> None:
         console.text(f"  follows:    {branch_name(row['follows'])}, while it is checked out and the node runs", indent=14)
     if row["stale"] or row["outdated"]:
         console.line(f"  update:     {again}")
+    for warning in row["warnings"]:
+        console.text(f"  warning:    {shown(warning)}", indent=14)
     _show_left_out(console, row, files_max)
 
 

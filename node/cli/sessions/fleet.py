@@ -87,7 +87,7 @@ def show_fleet(console: Console, args: Mapping[str, object], *, tree: bool = Fal
 
 
 def _sessions(console: Console, args: Mapping[str, object]) -> list[FleetRow]:
-    found: Any = call(console.home, "fleet", args, on_event=console.show_event)
+    found: Any = call(console.home, "fleet", {**args, "warnings": True}, on_event=console.show_event)
     if args.keys() & {"search", "focus"} and any("status_source" not in row for row in found):
         hint = "restart the node: hivemesh down, then hivemesh up -d"
         raise Refused("the running node does not support --search and --focus", reason="version", hint=hint)

@@ -17,6 +17,7 @@ from node.cli.node.service import find_service, install_service, offer_service, 
 from node.cli.setup.folder_role import ask_role, bind_folder
 from node.cli.setup.hook_checks import list_missing, plugins_of
 from node.cli.setup.weekly_cap import ask_cap, cap_line, set_cap
+from node.config.last_used import lost_warnings, remember_settings
 from node.config.settings import Settings, load_settings, set_setting
 from node.control.caller import judge, read_chain, read_makers, refuse_agents_here
 from node.home.lock import lock_holder, make_home
@@ -212,6 +213,9 @@ def _upgrade(console: Console, plugins: list[Plugin]) -> dict[str, object]:
 
 
 def _install(console: Console, plan: Plan) -> dict[str, object]:
+    remember_settings(console.home)
+    for warning in lost_warnings(console.home):
+        console.warn(f"warning: {shown(warning)}")
     # First, because a hook without this file asks before every call.
     write_rules_file(console.home, _settings(console))
     for plugin in plan:

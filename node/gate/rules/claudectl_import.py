@@ -12,6 +12,7 @@ from itertools import islice, product
 from typing import NamedTuple
 
 from mesh.base.errors import Usage
+from node.gate.rules.claudectl_file import split_list
 from node.gate.rules.grammar import (
     STATUSES,
     InvalidRule,
@@ -159,14 +160,14 @@ def _convert(key: str, keys: Mapping[str, object]) -> Iterator[Part]:
         tables = value if isinstance(value, list) else [value]
         yield from (part for table in tables for part in _hook(key, table if isinstance(table, dict) else {"run": table}, keys))
     elif key in ("webhook", "webhook.url", "defaults.webhook"):
-        statuses = _texts("webhook.events", keys.get("webhook.events", []))
+        statuses = _items("webhook.events", keys.get("webhook.events", []))
         yield from (Part(key, line) for url in _texts(key, value) for line in webhook_lines(url, statuses))
     elif key in _SETTINGS or key in _AMOUNTS:
         yield _setting(key, value, keys) if key in _SETTINGS else _amount(key, keys)
     elif key == "deny.commands":
-        yield from (Part(key, format_rule("deny", pairs)) for text in _texts(key, value) for pairs in _subject("deny", "", text))
+        yield from (Part(key, format_rule("deny", pairs)) for text in _items(key, value) for pairs in _subject("deny", "", text))
     elif key == "deny.tools":
-        yield from (Part(key, format_rule("deny", {"tool": tool})) for tool in _texts(key, value))
+        yield from (Part(key, format_rule("deny", {"tool": tool})) for tool in _items(key, value))
     elif key in ("notify", "defaults.notify"):
         yield Part(key, "when status=needs_you then=notify") if value is True else Part(key, note="it is not set to true")
     elif _READ_WITH.get(key) not in keys:
@@ -221,6 +222,11 @@ def _texts(origin: str, value: object) -> list[str]:
     return texts
 
 
+def _items(origin: str, value: object) -> list[str]:
+    """Read a list, which claudectl cuts at every comma, also inside quotes."""
+    return [item for text in _texts(origin, value) for item in split_list(text) or [text]]
+
+
 def _when(status: str) -> Pairs:
     return {"status": status_of(status)} | ({"for": "10m"} if status.strip().lower() == "idle" else {})
 
@@ -263,7 +269,7 @@ def _rule_lines(origin: str, word: str, table: Mapping[str, object]) -> Iterator
     message = str(table.get("message", "")).strip()
     last = {"then": f"say:{message or 'continue'}"} if action == "when" else {"say": message} if message else {}
     notes += ["once a session; times= allows more"] if action == "when" else []
-    for tool, text, project, status in product(*(_texts(f"{origin}: {key}", table.get(key, [])) or [""] for key in _LISTS)):
+    for tool, text, project, status in product(*(_items(f"{origin}: {key}", table.get(key, [])) or [""] for key in _LISTS)):
         scope = facts | ({"project": f"*{project}*" if action == "deny" else project} if project else {})
         if ends:
             ended = facts | (_when(status or "Processing") if status or not facts else {}) | ({"project": project} if project else {})

@@ -8,6 +8,7 @@ import tomllib
 from typing import Any
 
 from mesh.base.printable import escaped
+from node.gate.rules.claudectl_file import parse_lines_untrusted, split_list
 from node.gate.rules.grammar import (
     LINE_CHARS_MAX,
     LINES_MAX,
@@ -90,6 +91,12 @@ class _File:
                 raise ValueError
             tables = tomllib.loads(text)
         except (ValueError, RecursionError) as error:
+            keys, skipped = parse_lines_untrusted(text)
+            denials = {key.removeprefix("deny."): value for key, value in keys.items() if key in ("deny.commands", "deny.tools")}
+            for key, value in denials.items():
+                self._read_denials(text, key, value if isinstance(value, list) else [value])
+            if denials and not skipped:
+                return
             place = re.search(r"at line (\d{1,9}), column \d+\)\Z", str(error))
             self._note("broken", int(place[1]) if place else text.rstrip().count("\n") + 1, "", "it is not valid TOML")
             return
@@ -102,7 +109,8 @@ class _File:
                     self._note("ignored", _line_of(text, key), key, "only commands and tools under [deny] count")
 
     def _read_denials(self, text: str, key: str, values: list[object]) -> None:
-        for value in values[: LINES_MAX + 1 - self.lines]:
+        # claudectl cuts a list at every comma, also inside quotes.
+        for value in [item for one in values for item in (split_list(one) or [one] if isinstance(one, str) else [one])][: LINES_MAX + 1 - self.lines]:
             if isinstance(value, str):
                 names_file = key.lower() == "commands" and " " not in value and ("." in value or "/" in value)
                 line = format_rule("deny", {key.lower()[:-1]: f"*{value.lstrip('~')}*" if names_file else pattern_from_substring(value)})

@@ -60,6 +60,16 @@ def digest_of(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()
 
 
+def has_plugin(data: bytes, source: str) -> bool:
+    """Tell whether the file enables the plugin of a folder."""
+    return parse_config_untrusted(registration(source).encode(errors="surrogateescape")).items() <= parse_config_untrusted(data).items()
+
+
+def hook_settings(data: bytes) -> dict[tuple[str, ...], Any]:
+    """Return the values that decide whether Codex runs the plugin's hooks."""
+    return {key: value for key, value in parse_config_untrusted(data).items() if _is_trust(key) or key[0] == "features"}
+
+
 def with_plugin(data: bytes, source: str) -> bytes:
     """Add the plugin's tables, unless the file has them.
 
@@ -68,7 +78,7 @@ def with_plugin(data: bytes, source: str) -> bytes:
     """
     tables = registration(source).encode(errors="surrogateescape")
     before, wanted = parse_config_untrusted(data), parse_config_untrusted(tables)
-    if all(before.get(key) == value for key, value in wanted.items()):
+    if has_plugin(data, source):
         return data
     rest = _without_tables(data, _REGISTRATION)
     gap = b"" if not rest else b"\n" if rest.endswith(b"\n") else b"\n\n"

@@ -62,7 +62,8 @@ class Plugin:
     def other_home(self) -> str:
         """Return the other home whose plugin is in this folder, or an empty text."""
         owner = self._owner()
-        exists = os.path.isabs(owner) and os.path.isdir(owner)
+        # A hook whose home was moved makes the folder anew, with nothing but its own files.
+        exists = os.path.isabs(owner) and any(os.path.exists(f"{owner}/{name}") for name in ("plugins.json", "identity"))
         return owner if exists and os.path.realpath(owner) != os.path.realpath(self.home.data_dir) else ""
 
     def is_installed(self) -> bool:

@@ -56,17 +56,18 @@ def check_files(plugin: Plugin) -> Problem | None:
 def check_consent(plugin: Plugin, environ: Mapping[str, str], program: str = "") -> Problem | None:
     """Check that the agent runs the plugin's hooks: both skip them without a word if they are switched off, not trusted or unknown."""
     try:
-        return _check_trust(plugin, environ, program or CODEX) if plugin.agent == CODEX else _check_switches(plugin) or _check_version(environ, program or plugin.agent)
+        return check_trust(plugin, environ, program or CODEX) if plugin.agent == CODEX else check_switches(plugin) or _check_version(environ, program or plugin.agent)
     except MeshError as error:
         return Problem(f"it is unknown whether {TITLES[plugin.agent]} runs the hooks: {error.message}", error.hint or "look at /hooks there")
 
 
-def _check_switches(plugin: Plugin) -> Problem | None:
+def check_switches(plugin: Plugin) -> Problem | None:
+    """Check that Claude Code's settings leave the hooks and the plugin on."""
     path = plugin.folder / "settings.json"
     settings = parse_object_untrusted((read_file(path) or b"").removeprefix(codecs.BOM_UTF8))
-    if _at(settings, "disableAllHooks") is True:
+    if at(settings, "disableAllHooks") is True:
         return Problem(f"{path} switches all hooks off", "delete disableAllHooks there")
-    if _at(settings, "enabledPlugins", "hivemesh@skills-dir") is False:
+    if at(settings, "enabledPlugins", "hivemesh@skills-dir") is False:
         return Problem(f"{path} switches the plugin off", "claude plugin enable hivemesh@skills-dir")
     return None
 
@@ -85,7 +86,12 @@ def _check_version(environ: Mapping[str, str], program: str) -> Problem | None:
     return None
 
 
-def _check_trust(plugin: Plugin, environ: Mapping[str, str], program: str) -> Problem | None:
+def check_trust(plugin: Plugin, environ: Mapping[str, str], program: str) -> Problem | None:
+    """Ask Codex whether it trusts and runs all hooks.
+
+    Raises:
+        MeshError: Its settings cannot be read, or it does not answer.
+    """
     # Codex fills its folder at every start, so it is asked only where it has run.
     if not has_trust(read_file(plugin.config_file) or b""):
         return Problem(f"the hooks in {plugin.folder} are not trusted yet, so Codex skips them", TRUST)
@@ -93,8 +99,8 @@ def _check_trust(plugin: Plugin, environ: Mapping[str, str], program: str) -> Pr
 
     from node.hooks.plugins.codex_server import ask_new_server
 
-    listed = _at(trio.run(ask_new_server, plugin.folder, environ, "hooks/list", {"cwds": [str(plugin.folder)]}, program), "data", 0, "hooks")
-    ours = [hook for hook in listed if _at(hook, "pluginId") == PLUGIN_ID] if isinstance(listed, list) else []
+    listed = at(trio.run(ask_new_server, plugin.folder, environ, "hooks/list", {"cwds": [str(plugin.folder)]}, program), "data", 0, "hooks")
+    ours = [hook for hook in listed if at(hook, "pluginId") == PLUGIN_ID] if isinstance(listed, list) else []
     if not ours:
         return Problem("Codex does not load the hooks", f"switch on `hooks` and `plugins` under [features] in {plugin.config_file}")
     running = sum(hook.get("enabled") is True and hook.get("trustStatus") in ("trusted", "managed") for hook in ours)
@@ -106,7 +112,7 @@ def probe_hook(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
     """Run the installed hook command as its agent does, and check that it stops a forbidden call."""
     path = plugin.folder / loaded_folder(plugin.agent, plugin.receipt.version or VERSION) / HOOKS_FILE
     try:
-        command = _at(parse_object_untrusted(read_file(path) or b""), "hooks", PRE_TOOL_USE, 0, "hooks", 0, "command")
+        command = at(parse_object_untrusted(read_file(path) or b""), "hooks", PRE_TOOL_USE, 0, "hooks", 0, "command")
         if not isinstance(command, str):
             return Problem(f"{path} has no hook for tool calls, so no rule holds", UPGRADE)
         call = {"session_id": PROBE_SESSION, "hook_event_name": PRE_TOOL_USE, "cwd": "/", "tool_name": "Bash", "tool_input": {"command": PROBE_COMMAND}}
@@ -115,10 +121,10 @@ def probe_hook(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
         )
     except (OSError, ValueError, subprocess.SubprocessError, MeshError):
         return Problem(f"the hook in {path} does not run, so no rule holds", UPGRADE)
-    reply = _at(parse_object_untrusted(done.stdout), "hookSpecificOutput")
-    if done.returncode or _at(reply, "permissionDecision") not in (("deny",) if plugin.agent == CODEX else ("deny", "ask")):
+    reply = at(parse_object_untrusted(done.stdout), "hookSpecificOutput")
+    if done.returncode or at(reply, "permissionDecision") not in (("deny",) if plugin.agent == CODEX else ("deny", "ask")):
         return Problem(f"the hook in {path} lets a force push pass", UPGRADE)
-    reason = str(_at(reply, "permissionDecisionReason"))
+    reason = str(at(reply, "permissionDecisionReason"))
     return Problem(f"the hook stops every call: {reason}", UPGRADE) if reason.startswith("HiveMesh could not check") else None
 
 
@@ -133,7 +139,7 @@ def probe_tools(plugin: Plugin, environ: Mapping[str, str], *, has_node: bool) -
     return None
 
 
-def _at(value: Any, *keys: str | int) -> Any:
+def at(value: Any, *keys: str | int) -> Any:
     """Return a part of a JSON value; None if the value has another shape."""
     try:
         for key in keys:

@@ -23,8 +23,11 @@ class Placeholder(NamedTuple):
 
 
 def step_name(written: str) -> str:
-    """Return a step's name as it is used in ids and commands, with a dash for each run of spaces."""
-    return "-".join(normalize("NFC", written).split())
+    """Return a step's name as it is used in ids and commands, with a dash for each run of spaces and signs, since it may be free text."""
+    name = "-".join(normalize("NFC", written).split())
+    if re.fullmatch(r"\w[\w.-]{0,63}", name) and ".." not in name:
+        return name
+    return "-".join(re.findall(r"\w+(?:\.\w+)*", name))[:64].rstrip(".-") or name
 
 
 def split_prompt(text: str) -> tuple[str | Placeholder, ...]:
