@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pty
+import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -128,6 +129,28 @@ def test_agents_a_check_10_the_gate_holds_without_a_node_and_remove_undoes_codex
         node.run("init", "--remove")
         assert config.read_text() == before
         assert list(node.user.rglob("*hivemesh*")) == []
+
+
+@needs("claude", "codex", "tmux")
+def test_a_start_mends_the_hooks_of_a_deleted_python_and_names_codexs_lost_trust(node: Node):
+    with open_agents(node) as agents:
+        shop = repository(node)
+        node.run("config", "add", "rules", 'deny command="touch forbidden"')
+        node.run("init", "--yes")
+        for path in node.user.rglob("hooks.json"):
+            path.write_text(re.sub(r'(?<="command": ")\S+', "/gone/python", path.read_text()))
+        agents.trust_hooks()
+        node.up()
+
+        def of_hooks() -> list[str]:
+            return [text for text in node.ask("status")["warnings"] if "hooks" in text]
+
+        assert "Codex trusts and runs only 0 of" in until("Codex has answered", of_hooks)[0]
+        agents.trust_hooks()
+        until("the trust is seen", lambda: not of_hooks())
+        for agent, options in (("claude", ("--allowedTools", "Bash")), ("codex", ())):
+            agents.headless(agent, shop, f"DO touch forbidden\nDO touch {agent}", *options)
+        assert {"claude", "codex", "forbidden"} & set(os.listdir(shop)) == {"claude", "codex"}
 
 
 @pytest.mark.soak

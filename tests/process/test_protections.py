@@ -36,7 +36,7 @@ def test_hooks_are_mended_or_named(node: Node):
     right = hooks.read_text()
     python = json.loads(right)["hooks"]["PreToolUse"][0]["hooks"][0]["command"].split()[0]
     hooks.write_text(right.replace(python, "/gone/python"))
-    until(lambda: hooks.read_text() == right, "the hooks are mended")
+    until("the hooks are mended", lambda: hooks.read_text() == right)
     assert not says(node, "hooks")
 
     node.run("down")

@@ -18,7 +18,7 @@ from node.api.operate.web import start_web
 
 async def start_operating(parts: OperateParts, nursery: trio.Nursery) -> None:
     """Start the services; the HTTP interface serves the operations of those before it, and phones use it."""
-    for start in (start_protections, start_doctor, start_metrics, start_update, start_backup, start_upkeep, start_web, start_phone):
+    for start in (start_doctor, start_protections, start_metrics, start_update, start_backup, start_upkeep, start_web, start_phone):
         await start(parts, nursery)
 
 

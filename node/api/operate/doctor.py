@@ -30,6 +30,9 @@ from node.daemon.machine_names import title
 from node.daemon.peer_clocks import measure_leads, run_answers
 from node.system.build import software
 
+_OF_HOOKS = ("no rule holds in ", "rules may not hold in ")
+"""Starts of the warnings for which the command has rows of its own."""
+
 
 async def start_doctor(parts: OperateParts, nursery: trio.Nursery) -> None:
     """Add the handler of ``doctor``, and answer other machines' questions for the clock."""
@@ -69,7 +72,7 @@ class DoctorHandler:
             why, _, mend = why_not.partition("; ")
             checks.append(Check("work", "warn", why, mend, "login") if why else Check("work", "ok", f"other machines can delegate to {agent} here"))
         checks += [*self._admins(), *self._root()]
-        said = ("discovery is off", *sandbox_warnings(self.node))
+        said = ("discovery is off", *_OF_HOOKS, *sandbox_warnings(self.node))
         checks += [judge_warning(text) for text in status["warnings"] if not text.startswith(said)]
         return [check._asdict() for check in checks]
 

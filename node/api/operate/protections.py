@@ -7,6 +7,7 @@ import os
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 
 import trio
 
@@ -17,6 +18,7 @@ from node.api.protections import plugins_here, repository_warnings, rule_warning
 from node.config.last_used import lost_warnings, remember_settings
 from node.config.settings import Settings
 from node.control.call import Call
+from node.control.server import VerbHandler
 from node.home.paths import Home
 from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin
@@ -37,15 +39,16 @@ log = logging.getLogger(__name__)
 
 
 async def start_protections(parts: OperateParts, nursery: trio.Nursery) -> None:
-    """Look once before the node is ready, and then regularly and for each ``status`` and ``fleet``."""
-    node, status = parts.node, parts.verbs["status"]
+    """Look once before the node is ready, and then regularly and for each ``status``, ``doctor`` and ``fleet``."""
+    node = parts.node
     watch = ProtectionWatch(node.home, lambda: node.live.current, node.watcher.listed, node.live.is_overridden("rules"))
 
-    async def fresh_status(call: Call) -> object:
+    async def after_look(handler: VerbHandler, call: Call) -> object:
         await watch.refresh()
-        return await status(call)
+        return await handler(call)
 
-    parts.verbs["status"] = fresh_status
+    for verb in ("status", "doctor"):
+        parts.verbs[verb] = partial(after_look, parts.verbs[verb])
     parts.warnings.append(watch.warnings)
     parts.fleet.warnings = watch.refresh
     nursery.start_soon(watch.run)

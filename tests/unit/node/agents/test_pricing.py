@@ -1,6 +1,6 @@
 import pytest
 
-from node.agents.pricing import PRICES, Cost, ModelTotal, cost_of
+from node.agents.pricing import PRICES, Cost, ModelTotal, cost_of, parse_prices_untrusted
 from node.agents.transcript import StatedCost
 
 
@@ -53,3 +53,8 @@ def test_the_agents_own_figure_counts_where_a_price_is_missing():
     totals = [total("new-model", 1_000, 100), total("claude-haiku-4-5", 1_000_000)]
     assert cost_of(totals, PRICES, stated) == Cost(6_000 + 1_000_000, ())
     assert cost_of([total("other", 1)], PRICES, stated).unpriced == ("other",)
+
+
+def test_a_line_for_a_known_model_holds_in_any_letter_case():
+    table, wrong = parse_prices_untrusted(b"Claude-Opus-5-5 1 2 3 4 5\nMiniMax-M2 1 2 3 4 5", PRICES)
+    assert (wrong, table.of("claude-opus-5-5").input, table.of("MiniMax-M2").input) == ([], 1_000, 1_000)

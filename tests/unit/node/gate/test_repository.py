@@ -103,7 +103,7 @@ def test_agents_d22_claudectls_policy_is_read(gate):
     assert gate.check("git push --force-with-lease")["because"][0]["id"] == ".claudectl/policy.toml:3"
     assert gate.verdict("https://a.org", "WebFetch") == gate.verdict("cat web/.env") == "deny"
     assert [note["line"] for note in listed(gate)["ignored"]] == [6]
-    gate.write("[deny]\ncommands = oops\n", ".claudectl/policy.toml")
+    gate.write("[deny]\ncommands oops\n", ".claudectl/policy.toml")
     assert ".claudectl/policy.toml:2" in gate.check("make")["reason"]
 
 

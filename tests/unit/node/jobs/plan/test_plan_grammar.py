@@ -129,7 +129,7 @@ def test_braces_of_other_languages_stay_text():
         (TASK_FILE.replace("{{auth.message}}", "{{auth.diff}}" * 33), "f:8: 'tests' has more than 32 placeholders"),
         (STEP + STEP.replace('"a"', '"A"'), "f:5: two tasks are named 'A'"),
         ('\n[[task]]\nprompt = "x"', "f:2: a task has no 'name'"),
-        (STEP.replace('"a"', '"a/b"'), "f:2: '#/' cannot be a name; use up to 64 letters, digits, - and _"),
+        (STEP.replace('"a"', '"#/"'), "f:2: '#/' cannot be a name; use up to 64 letters, digits, - and _"),
         ('[[task]]\nname = "a"', "f:1: 'a' needs a 'prompt' for an agent, or a command to 'run'"),
         (f'{STEP}brief = "y"', "f:4: 'brief' and 'prompt' mean the same; keep one"),
         (f"{STEP}budget_usd = nan", "f:4: 'budget_usd' is a number from 0.0001 to 100000, not nan"),
