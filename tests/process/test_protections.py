@@ -37,13 +37,13 @@ def test_hooks_are_mended_or_named(node: Node):
     python = json.loads(right)["hooks"]["PreToolUse"][0]["hooks"][0]["command"].split()[0]
     hooks.write_text(right.replace(python, "/gone/python"))
     until("the hooks are mended", lambda: hooks.read_text() == right)
-    assert not says(node, "hooks")
+    assert not says(node, "Claude Code")
 
     node.run("down")
     hooks.write_text(right.replace(python, "/gone/python"))
     assert "/gone/python, which is gone" in node.run("rules").err
     node.up()
-    assert not says(node, "hooks")
+    assert not says(node, "Claude Code")
     assert hooks.read_text() == right
     hooks.unlink()
     assert says(node, "no rule holds in Claude Code")

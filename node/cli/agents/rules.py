@@ -19,8 +19,8 @@ from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
 from node.cli.folder import current_folder
 from node.cli.gate.ask import compiled_rules, declare_question
-from node.cli.imports.claudectl_settings import read_settings
 from node.cli.node.offline_change import open_change, write_journal
+from node.config.claudectl_settings import read_settings
 from node.config.file import read_keys
 from node.config.last_used import lost_warnings, remember_settings
 from node.config.settings import load_settings, parse_setting, remove_from_setting, set_setting
@@ -210,6 +210,7 @@ def _warn_unmatched(line: str, number: int, console: Console) -> None:
         console.warn(shown(f"warning: rule {number} may never match: {unmatched.why}"))
         for other in unmatched.instead:
             console.warn(shown(f"  instead: {console.advice('hivemesh rules add ')}{shlex.quote(other)}"), quotes=True)
+        console.warn(f"  to take it out: hivemesh rules remove {number}")
 
 
 def _read_lines(console: Console) -> list[str]:

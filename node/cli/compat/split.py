@@ -150,7 +150,7 @@ def _warn_of_rules(console: Console) -> None:
     from pathlib import Path
 
     from node.api.rules import own_lines
-    from node.cli.imports.claudectl_settings import read_settings
+    from node.config.claudectl_settings import read_settings
 
     with suppress(Usage, Damaged):
         wanted = [part.line for part in convert_untrusted(read_settings(Path(path))) if part.line and not part.needs_yes]

@@ -31,10 +31,10 @@ from node.cli.imports.claudectl_files import (
     price_lines,
     project_names,
 )
-from node.cli.imports.claudectl_settings import read_settings
 from node.cli.imports.plan import Item, Plan, rule_item, setting_item
 from node.cli.node.autostart import ensure_node
 from node.cli.node.offline_change import open_change
+from node.config.claudectl_settings import read_settings
 from node.gate.learned import lesson_lines
 from node.gate.rules.claudectl_import import Part, convert_untrusted
 from node.gate.rules.grammar import InvalidRule, format_rule

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import Usage
-from node.cli.imports.claudectl_settings import read_settings
+from node.config.claudectl_settings import read_settings
 from node.gate.rules.claudectl_file import parse_lines_untrusted
 from node.gate.rules.claudectl_import import convert_untrusted
 from node.gate.rules.repository_file import parse_file_untrusted
