@@ -40,6 +40,7 @@ def test_hooks_are_mended_or_named(node: Node):
     assert not says(node, "Claude Code")
 
     node.run("down")
+    assert node.end(None) == 0
     hooks.write_text(right.replace(python, "/gone/python"))
     assert "/gone/python, which is gone" in node.run("rules").err
     node.up()

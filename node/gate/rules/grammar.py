@@ -65,6 +65,7 @@ _FORMS = {
     "danger": _YES_OR_NO,
 }
 """Pairs whose case means nothing: the valid values as a regular expression, and in words."""
+_SUBCOMMAND = r"(push|commit|checkout|rebase|stash|filter-branch|publish|unpublish|destroy|prune|system prune|delete(?! from\b)|(reset|clean|branch)(?= -))( |\Z)"
 _QUOTED = r""""(?:[^"\\]|\\.)*+"|'[^']*+'"""
 _WORD = re.compile(rf"""\s*+((?:[^\s"']|{_QUOTED})++)""")
 _URL = r"""(?:\bhttps?:/|(?<![\w./~-])[\w-]++(?:\.[\w-]++)++(?::\d++)?)/[^\s"']*+"""
@@ -175,9 +176,14 @@ def pattern_commands(pattern: str) -> list[list[str]]:
     return [command for command in commands if command]
 
 
+def lacks_program(pattern: str) -> bool:
+    """Tell whether a pattern begins with a well-known subcommand, as ``push --force`` does, where a program must stand."""
+    return re.match(_SUBCOMMAND, pattern) is not None
+
+
 def pattern_from_substring(text: str) -> str:
     """Convert a text that claudectl looks for anywhere in a line to a pattern for ``deny``: a last long option may go on."""
-    text = text.strip()
+    text = "* " * lacks_program(text.strip()) + text.strip()
     return text + "*" if re.search(r"(^| )--[\w-]+\Z", text[-200:]) else text
 
 

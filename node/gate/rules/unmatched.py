@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from node.gate.call import tool_name
 from node.gate.patterns import WITH_SUBCOMMAND
-from node.gate.rules.grammar import InvalidRule, Rule, format_rule, parse_rule_untrusted
+from node.gate.rules.grammar import InvalidRule, Rule, format_rule, lacks_program, parse_rule_untrusted
 
 LINES_SHOWN_MAX = 8
 """Lines that are offered in place of one; with more, none is."""
@@ -52,7 +52,9 @@ def find_unmatched(line: str) -> Unmatched | None:
             variants = [pairs | {name: value} for pairs in variants for value in found[1]]
     if not causes:
         return _impossible(rule)
-    return Unmatched(", and ".join(causes), _valid(rule.action, variants))
+    # No allow line for every program is offered.
+    is_wide = rule.action == "allow" and any(pairs.get("command", "").startswith("*") for pairs in variants)
+    return Unmatched(", and ".join(causes), [] if is_wide else _valid(rule.action, variants))
 
 
 def _settled(read: Callable[[str], Reading], value: str) -> Reading:
@@ -115,6 +117,8 @@ def _command(value: str) -> Reading:
         return None if words[0] == "go" else ("covers further words by itself", [value[: found.end(1)]])
     if alternatives := _alternatives(value, bare):
         return "knows no alternatives", alternatives
+    if lacks_program(value):
+        return "must begin with a program, or with * for any", [f"* {value}"]
     subcommand = words[1:2] if words[0] in WITH_SUBCOMMAND else []
     if re.search(r"^\^|[\w*)]\$\Z|\\[sbdwS](?![A-Za-z]{2})|\\s[+*]|\.\+|^\.\*|\.\* ?--\w|^\w+\.\*[-\w]|(?<!\S)--?[\w-]+\.\*", bare) or ".*" in "".join(subcommand):
         pattern = re.sub(r"\*(?=-)", " ", _glob(value)).strip("* ")

@@ -26,6 +26,7 @@ BOTH = ['deny command="git push"', 'deny command="rm -rf"']
         ('[rules.no.push]\nmatch_command = ["git push", "rm -rf"]\naction = "deny"', BOTH),
         ('[[rules]]\nmatch_command = git push\naction = deny\n[[rules]]\nmatch_command = rm -rf\naction = deny', BOTH),
         ('[rules.a]\nmatch_command = ["dir c:\\q"]\naction = "deny"', ['deny command="dir c:\\\\q"']),
+        ('[rules.a]\nmatch_command = ["push --force"]\naction = deny', ['deny command="* push --force*"']),
         ("budget = 5.00\n[budget]\ndaily_limit = 25", ["limit usd=5 per=session then=ask", "limit usd=25 per=day then=ask"]),
     ],
 )

@@ -33,6 +33,9 @@ WRONG = [
     ('command="Bash(npm publish:*)"', "Bash", ["npm publish"]),
     ('command="$ npm publish"', "Bash", ["npm publish"]),
     ('command="npm publish ..."', "Bash", ["npm publish"]),
+    ('command="push --force*"', "Bash", ["git push --force", "git -C x push -f origin"]),
+    ('command="reset --hard"', "Bash", ["git reset --hard"]),
+    ('command="delete namespace"', "Bash", ["kubectl delete namespace x"]),
     ("path=*.pem,*.key", "Read", ["a.pem", "a.key"]),
     ('path="a.txt, notes/"', "Read", ["a.txt", "notes/a"]),
     ('path="*.pem *.key"', "Read", ["a.pem", "a.key"]),
@@ -60,6 +63,7 @@ RIGHT = [
     'path="My Documents/a b.txt"', 'path="~/Library/Application Support/*"', "path=a\u2013b.md", "url=*.example.com", "url=https://a.example/x?ids=1,2",
     "url=https://a.example/wiki/A_(b)", "tool=Task", "tool=TodoWrite", "tool=web_search", "tool=apply_patch", "tool=mcp__github__*", "tool=bash",
     "tool=mcp__a__run command=ls", "tool=Bash branch=release/*", "tool=Bash cost_usd=1 cost_usd_below=2", "tool=BashOutput", "tool=LS",
+    'command="delete from users"', "command=reset",
 ]  # fmt: skip
 
 
