@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from hive.knowledge import store as hive_store
 from hive.knowledge.curator import FIRST_SYNC_S, Curator, Keeping, open_curator
 from hive.redaction.redact import redact
 from mesh.base.clock import read_clock, version_ms
@@ -85,12 +84,13 @@ from node.control.caller import CallerGuard
 from node.control.server import Admit, VerbHandler, open_control_socket, run_control
 from node.daemon.audit_anchor import AuditAnchor
 from node.daemon.credentials import HandshakeFactory
-from node.daemon.databases import open_kept, open_rebuilt
+from node.daemon.databases import open_hive, open_kept, open_renewable
 from node.daemon.index_updates import IndexUpdates
 from node.daemon.last_look import LastLook
 from node.daemon.reachability import Reachability
 from node.daemon.restore import RestoreRecovery, latest_signed
 from node.daemon.restore_mark import RestoreMarkFile
+from node.daemon.state_files import keep_damaged_state_files
 from node.home.lock import choose_control_address
 from node.home.paths import Home
 from node.hooks.rules_file import RulesFile
@@ -280,6 +280,7 @@ class _Stores:
 
 @contextmanager
 def _open_stores(home: Home, mesh_db: Database) -> Iterator[_Stores]:
+    keep_damaged_state_files(home)
     with ExitStack() as stack:
 
         def kept(path: Path, schema: Sequence[str]) -> Database:
@@ -288,11 +289,11 @@ def _open_stores(home: Home, mesh_db: Database) -> Iterator[_Stores]:
         sessions = partial(Database, home.sessions_db, sessions_store.SCHEMA, durable=False, check_later=True)
         yield _Stores(
             mesh=mesh_db,
-            hive=kept(home.hive_db, hive_store.SCHEMA),
+            hive=stack.enter_context(closes(open_hive(mesh_db, home.hive_db))),
             tasks=kept(home.tasks_db, task_store.SCHEMA),
             journal=kept(home.journal_db, journal_store.SCHEMA),
             grants=stack.enter_context(closes(open_kept(mesh_db, home.grants_db, partial(Register, home.grants_db)))),
-            sessions=stack.enter_context(closes(open_rebuilt(home.sessions_db, sessions))),
+            sessions=stack.enter_context(closes(open_renewable(home.sessions_db, sessions))),
         )
 
 

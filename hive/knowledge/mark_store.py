@@ -65,6 +65,12 @@ def read(connection: Connection) -> Marks:
     )
 
 
+def read_forgettings(connection: Connection) -> list[Forgetting]:
+    """Read the forgotten lessons alone, oldest first; the rest of the database may be damaged."""
+    rows: list[Any] = connection.execute("SELECT key, generation, before_ms FROM forgotten NOT INDEXED ORDER BY +serial").fetchall()
+    return [Forgetting(*row) for row in rows]
+
+
 def forgetting(connection: Connection, key: bytes) -> Forgetting:
     """Read a lesson's mark; generation 0 if it was never forgotten."""
     row = connection.execute("SELECT generation, before_ms FROM forgotten WHERE key=?", (key,)).fetchone()

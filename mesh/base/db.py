@@ -106,11 +106,13 @@ def _prepare(connection: apsw.Connection, path: Path, schema: Sequence[str], *, 
     connection.execute("PRAGMA trusted_schema=OFF")
     connection.execute("PRAGMA secure_delete=ON")
     version = connection.execute("PRAGMA user_version").get
-    if not (check_later and _is_large(connection) and version == len(schema)) or _suspect_mark(path).exists():
-        if connection.execute("PRAGMA quick_check(1)").get != "ok":
+    is_suspect = suspect_mark(path).exists()
+    if is_suspect or not (check_later and _is_large(connection) and version == len(schema)):
+        # Only the slower check finds an index that does not fit its table, as a read may have.
+        if connection.execute(f"PRAGMA {'integrity' if is_suspect else 'quick'}_check(1)").get != "ok":
             raise apsw.CorruptError("quick_check")
-        if check_later:
-            _suspect_mark(path).unlink(missing_ok=True)
+        with suppress(OSError):
+            suspect_mark(path).unlink()
     if durable and 0 < version < len(schema):
         _keep_copy(connection, path, version)
     _migrate(connection, path, schema, durable=durable)
@@ -122,9 +124,18 @@ def _is_large(connection: apsw.Connection) -> bool:
     return bool(connection.execute("PRAGMA page_count").get * connection.execute("PRAGMA page_size").get > CHECKED_AT_OPEN_BYTES_MAX)
 
 
-def _suspect_mark(path: Path) -> Path:
+def suspect_mark(path: Path) -> Path:
     """Return the file whose presence has a database checked when it is opened, whatever its size."""
     return path.with_name(f"{path.name}.suspect")
+
+
+def note_fault(error: apsw.Error, path: Path) -> Exception:
+    """Translate an error as :func:`fault_of` does, and have a database that is damaged checked when it is next opened."""
+    fault = fault_of(error, path)
+    if isinstance(fault, Damaged):
+        with suppress(OSError):
+            suspect_mark(path).touch(0o600)
+    return fault
 
 
 def _migrate(connection: apsw.Connection, path: Path, schema: Sequence[str], *, durable: bool) -> None:
@@ -283,7 +294,7 @@ class Database:
         path: The file; created with mode 0600 in an existing directory.
         schema: One script per version, oldest first. Scripts are never edited, only added.
         durable: True: a commit waits for the disk (FULL). False: it survives a crash of the process only (NORMAL).
-        check_later: A large file is opened without reading all of it, unless it is migrated; the caller runs :meth:`check`.
+        check_later: A large file is opened without reading all of it, unless it is migrated; the caller runs :func:`check_in_thread`.
 
     Raises:
         Damaged: The file is not a valid database.
@@ -294,10 +305,11 @@ class Database:
     def __init__(self, path: Path, schema: Sequence[str], *, durable: bool = True, check_later: bool = False) -> None:
         self.path = path
         _refuse_network_disk(path)
+        is_new = False
         try:
             if path.exists() and not stat.S_ISREG(path.stat().st_mode):
                 raise Damaged(f"{path} is not a file", path=str(path), hint="move it away")
-            if not path.exists():
+            if is_new := not path.exists():
                 os.close(os.open(path, os.O_CREAT | os.O_RDWR, 0o600))
             self._writer = _connect(path, schema, durable=durable, check_later=check_later)
             self.reader = apsw.Connection(str(path))
@@ -305,6 +317,9 @@ class Database:
             self.reader.execute(f"PRAGMA cache_size=-{_READER_CACHE_KIB}")
             self.reader.execute("PRAGMA query_only=ON")
         except apsw.Error as error:
+            with suppress(OSError):
+                if is_new and not path.stat().st_size:  # Left by a full disk, it would look like one that was emptied.
+                    path.unlink()
             raise fault_of(error, path) from error
         except OSError as error:
             raise OurFault(f"{path} cannot be opened: {error.strerror}", hint="check the folder's rights and the disk") from error
@@ -327,7 +342,7 @@ class Database:
         try:
             return work(self.reader)
         except apsw.Error as error:
-            raise fault_of(error, self.path) from error
+            raise note_fault(error, self.path) from error
 
     def write_now(self, work: Callable[[Connection], T]) -> T:
         """Run one write in its own transaction, blocking. For start-up, short commands and the simulator.
@@ -379,30 +394,6 @@ class Database:
         assert entry.result is not None
         return entry.result.unwrap()  # type: ignore[no-any-return]
 
-    @property
-    def is_large(self) -> bool:
-        """True if the file is too large to be checked when it is opened; raises Damaged or OurFault."""
-        return self.read(_is_large)
-
-    async def check(self) -> None:
-        """Check the structure of the whole file in a thread, while reads and writes go on.
-
-        Raises:
-            Damaged: It is damaged, and is checked when it is next opened.
-            OurFault: It cannot be read.
-        """
-        import trio
-
-        cancelled = threading.Event()
-        try:
-            await trio.to_thread.run_sync(check_readable, self.path, cancelled.is_set, abandon_on_cancel=True)
-        except Damaged:
-            with suppress(OSError):
-                _suspect_mark(self.path).touch(0o600)
-            raise
-        finally:
-            cancelled.set()
-
     async def compact(self) -> None:
         """Give the space of deleted rows back to the file system; writes wait meanwhile.
 
@@ -420,7 +411,7 @@ class Database:
                 free, pages, page_bytes = (self._writer.execute(f"PRAGMA {name}").get for name in ("freelist_count", "page_count", "page_size"))
                 room = os.statvfs(self.path)
             except apsw.Error as error:
-                raise fault_of(error, self.path) from error
+                raise note_fault(error, self.path) from error
             except OSError as error:
                 raise OurFault(f"{self.path} cannot be found: {error.strerror}") from None
         # The rewrite needs room for a temporary copy and for the log, and must leave some to other writers.
@@ -447,7 +438,7 @@ class Database:
                 self._writer.execute("PRAGMA temp_store=FILE; VACUUM; PRAGMA temp_store=MEMORY")
                 busy = self._writer.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()[0][0]
             except apsw.Error as error:
-                raise fault_of(error, self.path) from error
+                raise note_fault(error, self.path) from error
         if busy:
             raise OurFault(f"{self.path.name} is being read by another program, so deleted content may still be in its log", hint="repeat the command")
 
@@ -470,7 +461,7 @@ class Database:
             if writer.in_transaction:
                 writer.execute("ROLLBACK")
             for entry in batch:
-                entry.result = outcome.Error(fault_of(error, self.path))
+                entry.result = outcome.Error(note_fault(error, self.path))
 
     def _run_entry(self, entry: _Pending) -> None:
         """Run one write.
@@ -485,7 +476,7 @@ class Database:
             if isinstance(error, apsw.Error):
                 if isinstance(error, apsw.FullError) or not writer.in_transaction:
                     raise error
-                entry.result = outcome.Error(fault_of(error, self.path))
+                entry.result = outcome.Error(note_fault(error, self.path))
             writer.execute("ROLLBACK TO entry")
         writer.execute("RELEASE entry")
 
@@ -498,7 +489,8 @@ def check_readable(path: Path, is_cancelled: Callable[[], bool] | None = None) -
         is_cancelled: Asked now and then; if it returns True, the check ends with an error.
 
     Raises:
-        Damaged, OurFault: It cannot be read.
+        Damaged: It is damaged, and is checked when it is next opened, whatever its size.
+        OurFault: It cannot be read.
     """
     try:
         with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
@@ -507,8 +499,19 @@ def check_readable(path: Path, is_cancelled: Callable[[], bool] | None = None) -
             if connection.execute("PRAGMA quick_check(1)").get != "ok":
                 raise apsw.CorruptError("quick_check")
     except apsw.Error as error:
-        fault = fault_of(error, path)
-        raise (fault_of(apsw.CorruptError(), path) if fault is error else fault) from error
+        is_known = isinstance(error, apsw.InterruptError) or fault_of(error, path) is not error
+        raise note_fault(error if is_known else apsw.CorruptError(), path) from error
+
+
+async def check_in_thread(path: Path) -> None:
+    """Run :func:`check_readable` while reads and writes go on; a cancellation ends it."""
+    import trio
+
+    cancelled = threading.Event()
+    try:
+        await trio.to_thread.run_sync(check_readable, path, cancelled.is_set, abandon_on_cancel=True)
+    finally:
+        cancelled.set()
 
 
 def read_stamp(path: Path) -> int:

@@ -142,12 +142,14 @@ class AccessHandlers:
             return found
         if node := self._replicated(*found, now)["node"]:
             raise Usage(f"this grant is served by {node}", hint="run the command on that machine")
-        raise Usage("this grant was lost when a backup was restored", hint="create a new one: hivemesh access grant PROJECT")
+        raise Usage("this grant was lost when a backup was restored, or with a damaged file", hint="create a new one: hivemesh access grant PROJECT")
 
     async def list_grants(self, call: Call) -> object:
         """List the grants of this machine and of the owner's other machines."""
         now = read_clock()
         await self._warn_of_clock(call, now)
+        for warning in self._index_warnings():
+            await call.event({"kind": "warning", "text": warning})
         wall_ms = self.register.believed_ms(now)
         here = [{**row.as_json(wall_ms), "node": None} for row in self._addressed(self.register.list())]
         return [*here, *(self._replicated(entry, body, now) for entry, body in self._replicated_grants(now))]
@@ -168,9 +170,18 @@ class AccessHandlers:
         return self.replica.members_now.is_same_machine(entry.author, self.replica.me.node)
 
     def warnings(self) -> list[str]:
-        """Return the warnings about lost grants and about the clock."""
+        """Return the warnings about lost grants, missing indexes and the clock."""
         clock = self.register.clock_warning(read_clock())
-        return self._lost_warnings() + ([clock] if clock else [])
+        return self._lost_warnings() + self._index_warnings() + ([clock] if clock else [])
+
+    def _index_warnings(self) -> list[str]:
+        """Name the projects with active grants and no index, as after a restore on a new machine."""
+        if (home := self.home) is None:
+            return []
+        now_ms = self.register.believed_ms(read_clock())
+        projects = sorted({row.project for row in self.register.list() if row.state(now_ms) == "active" and not (home.index_dir / f"{row.project}.db").exists()})
+        why = "has active grants and no index (a backup holds none), so questions get status 404"
+        return [f"{name} {why}; to make it: hivemesh query index PATH --project {name}" for name in projects[:LOST_SHOWN_MAX]]
 
     def _lost_warnings(self) -> list[str]:
         """Return one warning if grants are lost: created on this machine after the backup from which its grants database was restored."""
@@ -179,7 +190,7 @@ class AccessHandlers:
         if not lost:
             return []
         names = ", ".join(lost[:LOST_SHOWN_MAX]) + (", ..." if len(lost) > LOST_SHOWN_MAX else "")
-        return [f"grants are missing in the restored backup, so their tokens no longer work: {names}. To remove them from the lists of your machines: hivemesh access revoke GRANT"]
+        return [f"grants are missing in the restored backup or were in a damaged file, so their tokens no longer work: {names}. To remove them from the lists of your machines: hivemesh access revoke GRANT"]
 
     def _replicated(self, entry: Entry, body: GrantBody, now: Now) -> dict[str, Any]:
         member = None if self._is_mine(entry) else self.replica.member(entry.author)

@@ -22,7 +22,7 @@ from node.config.live import LiveSettings
 from node.control.call import Call
 from node.control.protocol import PROMPT_BYTES_MAX
 from node.control.server import VerbHandler
-from node.daemon.databases import open_rebuilt
+from node.daemon.databases import open_renewable
 from node.daemon.machine_names import find_machine
 from node.home.paths import Home
 from node.hooks.plugins.receipts import installed_agents
@@ -205,7 +205,7 @@ async def open_say(
     async def wake(session: str, text: str) -> bool:
         return await wake_codex(folders, watcher.process_of, session, text, live.current.programs["codex"])
 
-    with closing(open_rebuilt(home.say_db, partial(Database, home.say_db, store.SCHEMA))) as database:
+    with closing(open_renewable(home.say_db, partial(Database, home.say_db, store.SCHEMA))) as database:
         delivery = Delivery(MessageQueue(database, journal), watcher, read_clock, refusal, partial(installed_agents, home), wake)
         async with open_delivery(delivery, hooks), trio.open_nursery() as nursery:
             handlers = SayHandlers(delivery, directory, channels)

@@ -6,9 +6,9 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from importlib import import_module
 from pathlib import Path
 
-from hive.knowledge import store as hive_store
 from mesh.base.clock import read_clock
 from mesh.base.codec import Malformed, decode_untrusted
 from mesh.base.crypto import KEY_BYTES, SigningKey
@@ -22,22 +22,10 @@ from mesh.replica import store
 from mesh.replica.group_keys import GroupKeys
 from mesh.replica.keystore import GENESIS_FACT, Identity, read_identity
 from mesh.replica.replica import Replica
+from node.home.files import FILES
 from node.home.paths import Home, find_home
-from node.journal import store as journal_store
-from node.limits.spend import store as spend_store
-from node.sessions.transcripts import store as sessions_store
-from node.tasks.state import store as task_store
-from query.access import tables as grant_tables
 
-SCHEMAS: Mapping[str, Sequence[str]] = {
-    "mesh.db": store.SCHEMA,
-    "hive.db": hive_store.SCHEMA,
-    "tasks.db": task_store.SCHEMA,
-    "journal.db": journal_store.SCHEMA,
-    "spend.db": spend_store.SCHEMA,
-    "grants.db": grant_tables.SCHEMA,
-    "sessions.db": sessions_store.SCHEMA,
-}
+SCHEMAS: Mapping[str, Sequence[str]] = {name: import_module(file.schema).SCHEMA for name, file in FILES.items() if file.schema}
 
 
 def home_in(folder: Path) -> Home:

@@ -20,12 +20,16 @@ from mesh.base.readonly_db import copy_checked, read_once
 from mesh.replica import store
 from mesh.replica.keystore import read_key
 from node.backup.archive import FILES_MAX, ArchiveKey, ArchiveWriter, Entry, Manifest, verify
-from node.backup.contents import CARRY, NEXT_KEY, NODE_KEY, OWNER_KEY, ROOT_KEY, SAVED_NAMES, is_saved
+from node.backup.contents import SAVED_NAMES, is_saved
+from node.backup.outside import only_in_repositories
 from node.daemon.restore_swap import SIDECARS, is_unfinished, names_below, path_of, sync_path
+from node.daemon.state_files import is_damaged
+from node.home.files import CARRY, FILES, NEXT_KEY, NODE_KEY, OWNER_KEY, ROOT_KEY
 from node.home.paths import Home
+from node.home.preflight import emptied
 
-REBUILT = "sessions.db"
-"""The only database without which a backup is whole, since the node reads it again from the transcripts."""
+SKIPPED_IF_DAMAGED = ("sessions.db", "mail.db")
+"""Databases whose damage does not prevent a backup: the one is read again from the transcripts, and mail lasts only a week."""
 _TEMPORARY = re.compile(r"\.\w+\.db\.(\d{1,9})\.copy(-wal|-shm|-journal)?")
 
 
@@ -34,7 +38,7 @@ class Written:
     """Result of a backup.
 
     Attributes:
-        warnings: Files that were skipped, one line each.
+        warnings: Files that were skipped, and work that no backup holds; one line each.
     """
 
     entries: list[Entry] = field(default_factory=list)
@@ -90,6 +94,7 @@ def write_backup(home: Home, target: Path, key: ArchiveKey, manifest: Manifest, 
     finally:
         with suppress(OSError):
             part.unlink()
+    written.warnings += only_in_repositories(home)
     return written
 
 
@@ -100,6 +105,8 @@ def _names(home: Home, written: Written, skipped: set[str]) -> list[str]:
         path = path_of(home, name)
         if name == CARRY:
             names += _carried(path, written)
+        elif is_damaged(FILES[name], path) or (name in SKIPPED_IF_DAMAGED and emptied(Path(path))):
+            written.warnings.append(_left_out(path))
         elif os.path.isfile(path) and os.path.getsize(path):
             names += [] if name in skipped else [name]
         elif read_once(home.mesh_db, partial(store.fact, name=f"made {name}")) is not None:
@@ -107,6 +114,10 @@ def _names(home: Home, written: Written, skipped: set[str]) -> list[str]:
     if len(names) > FILES_MAX:
         raise Refused(f"a backup has at most {FILES_MAX} files", reason="limit", hint=f"remove some from {path_of(home, CARRY)}")
     return names
+
+
+def _left_out(path: str | Path) -> str:
+    return f"{path} is left out: it is damaged; see what to do: hivemesh doctor"
 
 
 def _carried(folder: str, written: Written) -> Iterator[str]:
@@ -135,9 +146,9 @@ def _add(writer: ArchiveWriter, home: Home, name: str, written: Written) -> None
             entry = Entry(name, status.st_size, name.startswith(CARRY) and bool(status.st_mode & stat.S_IXUSR))
             writer.add(entry, source)
     except Damaged:
-        if name != REBUILT:
+        if name not in SKIPPED_IF_DAMAGED:
             raise
-        written.warnings.append(f"{path} is left out: it is damaged, and the node makes it again")
+        written.warnings.append(_left_out(path))
     else:
         written.entries.append(entry)
 

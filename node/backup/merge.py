@@ -18,11 +18,11 @@ from mesh.records.kinds import Category
 from mesh.records.network_keys import RING_MAX
 from mesh.replica import former_meshes, store
 from mesh.replica.keystore import FLEET, GATE
-from node.backup.contents import NEXT_KEY, NODE_KEY, OWNER_KEY, ROOT_KEY
 from node.backup.copies import Standing, opened, public_key_in, standing_of
 from node.daemon.restore_mark import STARTS_MAX, RestoreMark, read_mark, write_mark
 from node.daemon.restore_swap import MARK, copy_private
 from node.gate.storage import read_object, write_object
+from node.home.files import NEXT_KEY, NODE_KEY, OWNER_KEY, ROOT_KEY
 from node.tasks.state import store as task_store
 from node.tasks.state.task import REQUESTED, WORKED, with_end
 from query.access.grant_store import Register
@@ -172,6 +172,12 @@ def merge_grants(new: Path, now: Path, clock: Now, *, same: bool) -> None:
     pepper, head = now / "grants.pepper", now / "grants.head"
     if same and head.exists() and pepper.exists() and pepper.read_bytes() == (new / pepper.name).read_bytes():
         copy_private(str(head), str(new / head.name))
+
+
+def delay_idle_work(new: Path, clock: Now) -> None:
+    """Count the restore as a sign of the person, so that idle work waits for their next absence and spends no budget twice."""
+    if stored := read_object(str(new / "idle.json")):
+        write_object(str(new / "idle.json"), stored | {"since_ms": clock.wall_ms})
 
 
 def mark_restored(new: Path, now: Path) -> None:

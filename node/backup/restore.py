@@ -6,7 +6,7 @@ import errno
 import os
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,9 +21,11 @@ from mesh.base.readonly_db import copy_checked
 from mesh.replica.join_credentials import finish_move
 from node.backup import merge
 from node.backup.archive import ArchiveKey, Entry, Manifest, newer, read_archive_untrusted
-from node.backup.contents import CARRY, NODE_KEY, OWNER_KEY, PARTS, SAVED_NAMES, Fate
+from node.backup.contents import SAVED_NAMES
 from node.backup.copies import SCHEMAS, open_mesh, opened, public_key_in, standing_of
+from node.backup.mail import merge_mail
 from node.backup.original import find_original
+from node.backup.outside import not_restored
 from node.backup.rights import Right, changes, rights_of
 from node.daemon.purge import refuse_running_tasks
 from node.daemon.restore_swap import (
@@ -42,12 +44,16 @@ from node.daemon.restore_swap import (
     path_of,
     sync_path,
 )
+from node.home.damaged import end_warnings
+from node.home.files import CARRY, NODE_KEY, OWNER_KEY, PARTS, InBackup
 from node.home.lock import lock_home, make_home
 from node.home.paths import Home
 from node.journal import store as journal_store
 from node.system.free_space import free_bytes
 
 _FILES = [name for name in SAVED_NAMES if name != CARRY]
+_NEWLY_SAVED = ("mail.db", "idle.json", "clusters/clusters.json")
+"""Files that the backups of 0.2.0 lack. The home keeps its own if a backup has none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +65,8 @@ class Plan:
         rights: The changes, each with ``+`` or ``-``.
         lost_tasks: Unfinished tasks, which end as ``lost``.
         alone: No other machine can tell this one what was revoked since.
+        held_mail: Messages that wait for a person's word, since they may have been read after the backup.
+        not_restored: What the backup points to and this machine lacks, one line each.
     """
 
     same_machine: bool
@@ -66,6 +74,8 @@ class Plan:
     lost_tasks: int
     alone: bool
     warnings: list[str]
+    held_mail: int
+    not_restored: list[str]
 
 
 @contextmanager
@@ -178,6 +188,10 @@ def _plan(home: Home, new: Path, now: Path, manifest: Manifest) -> Plan:
         merge.merge_mesh(new, now, clock, same=same)
         lost = merge.merge_history(new, now, clock, same=same)
         merge.merge_grants(new, now, clock, same=same)
+        held = merge_mail(new, now, clock.wall_ms, same=same)
+        merge.delay_idle_work(new, clock)
+        _keep_unsaved(new, now)
+        missing = not_restored(home, new, clock.wall_ms)
         with open_mesh(new) as (_, replica, _):
             me, is_alone = replica.me, not any(member.is_in for member in replica.members())
             if not me.is_in or me.node in replica.members_now.retired:
@@ -197,11 +211,22 @@ def _plan(home: Home, new: Path, now: Path, manifest: Manifest) -> Plan:
     entry = journal_store.Entry(clock.wall_ms, "backup.restored", {"made_at": rfc3339(manifest.created_ms), "lost_tasks": lost})
     with opened(new, "journal.db") as database:
         database.write_now(lambda connection: journal_store.append(connection, [entry]))
-    return Plan(same, changes(before, after), lost, is_alone, warnings)
+    return Plan(same, changes(before, after), lost, is_alone, warnings, held, missing)
 
 
-def decide(home: Home) -> Path | None:
+def _keep_unsaved(new: Path, now: Path) -> None:
+    for name in _NEWLY_SAVED:
+        if (now / name).exists() and not (new / name).exists():
+            make_folders(str((new / name).parent))
+            copy_private(str(now / name), str(new / name))
+
+
+def decide(home: Home, saved: Collection[str] = ()) -> Path | None:
     """Carry out the prepared restore, inside the block of :func:`prepare`.
+
+    Args:
+        home: The node's folders.
+        saved: The files of the backup; the warnings that they were damaged end.
 
     Returns:
         The folder with the files that it replaced; None if there were none.
@@ -231,6 +256,8 @@ def decide(home: Home) -> Path | None:
     with suppress(OSError):  # It is decided, so no error may say otherwise; the next step syncs again.
         sync_path(str(staged.parent))
     finish_restore(home)
+    with suppress(OurFault):
+        end_warnings(Path(home.data_dir), saved)
     return staged.with_name(replaced) if staged.with_name(replaced).exists() else None
 
 
@@ -250,5 +277,5 @@ def _keep(path: str, kept: Path) -> None:
 
 
 def _void(home: Home) -> Iterator[str]:
-    for name in (name for part in PARTS if part.fate is Fate.VOID for name in part.names):
+    for name in (name for part in PARTS if part.in_backup is InBackup.VOID for name in part.names if name.endswith("/") or "/" not in name):
         yield from (name + below for below in names_below(path_of(home, name))) if name.endswith("/") else [name]

@@ -14,14 +14,16 @@ from mesh.base.crypto import content_id
 from mesh.base.errors import MeshError
 from mesh.base.names import base32, fingerprint_text, suffix
 from mesh.records.sealing import FleetSealer
-from node.backup.contents import CARRY, NODE_KEY, OWNER_KEY, ROOT_KEY
 from node.backup.copies import open_mesh, opened, public_key_in
 from node.config.file import read_keys
 from node.daemon.restore_swap import names_below
 from node.gate.rules.grammar import masked
+from node.gate.storage import read_object
+from node.home.files import CARRY, NODE_KEY, OWNER_KEY, ROOT_KEY
 from node.learning.gate.lines import Lines
 from node.share.levels import LEVELS
 from node.share.table import LESSONS, ShareTable
+from node.tasks.state.clusters import ClusterTable
 from query.access import tables as grant_tables
 
 _KEYS = {NODE_KEY: "this machine", OWNER_KEY: "the owner", ROOT_KEY: "root"}
@@ -32,7 +34,7 @@ class Right:
     """One thing that decides who may do what.
 
     Attributes:
-        area: ``key``, ``setting``, ``rule``, ``member``, ``share``, ``grant``, ``gate``, ``trust`` or ``file``.
+        area: ``key``, ``setting``, ``rule``, ``member``, ``share``, ``grant``, ``gate``, ``trust``, ``file``, ``idle`` or ``cluster``.
         text: Whole and unescaped, but for the secret addresses of notices.
         hidden: A hash of what the text does not show, so that a change there is one too.
     """
@@ -58,7 +60,7 @@ def rights_of(folder: Path, *, restored: bool) -> list[Right]:
         restored: It is the backup: all of it must be readable, and the node ends its accepted ``allow`` lines. Else unreadable parts count as empty.
     """
     found = [Right("key", f"{about}: {fingerprint_text(public)}") for name, about in _KEYS.items() if (public := public_key_in(folder / name))]
-    found += [*_settings(folder / "config.toml"), *_gate(folder, restored), *_files(folder)]
+    found += [*_settings(folder / "config.toml"), *_gate(folder, restored), *_files(folder), *_work(folder)]
     for name, read in (("mesh.db", _mesh), ("grants.db", _grants), ("hive.db", _trust), ("tasks.db", _setups)):
         try:
             found += list(read(folder)) if (folder / name).exists() else []
@@ -100,6 +102,14 @@ def _files(folder: Path) -> Iterator[Right]:
         if (folder / name).exists():
             with (folder / name).open("rb") as file:
                 yield Right("file", name, file_digest(file, "blake2b").digest())
+
+
+def _work(folder: Path) -> Iterator[Right]:
+    """List the work that starts by itself, and the clusters on which tasks run as this user."""
+    if (idle := read_object(str(folder / "idle.json")) or {}).get("is_on"):
+        yield Right("idle", f"{idle.get('file')} in {idle.get('cwd')}", content_id(json.dumps([idle.get("text"), idle.get("terms")]).encode()))
+    for cluster in ClusterTable(folder / "clusters").named.values():
+        yield Right("cluster", f"{cluster.name}: {cluster.engine} in {cluster.folder}", content_id(repr(cluster).encode(errors="replace")))
 
 
 def _mesh(folder: Path) -> Iterator[Right]:

@@ -30,6 +30,7 @@ from node.bundle.templates import Templates
 from node.config.file import read_keys
 from node.daemon.restore_mark import read_mark
 from node.daemon.restore_swap import is_unfinished, path_of
+from node.home.files import DATABASES
 from node.home.last_run import STACKS_FILE, read_last_run
 from node.home.lock import lock_holder
 from node.home.paths import Home
@@ -44,10 +45,9 @@ TASKS_MAX = 50
 PROGRAM_S = 5.0
 """Longest wait for a program's version."""
 
-_DATABASES = ("mesh.db", "hive.db", "tasks.db", "journal.db", "spend.db", "grants.db", "sessions.db", "say.db", "mail.db")
 _FILES = (
     "config.toml", "identity/node.key", "identity/next.key", "identity/owner.key", "identity/root.key", "grants.pepper", "hivemesh.mark",
-    "plugins.json", "gate/rules.json", "gate/learned.json", "gate/pauses.json", *_DATABASES, *(f"{name}-wal" for name in _DATABASES),
+    "plugins.json", "gate/rules.json", "gate/learned.json", "gate/pauses.json", *DATABASES, *(f"{name}-wal" for name in DATABASES),
 )  # fmt: skip
 _LIBRARIES = ("trio", "apsw", "pynacl", "cryptography", "cbor2", "zeroconf", "hypercorn", "quart-trio", "textual", "msgspec")
 _PROGRAMS = {"git": "--version", "tmux": "-V", "bwrap": "--version"}
@@ -170,7 +170,7 @@ def _file(home: Home, name: str) -> dict[str, object]:
     found: dict[str, object] = {"bytes": status.st_size, "mode": f"{stat.S_IMODE(status.st_mode):04o}", "age_s": int(time.time() - status.st_mtime)}
     if status.st_uid != os.getuid():
         found["of_another_user"] = True
-    if name in _DATABASES and stat.S_ISREG(status.st_mode):
+    if name in DATABASES and stat.S_ISREG(status.st_mode):
         try:
             check_readable(Path(path))
             found["schema"] = number(read_once(Path(path), lambda connection: connection.execute("PRAGMA user_version").get))

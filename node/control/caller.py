@@ -54,7 +54,7 @@ PRIVILEGED = frozenset(
         "unshare",
         "config.set",
         "config.reload",
-        "doctor.accept_restore",
+        *("doctor.accept_restore", "doctor.accept_loss"),
         "mesh.root.apply",
         *("hive.share", "hive.hide", "hive.preview", "hive.export", "hive.import", "hive.import.clear"),
         *("hive.export.claude", "hive.sync", "hive.sync.undo"),
@@ -133,6 +133,7 @@ TYPED = {
     "session.say.list": "say list",
     "session.say.drop": "say drop",
     "mesh.rotate": "mesh rotate-key",
+    "doctor.accept_loss": "doctor --accept-loss",
     "doctor.accept_restore": "doctor --accept-restore",
 }
 """Commands of privileged operations, where they differ from the operation's name with spaces instead of dots."""

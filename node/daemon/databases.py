@@ -1,22 +1,25 @@
-"""Opens the databases beside ``mesh.db``, and detects lost ones.
+"""Opens the databases beside ``mesh.db``, and gives a damaged one the fate that :mod:`node.home.files` states.
 
-``sessions.db`` can be rebuilt from the agents' transcripts, so a damaged one is renamed and created again. The others
-contain data that exists nowhere else. ``mesh.db`` records that they were created. So if one is missing or empty, the
-node does not start, instead of continuing without grants, lessons or tasks.
+``mesh.db`` records that the databases of every start were created, so a missing one is noticed too.
 """
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Protocol, TypeVar
 
-from mesh.base.db import Database
-from mesh.base.errors import Damaged, OurFault
+from hive.knowledge import mark_store
+from hive.knowledge import store as hive_store
+from mesh.base.db import Database, suspect_mark
+from mesh.base.errors import Damaged, MeshError, OurFault
+from mesh.base.readonly_db import read_once
 from mesh.replica import store
-
-log = logging.getLogger(__name__)
+from node.home.damaged import damages, keep_damaged
+from node.home.files import FILES, RENEW
+from node.home.preflight import anew_mark, emptied, is_made, lost_database, with_sidecars
 
 
 class Closes(Protocol):
@@ -31,64 +34,69 @@ T = TypeVar("T", bound=Closes)
 
 
 def open_kept(mesh_db: Database, path: Path, opens: Callable[[], T]) -> T:
-    """Open a database that cannot be rebuilt.
+    """Open a database of every start.
 
     Args:
         mesh_db: ``mesh.db``, which records that the file was created.
         path: The file.
         opens: Function that opens the database.
 
-    Returns:
-        The result of ``opens``.
-
     Raises:
-        Damaged: The database existed before and is missing or empty now, or it is damaged.
+        Damaged: It is damaged, empty or missing, and may not be made anew.
+        OurFault: It cannot be opened, or moved away.
     """
-    fact = f"made {path.name}"
-    anew = path.with_name(f"{path.name}.anew")
-    made = store.fact(mesh_db.reader, fact) is not None
-    if made and not anew.exists() and (not path.exists() or path.stat().st_size == 0):
-        raise Damaged(
-            f"{path} is {'empty' if path.exists() else 'missing'}, although this node has used it before",
-            path=str(path),
-            hint=f"restore it from a backup; or, to continue without its data, create an empty file {anew.name} beside it",
-        )
-    opened = opens()
-    anew.unlink(missing_ok=True)
-    if not made:
+    lost = lost_database(mesh_db, path)
+    if FILES[path.name].if_damaged is RENEW:
+        opened = _open_or_renew(path, opens, lost)
+    elif lost:
+        raise lost
+    else:
+        opened = opens()
+    anew_mark(path).unlink(missing_ok=True)
+    if not is_made(mesh_db, path):
         try:
-            mesh_db.write_now(lambda connection: store.put_fact(connection, fact, b"1"))
+            mesh_db.write_now(lambda connection: store.put_fact(connection, f"made {path.name}", b"1"))
         except OurFault:
             opened.close()
             raise
     return opened
 
 
-def open_rebuilt(path: Path, opens: Callable[[], Database]) -> Database:
-    """Open a database that can be rebuilt; a damaged one is renamed to ``NAME.damaged`` and created again.
-
-    Args:
-        path: The file.
-        opens: Function that opens the database.
-
-    Returns:
-        The database.
+def open_renewable(path: Path, opens: Callable[[], T]) -> T:
+    """Open a database that may be missing; a damaged or emptied one is moved away and made anew.
 
     Raises:
-        Damaged: The database is damaged and is no regular file.
-        OurFault: The damaged file cannot be renamed.
+        Damaged: It is no regular file.
+        OurFault: It cannot be opened, or moved away.
     """
-    try:
-        return opens()
-    except Damaged as damaged:
-        if not path.is_file():
-            raise
-        aside = path.with_name(f"{path.name}.damaged")
+    return _open_or_renew(path, opens, emptied(path))
+
+
+def _open_or_renew(path: Path, opens: Callable[[], T], damage: Damaged | None) -> T:
+    if damage is None:
         try:
-            path.replace(aside)
-            for ending in ("-wal", "-shm"):
-                path.with_name(path.name + ending).unlink(missing_ok=True)
-        except OSError as error:
-            raise OurFault(f"{path} is damaged and cannot be renamed: {error.strerror}", hint="check the folder's permissions") from damaged
-        log.warning("%s was damaged; it was renamed to %s and created again", path.name, aside.name)
-        return opens()
+            return opens()
+        except Damaged as found:
+            if not path.is_file():
+                raise
+            damage = found
+    file, beside = FILES.get(Path(damage.path).name, FILES[path.name]), []
+    if file.name == "grants.pepper":  # Without this key the grants and their log cannot be checked.
+        beside = [path.with_name("grants.head"), path.with_name(file.name)]
+    keep_damaged(path.parent, file, [*with_sidecars(path), *beside])
+    suspect_mark(path).unlink(missing_ok=True)
+    return opens()
+
+
+def open_hive(mesh_db: Database, path: Path) -> Database:
+    """Open ``hive.db`` as :func:`open_kept` does. A new one takes the forgotten lessons from the damaged one, if that part can be read.
+
+    The newest of them come back from this machine's records in ``mesh.db`` in any case.
+    """
+    before = damages(path.parent)
+    database = open_kept(mesh_db, path, partial(Database, path, hive_store.SCHEMA, check_later=True))
+    for damage in (one for one in damages(path.parent) if one not in before):
+        with suppress(MeshError, TypeError, ValueError):  # A damaged row may have anything in it.
+            forgettings = read_once(damage.folder / path.name, mark_store.read_forgettings)
+            database.write_now(partial(mark_store.merge, forgettings=forgettings, own=(), tombstones={}))
+    return database

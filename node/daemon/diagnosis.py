@@ -27,6 +27,8 @@ _WARNINGS = (
     ("was restored from a backup; grants", "restored", ". To resume, ", ""),
     ("duplicate identity", "clone", "; on the copy", "on the copy"),
     (" is damaged; restart the node", "database", "; restart the node", "restart the node"),
+    (" is damaged; stop the node", "database", "; stop the node", "stop the node"),
+    (" was damaged", "lost", ". To end this warning, ", ""),
     ("is on hold", "hold", "; see hivemesh hold status", "when it is no longer needed: hivemesh hold off"),
     ("certificate expired at", "certificate", "; renew it", "renew it"),
     ("the certificate of ", "certificate", "; to renew it: ", ""),

@@ -11,6 +11,8 @@ import trio
 
 from mesh.base.errors import OurFault, Refused
 from node.checkpoints.store import NAME_PATTERN
+from node.home import damaged
+from node.home.files import DATABASES
 from node.home.lock import lock_home
 from node.home.paths import Home
 from node.system.remove import remove_folder, remove_parts
@@ -24,7 +26,7 @@ _DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.sus
 _OF_INIT = rf"claude\.token(\.part)?|plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
 _OF_NODE = (
     r"moving|moved|\.?grants\.pepper(\.\d+\.new)?|grants\.head|notices\.json(\.\d+)?|(quota|attendance|idle)\.json(\.\w+\.tmp)?"
-    rf"|\.?(mesh|hive|tasks|sessions|grants|keeper|say|mail|spend){_DATABASE}"
+    rf"|\.?({'|'.join(name.removesuffix('.db') for name in DATABASES)}){_DATABASE}"
 )
 _FOLDERS_OF_INIT = {
     "gate": r"(rules|claims|exclusive|learned|model|facts|mail|roles|work|pauses|limits|budgets)\.json(\.\w+\.tmp)?|heard-\w+|decisions\.jsonl|idle\.lock|repositories|sessions|marks|moves",
@@ -41,6 +43,7 @@ _FOLDERS_OF_NODE = {
     "checkpoints": NAME_PATTERN,
     "moves": r"tmp\w{8}",
     "restore": r"staged|ready|replaced-[0-9-]+",
+    "damaged": damaged.FOLDER_PATTERN,
     "update": r"((last|offer)\.json|offer\.whl)(\.part)?|trial\.log|copies",
     "jobs": r"[0-9a-f]{16}",
     "handoffs": r"([0-9a-f]{32}\.(json|patch)|due)(\.part|\.\w+\.tmp)?",

@@ -13,6 +13,7 @@ from mesh.base.db import COPY_KEPT_S
 from mesh.base.errors import MeshError, OurFault
 from mesh.base.readonly_db import read_once
 from node.daemon.restore_swap import FOLDER, REPLACED, REPLACED_TIME, SIDECARS, names_below
+from node.home.damaged import damages
 from node.home.paths import Home
 
 _IRREPLACEABLE = ("identity/owner.key", "identity/root.key")
@@ -50,12 +51,21 @@ async def erase_in_replaced(home: Home, keys: frozenset[bytes]) -> None:
 def _erase(home: Home, keys: frozenset[bytes]) -> None:
     try:
         Path(f"{home.sessions_db}.damaged").unlink(missing_ok=True)
+        _erase_in_damaged(home, keys)
         for folder in _folders(home):
             if not _has_erased(folder / "hive.db", keys):
                 for name in (name + ending for name in _WITH_LESSONS for ending in (*SIDECARS, "")):
                     (folder / name).unlink(missing_ok=True)
     except OSError as error:
         raise OurFault(f"{error.filename} may contain a forgotten lesson, and cannot be deleted: {error.strerror}") from None
+
+
+def _erase_in_damaged(home: Home, keys: frozenset[bytes]) -> None:
+    """Delete the copies from before the lessons were forgotten. A ``hive.db`` that is made anew forgets the earlier ones once more."""
+    if found := [one for one in damages(Path(home.data_dir)) if one.file.name in _WITH_LESSONS]:
+        forgotten_ms = max((mark.before_ms for mark in read_once(home.hive_db, mark_store.read_forgettings) if mark.key in keys), default=0)
+        for path in (path for one in found if one.at_s * 1000 <= forgotten_ms for path in one.kept()):
+            path.unlink()
 
 
 def _has_erased(hive_db: Path, keys: frozenset[bytes]) -> bool:

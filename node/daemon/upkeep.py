@@ -1,26 +1,29 @@
-"""Regular care of a home: checks the databases that are too large to be checked at the start, and gives space back."""
+"""Regular care of a home: checks the databases, warns of damage, and gives space back."""
 
 from __future__ import annotations
 
 import logging
 import os
 import time
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import trio
 
-from mesh.base.db import COPY_KEPT_S, Database
+from mesh.base.db import CHECKED_AT_OPEN_BYTES_MAX, COPY_KEPT_S, Database, check_in_thread, suspect_mark
 from mesh.base.errors import Damaged, MeshError
 from node.daemon.replaced_files import delete_old_replaced
+from node.home.damaged import delete_old_damaged, loss_warnings
+from node.home.files import DATABASES, FILES
 from node.home.paths import Home
+from node.home.preflight import repair
 
 FIRST_S = 10.0
 """Time from the start to the first round."""
 PERIOD_S = 3_600.0
 CHECK_ROUNDS = 7 * 24
-"""Rounds from one check of the large databases to the next."""
+"""Rounds from one check of the large databases to the next; the others are checked in every round."""
 STDERR_BYTES_MAX = 1 << 20
 """Size of ``stderr.log``, which gets the interpreter's own messages; a larger one is emptied."""
 
@@ -32,11 +35,15 @@ class Upkeep:
 
     def __init__(self, home: Home, databases: Sequence[Database]) -> None:
         self._home, self._databases = home, databases
-        self._damaged: dict[Database, str] = {}
+        self._paths = [Path(home.data_dir, name) for name in DATABASES]
+
+    def _suspects(self) -> list[Path]:
+        """List the databases in which a check, a read or a write has met damage since they were opened, in any process."""
+        return [path for path in self._paths if suspect_mark(path).exists() and path.exists()]
 
     def warnings(self) -> tuple[str, ...]:
-        """Name the databases that were found damaged."""
-        return tuple(self._damaged.values())
+        """Name the databases that are damaged, and what was lost with earlier damage."""
+        return (*(f"{path} is damaged; {repair(FILES[path.name])}" for path in self._suspects()), *loss_warnings(Path(self._home.data_dir)))
 
     async def run(self) -> None:
         """Do a round soon after the start and then every hour, until cancelled."""
@@ -48,26 +55,38 @@ class Upkeep:
 
     async def look(self, *, check: bool) -> None:
         """Do one round; a damaged file is left as it is."""
+        for path in self._paths:
+            with _logged(path):
+                if (size := _size(path)) and (check or size <= CHECKED_AT_OPEN_BYTES_MAX):
+                    await check_in_thread(path)
         for database in self._databases:
-            try:
-                if check and database.is_large:
-                    await database.check()
-                if database not in self._damaged:
+            with _logged(database.path):
+                if database.path not in self._suspects():
                     await database.compact()
-            except Damaged as damage:
-                self._damaged[database] = f"{damage.message}; restart the node, which rebuilds it or says what to do: hivemesh down, then hivemesh up -d"
-                _log.error("%s", damage.message)
-            except MeshError as fault:
-                _log.warning("%s was not checked or compacted: %s", database.path.name, fault.message)
         await trio.to_thread.run_sync(_empty_stderr, self._home.log_file.with_name("stderr.log"))
-        if not self._damaged:
+        if not self._suspects():
             await trio.to_thread.run_sync(delete_old_copies, self._home, time.time())
+
+
+def _size(path: Path) -> int:
+    return path.stat().st_size if path.is_file() else 0
+
+
+@contextmanager
+def _logged(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except Damaged as damage:
+        _log.error("%s", damage.message)
+    except MeshError as fault:
+        _log.warning("%s was not checked or compacted: %s", path.name, fault.message)
 
 
 def delete_old_copies(home: Home, now_s: float) -> None:
     """Delete the copies of databases that were made or set aside long ago, and what a restore replaced then."""
     delete_old_replaced(home, now_s)
-    for path in (home.mesh_db, home.hive_db, home.tasks_db, home.sessions_db, home.journal_db, home.spend_db, home.say_db, home.mail_db, home.keeper_db, home.grants_db):
+    delete_old_damaged(Path(home.data_dir), now_s)
+    for path in (Path(home.data_dir, name) for name in DATABASES):
         with suppress(OSError):
             for copy in (*path.parent.glob(f"{path.name}.version-[0-9]"), *path.parent.glob(f"{path.name}.version-[0-9][0-9]"), *path.parent.glob(f"{path.name}.damaged")):
                 if now_s - copy.lstat().st_ctime > COPY_KEPT_S:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import shlex
+import os
+from contextlib import closing
 from pathlib import Path
 
 from mesh.base.db import Database, SqlError, check_readable, fault_of
@@ -10,45 +11,92 @@ from mesh.base.errors import Damaged, MeshError, OurFault
 from mesh.replica import store
 from mesh.replica.join_credentials import is_fresh
 from mesh.replica.keystore import read_identity
+from node.home.damaged import ACCEPT
+from node.home.files import DATABASES, FILES, STOP, DataFile
 from node.home.paths import Home
+
+RESTART = "hivemesh down; hivemesh up -d"
+
+
+def with_sidecars(path: Path) -> list[Path]:
+    """List the files of a database. It comes last, so that a move which is interrupted leaves no old log beside a new one."""
+    return [path.with_name(path.name + ending) for ending in ("-shm", "-wal", "-journal", "")]
+
+
+def anew_mark(path: Path) -> Path:
+    """Return the file by which a person lets a missing database be made anew, once."""
+    return path.with_name(f"{path.name}.anew")
+
+
+def emptied(path: Path) -> Damaged | None:
+    """Return the error for a database without a byte, which SQLite would take for a new one."""
+    return Damaged(f"{path} is damaged: it is empty", path=str(path)) if path.is_file() and not path.stat().st_size else None
+
+
+def is_made(mesh_db: Database, path: Path) -> bool:
+    """Tell whether ``mesh.db`` records that a database was created."""
+    return mesh_db.read(lambda connection: store.fact(connection, f"made {path.name}")) is not None
+
+
+def lost_database(mesh_db: Database, path: Path) -> Damaged | None:
+    """Return the error for a database that the node has used, and that is empty or missing."""
+    if not is_made(mesh_db, path) or anew_mark(path).exists():
+        return None
+    return emptied(path) if path.exists() else Damaged(f"{path} is missing, although this node has used it before", path=str(path))
+
+
+def file_of(home: Home, fault: Damaged) -> DataFile | None:
+    """Find the file whose content is damaged or missing; None if the fault is its permissions, or a folder in its place."""
+    path = Path(home.data_dir, fault.path)
+    if os.path.lexists(path) and not (path.is_file() and os.access(path, os.R_OK)):
+        return None
+    return FILES.get(os.path.relpath(path, home.data_dir))
+
+
+def repair(file: DataFile) -> str:
+    """Say how to go on with a damaged file."""
+    if file.if_damaged is STOP:
+        return f"stop the node and restore a backup: hivemesh restore FILE. Without one you lose {file.lost}. To go on so: hivemesh down; {ACCEPT}"
+    return f"restart the node, which keeps a copy and goes on without {file.lost}: {RESTART}"
+
+
+def _with_repair(home: Home, fault: MeshError) -> MeshError:
+    if isinstance(fault, Damaged) and (file := file_of(home, fault)):
+        return Damaged(fault.message, path=fault.path, hint=repair(file))
+    return fault
 
 
 def database_faults(home: Home) -> dict[Path, MeshError]:
-    """Return the databases that cannot be read, each with its error; the node may be running, in another process."""
+    """Return the databases that cannot be read, each with its error; the node may be running, in another process.
+
+    The next start checks each of them, however large it is.
+    """
     faults: dict[Path, MeshError] = {}
-    for path in sorted(Path(home.data_dir).glob("*.db")):
+    for path in filter(Path.is_file, (Path(home.data_dir, name) for name in sorted(DATABASES))):
         try:
-            if path.is_file():
-                check_readable(path)
-        except Damaged as fault:
-            faults[path] = Damaged(fault.message, path=fault.path, hint=_repair(home, path))
-        except MeshError as fault:
-            faults[path] = fault
+            if fault := emptied(path):
+                raise fault
+            check_readable(path)
+        except MeshError as error:
+            faults[path] = _with_repair(home, error)
     return faults
 
 
-def _repair(home: Home, path: Path) -> str:
-    """Say how to go on with a damaged database."""
-    if path in (home.sessions_db, home.spend_db, home.say_db, home.mail_db):
-        return "restart the node, which makes it anew: hivemesh down; hivemesh up -d"
-    restore = "stop the node and restore a backup: hivemesh restore FILE"
-    if path == home.mesh_db:
-        return f"{restore}; without one, move {home.data_dir} away and join again"
-    if path not in (home.hive_db, home.tasks_db, home.journal_db, home.grants_db):
-        return f"stop the node and move {path.name} away"
-    name, folder = path.name, shlex.quote(home.data_dir)
-    return f"{restore}; to go on without its data: (cd {folder} && mkdir -p damaged && mv {name}* damaged && touch {name}.anew)"
-
-
-def explain_crash(error: BaseException, home: Home) -> MeshError | None:
+def explain_crash(error: BaseException, known: MeshError | None, home: Home) -> MeshError | None:
     """Find the reason of an unexpected error in the databases, whose readers raise SQLite's own errors, or misread what they get.
 
+    Args:
+        error: The error that ended the node.
+        known: The error in it that names a damaged file, if there is one.
+        home: The node's folders.
+
     Returns:
-        The error for the user; None if the databases are not the reason.
+        The error for the user; None if no file is the reason.
     """
-    if damaged := [fault for fault in database_faults(home).values() if isinstance(fault, Damaged)]:
-        return damaged[0]
-    return sql_fault_in(error, Path(home.data_dir))
+    damaged = [fault for fault in database_faults(home).values() if isinstance(fault, Damaged)]
+    if known is not None:
+        return _with_repair(home, known)
+    return damaged[0] if damaged else sql_fault_in(error, Path(home.data_dir))
 
 
 def sql_fault_in(error: BaseException, folder: Path | None = None) -> MeshError | None:
@@ -73,13 +121,9 @@ def faults_of(home: Home) -> list[MeshError]:
     if is_fresh(data_dir) or (data_dir / "moved").exists():
         return []
     try:
-        database = Database(home.mesh_db, store.SCHEMA)
+        with closing(Database(home.mesh_db, store.SCHEMA)) as database:
+            read_identity(data_dir, database)
+            lost = lost_database(database, home.tasks_db)
     except MeshError as fault:
-        return [fault]
-    try:
-        read_identity(data_dir, database)
-    except MeshError as fault:
-        return [fault]
-    finally:
-        database.close()
-    return []
+        return [_with_repair(home, fault)]
+    return [_with_repair(home, lost)] if lost else []

@@ -11,7 +11,7 @@ from mesh.base.errors import Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from mesh.replica.replica import Replica
-from node.mail.message import Address, Message
+from node.mail.message import RESTORED, Address, Message
 from node.messages.mail import MAIL_REVISION, PLACES_MAX
 from node.messages.purposes import PURPOSE_MAIL, PURPOSES
 from node.peers.on_demand import is_reachable
@@ -85,6 +85,7 @@ class MailDirectory:
         """Say why a message of this machine is ``waiting``."""
         if message.held:
             why = "it waits for a person's yes" if message.held == "person" else "these two sessions have exchanged many messages without changing a file"
+            why = "it came back from a backup, and may have been read since" if message.held == RESTORED else why
             return f"{why}; see `hivemesh inbox`"
         holder = next(iter(self._holders(message)), None)
         if holder is None and (message.any or not message.places):

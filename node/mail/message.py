@@ -17,6 +17,8 @@ ANSWER, NOTICE = "answer", "notice"
 """Kinds that only the node makes: a person's answer, and the news that a message expired or was refused."""
 ENDS = ("done", "expired", "refused")
 UNREAD = ("waiting", "arrived")
+RESTORED = "restored"
+"""Reason for which an unread message of a backup is held."""
 TTL_MS = 7 * 86_400_000
 """Life of a message, unless its sender names a shorter one; then it expires."""
 
@@ -76,7 +78,7 @@ class Message:
         text: At most 16 KiB. If ``size`` is set, this is only the start, and the whole is a file.
         project: Project of the holder to whom it was routed; until then that of the address or of the sender.
         streak: Its number in an exchange of two sessions since a file changed or a person spoke.
-        held: ``person`` or ``loop`` while it waits for a person's word at its home.
+        held: ``person``, ``loop`` or ``restored`` while it waits for a person's word at its home.
         places: Machines that offer it to their sessions. Here and in ``home`` a machine is the id of its first key.
         version: Counts the changes at its home.
         reader: The party that took, acknowledged or refused it; before that, the first to which it was shown.

@@ -13,7 +13,7 @@ from node.inbox.decisions import Decision, Decisions
 from node.mail import store
 from node.mail.drafts import clean_text
 from node.mail.ledger import STORED_MAX
-from node.mail.message import Message
+from node.mail.message import RESTORED, Message
 from node.mail.service import Mail, repeat
 from node.mail.state import name_of
 from node.mail.trails import STREAK_MAX
@@ -88,7 +88,8 @@ class PersonMail:
             what = f"{who} and {to} exchanged {STREAK_MAX} messages without changing a file; their mail is held"
             return Decision(key, "problem", what, f"The next message, from {who}:\n{text}", partial(self._decide, message), ("go on", "stop"), project)
         if message.held:
-            what = f"{who} asks to send {message.kind} to {to}: {one_line(message.text, LINE_CHARS_MAX)}"
+            asks = f"a backup brought back {message.kind} of {who} that may have been read since; send it" if message.held == RESTORED else f"{who} asks to send {message.kind}"
+            what = f"{asks} to {to}: {one_line(message.text, LINE_CHARS_MAX)}"
             return Decision(key, "question", what, text, partial(self._decide, message), ("send", "refuse"), project)
         what = f"mail from {who}: {one_line(message.text, LINE_CHARS_MAX)}"
         return Decision(key, "question", what, text, partial(self._answer, message), _choices(message), project)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from mesh.base.db import copy_database, read_schema_version, restore_database, sync
 from mesh.base.errors import Damaged, OurFault
+from node.home.files import DATABASES
 from node.home.paths import Home
 from node.system.free_space import free_bytes
 from node.update.attempt import COPIES, update_path
@@ -15,7 +16,7 @@ SPARE_BYTES = 32 << 20
 
 
 def _databases(home: Home) -> list[Path]:
-    return sorted(path for path in Path(home.data_dir).glob("*.db") if path.stem in ("mesh", "hive", "tasks", "journal", "grants", "sessions", "say", "spend"))
+    return [path for name in sorted(DATABASES) if (path := Path(home.data_dir, name)).is_file()]
 
 
 def check_room(home: Home) -> None:

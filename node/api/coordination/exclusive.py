@@ -23,7 +23,7 @@ from node.claims.exclusive.turn import Report
 from node.claims.exclusive.view import ExclusiveClaim
 from node.control.call import Call
 from node.control.caller import ProcessKey
-from node.daemon.databases import open_rebuilt
+from node.daemon.databases import open_renewable
 from node.gate import lapsed
 from node.messages.keeper import KEEPER_REVISION
 from node.system.processes import boot_id, state_and_start
@@ -66,7 +66,7 @@ async def _tell(parts: CoordinationParts, claim: ExclusiveClaim) -> None:
 async def assemble(parts: CoordinationParts) -> ExclusiveHandlers:
     """Start the service, with the stored claims and the keepers that the records name."""
     operate, node, replica = parts.operate, parts.operate.node, parts.operate.node.replica
-    database = open_rebuilt(node.home.keeper_db, partial(Database, node.home.keeper_db, store.SCHEMA))
+    database = open_renewable(node.home.keeper_db, partial(Database, node.home.keeper_db, store.SCHEMA))
     around = Surroundings(
         replica.me.node, database, node.channels, read_clock, boot_id(), f"{node.home.gate_dir}/{lapsed.FILE}",
         partial(_voters, replica), partial(_name_of, replica), _runs, operate.is_restored, partial(_report, parts),

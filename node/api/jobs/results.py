@@ -43,7 +43,9 @@ async def _load(parts: JobParts, call: Call) -> tuple[Job, Line]:
     found = await parts.jobs.local(parts.jobs.id_here(call))
     if found.job.state == "discarded":
         raise Refused(f"job {found.id[:12]} was discarded", reason="discarded", hint=f"until git gc deletes it, its work is this commit: git show {found.job.line[:12]}")
-    return found.job, await relocated(Line(parts.jobs.here.ports.context, found.id, found.base), _cwd(call))
+    line = await relocated(Line(parts.jobs.here.ports.context, found.id, found.base), _cwd(call))
+    await line.check_work_is_there(found.job.line)
+    return found.job, line
 
 
 async def _diff(parts: JobParts, call: Call) -> object:

@@ -16,7 +16,7 @@ from mesh.replica.replica import Replica
 from node.agents.pricing import PRICES
 from node.api.limits.parts import LimitParts
 from node.control.call import Call
-from node.daemon.databases import open_rebuilt
+from node.daemon.databases import open_renewable
 from node.limits.spend import store
 from node.limits.spend.exchange import Exchange
 from node.limits.spend.ledger import FleetLedger
@@ -108,7 +108,7 @@ async def _run(ledger: FleetLedger, exchange: Exchange, meter: TaskMeter, sandbo
 def start_spend(parts: LimitParts, nursery: trio.Nursery) -> None:
     """Start the ledger, and add the handler of ``spend``."""
     node = parts.node
-    database = open_rebuilt(node.home.spend_db, partial(Database, node.home.spend_db, store.SCHEMA, check_later=True))
+    database = open_renewable(node.home.spend_db, partial(Database, node.home.spend_db, store.SCHEMA, check_later=True))
     ledger = FleetLedger(database, node.watcher, PriceFile(node.home.prices_file), read_clock, Calendar())
     exchange = Exchange(ledger, node.replica, node.channels, node.sealer)
     handlers, earlier = SpendHandlers(ledger, exchange, node.replica, node.watcher), node.watcher.on_read

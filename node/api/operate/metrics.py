@@ -16,6 +16,7 @@ from node import VERSION
 from node.agents.catalog import KNOWN
 from node.api.operate.parts import OperateParts
 from node.control.call import Call
+from node.home.files import DATABASES
 from node.home.log import BACKUPS
 from node.limits.spend import store as spend_store
 from node.limits.spend.ledger import FleetLedger
@@ -25,7 +26,7 @@ from node.metrics.job_counts import count_jobs
 from node.metrics.series import Values, add
 from node.system.free_space import free_bytes
 
-STORES = ("mesh", "hive", "tasks", "sessions", "journal", "spend", "say", "grants", "mail")
+STORES = tuple(name.removesuffix(".db") for name in DATABASES)
 PEER_CHARS = 8
 
 

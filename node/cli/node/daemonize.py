@@ -313,7 +313,7 @@ def _run_loop(home: Home, settings: Settings, overrides: Mapping[str, Value], gu
 
         known = mesh_error_in(error)
         if known is None or isinstance(known, Damaged):
-            known = explain_crash(error, home) or known
+            known = explain_crash(error, known, home)
         if known is None:
             first: BaseException = error
             while isinstance(first, BaseExceptionGroup):  # A traceback shows ten levels of groups, and the node has more.

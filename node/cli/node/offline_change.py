@@ -59,11 +59,14 @@ def write_journal(console: Console, events: Sequence[tuple[str, str]], **fields:
         return
     from mesh.base.clock import read_clock
     from mesh.base.db import Database
+    from node.home.preflight import emptied
     from node.journal import store
     from node.journal.events import stored
 
     entries = [store.Entry(read_clock().wall_ms, event, stored({"rule": line, **fields})) for event, line in events]
     try:
+        if damage := emptied(console.home.journal_db):  # Opening it would hide that from the node.
+            raise damage
         with closing(Database(console.home.journal_db, store.SCHEMA)) as database:
             database.write_now(lambda connection: store.append(connection, entries))
     except MeshError as error:

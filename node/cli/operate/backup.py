@@ -57,8 +57,8 @@ def _refuse_argument(arguments: argparse.Namespace) -> None:
 
 def _backup(arguments: argparse.Namespace, console: Console) -> int:
     from node.backup.archive import Cost, Manifest, new_key
-    from node.backup.contents import OWNER_KEY, ROOT_KEY
     from node.backup.create import check_home, write_backup
+    from node.home.files import OWNER_KEY, ROOT_KEY
 
     _refuse_argument(arguments)
     home = console.home
@@ -134,7 +134,8 @@ def _record(console: Console, is_running: bool, count: int, *, owner_key: bool, 
 
 def _described(manifest: Manifest, entries: list[Entry]) -> dict[str, Any]:
     from mesh.base.clock import rfc3339
-    from node.backup.contents import OWNER_KEY, ROOT_KEY, summary
+    from node.backup.contents import summary
+    from node.home.files import OWNER_KEY, ROOT_KEY
 
     names = [entry.name for entry in entries]
     contains, left_out = summary(names)
@@ -192,7 +193,7 @@ def _restore(arguments: argparse.Namespace, console: Console) -> int:
         with prepare(home, file, key, manifest, entries) as plan:
             found |= _planned(plan, manifest.name)
             _confirm(console, found)
-            replaced = decide(home)
+            replaced = decide(home, found["files"])
             _apply_rules(console)
     if console.as_json:
         console.json({**found, "replaced": replaced and str(replaced)})
@@ -207,6 +208,8 @@ def _planned(plan: Plan, name: str) -> dict[str, Any]:
         "same_machine": plan.same_machine,
         "rights": [{"change": sign, "area": right.area, "text": right.text} for sign, right in plan.rights],
         "lost_tasks": plan.lost_tasks,
+        "held_mail": plan.held_mail,
+        "not_restored": plan.not_restored,
         "warnings": [*([] if plan.same_machine else [clone]), *plan.warnings],
     }
 
@@ -218,8 +221,12 @@ def _confirm(console: Console, found: dict[str, Any]) -> None:
     lines.append("open invites, dashboards, phones, watch links and learned allow lines end")
     if found["lost_tasks"]:
         lines.append(f"lost, and not started again: {counted(found['lost_tasks'], 'unfinished task')}")
+    if found["held_mail"]:
+        lines.append(f"perhaps read since, so sent only if you say so in the inbox: {counted(found['held_mail'], 'message')}")
     for line in lines:
         console.warn(line, quotes=True) if console.as_json else console.text(line, indent=12)
+    for line in ["does not come back:"] * bool(found["not_restored"]) + [f"  - {shown(one)}" for one in found["not_restored"]]:
+        console.warn(line, quotes=True) if console.as_json else console.text(line, indent=4)
     console.flush()
     for warning in found["warnings"]:
         console.warn(f"warning: {shown(warning)}")

@@ -44,12 +44,15 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     modes.add_argument("--agents", action="store_true", help="list what HiveMesh can do with each agent")
     modes.add_argument("--drill", action="store_true", help="try roles, mail and claims in ten scenarios, in a temporary home")
     modes.add_argument("--accept-restore", action="store_true", help="use databases that were restored from a backup")
+    modes.add_argument("--accept-loss", action="store_true", help="go on without what damaged files had")
     parser.set_defaults(act=_doctor)
 
 
 def _doctor(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.accept_restore:
         return _accept(console)
+    if arguments.accept_loss:
+        return _accept_loss(console)
     if arguments.agents:
         from node.cli.setup.abilities import show_agents
 
@@ -72,6 +75,25 @@ def _accept(console: Console) -> int:
         console.json(found)
     else:
         console.line("the restored databases are accepted; grants are served again" if found["accepted"] else "no database was restored from a backup; there is nothing to accept")
+    return 0
+
+
+def _accept_loss(console: Console) -> int:
+    from node.control.caller import refuse_agents_here
+    from node.daemon.accept_loss import accept_loss
+    from node.home.files import FILES
+
+    refuse_agents_here("doctor.accept_loss", console.home, creates=False)
+    accepted, moved = accept_loss(console.home, lambda name: console.ask(f"Without {name} this machine leaves its mesh, and has to join again. Go on?"))
+    if console.as_json:
+        console.json({"accepted": accepted, "moved": [str(folder) for folder in moved.values()]})
+        return 0
+    for name, folder in moved.items():
+        console.text(f"{name} is now in {shown(folder)}. Lost: {FILES[name].lost}")
+    console.text(f"accepted the loss of {', '.join(accepted)}" if accepted else "no loss is known; there is nothing to accept")
+    if moved:
+        console.flush()
+        console.note(f"start the node: {START}")
     return 0
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 import socket
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import Damaged, MeshError
@@ -47,13 +48,19 @@ def check_settings(home: Home, environ: Mapping[str, str], on_loaded: Callable[[
 
 
 def check_databases(home: Home) -> list[Check]:
-    """Check the structure of every database; a task store that cannot be read counts as a hold."""
-    from node.home.preflight import database_faults
+    """Check every database and state file; a task store that cannot be read counts as a hold. A running node names earlier losses itself."""
+    from node.daemon.diagnosis import judge_warning
+    from node.daemon.state_files import damaged_state_files
+    from node.home.damaged import loss_warnings
+    from node.home.preflight import database_faults, repair
 
     checks = []
     for path, fault in database_faults(home).items():
         name, effect = ("tasks", "no task starts, because the holds cannot be read: ") if path == home.tasks_db else ("databases", "")
         checks.append(Check(name, "fail", effect + fault.message, fault.hint, "database" if isinstance(fault, Damaged) else None))
+    checks += [Check("databases", "warn", f"{path} is damaged", repair(file), "database") for file, paths in damaged_state_files(home).items() for path in paths]
+    if lock_holder(home) is None:
+        checks += map(judge_warning, loss_warnings(Path(home.data_dir)))
     return checks or [Check("databases", "ok", "none is damaged")]
 
 

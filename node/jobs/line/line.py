@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 from mesh.base.errors import MeshError, Refused
@@ -85,6 +85,20 @@ class Line:
             output = os.fsdecode(await objects.run("diff-tree", "-r", "-z", "--numstat", "--no-renames", old, new))
         rows = [row.split("\t", 2) for row in output.split("\0") if row]
         return [{"path": as_text(path), "insertions": _count(added), "deletions": _count(deleted)} for added, deleted, path in rows]
+
+    async def check_work_is_there(self, commit: str) -> None:
+        """Raise ``Refused`` if a repository is in the job's place that has neither its refs nor its commits, as a new clone has not."""
+        try:
+            if await self.refs.own("base"):
+                return
+        except MeshError:  # No repository is there, which the next step says.
+            return
+        with suppress(MeshError):
+            async with self.open_objects() as objects:
+                await objects.run("cat-file", "-e", commit)
+                return
+        message = f"the repository at {self.base.top} does not have the work of this job, which neither a clone nor a backup of HiveMesh holds"
+        raise Refused(message, reason="no_repository", hint="run the command in the repository in which the job ran, or run the job again")
 
     async def moved(self) -> bool:
         """Return whether the base branch has left the commit at which the job started; False if that cannot be read."""

@@ -109,6 +109,9 @@ class Results:
             raise Usage("that task was requested on another machine, which has the result", hint="run the command there")
         if not task.final:
             raise Usage(f"that task has not ended yet: it is {task.state}", hint=f"hivemesh wait {task.text_id[:12]}")
+        if task.result and task.result.tip and not self._context.folder_of(key).exists():
+            hint = f"the repository that it ran for may still have it: git show {task.result.ref}" if task.result.ref else "run it again"
+            raise Refused("the result of that task is not on this machine: a backup holds no results, or its folder was deleted", reason="no_result", hint=hint)
         waits = task.result_bytes and (task.result is None or (task.result.tip and not task.result.ref))
         # Undoing an applied result needs the objects in ``back``, which an import would delete.
         if waits and self._note(task) is None:

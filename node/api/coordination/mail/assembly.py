@@ -11,7 +11,7 @@ from mesh.base.db import Database
 from mesh.base.errors import Refused, Usage
 from node.api.coordination.mail.handlers import MailHandlers
 from node.api.coordination.parts import CoordinationParts
-from node.daemon.databases import open_rebuilt
+from node.daemon.databases import open_renewable
 from node.mail import store
 from node.mail.database import MailDatabase
 from node.mail.directory import MailDirectory
@@ -38,7 +38,7 @@ async def assemble(parts: CoordinationParts) -> Mail:
         raise Refused("mail waits while this machine tries a new version", reason="busy", hint="try again in a minute")
     node, roles = parts.operate.node, await parts.roles.load()
     path, directory = node.home.mail_db, MailDirectory(node.replica, roles)
-    opened = await trio.to_thread.run_sync(open_rebuilt, path, partial(Database, path, store.SCHEMA, check_later=True))
+    opened = await trio.to_thread.run_sync(open_renewable, path, partial(Database, path, store.SCHEMA, check_later=True))
     database = MailDatabase(opened, node.home.mail_dir, directory.machine_of(node.replica.me.node), roles.node_party, node.replica.now_ms, node.journal)
     mail = Mail(database, directory, node.channels)
     for name in ADDONS:

@@ -53,9 +53,10 @@ def back_up(home: Home, file: Path, **keys: bool) -> Written:
 def restore(home: Home, file: Path, *, yes: bool = True, passphrase: str = PASSPHRASE) -> Plan:
     with file.open("rb") as source:
         key = read_key(source, passphrase)
-        with prepare(home, source, key, *verify(source, key)) as plan:
+        manifest, entries = verify(source, key)
+        with prepare(home, source, key, manifest, entries) as plan:
             if yes:
-                decide(home)
+                decide(home, [entry.name for entry in entries])
             return plan
 
 

@@ -1,0 +1,67 @@
+"""``doctor --accept-loss``: lets a node start without a damaged file that stops it, for a person who has no backup."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+from mesh.base.db import Database, suspect_mark
+from mesh.base.errors import Damaged, Refused
+from mesh.replica import store
+from node.home.damaged import end_warnings, keep_damaged
+from node.home.files import FILES, NEXT_KEY, OWNER_KEY, ROOT_KEY, STOP, DataFile
+from node.home.lock import lock_holder, lock_home
+from node.home.paths import Home
+from node.home.preflight import anew_mark, database_faults, faults_of, file_of, with_sidecars
+
+_KEY_FACTS = {NEXT_KEY: "", OWNER_KEY: "owner key", ROOT_KEY: "root key"}
+"""Keys without which a machine stays in its mesh, each with the fact that records it."""
+
+
+def accept_loss(home: Home, agrees_to_leave: Callable[[str], bool]) -> tuple[list[str], dict[str, Path]]:
+    """Move the damaged files away that stop the start, and end the warnings about all losses.
+
+    Args:
+        home: The node's folders.
+        agrees_to_leave: Gets the damaged file's name, and asks whether this machine may lose its place in the mesh.
+
+    Returns:
+        The names of the files whose loss is accepted, and the folders of those that were moved now.
+
+    Raises:
+        Refused: The person did not agree, or the node runs on such a file.
+        OurFault: The disk cannot be written.
+    """
+    moved: dict[str, Path] = {}
+    if lock_holder(home) is not None:
+        if stopping := _stopping(home, is_running=True):
+            raise Refused(f"{stopping.name} is damaged, and the node has it open", reason="already_running", hint="stop it first: hivemesh down")
+    elif _stopping(home):
+        with lock_home(home):
+            while (file := _stopping(home)) and file.name not in moved:
+                moved[file.name] = _go_on_without(home, file, agrees_to_leave)
+    return end_warnings(Path(home.data_dir)), moved
+
+
+def _stopping(home: Home, *, is_running: bool = False) -> DataFile | None:
+    faults = [*([] if is_running else faults_of(home)), *database_faults(home).values()]
+    files = (file_of(home, fault) for fault in faults if isinstance(fault, Damaged))
+    return next((file for file in files if file and file.if_damaged is STOP), None)
+
+
+def _go_on_without(home: Home, file: DataFile, agrees_to_leave: Callable[[str], bool]) -> Path:
+    data_dir = Path(home.data_dir)
+    if file is FILES["tasks.db"]:
+        folder = keep_damaged(data_dir, file, with_sidecars(home.tasks_db))
+        anew_mark(home.tasks_db).touch(0o600)
+    elif file.name in _KEY_FACTS:
+        folder = keep_damaged(data_dir, file, [data_dir / file.name])
+        with closing(Database(home.mesh_db, store.SCHEMA)) as database:
+            database.write_now(lambda connection: connection.execute("DELETE FROM fact WHERE name = ?", (_KEY_FACTS[file.name],)).fetchall())
+    elif agrees_to_leave(file.name):
+        folder = keep_damaged(data_dir, file, [*sorted(home.identity_dir.glob("*")), *with_sidecars(home.mesh_db)])
+    else:
+        raise Refused("nothing was changed", reason="needs_yes", hint="with a backup this machine keeps its place: hivemesh restore FILE")
+    suspect_mark(data_dir / file.name).unlink(missing_ok=True)
+    return folder

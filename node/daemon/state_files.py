@@ -1,0 +1,69 @@
+"""Finds the damaged state files of a home. The node keeps them before it starts, since their readers take them for empty and later overwrite them."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Callable
+from pathlib import Path
+
+from mesh.base.codec import Malformed, decode_untrusted
+from mesh.base.errors import OurFault
+from node.daemon.restore_swap import path_of
+from node.gate.storage import OBJECT_BYTES_MAX, read_object, read_start
+from node.home.damaged import is_kept, keep_damaged
+from node.home.files import FILES, STAY, DataFile
+from node.home.paths import Home
+
+_log = logging.getLogger(__name__)
+
+
+def _is_checkpoint(data: bytes) -> bool:
+    from node.checkpoints.checkpoint import checkpoint_untrusted
+
+    return bool(checkpoint_untrusted(data))
+
+
+def _is_receipt(data: bytes) -> bool:
+    from node.learning.sync.export import Receipt
+
+    return bool(decode_untrusted(Receipt, data, bytes_max=OBJECT_BYTES_MAX))
+
+
+_IS_WHOLE: dict[str, Callable[[bytes], bool]] = {
+    "json": lambda data: isinstance(json.loads(data), (dict, list)),
+    "pem": lambda data: data.rstrip().endswith(b"KEY-----") and b"\0" not in data,
+    "text": lambda data: bool(data) and b"\0" not in data,
+    "checkpoint": _is_checkpoint,
+    "receipt": _is_receipt,
+}
+
+
+def is_damaged(file: DataFile, path: str) -> bool:
+    """Check a state file. One that cannot be read at all is not damaged: it may be whole, once its permissions are mended."""
+    if file.form not in ("checksum", *_IS_WHOLE) or (data := read_start(path, OBJECT_BYTES_MAX)) is None:
+        return False
+    try:
+        return read_object(path) is None if file.form == "checksum" else not _IS_WHOLE[file.form](data)
+    except (ValueError, RecursionError, Malformed):
+        return True
+
+
+def damaged_state_files(home: Home) -> dict[DataFile, list[Path]]:
+    """List the damaged state files that are not kept yet."""
+    found = {}
+    for file in (one for one in FILES.values() if one.form not in ("", "database")):
+        place = Path(path_of(home, file.name))
+        paths = [path for path in sorted(place.parent.glob(place.name)) if is_damaged(file, str(path))]
+        if paths := [path for path in paths if file.if_damaged is not STAY or not is_kept(Path(home.data_dir), path)]:
+            found[file] = paths
+    return found
+
+
+def keep_damaged_state_files(home: Home) -> None:
+    """Give each damaged state file its fate; a node starts with a full disk too."""
+    for file, paths in damaged_state_files(home).items():
+        try:
+            keep_damaged(Path(home.data_dir), file, paths, copy=file.if_damaged is STAY)
+        except OurFault as fault:
+            _log.error("%s", fault.message)
