@@ -15,6 +15,7 @@ import trio
 from mesh.base.db import Connection
 from mesh.base.errors import MeshError
 from mesh.base.readonly_db import read_once
+from node.backup.copies import opened
 from node.home.paths import Home
 from node.jobs.line.refs import JobRefs
 from node.tasks.git.command import Git
@@ -78,15 +79,16 @@ async def _without_work(jobs: Sequence[_Job]) -> list[_Job]:
 
 def not_restored(home: Home, new: Path, now_ms: int) -> list[str]:
     """Name what the databases in the folder ``new`` point to, and this machine does not have."""
-    jobs = trio.run(_without_work, read_once(new / "tasks.db", _jobs_with_work))
+    with opened(new, "tasks.db") as database, opened(new, "grants.db") as grants:
+        jobs = trio.run(_without_work, database.read(_jobs_with_work))
+        tasks = [task for task in database.read(partial(task_store.recent_tasks, since_ms=0)) if task.key.side == REQUESTED]
+        projects = {row.project for row in grants.read(grant_tables.all_grants) if row.state(now_ms) == "active"}
     found = [f"the work of {named}: it was in {top}; bring back that folder as it was, or run it again" for top, named in _by_repository(jobs)]
-    tasks = [task for task in read_once(new / "tasks.db", partial(task_store.recent_tasks, since_ms=0)) if task.key.side == REQUESTED]
     gone = [task for task in tasks if not (home.tasks_dir / folder_name(task.key)).exists()]
     if results := [task.text_id for task in gone if task.result and (task.result.tip or task.result.artifacts)]:
         found.append(f"the result of task{'s' * (len(results) > 1)} {_some(results)}, unless it was applied or is in your repository")
     if gone:
         found.append(f"the output of {len(gone)} task{'s' * (len(gone) > 1)}")
-    projects = {row.project for row in read_once(new / "grants.db", grant_tables.all_grants) if row.state(now_ms) == "active"}
     for project in sorted(project for project in projects if not (home.index_dir / f"{project}.db").exists()):
         found.append(f"the index of {project}, which has active grants: hivemesh query index PATH --project {project}")
     return found

@@ -18,6 +18,7 @@ from node.home.damaged import delete_old_damaged, loss_warnings
 from node.home.files import DATABASES, FILES
 from node.home.paths import Home
 from node.home.preflight import repair
+from node.undo.store import make_room
 
 FIRST_S = 10.0
 """Time from the start to the first round."""
@@ -86,6 +87,8 @@ def delete_old_copies(home: Home, now_s: float) -> None:
     """Delete the copies of databases that were made or set aside long ago, and what a restore replaced then."""
     delete_old_replaced(home, now_s)
     delete_old_damaged(Path(home.data_dir), now_s)
+    with suppress(OSError):
+        make_room(home.undo_dir, round(1000 * now_s))
     for path in (Path(home.data_dir, name) for name in DATABASES):
         with suppress(OSError):
             for copy in (*path.parent.glob(f"{path.name}.version-[0-9]"), *path.parent.glob(f"{path.name}.version-[0-9][0-9]"), *path.parent.glob(f"{path.name}.damaged")):

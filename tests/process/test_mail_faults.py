@@ -71,7 +71,7 @@ def test_a_damaged_database_is_set_aside_and_one_that_cannot_be_opened_ends_no_n
         (laptop.home / "mail.db").rmdir()
         (laptop.home / "mail.db").write_bytes(b"no database" * 1000)
         assert laptop.ask("send", "impl", "hi")["state"] == "waiting"
-        assert (laptop.home / "mail.db.damaged").exists()
+        assert any(text.startswith("mail.db was damaged") for text in laptop.ask("status")["warnings"])
 
 
 def test_mail_survives_new_keys_of_both_machines(tmp_path):
