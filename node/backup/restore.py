@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import filecmp
 import os
 import shutil
 import time
@@ -50,10 +51,14 @@ from node.home.lock import lock_home, make_home
 from node.home.paths import Home
 from node.journal import store as journal_store
 from node.system.free_space import free_bytes
+from node.tasks.state.set_aside import keep_only_copies
+from node.undo.loss import Loss
+from node.undo.save import Copy
 
 _FILES = [name for name in SAVED_NAMES if name != CARRY]
 _NEWLY_SAVED = ("mail.db", "idle.json", "clusters/clusters.json")
 """Files that the backups of 0.2.0 lack. The home keeps its own if a backup has none."""
+_BY_HAND = ("config.toml", "prices.txt", "profiles.json")
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,7 +191,7 @@ def _plan(home: Home, new: Path, now: Path, manifest: Manifest) -> Plan:
     try:
         same = merge.is_same_machine(new, now)
         merge.merge_mesh(new, now, clock, same=same)
-        lost = merge.merge_history(new, now, clock, same=same)
+        lost = merge.merge_history(new, now, home.tasks_dir, clock, same=same)
         merge.merge_grants(new, now, clock, same=same)
         held = merge_mail(new, now, clock.wall_ms, same=same)
         merge.delay_idle_work(new, clock)
@@ -219,6 +224,20 @@ def _keep_unsaved(new: Path, now: Path) -> None:
         if (now / name).exists() and not (new / name).exists():
             make_folders(str((new / name).parent))
             copy_private(str(now / name), str(new / name))
+
+
+def set_replaced_aside(home: Home) -> Copy | None:
+    """Set aside the files that a person wrote and that the prepared restore replaces or deletes, inside the block of :func:`prepare`.
+
+    Databases and keys stay only in ``restore/``, where forgetting a lesson reaches them.
+
+    Raises:
+        Refused: They cannot be set aside.
+    """
+    new = Path(home.data_dir, FOLDER, STAGED, NEW)
+    names = [*_BY_HAND, *(name for name in names_below(str(new)) if name.startswith(CARRY))]
+    paths = [path for name in names if os.path.isfile(path := path_of(home, name)) and not ((new / name).exists() and filecmp.cmp(path, new / name, shallow=False))]
+    return trio.run(keep_only_copies, Path(home.undo_dir), Loss(paths=paths), "hivemesh restore") if paths else None
 
 
 def decide(home: Home, saved: Collection[str] = ()) -> Path | None:
