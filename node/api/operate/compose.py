@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import trio
 
 from mesh.base.names import fingerprint_text
@@ -13,6 +15,7 @@ from node.api.operate.phone import start_phone
 from node.api.operate.update import start_update
 from node.api.operate.upkeep import start_upkeep
 from node.api.operate.web import start_web
+from node.home.damaged import loss_warnings
 
 
 async def start_operating(parts: OperateParts, nursery: trio.Nursery) -> None:
@@ -30,5 +33,5 @@ def start_facts(parts: OperateParts) -> dict[str, object]:
         "listen": list(machines.listening),
         "advertise": list(machines.advertised()),
         "api": next(iter(machines.api), None),
-        "warnings": [*parts.api_warnings, *sandbox_warnings(parts.node)],
+        "warnings": [*parts.api_warnings, *sandbox_warnings(parts.node), *loss_warnings(Path(parts.node.home.data_dir))],
     }

@@ -117,7 +117,8 @@ async def _opened(line: Line, end: str) -> AsyncIterator[_Session]:
         async with line.open_objects() as objects, open_scratch(line.context) as scratch:
             repository = await find_repository(line.context.own_git, Path(line.base.top))
             if repository is None or not await line.refs.own("base"):
-                raise Refused(f"the repository of that job is no longer at {line.base.top}", reason="no_repository", hint="run the command in the directory to which it was moved")
+                found = f"the repository of that job is no longer at {line.base.top}" + "; the one there lacks the job's refs, as a new clone does" * (repository is not None)
+                raise Refused(found, reason="no_repository", hint="run the command in the directory to which it was moved")
             order = (await objects.run("rev-list", "--reverse", end, f"^{line.base.commit}")).decode().split()
             yield _Session(line, repository, objects, scratch, (line.base.commit, *order))
     except GitFailed as failed:
