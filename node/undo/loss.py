@@ -21,11 +21,17 @@ class Loss:
         work_tree: A folder in the repository of ``staged`` and ``refs``.
         staged: The index is reset, for the paths or, without any, as a whole.
         refs: Full names of refs, or entries such as ``stash@{1}``; ``refs/stash`` stands for all entries.
+        ignored: Given if the paths were written in a sandbox: the absolute files and folders in them that git ignores. No repository
+            there is then trusted or used, neither now nor to put the files back, and committed files are saved like others.
     """
 
-    __slots__ = ("kinds", "paths", "refs", "staged", "work_tree")
+    __slots__ = ("ignored", "kinds", "paths", "refs", "staged", "work_tree")
 
-    def __init__(self, paths: Iterable[str] = (), kinds: Iterable[str] = DELETED, work_tree: str = "", staged: bool = False, refs: Iterable[str] = ()) -> None:
+    def __init__(
+        self, paths: Iterable[str] = (), kinds: Iterable[str] = DELETED, work_tree: str = "", staged: bool = False, refs: Iterable[str] = (),
+        *, ignored: Iterable[str] | None = None,
+    ) -> None:  # fmt: skip
+        self.ignored = None if ignored is None else frozenset(ignored)
         self.paths, self.kinds, self.work_tree, self.staged, self.refs = tuple(paths), frozenset(kinds), work_tree, staged, tuple(refs)
 
     def __eq__(self, other: object) -> bool:
