@@ -64,7 +64,7 @@ def test_next_25_phones_links_tokens_and_invites_are_void_and_what_was_revoked_s
         ask(laptop, "access.revoke", grant=grant["grant"])
         laptop.end()
         names = [str(path.relative_to(laptop.home)) for path in laptop.home.rglob("*") if path.is_file() and not path.name.endswith(SIDECARS)]
-        assert [name for name in names if part_of(name) is None] == [], "every file of a home needs its row in node.backup.contents"
+        assert [name for name in names if part_of(name) is None] == [], "every file of a home needs its row in node.home.files"
         assert restore(empty(laptop.home), file).rights == []
         laptop.up("--api", "127.0.0.1:0")
         assert ask(laptop, "doctor.accept_restore") == {"accepted": True}

@@ -63,6 +63,7 @@ class DamagedHome:
         for name in names:
             USUAL_DAMAGE[damage](self._folder / name)
         spoiled = {name: (self._folder / name).read_bytes() for name in names}
+        folders = len(list(self._folder.glob("tasks/*/sent")))
         node, is_refused = self._node, self._start(names[0])
         try:
             warnings = operate(node, "status")["warnings"]
@@ -74,9 +75,9 @@ class DamagedHome:
                     assert file.lost in said
                     kept = Path(re.findall(r"days in (\S+)\. ", said)[0], Path(name).name)
                     assert kept.read_bytes() == spoiled[name], name
-            assert is_refused or all((file := declared(name)) is None or file.if_damaged is not STOP for name in names)
+            assert is_refused or set(names) <= {"config.toml", *self.optional()}
             if "tasks.db" in names:
-                until("the folders without a record are dealt with", lambda: "set aside" in (self._folder / "log/node.log").read_text())
+                until("the clean-up has met the folders without a record", lambda: len(list(self._folder.glob("tasks/*/sent"))) < folders)
         finally:
             code = node.end()
         assert code == 0, (names, damage)

@@ -42,17 +42,12 @@ def _cwd(call: Call) -> Path | None:
 async def _load(parts: JobParts, call: Call) -> tuple[Job, Line]:
     found = await parts.jobs.local(parts.jobs.id_here(call))
     if found.job.state == "discarded":
-<<<<<<< HEAD
-        raise Refused(f"job {found.id[:12]} was discarded", reason="discarded", hint=f"until git gc deletes it, its work is this commit: git show {found.job.line[:12]}")
-    line = await relocated(Line(parts.jobs.here.ports.context, found.id, found.base), _cwd(call))
-    await line.check_work_is_there(found.job.line)
-    return found.job, line
-=======
         copy = await discarded_copy(parts.jobs.here.ports.context.undo_dir, found.id)
         way = f"to bring its work back: hivemesh undo {copy.id}, then" if copy else "until git gc deletes it, its work is this commit:"
         raise Refused(f"job {found.id[:12]} was discarded", reason="discarded", hint=f"{way} git show {found.job.line[:12]}")
-    return found.job, await relocated(Line(parts.jobs.here.ports.context, found.id, found.base), _cwd(call))
->>>>>>> deleters
+    line = await relocated(Line(parts.jobs.here.ports.context, found.id, found.base), _cwd(call))
+    await line.check_work_is_there(found.job.line)
+    return found.job, line
 
 
 async def _diff(parts: JobParts, call: Call) -> object:

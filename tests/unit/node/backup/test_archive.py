@@ -91,7 +91,7 @@ def test_a_passphrase_that_would_be_misread_is_refused(data: bytes) -> None:
 
 
 def test_every_file_of_a_home_is_classified() -> None:
-    """A new file or folder needs its row in ``node.backup.contents``. The real home of a node is checked in ``tests/process``."""
+    """A new file or folder needs its row in ``node.home.files``. The real home of a node is checked in ``tests/process``."""
     page = (Path(__file__).parents[4] / "docs" / "ARCHITECTURE.md").read_text().partition("## Files on disk")[2].partition("\n## ")[0]
     names = [name for row in page.splitlines() if row.startswith("| `") for name in re.findall("`([^`]+)`", row.split("|")[1])]
     names += [f"{folder}/" for folder in (*purge._FOLDERS_OF_INIT, *purge._FOLDERS_OF_NODE)]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, closing
 from functools import partial
 from pathlib import Path
@@ -30,38 +30,32 @@ from node.gate.storage import write_object
 from node.home.damaged import ACCEPT, damages, loss_warnings
 from node.home.files import DATABASES, FILES, RENEW, STOP
 from node.home.paths import Home
-from node.home.preflight import explain_crash, faults_of
+from node.home.preflight import database_faults, explain_crash, faults_of
 from node.mail import store as mail_store
 from tests.fakes.damage import USUAL_DAMAGE, overwrite
+from tests.process.nodes import until
 from tests.unit.node.backup.homes import back_up, empty, founded, restore, sql
 
 LESSON = b"k" * 16
 
 
-class _Call:
-    """A person's call of an operation."""
-
-    def __init__(self, **arguments: Any) -> None:
-        self._arguments = arguments
-
-    def __getattr__(self, name: str) -> Any:
-        return lambda key, **_: self._arguments.get(key)
-
-
 @asynccontextmanager
 async def started(home: Home) -> AsyncIterator[Any]:
-    """Open the node; yields a function that runs an operation."""
+    """Open the node; yields its operations."""
     settings = load_settings(home, {"HOME": str(Path(home.data_dir).parent)}, {})
     async with open_node(home, settings, {}, CallerGuard(frozenset()), trio.Event()) as inside:
-        yield lambda verb, **arguments: inside.verbs[verb](_Call(**arguments))
+        yield inside.verbs
+
+
+async def soon(is_true: Callable[[], object]) -> None:
+    await trio.to_thread.run_sync(until, "the node has stored it", is_true)
 
 
 async def warnings_of(home: Home) -> str:
-    async with started(home) as ask:
-        with trio.fail_after(60):
-            while not home.mail_db.exists() or check_databases(home)[0].state == "fail":  # Mail is opened beside the start.
-                await trio.sleep(0.01)
-        return "\n".join((await ask("status"))["warnings"])
+    async with started(home) as verbs:
+        # Mail is opened beside the start.
+        await soon(lambda: not database_faults(home) and home.mail_db.exists())
+        return "\n".join((await verbs["status"](None))["warnings"])
 
 
 @pytest.fixture(scope="module")
@@ -78,7 +72,7 @@ def used(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture
 def home(used: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
     monkeypatch.setenv("HOME", str(tmp_path))
-    return empty(shutil.copytree(used, tmp_path / "home", ignore=shutil.ignore_patterns("run")))
+    return empty(shutil.copytree(used, tmp_path / "home"))
 
 
 @pytest.mark.parametrize("damage", USUAL_DAMAGE)
@@ -156,16 +150,12 @@ async def test_a_forgotten_lesson_stays_so_in_a_new_database(home: Home, source:
     sql(home, "hive.db", partial(mark_store.forget, before_ms={LESSON: 1_700_000_000_000}))
     if source == "records":
         async with started(home):
-            with trio.fail_after(60):
-                while not read_once(home.mesh_db, lambda connection: connection.execute(f"SELECT 1 FROM record WHERE kind = {ACCEPTANCE_KIND}").get):
-                    await trio.sleep(0.01)
+            await soon(lambda: read_once(home.mesh_db, lambda connection: connection.execute(f"SELECT 1 FROM record WHERE kind = {ACCEPTANCE_KIND}").get))
     USUAL_DAMAGE["emptied" if source == "records" else "page zeroed"](home.hive_db)
     async with started(home):
-        with trio.fail_after(60):
-            while LESSON not in (marks := read_once(home.hive_db, mark_store.read)).forgettings or marks.unerased:
-                await trio.sleep(0.01)
+        await soon(lambda: LESSON in (marks := read_once(home.hive_db, mark_store.read)).forgettings and not marks.unerased)
     (damage,) = damages(Path(home.data_dir))
-    assert (marks.forgettings[LESSON].holds, (damage.folder / "hive.db").exists()) == (True, True)
+    assert (sql(home, "hive.db", partial(mark_store.forgetting, key=LESSON)).holds, (damage.folder / "hive.db").exists()) == (True, True)
     sql(home, "hive.db", partial(mark_store.forget, before_ms={b"n" * 16: int(damage.at_s * 1000) + 1}))
     await erase_in_replaced(home, frozenset({b"n" * 16}))
     assert "No copy of it is kept" in loss_warnings(Path(home.data_dir))[0], "it may contain the lesson that was forgotten now"

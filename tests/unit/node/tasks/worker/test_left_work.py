@@ -9,7 +9,6 @@ import signal
 from pathlib import Path
 
 import pytest
-from node.undo.store import list_copies
 
 from mesh.base.errors import OurFault
 from node.messages.terminals import TerminalSpec
@@ -20,6 +19,7 @@ from node.tasks.state.set_aside import copy_json
 from node.tasks.state.task import WORKED, Key
 from node.tasks.worker.left_work import BUNDLE, FETCHED
 from node.tasks.worker.uncollected import MARK, set_work_aside
+from node.undo.store import list_copies
 from tests.fakes.machines import Fleet
 from tests.fakes.overlays import until
 from tests.fakes.set_aside import undo
