@@ -10,6 +10,7 @@ from mesh.base.db import Database
 from mesh.base.errors import OurFault, Refused
 from node.cli.entry import command_parser
 from node.config.settings import parse_setting
+from node.home.files import DATABASES
 from node.home.paths import Home, find_home
 from node.update import databases
 from node.update.attempt import LAST, Attempt, read_attempt, short_reason, update_path, write_attempt
@@ -63,6 +64,15 @@ def test_only_migrated_databases_go_back(home: Home, monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(databases, "free_bytes", lambda path: 1 << 20)
     with pytest.raises(OurFault, match="MiB free"):
         databases.check_room(home)
+
+
+def test_a_trial_keeps_a_copy_of_every_database(home: Home) -> None:
+    for name in DATABASES:
+        Database(Path(home.data_dir, name), ("CREATE TABLE a (x)",)).close()
+    databases.save_databases(home)
+    for path in (home.keeper_db, home.mail_db):
+        Database(path, ("CREATE TABLE a (x)", "CREATE TABLE b (x)")).close()
+    assert databases.restore_migrated(home) == ["keeper.db", "mail.db"]
 
 
 def test_an_installation_has_one_update_at_a_time_and_none_of_a_package_manager(tmp_path: Path) -> None:
