@@ -20,7 +20,7 @@ _KEY_FACTS = {NEXT_KEY: "", OWNER_KEY: "owner key", ROOT_KEY: "root key"}
 
 
 def accept_loss(home: Home, agrees_to_leave: Callable[[str], bool]) -> tuple[list[str], dict[str, Path]]:
-    """Move the damaged files away that stop the start, and end the warnings about all losses.
+    """Move the damaged files away that stop the start; if there is none, end the warnings about losses.
 
     Args:
         home: The node's folders.
@@ -41,7 +41,8 @@ def accept_loss(home: Home, agrees_to_leave: Callable[[str], bool]) -> tuple[lis
         with lock_home(home):
             while (file := _stopping(home)) and file.name not in moved:
                 moved[file.name] = _go_on_without(home, file, agrees_to_leave)
-    return end_warnings(Path(home.data_dir)), moved
+    # A refused start has shown the person only its own reason, so other losses are still to be told.
+    return end_warnings(Path(home.data_dir), moved or FILES), moved
 
 
 def _stopping(home: Home, *, is_running: bool = False) -> DataFile | None:

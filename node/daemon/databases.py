@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -13,13 +14,15 @@ from typing import Protocol, TypeVar
 
 from hive.knowledge import mark_store
 from hive.knowledge import store as hive_store
-from mesh.base.db import Database, suspect_mark
+from mesh.base.db import CHECKED_AT_OPEN_BYTES_MAX, Database, check_readable, suspect_mark
 from mesh.base.errors import Damaged, MeshError, OurFault
 from mesh.base.readonly_db import read_once
 from mesh.replica import store
 from node.home.damaged import damages, keep_damaged
 from node.home.files import FILES, RENEW
 from node.home.preflight import anew_mark, emptied, is_made, lost_database, with_sidecars
+
+_log = logging.getLogger(__name__)
 
 
 class Closes(Protocol):
@@ -80,12 +83,30 @@ def _open_or_renew(path: Path, opens: Callable[[], T], damage: Damaged | None) -
             if not path.is_file():
                 raise
             damage = found
+    _move_away(path, damage)
+    return opens()
+
+
+def _move_away(path: Path, damage: Damaged) -> None:
     file, beside = FILES.get(Path(damage.path).name, FILES[path.name]), []
     if file.name == "grants.pepper":  # Without this key the grants and their log cannot be checked.
         beside = [path.with_name("grants.head"), path.with_name(file.name)]
-    keep_damaged(path.parent, file, [*with_sidecars(path), *beside])
+    folder = keep_damaged(path.parent, file, [*with_sidecars(path), *beside])
     suspect_mark(path).unlink(missing_ok=True)
-    return opens()
+    _log.error("%s was damaged, and is kept in %s", file.name, folder)
+
+
+def check_early(path: Path) -> None:
+    """Move away a damaged database that is opened only after the start, so that ``up`` and the first ``status`` can say so."""
+    with suppress(OurFault):  # Opening it says that again.
+        try:
+            if damage := emptied(path):
+                raise damage
+            if path.is_file():
+                is_whole_read = path.stat().st_size <= CHECKED_AT_OPEN_BYTES_MAX or suspect_mark(path).exists()
+                check_readable(path) if is_whole_read else read_once(path, lambda connection: connection.execute("SELECT 1 FROM sqlite_schema").fetchall())
+        except Damaged as found:
+            _move_away(path, found)
 
 
 def open_hive(mesh_db: Database, path: Path) -> Database:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from mesh.base.codec import Malformed, decode_untrusted
 from mesh.base.errors import OurFault
+from node.daemon.databases import check_early
 from node.daemon.restore_swap import path_of
 from node.gate.storage import OBJECT_BYTES_MAX, read_object, read_start
 from node.home.damaged import is_kept, keep_damaged
@@ -61,9 +62,11 @@ def damaged_state_files(home: Home) -> dict[DataFile, list[Path]]:
 
 
 def keep_damaged_state_files(home: Home) -> None:
-    """Give each damaged state file its fate; a node starts with a full disk too."""
+    """Give each damaged state file its fate, and the mail, which is opened later; a node starts with a full disk too."""
+    check_early(home.mail_db)
     for file, paths in damaged_state_files(home).items():
         try:
-            keep_damaged(Path(home.data_dir), file, paths, copy=file.if_damaged is STAY)
+            folder = keep_damaged(Path(home.data_dir), file, paths, copy=file.if_damaged is STAY)
+            _log.error("%s was damaged, and is kept in %s", file.name, folder)
         except OurFault as fault:
             _log.error("%s", fault.message)

@@ -6,7 +6,6 @@ so the warning needs no state that could be damaged too.
 
 from __future__ import annotations
 
-import logging
 import os
 import re
 import shutil
@@ -23,11 +22,8 @@ from node.home.files import DAMAGED, FILES, PARTS, DataFile, InBackup
 KEPT_MAX = 8
 """Damages of one file that are kept. Beyond it the second oldest is deleted, since the oldest has what the others lack."""
 ACCEPT = "hivemesh doctor --accept-loss"
-ADVICE = ". To end this warning"
 FOLDER_PATTERN = r"([\w.-]+)\.(\d{8}-\d{6})(?:-(\d{1,9}))?"
 _WARN, _TIME = "warn", "%Y%m%d-%H%M%S"
-
-_log = logging.getLogger(__name__)
 
 
 def _stem(file: DataFile) -> str:
@@ -95,7 +91,6 @@ def keep_damaged(data_dir: Path, file: DataFile, paths: Sequence[Path], *, copy:
             one.delete()
     except OSError as error:
         raise OurFault(f"{paths[-1]} is damaged and cannot be put into {folder.parent}: {error.strerror}", hint="check the folder's permissions and the disk") from None
-    _log.error("%s was damaged, and is kept in %s", file.name, folder)
     return folder
 
 
@@ -124,10 +119,10 @@ def _warning(file: DataFile, found: list[Damage]) -> str:
     where = f"It is kept for {COPY_KEPT_S // 86_400} days in {', '.join(kept)}" if kept else "No copy of it is kept"
     is_saved = any(file in part.members and part.in_backup is InBackup.SAVED for part in PARTS)
     back = ", restore a backup (hivemesh down; hivemesh restore FILE), or" * is_saved
-    return f"{file.name} was damaged{f' {len(found)} times' * (len(found) > 1)}. Lost: {file.lost}. {where}{ADVICE}{back or ','} run: {ACCEPT}"
+    return f"{file.name} was damaged{f' {len(found)} times' * (len(found) > 1)}. Lost: {file.lost}. {where}. To end this warning{back or ','} run: {ACCEPT}"
 
 
-def end_warnings(data_dir: Path, names: Collection[str] = FILES.keys()) -> list[str]:
+def end_warnings(data_dir: Path, names: Collection[str]) -> list[str]:
     """End the warnings about some files, which stay kept; returns the names of those that had one.
 
     Raises:

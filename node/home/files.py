@@ -112,7 +112,7 @@ PARTS = (
     Part(InBackup.SAVED, "idle work", (DataFile("idle.json", "checksum", RENEW, "the idle work, which is off"),)),
     Part(InBackup.SAVED, "clusters", (DataFile("clusters/clusters.json", "checksum", RENEW, "the list of clusters"),)),
     Part(InBackup.SAVED, "holds and the list of tasks", (
-        DataFile("tasks.db", "database", STOP, "the list of tasks, terminals and jobs, and holds; no work tree", "node.tasks.state.store"),
+        DataFile("tasks.db", "database", STOP, "holds, and the list of tasks, terminals and jobs; their work stays, or is set aside for `undo`", "node.tasks.state.store"),
     )),
     Part(InBackup.SAVED, "grants", (
         DataFile("grants.head", "text", STAY, "the proof that the grants' audit log is whole"),

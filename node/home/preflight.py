@@ -56,8 +56,8 @@ def file_of(home: Home, fault: Damaged) -> DataFile | None:
 def repair(file: DataFile) -> str:
     """Say how to go on with a damaged file."""
     if file.if_damaged is STOP:
-        return f"stop the node and restore a backup: hivemesh restore FILE. Without one you lose {file.lost}. To go on so: hivemesh down; {ACCEPT}"
-    return f"restart the node, which keeps a copy and goes on without {file.lost}: {RESTART}"
+        return f"stop the node and restore a backup: hivemesh restore FILE. Lost without one: {file.lost}. To accept that: hivemesh down; {ACCEPT}"
+    return f"restart the node, which keeps a copy and goes on. Lost then: {file.lost}. To do so: {RESTART}"
 
 
 def _with_repair(home: Home, fault: MeshError) -> MeshError:

@@ -90,10 +90,11 @@ def _accept_loss(console: Console) -> int:
         return 0
     for name, folder in moved.items():
         console.text(f"{name} is now in {shown(folder)}. Lost: {FILES[name].lost}")
-    console.text(f"accepted the loss of {', '.join(accepted)}" if accepted else "no loss is known; there is nothing to accept")
     if moved:
         console.flush()
         console.note(f"start the node: {START}")
+    else:
+        console.text(f"accepted the loss of {', '.join(accepted)}" if accepted else "no loss is known; there is nothing to accept")
     return 0
 
 

@@ -30,7 +30,7 @@ from node.gate.storage import write_object
 from node.home.damaged import ACCEPT, damages, loss_warnings
 from node.home.files import DATABASES, FILES, RENEW, STOP
 from node.home.paths import Home
-from node.home.preflight import database_faults, explain_crash, faults_of
+from node.home.preflight import explain_crash, faults_of
 from node.mail import store as mail_store
 from tests.fakes.damage import USUAL_DAMAGE, overwrite
 from tests.process.nodes import until
@@ -53,8 +53,6 @@ async def soon(is_true: Callable[[], object]) -> None:
 
 async def warnings_of(home: Home) -> str:
     async with started(home) as verbs:
-        # Mail is opened beside the start.
-        await soon(lambda: not database_faults(home) and home.mail_db.exists())
         return "\n".join((await verbs["status"](None))["warnings"])
 
 
