@@ -84,7 +84,11 @@ def _open_or_renew(path: Path, opens: Callable[[], T], damage: Damaged | None) -
                 raise
             damage = found
     _move_away(path, damage)
-    return opens()
+    try:
+        return opens()
+    except Damaged as second:  # The key of the grants was damaged too.
+        _move_away(path, second)
+        return opens()
 
 
 def _move_away(path: Path, damage: Damaged) -> None:

@@ -92,6 +92,7 @@ PARTS = (
         DataFile("prices.txt", "", TOLD, "your prices of models that were in the missing part"),
         DataFile("profiles.json", "checksum", RENEW, "the profiles of repositories"),
         DataFile("gate/learned.json", "checksum", STAY, "accepted lines and the modes of projects; the gate answers nothing by itself until a mode is set"),
+        DataFile("gate/projects.json", "checksum", STAY, "which repository a project's name stands for; `allow` lines that name a project allow nothing meanwhile"),
     )),
     Part(InBackup.SAVED, "private files for tasks", (CARRY,)),
     Part(InBackup.SAVED, "this machine's key", (DataFile(NODE_KEY, "", STOP, _IDENTITY), DataFile(NEXT_KEY, "", STOP, "the rotation of the key that was under way"))),

@@ -70,7 +70,7 @@ class DamagedHome:
             for verb in ("tasks", "fleet", "job.list", "mail.sent", "access.list", "inbox"):
                 operate(node, verb)
             for name in names:
-                if (file := declared(name)) and file.if_damaged in (RENEW, STAY) and (name, len(names) > 1) != ("grants.pepper", True):
+                if (file := declared(name)) and file.if_damaged in (RENEW, STAY):
                     (said,) = (text for text in warnings if text.startswith(f"{file.name} was damaged"))
                     assert file.lost in said
                     kept = Path(re.findall(r"days in (\S+)\. ", said)[0], Path(name).name)

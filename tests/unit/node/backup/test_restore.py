@@ -329,7 +329,7 @@ def test_replaced_databases_go_with_a_lesson_that_is_forgotten_after_the_restore
     assert len(kept()) == len(SCHEMAS)
     for _ in range(2):
         trio.run(erase_in_replaced, home, frozenset({later}))
-        assert kept() == ["grants", "mesh", "spend", "tasks"]
+        assert kept() == ["grants", "mail", "mesh", "spend", "tasks"]
 
 
 def killed_at(step: int, home: Home, file: Path) -> bool:

@@ -134,11 +134,13 @@ async def test_damage_that_a_read_meets_is_a_warning_and_the_restart_mends_it(ho
     assert ("mail.db was damaged" in said, "is damaged" in said) == (True, False)
 
 
-async def test_a_damaged_key_of_the_grants_takes_them_along_and_a_backup_brings_them_back(home: Home) -> None:
+@pytest.mark.parametrize("names", [("grants.pepper",), ("grants.pepper", "grants.db")])
+async def test_a_damaged_key_of_the_grants_takes_them_along_and_a_backup_brings_them_back(home: Home, names: tuple[str, ...]) -> None:
     back_up(home, file := Path(home.data_dir).with_name("backup"))
-    USUAL_DAMAGE["truncated"](Path(home.data_dir, "grants.pepper"))
+    for name in names:
+        USUAL_DAMAGE["truncated"](Path(home.data_dir, name))
     assert "grants.pepper was damaged" in await warnings_of(home)
-    assert {"grants.db", "grants.head", "grants.pepper"} <= {path.name for path in damages(Path(home.data_dir))[0].kept()}
+    assert {"grants.db", "grants.head", "grants.pepper"} <= {path.name for one in damages(Path(home.data_dir)) for path in one.kept()}
     await trio.to_thread.run_sync(restore, home, file)
     assert "damaged" not in await warnings_of(home)
 
