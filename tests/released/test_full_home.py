@@ -15,7 +15,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import outcome
 import pytest
 
 from tests.fakes.commands import PYTHONPATH
@@ -220,8 +219,8 @@ def test_the_node_starts_with_all_optional_files_damaged_at_once(damaged: Damage
 @pytest.mark.soak
 @pytest.mark.parametrize("damage", USUAL_DAMAGE)
 def test_the_node_starts_or_says_how_with_each_file_damaged(damaged: DamagedHome, damage: str) -> None:
-    results = {name: outcome.capture(damaged.check, [name], damage) for name in damaged.one_of_each()}
-    assert {name: repr(result.error)[:500] for name, result in results.items() if isinstance(result, outcome.Error)} == {}
+    for name in damaged.one_of_each():
+        damaged.check([name], damage)
 
 
 def test_the_node_goes_on_without_its_tasks_and_keeps_their_work_trees(damaged: DamagedHome) -> None:

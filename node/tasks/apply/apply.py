@@ -309,7 +309,10 @@ class Results:
     def _note(self, task: Task) -> ApplyRecord | None:
         with self._context.opened(task) as at:
             text = read_file(at, NOTE, NOTE_BYTES_MAX) if at >= 0 else b""
-        return ApplyRecord(**json.loads(text)) if text else None
+        try:
+            return ApplyRecord(**json.loads(text)) if text else None
+        except (ValueError, TypeError):  # With a damaged record the result counts as not applied, and so is kept.
+            return None
 
     def _write(self, folder: Path, note: ApplyRecord) -> None:
         """Write the record atomically and durably, before any file is changed."""
