@@ -15,6 +15,7 @@ from node.gate.storage import OBJECT_BYTES_MAX, read_object, read_start
 from node.home.damaged import is_kept, keep_damaged
 from node.home.files import FILES, STAY, DataFile
 from node.home.paths import Home
+from query.access.audit import HEAD_BYTES_MAX
 
 _log = logging.getLogger(__name__)
 
@@ -35,6 +36,7 @@ _IS_WHOLE: dict[str, Callable[[bytes], bool]] = {
     "json": lambda data: isinstance(json.loads(data), (dict, list)),
     "pem": lambda data: data.rstrip().endswith(b"KEY-----") and b"\0" not in data,
     "text": lambda data: bool(data) and b"\0" not in data,
+    "head": lambda data: len(data) == HEAD_BYTES_MAX and b"\0" not in data,
     "checkpoint": _is_checkpoint,
     "receipt": _is_receipt,
 }

@@ -38,7 +38,7 @@ class IfDamaged(Enum):
     """It has nothing that exists only there."""
 
 
-Form = Literal["", "database", "checksum", "json", "pem", "text", "checkpoint", "receipt"]
+Form = Literal["", "database", "checksum", "json", "pem", "text", "head", "checkpoint", "receipt"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +116,7 @@ PARTS = (
         DataFile("tasks.db", "database", STOP, "holds, and the list of tasks, terminals and jobs; their work stays, or is set aside for `undo`", "node.tasks.state.store"),
     )),
     Part(InBackup.SAVED, "grants", (
-        DataFile("grants.head", "text", STAY, "the proof that the grants' audit log is whole"),
+        DataFile("grants.head", "head", STAY, "the proof that the grants' audit log is whole"),
         DataFile("grants.pepper", "", RENEW, _GRANTS),
         DataFile("grants.db", "database", RENEW, _GRANTS, "query.access.tables"),
         DataFile("hivemesh.revoked", "", REWRITE),

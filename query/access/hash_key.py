@@ -34,7 +34,7 @@ def open_pepper(path: Path, entropy: Entropy, *, may_make: bool) -> bytes:
         pepper = path.read_bytes()
     except OSError as error:
         raise OurFault(f"{path} cannot be read: {error.strerror}", hint="check the folder's permissions and the disk") from error
-    if len(pepper) != KEY_BYTES:
+    if len(pepper) != KEY_BYTES or not any(pepper):  # A disk that has lost a block reads it as zeros.
         raise Damaged(f"{path} is not a key of {KEY_BYTES} bytes", path=str(path), hint=hint)
     return pepper
 

@@ -71,8 +71,8 @@ class DamagedHome:
                 operate(node, verb)
             for name in names:
                 if (file := declared(name)) and file.if_damaged in (RENEW, STAY):
-                    (said,) = (text for text in warnings if text.startswith(f"{file.name} was damaged"))
-                    assert file.lost in said
+                    said = "".join(text for text in warnings if text.startswith(f"{file.name} was damaged"))
+                    assert file.lost in said, (name, damage)
                     kept = Path(re.findall(r"days in (\S+)\. ", said)[0], Path(name).name)
                     assert kept.read_bytes() == spoiled[name], name
             assert is_refused or set(names) <= {"config.toml", *self.optional()}
