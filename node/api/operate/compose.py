@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from mesh.base.names import fingerprint_text
 from node.api.operate.backup import start_backup
 from node.api.operate.doctor import sandbox_warnings, start_doctor
@@ -12,6 +14,7 @@ from node.api.operate.protections import start_protections
 from node.api.operate.update import start_update
 from node.api.operate.upkeep import start_upkeep
 from node.api.operate.web import start_web
+from node.home.damaged import loss_warnings
 from node.supervisor import Supervisor
 
 
@@ -30,5 +33,5 @@ def start_facts(parts: OperateParts) -> dict[str, object]:
         "listen": list(machines.listening),
         "advertise": list(machines.advertised()),
         "api": next(iter(machines.api), None),
-        "warnings": [*parts.api_warnings, *sandbox_warnings(parts.node), *parts.protection_warnings],
+        "warnings": [*parts.api_warnings, *sandbox_warnings(parts.node), *parts.protection_warnings, *loss_warnings(Path(parts.node.home.data_dir))],
     }
