@@ -27,6 +27,7 @@ def test_a_worker_that_got_the_key_is_named_and_the_advice_takes_the_key_away(tm
     with open_network(tmp_path) as network:
         old, laptop = Installation(tmp_path / "installed", V0_2_0), network.node("laptop")
         environ = dict(laptop.environ)
+        (laptop.user / ".claude/projects").mkdir(parents=True)
         box, mini = network.node("box").up(), old.given_to(network.node("mini")).up()
         old.given_to(laptop).up()
         network.pair(laptop, box, "--role", "worker")
