@@ -136,9 +136,10 @@ async def test_certificates_that_only_the_sandbox_lacks_limit_it_until_they_are_
     assert (found.works, found.reason, found.mend) == (True, "", "")
 
 
-async def test_an_unforeseen_error_of_the_probe_means_no_sandbox(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture):
+async def test_an_unforeseen_error_of_the_probe_means_no_sandbox(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, bugs: list[BaseException]):
     monkeypatch.setattr(probe, "build_launch", lambda *_, **__: "".secret)
     found = await probe_sandbox(program(tmp_path, "echo bubblewrap 0.8.0"), tmp_path, MACHINE)
     assert not found.works
     assert "unexpected error" in found.reason
+    assert isinstance(bugs.pop(), AttributeError)
     assert "AttributeError" in caplog.text
