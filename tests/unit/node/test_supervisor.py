@@ -11,6 +11,7 @@ from mesh.base.errors import Damaged, OurFault, Unreachable
 from mesh.base.names import NodeId
 from node import supervisor
 from node.supervisor import collect_failures, contained, open_supervisor, run_supervised
+from node.system import build
 from node.tasks.state.channels import closing, serve_channel
 from tests.fakes.channels import FakeNetwork
 
@@ -95,6 +96,17 @@ def test_an_error_after_the_files_were_replaced_asks_for_a_restart_and_is_no_bug
     assert "restart the node" in failures.warnings()[0]
     with pytest.raises(OurFault, match="replaced"):
         supervisor.require_own_files()
+
+
+def test_another_build_or_a_deleted_interpreter_counts_as_replaced_but_not_the_same_build(monkeypatch):
+    assert not build.is_replaced()
+    monkeypatch.setattr(build, "_STAMP", (0, 0))
+    monkeypatch.setattr(build, "BUILD", "same")
+    for installed, is_replaced in (("other", True), ("same", False)):
+        monkeypatch.setattr(build, "read_build", installed.__str__)
+        assert build.is_replaced() is is_replaced
+    monkeypatch.setattr(build.sys, "executable", "/deleted/bin/python")
+    assert build.is_replaced()
 
 
 @pytest.mark.parametrize("closes", [False, True])

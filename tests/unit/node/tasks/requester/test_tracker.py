@@ -92,7 +92,7 @@ async def test_malformed_replies_and_closed_channels_are_retried(tmp_path: Path)
         assert await s.pieces(task) == [Frame(0, 1, b"one"), Frame(3, 2, b"two")]
 
 
-async def test_an_unforeseen_error_ends_only_the_task_that_is_tracked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+async def test_an_unforeseen_error_ends_only_the_task_that_is_tracked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bugs: list[BaseException]):
     async with scripted(tmp_path) as s:
         with monkeypatch.context() as patch:
             patch.setattr(TaskTracker, "_track_until_final", lambda *_: "".secret)
@@ -103,6 +103,7 @@ async def test_an_unforeseen_error_ends_only_the_task_that_is_tracked(tmp_path: 
         task = await s.start()
         await s.reply(PURPOSE_OFFER, report(task, "done", 0, 0))
         assert (await s.asks.wait_final(task.key)).state == "done"
+    assert isinstance(bugs.pop(), AttributeError)
 
 
 async def test_a_refusal_that_ends_the_transfer_of_a_tree_is_read(tmp_path: Path):
