@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from hive.knowledge import store as hive_store
 from hive.knowledge.curator import FIRST_SYNC_S, Curator, Keeping, open_curator
 from hive.redaction.redact import redact
 from mesh.base.clock import read_clock, version_ms
@@ -67,6 +66,7 @@ from node.api.operate.compose import start_facts
 from node.api.operate.parts import OperateParts
 from node.api.operate.web import remove_api_files
 from node.api.pair import PairHandlers
+from node.api.projects import Projects
 from node.api.promote import PromoteHandlers
 from node.api.results import EditGate
 from node.api.rules import RuleHandlers
@@ -83,14 +83,16 @@ from node.config.live import LiveSettings, keep_host_name, machine_name
 from node.config.settings import Settings, load_settings
 from node.control.caller import CallerGuard
 from node.control.server import Admit, VerbHandler, open_control_socket, run_control
+from node.daemon import readers
 from node.daemon.audit_anchor import AuditAnchor
 from node.daemon.credentials import HandshakeFactory
-from node.daemon.databases import open_kept, open_rebuilt
+from node.daemon.databases import open_hive, open_kept, open_renewable
 from node.daemon.index_updates import IndexUpdates
 from node.daemon.last_look import LastLook
 from node.daemon.reachability import Reachability
 from node.daemon.restore import RestoreRecovery, latest_signed
 from node.daemon.restore_mark import RestoreMarkFile
+from node.daemon.state_files import keep_damaged_state_files
 from node.home.lock import choose_control_address
 from node.home.paths import Home
 from node.hooks.rules_file import RulesFile
@@ -256,14 +258,6 @@ async def _run_ending(ending: trio.Event, over: trio.Event) -> None:
     over.set()
 
 
-def _sealer(identity: Identity, keyring: GroupKeys, replica: Replica) -> FleetSealer:
-    def is_mine(node: NodeId) -> bool:
-        member = replica.member(node)
-        return member is not None and member.mine and member.state != "expelled"
-
-    return FleetSealer(identity.node_id, keyring.fleet, is_mine, entropy=secrets.token_bytes)
-
-
 @dataclass(frozen=True, slots=True)
 class _Stores:
     """The open databases."""
@@ -281,6 +275,7 @@ class _Stores:
 
 @contextmanager
 def _open_stores(home: Home, mesh_db: Database) -> Iterator[_Stores]:
+    keep_damaged_state_files(home)
     with ExitStack() as stack:
 
         def kept(path: Path, schema: Sequence[str]) -> Database:
@@ -289,11 +284,11 @@ def _open_stores(home: Home, mesh_db: Database) -> Iterator[_Stores]:
         sessions = partial(Database, home.sessions_db, sessions_store.SCHEMA, durable=False, check_later=True)
         yield _Stores(
             mesh=mesh_db,
-            hive=kept(home.hive_db, hive_store.SCHEMA),
+            hive=stack.enter_context(closes(open_hive(mesh_db, home.hive_db))),
             tasks=kept(home.tasks_db, task_store.SCHEMA),
             journal=kept(home.journal_db, journal_store.SCHEMA),
             grants=stack.enter_context(closes(open_kept(mesh_db, home.grants_db, partial(Register, home.grants_db)))),
-            sessions=stack.enter_context(closes(open_rebuilt(home.sessions_db, sessions))),
+            sessions=stack.enter_context(closes(open_renewable(home.sessions_db, sessions))),
         )
 
 
@@ -311,6 +306,7 @@ class _Base:
     sealer: FleetSealer
     addressed: AddressedSealer
     shares: ShareTable
+    keyring: GroupKeys
     task_changes: KindWatchers = field(default_factory=KindWatchers)
     on_resume: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
 
@@ -347,13 +343,13 @@ async def open_node(
         boot = make_boot(max(started.wall_ms, version_ms(replica.newest) + 1), secrets.token_bytes)
         keyring = GroupKeys(database, replica, read_clock, secrets.token_bytes)
         gatehouse = HandshakeFactory(identity, keyring, replica, boot)
-        sealer = _sealer(identity, keyring, replica)
+        sealer = readers.make_sealer(keyring, replica)
         addressed = AddressedSealer(sealer, identity.node, identity.node_id, replica.member, entropy=secrets.token_bytes)
         pairing = InviteIssuer(database, identity, replica, read_clock, secrets.token_bytes, keyring, lambda: keeper.restored)
         place = LocalPresence(live.name, software(), boot, reach.addresses, reach.loopback, partial(_load, stores.tasks, live))
         overlay = Overlay(replica, database, place, gatehouse.initiator, read_clock, secrets.token_bytes, links, gatehouse.responder, live.relays, keyring, refusal)
         doors = ListenerHandlers(gatehouse.responder, pairing.is_open, pairing.serve, lambda: reach.host_names, gatehouse.leaving_notice)
-        base = _Base(home, live, stores, identity, replica, overlay, OnDemandChannels(overlay, replica), sealer, addressed, ShareTable(database, replica, sealer, lambda: keeper.restored))
+        base = _Base(home, live, stores, identity, replica, overlay, OnDemandChannels(overlay, replica), sealer, addressed, ShareTable(database, replica, sealer, lambda: keeper.restored), keyring)
         async with (
             open_journal(stores.journal, read_clock) as journal,
             _maybe_discovery(settings, reach, gatehouse, replica) as discovery,
@@ -375,10 +371,10 @@ async def open_node(
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
             indexes = IndexUpdates(home.index_dir)
-            warnings: list[Callable[[], Sequence[str]]] = [partial(live.warnings, replica.member), *(part.warnings for part in (failures, recovery, access, pairing, rotation, journal, sessions, indexes))]
+            warnings: list[Callable[[], Sequence[str]]] = [partial(live.warnings, replica.member), partial(readers.warnings, keyring, replica), *(part.warnings for part in (failures, recovery, access, pairing, rotation, journal, sessions, indexes, runs.context))]
             machines = MachineHandlers(
                 identity, replica, overlay, database, discovery, gatehouse.knows_tag, boot, started, VERSION, reach.addresses,
-                reach.listening, _joined(warnings), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica),
+                reach.listening, _joined(warnings), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica), live.rights,
             )  # fmt: skip
             move = MeshMove(identity, replica, keyring, overlay, partial(decide_move, Path(home.data_dir))).move
             letting_in = InviteHandlers(
@@ -528,7 +524,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         shown = SessionHandlers(fleet, Conversations(base.stores.sessions, watcher, redact), channels, say.delivery, partial(session_diff, base.home, watcher))
         hooks.observe(shown.conversations.hook_rows.observe)
         callers = Callers(watcher, replica, runs.task)
-        sharing = ShareHandlers(replica, base.overlay, base.shares, fleet, journal, base.home.index_dir, callers.task_project)
+        sharing = ShareHandlers(replica, base.overlay, base.shares, fleet, journal, Projects(base.home, base.live, watcher, base.shares), callers.task_project)
         for run in (shown.run, callers.run, sharing.run, partial(last_look.run, watcher.list_since)):
             nursery.keep_running("sessions", run)
         nursery.keep_running("sessions", SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
@@ -545,13 +541,13 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **say.by_name(),
             **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
-        parts = NodeParts(base.home, base.live, replica, channels, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers, sender, curator)
+        parts = NodeParts(base.home, base.live, replica, channels, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers, sender, curator, base.keyring)
         async with (
             open_learning(curator, parts) as learning,
             open_terminals(parts, fleet, verbs) as (terminals, of_terminals),
             open_limits(LimitParts(parts, fleet, terminals, sender, say.delivery)) as limits,
         ):
-            warnings = _joined([rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings, *limits.warnings])
+            warnings = _joined([rules_file.warnings, sender.warnings, sharing.warnings, sharing.projects.warnings, *learning.warnings, *limits.warnings])
             yield _Sessions(parts, fleet, limits, {**verbs, **learning.verbs, **of_terminals, **limits.verbs}, warnings)
 
 

@@ -6,6 +6,7 @@ import os
 
 from hive.commands.file_arguments import (
     DELETES_TREE,
+    MOVES,
     NAMES,
     READS,
     WRITES,
@@ -14,7 +15,7 @@ from hive.commands.file_arguments import (
     patched_files,
 )
 from hive.commands.invocation import FETCHERS, RESERVED_WORDS, SHELLS, Invocation, joined, normalised
-from hive.commands.placeholders import TEXT, fits, is_glob, is_unknown, widened
+from hive.commands.placeholders import NAME, TEXT, fits, is_glob, is_unknown, widened
 from hive.commands.wrappers import started_by
 from node.gate.work_tree import TreeFinder, WorkTree, resolved
 
@@ -44,6 +45,18 @@ _HARMLESS = (
     "Read", "Grep", "Glob", "LS", "WebFetch", "WebSearch", "ToolSearch", "TodoWrite", "AskUserQuestion", "EnterPlanMode", "ExitPlanMode",
     "Task", "Agent", "Skill", "TaskOutput", "TaskCreate", "TaskUpdate", "TaskList", "TaskGet", "update_plan", "request_user_input", "list_dir",
 )  # fmt: skip
+DISCARDERS = (
+    "rm", "rimraf", "unlink", "shred", "find", "mv", "cp", "install", "rsync", "scp", "ln", "truncate", "tee", "sponge", "dd", "curl", "wget",
+    "sort", "apply_patch", "applypatch",
+)  # fmt: skip
+"""Programs that delete files, or replace their whole content."""
+EDITORS = ("sed", "perl", "ruby", "yq")
+"""Programs that change a file in place."""
+_GIT_DISCARDS_WITH = {
+    "stash": ("drop", "clear"), "worktree": ("remove",), "branch": ("--force", "-M", "-C"), "update-ref": ("-d",), "apply": ("-R", "--reverse"),
+    "switch": ("-f", "--force", "--discard-changes", "-m", "--merge"), "submodule": ("deinit", "-f", "--force"),
+    **dict.fromkeys(("merge", "rebase", "cherry-pick", "revert", "am"), ("--abort", "--skip")),
+}  # fmt: skip
 _PLAIN_CHARS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789 _-./:=,@%+"
 _SHELL_WORDS = (*SHELLS, *RESERVED_WORDS, "eval", "source", ".", "time", "function", "select", "esac")
 
@@ -82,6 +95,7 @@ class Call:
         tree: The work tree of its session's folder.
         own_top: The folder inside which it may delete folders.
         problem: The cause why it is not understood, or empty.
+        patches: The patches that it applies as a tool, each with its folder.
         literal: It does what its words say, so an ``allow`` line may pass it.
     """
 
@@ -96,6 +110,7 @@ class Call:
         self.commands: list[Invocation] = []
         self.accesses: list[Access] = []
         self.urls: list[str] = []
+        self.patches: list[tuple[str, str]] = []
         self.problem = ""
         self.literal = True
         self.changes = False
@@ -110,6 +125,41 @@ class Call:
         folders = [self.cwd, *map(resolved, dict.fromkeys(command.folder for command in self.commands))]
         paths = dict.fromkeys([*folders, *(access.real for access in self.accesses)])
         return list(dict.fromkeys(tree for path in paths for tree in self.finder.around(path)))
+
+    def may_discard(self) -> bool:
+        """Tell without loading or starting anything whether ``node.undo.calls`` may find a loss; False for nearly all calls."""
+        if any(command.program == "git" and _git_may_discard(command) for command in self.commands):
+            return True
+        if any("*** Delete File:" in patch or "*** Move to:" in patch for _, patch in self.patches):
+            return True
+        writes_whole = self.tool == "Write" or any("*** Add File:" in patch for _, patch in self.patches)
+        if any(access.use == MOVES for access in self.accesses) and any(command.program == "rm" for command in self.commands):
+            return True
+        return any(self._may_lose(access, writes_whole) for access in self.accesses if access.use >= WRITES and access.use != MOVES)
+
+    def _may_lose(self, access: Access, writes_whole: bool) -> bool:
+        if (command := access.command) is None:
+            return writes_whole and self.may_be_ignored(access.real)
+        is_open = access.is_unknown or NAME in access.path or is_glob(access.path)
+        if not command.overwrites and command.program not in DISCARDERS:
+            return command.program in EDITORS and self.may_be_ignored(access.real)
+        return is_open or os.path.islink(access.path) or (os.path.lexists(access.real) and not self._is_scratch_file(access.real))
+
+    def repository_of(self, folder: str) -> WorkTree | None:
+        """Find the git work tree around a resolved folder; an empty ``.git``, as sandboxes leave them, makes none."""
+        return next((tree for tree in self.finder.around(folder) if tree.git_dir and os.path.lexists(f"{tree.git_dir}/HEAD")), None)
+
+    def may_be_ignored(self, path: str) -> bool:
+        """Check for a file with settings, or one that git may ignore."""
+        if not os.path.isfile(path):
+            return False
+        from node.gate.ignored import may_be_ignored
+
+        tree = self.repository_of(os.path.dirname(path))
+        return is_settings(path) or (tree is not None and may_be_ignored(tree, path))
+
+    def _is_scratch_file(self, path: str) -> bool:
+        return path.startswith(("/tmp/", "/private/tmp/")) and os.path.isfile(path) and not self.repository_of(os.path.dirname(path))
 
     def _read(self, tool: str, fields: Mapping[str, Any]) -> str:
         name = tool_name(tool)
@@ -136,7 +186,8 @@ class Call:
         name = tool_name(tool)
         paths = [path for key in ("file_path", "notebook_path", "path") if (path := _text(fields, key).strip())]
         if tool.lower() == "apply_patch":
-            paths += patched_files(_text(fields, "command", "input", "patch"))
+            self.patches.append((folder, _text(fields, "command", "input", "patch")))
+            paths += patched_files(self.patches[-1][1])
             self.tools.add("write")
         if _FILE_TOOLS[name] == WRITES:
             self.tools.add("edit")
@@ -231,6 +282,11 @@ def tool_name(tool: str) -> str:
     return next((name for name, spellings in _TOOLS.items() if tool.lower() in spellings), tool)
 
 
+def is_settings(path: str) -> bool:
+    """Check for ``.env`` and its variants, which are no source files even where git does not ignore them."""
+    return os.path.basename(path).startswith(".env")
+
+
 def input_for(tool: str, subject: str) -> dict[str, str]:
     """Build a tool's input from the command, path or URL that a person typed."""
     name = tool_name(tool)
@@ -246,6 +302,18 @@ def plain_commands(line: str, folder: str) -> list[Invocation] | None:
         return None
     command = Invocation(words, folder)
     return None if command.program in _SHELL_WORDS or started_by(command) else [command]
+
+
+def _git_may_discard(command: Invocation) -> bool:
+    given = command.arguments
+    subcommand, second, *_ = *given.operands, "", ""
+    if subcommand in _GIT_DISCARDS_WITH:
+        return second in _GIT_DISCARDS_WITH[subcommand] or given.has(*_GIT_DISCARDS_WITH[subcommand])
+    if subcommand == "checkout":
+        is_branch = command.words[-2:] == ["checkout", second] and not second.strip(_PLAIN_CHARS) and second[:1] != ":"
+        is_branch = is_branch and os.path.isdir(command.folder) and not os.path.lexists(joined(command.folder, second))
+        return given.has("--force", "-m", "--merge") or not (is_branch or given.has("-b", "-B"))
+    return subcommand in ("reset", "restore", "clean", "rm", "mv", "read-tree", "checkout-index")
 
 
 def _text(fields: Mapping[str, Any], *names: str) -> str:

@@ -22,6 +22,7 @@ from node.inbox.open_items import LIFE_MS, OpenItem, OpenItems
 from node.journal.journal import Journal
 from node.messages.inbox import DIALOG, PASS, PROPOSAL, THERE, SessionRequest
 from node.messages.tasks import AnswerBody, Answered
+from node.peers.rights import SPEAK, RightSettings, may
 from node.sessions.watcher import Watcher
 from node.tasks.inbox.answer_rules import ALLOW
 from node.tasks.inbox.history import answer_fields, item_fields
@@ -46,8 +47,8 @@ class Rights(Protocol):
         """Return the machines of ``answer_from``."""
         ...
 
-    def add_rule(self, line: str) -> None:
-        """Add a line to the setting ``rules`` and apply it."""
+    def add_rule(self, line: str, folder: str | None) -> None:
+        """Add a line to the setting ``rules`` and apply it; an ``allow`` line is for the repository around ``folder``."""
         ...
 
 
@@ -89,10 +90,15 @@ class AnswerHandler:
                 if answerer.node == one.barred:
                     raise Refused(f"the machine that asks cannot answer; do it on {self._directory.me.name} or on another machine", reason="requester")
                 check_decision(one.item, answer, self._directory.me, answerer, self._rights.task_answerers(), self._items.now_ms())
+                if one.passes_words and answer.decision == ALLOW and (refusal := self._speech_refusal(answerer)):
+                    raise refusal
                 return await self._settle(one, lambda yes: decide(yes, answer.reason), answer, answerer)
             return await self._apply(one, answer, answerer)
         finally:
             self._under_way.pop(answer.request).set()
+
+    def _speech_refusal(self, answerer: Member) -> Refused | None:
+        return may(SPEAK, self._directory.me, answerer, RightSettings(self._rights.session_answerers())).refusal
 
     def _check(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> bool:
         return check_session_answer(one.item, answer, self._directory.me, answerer, self._rights.session_answerers(), self._items.now_ms())
@@ -103,7 +109,7 @@ class AnswerHandler:
         if one.settle is not None:
             return await self._settle(one, one.settle, answer, answerer)
         line = _always(one, allowed) if answer.always else one.line if allowed else ""
-        written = line if answerer.node == me.node else ""
+        written, folder = line if answerer.node == me.node else "", one.call.cwd if one.call else one.folder
         if allowed:
             await self._check_files(one)
         self._items.close_ended()
@@ -111,14 +117,14 @@ class AnswerHandler:
             return None
         speaks = self._check(one, answer, answerer)  # Again, because its mode or the rights may have changed meanwhile.
         if written and one.mode != DIALOG:
-            self._rights.add_rule(written)  # No hook can end here, so a failure leaves the item open.
+            self._rights.add_rule(written, folder)  # No hook can end here, so a failure leaves the item open.
         if not await self._deliver(one, allowed, answer.reason if speaks else ""):
             return None
         self._tell(one.call, allowed, answer.reason if speaks else "")
         notes = await self._record(one, answer, answerer) + _notes(one, allowed)
         if written and one.mode == DIALOG:
             try:
-                self._rights.add_rule(written)
+                self._rights.add_rule(written, folder)
             except (Usage, Damaged, OurFault) as error:
                 raise OurFault(f"the answer was taken, but its rule was not written: {error.message}", hint=error.hint) from None
         if answer.reason and not speaks:
@@ -198,7 +204,7 @@ class AnswerHandler:
             asked = answered.item.request
             request = SessionRequest(PROPOSAL, asked.agent, asked.project, until_ms=self._items.now_ms() + LIFE_MS[PROPOSAL])
             text = CallText(f"would get this rule, proposed on {answerer.name},", "text", line)
-            one = OpenItem(self._items.make(PROPOSAL, answered.session[1], text, request), answered.session, line=line)
+            one = OpenItem(self._items.make(PROPOSAL, answered.session[1], text, request), answered.session, line=line, folder=answered.call.cwd if answered.call else None)
             if not self._items.add(one):
                 return "no rule was proposed, because the inbox there is full"
         return f"the rule was only proposed; to accept it on {self._directory.me.name}, type there: hivemesh allow {one.short_id}"

@@ -5,16 +5,18 @@ Mail names a machine by the id of its first key, so that nothing is lost when th
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from mesh.replica.replica import Replica
-from node.mail.message import Address, Message
+from node.mail.message import ANSWER, RESTORED, Address, Message
 from node.messages.mail import MAIL_REVISION, PLACES_MAX
 from node.messages.purposes import PURPOSE_MAIL, PURPOSES
 from node.peers.on_demand import is_reachable
+from node.peers.rights import SPEAK, RightSettings, may
 from node.roles import address as roles_address
 from node.roles.party import PERSON, SUPERVISOR, Party
 from node.roles.service import Roles
@@ -27,10 +29,15 @@ def without_mail(name: str) -> Refused:
 
 @dataclass(frozen=True, slots=True)
 class MailDirectory:
-    """Finds the machines of addresses."""
+    """Finds the machines of addresses.
+
+    Attributes:
+        rights: Returns the settings that give rights.
+    """
 
     replica: Replica
     roles: Roles
+    rights: Callable[[], RightSettings] = RightSettings
 
     def machine_of(self, node: NodeId) -> str:
         """Return the name of a machine in mail."""
@@ -44,6 +51,19 @@ class MailDirectory:
         found.pop(self.machine_of(self.replica.me.node), None)
         return found
 
+    def speaks(self, message: Message) -> bool:
+        """Tell whether a message comes from this machine, or from one with the right to speak here."""
+        me = self.replica.me
+        return message.home == self.machine_of(me.node) or bool(may(SPEAK, me, self.others().get(message.home), self.rights()))
+
+    def with_proven_sender(self, letter: Message) -> Message:
+        """Name the machine that a letter came from as its sender's, unless that has the right to speak; a letter's own fields prove nothing."""
+        home = self.others().get(letter.home)
+        if home is None or self.speaks(letter) or (letter.kind in (ANSWER, "result") and letter.sender.kind != "node"):  # A reply names who replied.
+            return letter
+        is_its_key = self._machine_named(letter.sender.node) == letter.home
+        return replace(letter, sender=replace(letter.sender, node=letter.sender.node if is_its_key else base32(home.node), name=home.name))
+
     def refusal(self, member: Member) -> Refused | None:
         """Return the reason why this machine cannot exchange mail with another, or None."""
         if (heard := self.replica.heard.get(member.node)) is not None and heard.presence.revision < MAIL_REVISION:
@@ -56,13 +76,13 @@ class MailDirectory:
 
     def resolve(self, text: str, sender: Party) -> Address:
         """Find the address that a sender means; raises Usage or Refused."""
-        found = self.roles.resolve(text, sender.project)
+        found = self.roles.resolve(text, sender.project, sender.repository)
         node = next((one.node for one in self.roles.sessions() if one.session == found.session), "") if found.session else ""
-        return Address(found.role, found.project, found.session, node)
+        return Address(found.role, found.project, found.session, node, found.repository)
 
     def _holders(self, message: Message) -> list[roles_address.Holder]:
         to = message.to
-        return self.roles.holders(roles_address.Address(to.role, to.project, to.session), message.sender.project)
+        return self.roles.holders(roles_address.Address(to.role, to.project, to.session, to.repository), message.sender.project)
 
     def route(self, message: Message) -> tuple[tuple[str, ...], str]:
         """Return the places and the project of an unread message; while nobody holds its address, it stays where it is."""
@@ -85,6 +105,7 @@ class MailDirectory:
         """Say why a message of this machine is ``waiting``."""
         if message.held:
             why = "it waits for a person's yes" if message.held == "person" else "these two sessions have exchanged many messages without changing a file"
+            why = "it came back from a backup, and may have been read since" if message.held == RESTORED else why
             return f"{why}; see `hivemesh inbox`"
         holder = next(iter(self._holders(message)), None)
         if holder is None and (message.any or not message.places):

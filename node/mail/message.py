@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from node.gate.projects.identity import differs
 from node.roles.party import PERSON, SUPERVISOR, Party
 
 State = Literal["waiting", "arrived", "shown", "taken", "done", "expired", "refused"]
@@ -17,6 +18,8 @@ ANSWER, NOTICE = "answer", "notice"
 """Kinds that only the node makes: a person's answer, and the news that a message expired or was refused."""
 ENDS = ("done", "expired", "refused")
 UNREAD = ("waiting", "arrived")
+RESTORED = "restored"
+"""Reason for which an unread message of a backup is held."""
 TTL_MS = 7 * 86_400_000
 """Life of a message, unless its sender names a shorter one; then it expires."""
 
@@ -28,12 +31,14 @@ class Address:
     Attributes:
         project: With a role, the only project whose holder is meant; empty for any, that of the sender first.
         node: Its machine when it was addressed, for a session that the list of agents does not have.
+        repository: With a role, the identity of the one that is meant among the repositories with the project's name; empty for any.
     """
 
     role: str = ""
     project: str = ""
     session: str = ""
     node: str = ""
+    repository: str = ""
 
     def __str__(self) -> str:
         """Write it as a sender does."""
@@ -76,7 +81,7 @@ class Message:
         text: At most 16 KiB. If ``size`` is set, this is only the start, and the whole is a file.
         project: Project of the holder to whom it was routed; until then that of the address or of the sender.
         streak: Its number in an exchange of two sessions since a file changed or a person spoke.
-        held: ``person`` or ``loop`` while it waits for a person's word at its home.
+        held: ``person``, ``loop`` or ``restored`` while it waits for a person's word at its home.
         places: Machines that offer it to their sessions. Here and in ``home`` a machine is the id of its first key.
         version: Counts the changes at its home.
         reader: The party that took, acknowledged or refused it; before that, the first to which it was shown.
@@ -118,10 +123,15 @@ class Message:
     home: str = ""
 
 
+def is_for_namesake(message: Message, reader: Party) -> bool:
+    """Tell whether mail to a role is meant for another repository with the name of a reader's project."""
+    return reader.project == (message.to.project or message.sender.project) and differs(message.to.repository, reader.repository)
+
+
 def address_of(party: Party) -> Address:
     """Return the address at which a party gets answers; a role outlives its session."""
     if party.kind in ("person", "node"):
         return Address(PERSON if party.kind == "person" else SUPERVISOR)
     if party.role:
-        return Address(party.role, party.project)
+        return Address(party.role, party.project, repository=party.repository)
     return Address(session=party.session or party.task, node=party.node)

@@ -42,6 +42,7 @@ class GitPart:
     Attributes:
         committed: Files that are deleted together with only copies, as name, git's mode, object and permissions.
         staged: Index entries that differ from HEAD; none for a staged deletion.
+        unstaged: Index entries that equal HEAD, of named files that a command such as ``git rm`` may take out of the index.
         refs: Refs and stash entries that are deleted.
         others: Commits that stay, whose history need not be saved.
         is_unlinked: A linked work tree is deleted as a whole.
@@ -51,6 +52,7 @@ class GitPart:
         self.repository, self.head = repository, repository.head()
         self.committed: list[tuple[str, str, str, int]] = []
         self.staged: dict[str, list[Entry]] = {}
+        self.unstaged: dict[str, list[Entry]] = {}
         self.refs: list[Ref] = []
         self.others: list[str] = []
         self.is_unlinked = False
@@ -64,6 +66,7 @@ class OnlyCopies:
         folders: Permissions of the folders that may be deleted.
         absent: Tracked files that the user had deleted.
         in_git: Staged files and refs that are only copies, by their path or name.
+        named: Paths that a person is shown in place of all others, if git could not tell which files have changed.
     """
 
     def __init__(self) -> None:
@@ -72,6 +75,7 @@ class OnlyCopies:
         self.absent: list[str] = []
         self.parts: list[GitPart] = []
         self.in_git: list[str] = []
+        self.named: list[str] = []
 
     def __bool__(self) -> bool:
         return bool(self.files or self.in_git)
@@ -83,6 +87,7 @@ class OnlyCopies:
         self.absent += other.absent
         self.parts += other.parts
         self.in_git += other.in_git
+        self.named += other.named
 
     @property
     def size(self) -> int:
@@ -98,6 +103,8 @@ class OnlyCopies:
     def names(self) -> list[str]:
         """List the files and refs for a person; a git folder is one name."""
         start, names = self.top.rstrip("/") + "/", set()
+        if self.named:
+            return [path.removeprefix(start) for path in self.named]
         for path in (*self.files, *self.in_git):
             before, git, _ = f"/{path.removeprefix(start)}".partition("/.git/")
             names.add((before + git)[1:])
@@ -152,6 +159,8 @@ class _Search:
         self.paths = {_without_links(path) for path in loss.paths}
 
     def run(self) -> OnlyCopies:
+        if self.loss.ignored is not None:
+            return self._without_git(self.loss.ignored)
         found = OnlyCopies()
         trees: dict[str, list[str]] = {}
         own = tree_around(resolved(self.loss.work_tree)) if self.loss.work_tree else None
@@ -169,6 +178,26 @@ class _Search:
             found.add(self.work_tree(WorkTree(top), names, self.loss.kinds, staged=self.loss.staged))
         if own and own.git_dir and self.loss.refs:
             found.add(self._refs(Repository(own, self.deadline)))
+        return found
+
+    def _without_git(self, ignored: frozenset[str]) -> OnlyCopies:
+        """Take all files of the wanted kinds but build output; a repository is files like any others."""
+        found, left = OnlyCopies(), [(path, status, False) for path in self.paths if (status := _status(path))]
+        while left:
+            path, status, is_ignored = left.pop()
+            is_ignored = is_ignored or path in ignored
+            is_wanted = (IGNORED if is_ignored else UNTRACKED) in self.loss.kinds
+            if os.path.basename(path) == ".git" and is_wanted:
+                found.add(self.plain(path, in_repository=True, whole=True))
+            elif stat.S_ISDIR(status.st_mode) and (path in self.paths or not is_output_folder(path, ignored=is_ignored)):
+                found.folders[path] = stat.S_IMODE(status.st_mode)
+                left += ((*entry, is_ignored) for entry in self.entries(path))
+            elif (stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode)) and is_wanted and not (is_ignored and is_output_file(path, status.st_mode)):
+                found.files[path] = status
+        bare = [f"{path}/" for path in self.paths if os.path.lexists(f"{path}/HEAD") and os.path.lexists(f"{path}/objects")]
+        newest_first = sorted(found.files, key=lambda path: (-found.files[path].st_mtime_ns, path))
+        names = (next((one for one in bare if path.startswith(one)), "".join(path.partition("/.git/")[:2])) for path in newest_first)
+        found.named = sorted(dict.fromkeys(name for name in names if not name.endswith("/.git")), key=lambda name: name.endswith("/"))
         return found
 
     def entries(self, folder: str, known: Container[str] = (), start: str = "") -> Iterator[tuple[str, os.stat_result]]:
@@ -280,6 +309,7 @@ class _WorkTreeFiles:
         self._index, self._written_ns = repository.index(self._names), repository.index_written_ns()
         self._staged = repository.staged(self.part.head, self._names) if self.part.head else set(self._index)
         self._walks = not kinds.isdisjoint({UNTRACKED, IGNORED})
+        self._may_remove = staged and EDITED in kinds and "" not in names
         self._tracked = _with_parents(self._index) if self._walks else set()
         self._untracked = _with_parents(repository.untracked(self._names)) if self._walks else set()
 
@@ -304,7 +334,9 @@ class _WorkTreeFiles:
         path, entries, is_staged = f"{self._top}/{name}", self._index.get(name, []), name in self._staged
         is_file = status is not None and (stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode))
         is_same = bool(status and entries and matches(path, status, entries[0], self._written_ns))
-        if is_same and not is_staged and not self._walks:
+        if self._may_remove and not is_staged:
+            self.part.unstaged[name] = entries
+        elif is_same and not is_staged and not self._walks:
             return
         if is_staged and self._resets_index:
             self.part.staged[name] = entries
@@ -317,7 +349,7 @@ class _WorkTreeFiles:
             self._found.absent += [] if entries and entries[0].is_skipped else [path]
         elif is_file and (not is_same or (is_staged and (self._resets_index or self._walks))):
             self._found.files[path] = status
-        elif is_same and self._kinds >= DELETED:
+        elif is_same and (self._may_remove or self._kinds >= DELETED):
             self.part.committed.append((name, entries[0].mode, entries[0].object_id, stat.S_IMODE(status.st_mode)))
         elif not is_file:  # A folder in the place of a tracked file is deleted to put the file back.
             self._found.add(self._search.plain(path, in_repository=True))

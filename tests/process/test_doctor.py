@@ -204,6 +204,9 @@ def test_o_c3_a_damaged_database_without_a_backup(mini: Node, name: str):
     if not pid_of(mini):
         start(mini)
     gone(mini, "database")
+    if name != "tasks":
+        follow(named(mini, "lost", f"{name}.db was damaged"), "hivemesh doctor --accept-loss", mini)
+    gone(mini, "lost")
 
 
 @pytest.mark.soak

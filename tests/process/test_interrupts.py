@@ -50,7 +50,7 @@ def test_next_35_agents_b4_b18_d24_a_pause_from_another_machine_ends_only_by_a_p
     laptop, mini = fleet.nodes
     target, other = fleet.session(mini, repository(mini, "paused")), fleet.session(laptop, repository(laptop, "paused"))
     assert interrupt(laptop, target, "pause", "lease conflict")["result"] == "paused"
-    assert "lease conflict" in denial(target)
+    assert "a person on laptop" in denial(target)
     until("fleet shows it", lambda: "paused" in health(laptop, target))
     assert [one["source"] for one in operate(laptop, "session.context", session=target.id)["pauses"]] == ["mail:person"]
     assert [interrupt(sender, target, kind)["state"] for sender, kind in ((other, "resume"), (other, "unblocked"), (target, "resume"))] == ["refused"] * 3

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -21,6 +22,7 @@ from node.control.server import VerbHandler
 from node.inbox.answers import decision_refusal
 from node.jobs import engine
 from node.jobs.line.base import Base, as_text
+from node.jobs.line.line import discarded_copy
 from node.jobs.service.exchange import REACH_S, NoJobs, OnEvent, call_machine, receive_document, send_document
 from node.jobs.service.handover import FETCH, Handover
 from node.jobs.service.jobs import Jobs
@@ -29,8 +31,9 @@ from node.jobs.state.events import Order
 from node.jobs.state.job import Job
 from node.messages.jobs import GIVE
 from node.peers.on_demand import is_reachable, whom_to_ask
+from node.peers.rights import SPEAK, may, naming_command
 from node.supervisor import explain
-from node.tasks.inbox.answer_rules import naming_command, session_refusal
+from node.tasks.state.set_aside import copy_json
 
 ANSWER_S = 3.0
 """Time in which other machines must list their jobs; the rest is named as unreachable."""
@@ -40,7 +43,7 @@ HOMES_MAX = 1_000
 """Jobs of other machines whose home is remembered."""
 FIND, ACCEPTED = "job.find", "job.accepted"
 READING = frozenset({"job.list", "job.show", "job.follow", "job.diff", "job.prs", FIND, FETCH})
-"""Operations that every own machine may call."""
+"""Operations that need only the right to read."""
 STEERING = frozenset({"job.order", "job.cancel", "job.discard", "job.deliver", "job.watch", "job.comment", GIVE, ACCEPTED})
 """Operations that need the right to answer."""
 WRITING = frozenset({"job.accept", "job.apply"})
@@ -164,10 +167,17 @@ class FleetJobs:
             return await self.local_verbs[call.verb](call)
         if call.agent is not None and call.verb not in READING:
             raise Refused("an agent can cancel only a job that it started", reason="agent_caller")
-        found = await self._call(home, call.verb, {**call.args, "job": id_}, call.event)
         if origin is not None and call.verb == "job.discard":
+            with suppress(MeshError):  # So that its work is set aside in the user's own repository.
+                await self.local(id_)
+        found = await self._call(home, call.verb, {**call.args, "job": id_}, call.event)
+        if call.verb != "job.discard":
+            return found
+        if origin is not None:
             await self.handover.forget_line(id_, origin)
-        return found
+            if copy := await discarded_copy(self.here.ports.context.undo_dir, id_):
+                return found | {"set_aside": copy_json(copy)}
+        return found | {"set_aside": there | {"name": home.name} if isinstance(there := found.get("set_aside"), dict) else None}
 
     async def _call(self, home: Member, verb: str, args: Mapping[str, object], on_event: OnEvent | None = None) -> Json:
         if not home.linked and home.state != "live":
@@ -238,6 +248,9 @@ class FleetJobs:
         origin = None if verb == "job.list" else self.here.origin_of(self.id_here(call))
         if origin is not None and origin.given_to:
             raise Usage("this job runs on another machine")
+        # A job that was given to this machine is the work of the machine that gave it.
+        if verb == "job.discard" and not (origin is not None and origin.given_by == base32(sender.node)):
+            self._check_speaks(sender, "drops the job's work")
         if verb == FETCH:
             await self.handover.send_line(channel, sender, self.id_here(call))
             return None
@@ -257,9 +270,14 @@ class FleetJobs:
             raise Usage(f"{me.name} does not know this operation", hint=f"hivemesh update {me.name}")
         if verb not in READING and (refusal := decision_refusal(me, sender, live.task_answerers())):
             raise refusal
-        if verb in WRITING and (refusal := session_refusal(me, sender, live.session_answerers())):
-            raise Refused(f"this changes files on {me.name}, so type it there", reason=refusal.reason, hint=f"to allow it from {sender.name}, type there: {naming_command(sender)}")
+        if verb in WRITING:
+            self._check_speaks(sender, "changes files")
         return sender
+
+    def _check_speaks(self, sender: Member, effect: str) -> None:
+        me = self._node.replica.me
+        if not (answer := may(SPEAK, me, sender, self._node.live.rights())):
+            raise Refused(f"this {effect} on {me.name}, so type it there", reason=answer.reason, hint=f"to allow it from {sender.name}, type there: {naming_command(sender)}")
 
     async def _accepted(self, id_: str, origin: Origin | None, sender: Member, line: str) -> Json:
         with self.here.using(id_) as run:

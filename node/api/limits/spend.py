@@ -16,7 +16,8 @@ from mesh.replica.replica import Replica
 from node.agents.pricing import PRICES
 from node.api.limits.parts import LimitParts
 from node.control.call import Call
-from node.daemon.databases import open_rebuilt
+from node.daemon.databases import open_renewable
+from node.daemon.readers import make_brake_sealer
 from node.limits.spend import store
 from node.limits.spend.exchange import Exchange
 from node.limits.spend.ledger import FleetLedger
@@ -109,9 +110,9 @@ async def _run(ledger: FleetLedger, exchange: Exchange, meter: TaskMeter, sandbo
 def start_spend(parts: LimitParts, nursery: Supervisor) -> None:
     """Start the ledger, and add the handler of ``spend``."""
     node = parts.node
-    database = open_rebuilt(node.home.spend_db, partial(Database, node.home.spend_db, store.SCHEMA, check_later=True))
+    database = open_renewable(node.home.spend_db, partial(Database, node.home.spend_db, store.SCHEMA, check_later=True))
     ledger = FleetLedger(database, node.watcher, PriceFile(node.home.prices_file), read_clock, Calendar())
-    exchange = Exchange(ledger, node.replica, node.channels, node.sealer)
+    exchange = Exchange(ledger, node.replica, node.channels, make_brake_sealer(node.keyring, node.replica))
     handlers, earlier = SpendHandlers(ledger, exchange, node.replica, node.watcher), node.watcher.on_read
 
     def on_read() -> None:
@@ -129,6 +130,7 @@ def start_spend(parts: LimitParts, nursery: Supervisor) -> None:
     ledger.meters, ledger.on_prices = [sandboxes.look, tasks.look], on_prices
     if ledger.prices.table is not PRICES:
         on_prices()
+    node.runs.context.brakes.use_elsewhere = exchange.use_besides
     parts.verbs["spend"] = handlers.spend
     parts.warnings.append(handlers.warnings)
     nursery.start_soon(_run, ledger, exchange, tasks, sandboxes)

@@ -8,7 +8,7 @@ import shlex
 from typing import Any
 
 from mesh.base.errors import Damaged, OurFault
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 from node.cli.console import Console, counted, shown
 from node.cli.query.index import branch_name
 
@@ -30,7 +30,7 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
 
     folder = console.home.index_dir
     if arguments.project is not None:
-        rows = [index_status(folder, project_name(arguments.project), with_files=True)]
+        rows = [index_status(folder, typed_project(arguments.project), with_files=True)]
     else:
         rows = []
         for project in indexed_projects(folder):
@@ -73,6 +73,8 @@ def _show(console: Console, row: dict[str, Any], files_max: int | None) -> None:
         console.text(f"  follows:    {branch_name(row['follows'])}, while it is checked out and the node runs", indent=14)
     if row["stale"] or row["outdated"]:
         console.line(f"  update:     {again}")
+    for warning in row["warnings"]:
+        console.text(f"  warning:    {shown(warning)}", indent=14)
     _show_left_out(console, row, files_max)
 
 
