@@ -132,9 +132,11 @@ class Projects:
         return [replace(body, project=share.project) for body, share in found if share]
 
     async def shares_index(self, shares: Sequence[Share], project: str) -> bool:
-        """Return whether one person's shares cover the index with this name, if there is one."""
+        """Return whether one person's shares cover the index with this name, if there is one; one that a person gave the name is covered."""
         source = await trio.to_thread.run_sync(index_source, self.home, project, abandon_on_cancel=True)
-        return source is None or any(self.covers(share, project, source.identity) for share in shares if share.project == project)
+        if source is None or not await trio.to_thread.run_sync(source.is_called, project, abandon_on_cancel=True):
+            return True
+        return any(self.covers(share, project, source.identity) for share in shares if share.project == project)
 
     def _has_namesake(self, share: Share) -> bool:
         """Return whether lessons under a share's name can come from another repository than its own."""
@@ -222,7 +224,9 @@ def _look(home: Home, subjects: dict[str, set[str]], bound: dict[str, str], fold
     trees = {folder: WorkTree(folder) for folder in (*earlier, *remembered, *folders)}
     names = {folder: names_of(tree.project() or "") if tree.git_dir else () for folder, tree in trees.items()}
     present = [(name, names[folder][0], folder_of(tree), identify(tree)) for folder, tree in trees.items() for name in names[folder] if name in subjects]
-    present += [(name, name if os.path.basename(one.folder).isascii() else "", one.folder, one.identity) for name, one in sources.items()]
+    # An index that a person gave the name is no rival of the repository that has it.
+    indexed = {name: one for name, one in sources.items() if one.is_called(name) or all(other[0] != name for other in present)}
+    present += [(name, name if os.path.basename(one.folder).isascii() else "", one.folder, one.identity) for name, one in indexed.items()]
 
     def change(stored: dict[str, Name]) -> None:
         for name, known in stored.items():

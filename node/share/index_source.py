@@ -11,7 +11,7 @@ from pathlib import Path
 from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.names import project_from
 from node.gate.projects.identity import identify, is_same
-from node.gate.projects.names import NAMELESS
+from node.gate.projects.names import NAMELESS, names_of
 from node.gate.projects.owners import FILE_NAME, INDEX, Name, change_names, folder_of, named_tree, read_names
 from node.gate.work_tree import WorkTree
 from node.home.paths import Home
@@ -29,6 +29,11 @@ class Source:
     folder: str
     identity: str
     commit: str = ""
+
+    def is_called(self, name: str) -> bool:
+        """Return whether it has or had a project name by itself, and not only by ``query index --project``; blocks."""
+        own = (project_from(os.path.basename(self.folder).removesuffix(".git")), WorkTree(self.folder).project() or "")
+        return any(name in names_of(one) for one in own)
 
     def is_in(self, other: Source) -> bool:
         """Return whether an existing repository is this one, or a clone of it; blocks."""

@@ -47,7 +47,8 @@ def curl_line(text):
 
 @needs("curl")
 def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_without_a_node(node):
-    assert "did you mean kettle?" in access(node, "grant ketle", 5)["error"]["message"]
+    assert "did you mean kettle?" in node.run("access", "grant", "ketle", "--label", "typo").err
+    access(node, "revoke typo")
     with running(node.home) as server:
         words = node.words(*shlex.split("access grant --project kettle --label 'Acme review' --scopes project.query --expires 30d"))
         said = subprocess.run(words, env=node.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=True).stdout

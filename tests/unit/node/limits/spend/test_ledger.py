@@ -346,5 +346,5 @@ def test_the_transcripts_of_a_sandbox_are_read_without_following_links(tmp_path)
 async def test_use_under_a_former_name_counts_for_each_project_that_had_it_and_theirs_for_that_name(here):
     names = ["project", project_from("店铺"), project_from("薪资"), "project-x"]
     for number, name in enumerate(names):
-        await here.ledger.book_task(f"task{number}", 1, name, NOON_MS, [], DOLLAR << number)
+        await here.ledger.book_task(f"task{number}", 1, name, NOON_MS, [ModelTotal(MODEL, DOLLAR << number, 0, 0, 0, 0)], 0)
     assert [sum(one.micro for one in here.ledger.sums("", 0, name)) // DOLLAR for name in names] == [7, 3, 5, 8]
