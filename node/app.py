@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from hive.knowledge import store as hive_store
 from hive.knowledge.curator import FIRST_SYNC_S, Curator, Keeping, open_curator
 from hive.redaction.redact import redact
 from mesh.base.clock import read_clock, version_ms
@@ -84,14 +83,16 @@ from node.config.live import LiveSettings, keep_host_name, machine_name
 from node.config.settings import Settings, load_settings
 from node.control.caller import CallerGuard
 from node.control.server import Admit, VerbHandler, open_control_socket, run_control
+from node.daemon import readers
 from node.daemon.audit_anchor import AuditAnchor
 from node.daemon.credentials import HandshakeFactory
-from node.daemon.databases import open_kept, open_rebuilt
+from node.daemon.databases import open_hive, open_kept, open_renewable
 from node.daemon.index_updates import IndexUpdates
 from node.daemon.last_look import LastLook
 from node.daemon.reachability import Reachability
 from node.daemon.restore import RestoreRecovery, latest_signed
 from node.daemon.restore_mark import RestoreMarkFile
+from node.daemon.state_files import keep_damaged_state_files
 from node.home.lock import choose_control_address
 from node.home.paths import Home
 from node.hooks.rules_file import RulesFile
@@ -110,6 +111,7 @@ from node.sessions.watcher import Watcher
 from node.share.client import ShareClient
 from node.share.lessons import LessonSharing
 from node.share.table import ShareTable
+from node.supervisor import Supervisor, collect_failures, open_supervisor, run_supervised
 from node.system.account import user_name
 from node.system.build import software
 from node.system.port_owner import port_taken
@@ -256,14 +258,6 @@ async def _run_ending(ending: trio.Event, over: trio.Event) -> None:
     over.set()
 
 
-def _sealer(identity: Identity, keyring: GroupKeys, replica: Replica) -> FleetSealer:
-    def is_mine(node: NodeId) -> bool:
-        member = replica.member(node)
-        return member is not None and member.mine and member.state != "expelled"
-
-    return FleetSealer(identity.node_id, keyring.fleet, is_mine, entropy=secrets.token_bytes)
-
-
 @dataclass(frozen=True, slots=True)
 class _Stores:
     """The open databases."""
@@ -281,6 +275,7 @@ class _Stores:
 
 @contextmanager
 def _open_stores(home: Home, mesh_db: Database) -> Iterator[_Stores]:
+    keep_damaged_state_files(home)
     with ExitStack() as stack:
 
         def kept(path: Path, schema: Sequence[str]) -> Database:
@@ -289,11 +284,11 @@ def _open_stores(home: Home, mesh_db: Database) -> Iterator[_Stores]:
         sessions = partial(Database, home.sessions_db, sessions_store.SCHEMA, durable=False, check_later=True)
         yield _Stores(
             mesh=mesh_db,
-            hive=kept(home.hive_db, hive_store.SCHEMA),
+            hive=stack.enter_context(closes(open_hive(mesh_db, home.hive_db))),
             tasks=kept(home.tasks_db, task_store.SCHEMA),
             journal=kept(home.journal_db, journal_store.SCHEMA),
             grants=stack.enter_context(closes(open_kept(mesh_db, home.grants_db, partial(Register, home.grants_db)))),
-            sessions=stack.enter_context(closes(open_rebuilt(home.sessions_db, sessions))),
+            sessions=stack.enter_context(closes(open_renewable(home.sessions_db, sessions))),
         )
 
 
@@ -311,6 +306,7 @@ class _Base:
     sealer: FleetSealer
     addressed: AddressedSealer
     shares: ShareTable
+    keyring: GroupKeys
     task_changes: KindWatchers = field(default_factory=KindWatchers)
     on_resume: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
 
@@ -337,7 +333,7 @@ async def open_node(
     over, started = trio.Event(), read_clock()
     live = LiveSettings(home, settings, overrides)
     identity, database = _identity(home, settings)
-    with closes(database), _open_stores(home, database) as stores:
+    with closes(database), _open_stores(home, database) as stores, collect_failures() as failures:
         keeper = RestoreMarkFile(home.mark_file, base32(identity.node_id), [home.mesh_db, home.hive_db, home.tasks_db, home.grants_db])
         listeners, bound = await _listen(settings)
         reach = Reachability(bound, settings.advertise)
@@ -347,37 +343,38 @@ async def open_node(
         boot = make_boot(max(started.wall_ms, version_ms(replica.newest) + 1), secrets.token_bytes)
         keyring = GroupKeys(database, replica, read_clock, secrets.token_bytes)
         gatehouse = HandshakeFactory(identity, keyring, replica, boot)
-        sealer = _sealer(identity, keyring, replica)
+        sealer = readers.make_sealer(keyring, replica)
         addressed = AddressedSealer(sealer, identity.node, identity.node_id, replica.member, entropy=secrets.token_bytes)
         pairing = InviteIssuer(database, identity, replica, read_clock, secrets.token_bytes, keyring, lambda: keeper.restored)
         place = LocalPresence(live.name, software(), boot, reach.addresses, reach.loopback, partial(_load, stores.tasks, live))
         overlay = Overlay(replica, database, place, gatehouse.initiator, read_clock, secrets.token_bytes, links, gatehouse.responder, live.relays, keyring, refusal)
         doors = ListenerHandlers(gatehouse.responder, pairing.is_open, pairing.serve, lambda: reach.host_names, gatehouse.leaving_notice)
-        base = _Base(home, live, stores, identity, replica, overlay, OnDemandChannels(overlay, replica), sealer, addressed, ShareTable(database, replica, sealer, lambda: keeper.restored))
+        base = _Base(home, live, stores, identity, replica, overlay, OnDemandChannels(overlay, replica), sealer, addressed, ShareTable(database, replica, sealer, lambda: keeper.restored), keyring)
         async with (
             open_journal(stores.journal, read_clock) as journal,
             _maybe_discovery(settings, reach, gatehouse, replica) as discovery,
             open_curator(stores.hive, replica, replica, sealer, read_clock, _lesson_sharing(base), _keeping(live, keeper, replica, links)) as curator,
             _open_runs(base, journal) as (runs, notices),
             _open_sessions(base, journal, runs, notices, curator) as sessions,
-            trio.open_nursery() as nursery,
+            trio.open_nursery() as links_nursery,
+            open_supervisor("a service of the node") as nursery,
         ):
             arrivals_in, arrivals = trio.open_memory_channel[Link](ARRIVALS_WAITING_MAX)
-            await nursery.start(partial(run_listener, listeners, doors, arrivals_in))
-            nursery.start_soon(overlay.run, arrivals)
-            nursery.start_soon(run_member_news, replica, links.keys)
-            nursery.start_soon(_run_sightings, discovery, gatehouse, overlay)
-            nursery.start_soon(reach.run_look, overlay.network_changed)
-            nursery.start_soon(_run_ending, ending, over)
+            await links_nursery.start(partial(run_listener, listeners, doors, arrivals_in))
+            links_nursery.start_soon(overlay.run, arrivals)
+            links_nursery.start_soon(run_member_news, replica, links.keys)
+            nursery.keep_running("finding machines", _run_sightings, discovery, gatehouse, overlay)
+            nursery.keep_running("finding machines", reach.run_look, overlay.network_changed)
+            links_nursery.start_soon(_run_ending, ending, over)
             access = AccessHandlers(replica, stores.grants, sealer, home, pairing.open)
             recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(latest_signed, replica, boot, started), partial(_resume, access, base.shares, base.on_resume))
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
             indexes = IndexUpdates(home.index_dir)
-            warnings: list[Callable[[], Sequence[str]]] = [partial(live.warnings, replica.member), *(part.warnings for part in (recovery, access, pairing, rotation, journal, sessions, indexes))]
+            warnings: list[Callable[[], Sequence[str]]] = [partial(live.warnings, replica.member), partial(readers.warnings, keyring, replica), *(part.warnings for part in (failures, recovery, access, pairing, rotation, journal, sessions, indexes, runs.context))]
             machines = MachineHandlers(
                 identity, replica, overlay, database, discovery, gatehouse.knows_tag, boot, started, VERSION, reach.addresses,
-                reach.listening, _joined(warnings), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica),
+                reach.listening, _joined(warnings), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica), live.rights,
             )  # fmt: skip
             move = MeshMove(identity, replica, keyring, overlay, partial(decide_move, Path(home.data_dir))).move
             letting_in = InviteHandlers(
@@ -386,9 +383,8 @@ async def open_node(
             membership = MemberHandlers(
                 identity, replica, keyring, overlay, database, runs, read_clock, busy(runs), move, over.set,
             )  # fmt: skip
-            nursery.start_soon(AuditAnchor(replica, stores.grants, sealer).run)
-            for run in (machines.forgotten.run, recovery.run, access.run, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
-                nursery.start_soon(run)
+            for run in (AuditAnchor(replica, stores.grants, sealer).run, machines.forgotten.run, recovery.run, access.run, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
+                nursery.keep_running("the upkeep of members and grants", run)
             itself = NodeHandlers(home, machines, partial(live.reload, overlay.speak), ending.set)
             verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)
             parts = OperateParts(
@@ -398,7 +394,7 @@ async def open_node(
             await start_services(parts, nursery)
             yield Inside(parts.verbs, parts.admit, partial(start_facts, parts), over)
             overlay.close_nowait("the node is stopping")
-            nursery.cancel_scope.cancel()
+            links_nursery.cancel_scope.cancel()
 
 
 def _keeping(live: LiveSettings, keeper: RestoreMarkFile, replica: Replica, links: dict[NodeId, HeldLink]) -> Keeping:
@@ -411,7 +407,7 @@ def _keeping(live: LiveSettings, keeper: RestoreMarkFile, replica: Replica, link
             until_s = 0
         return keeper.restored or trio.current_time() < until_s
 
-    return Keeping(lambda: live.current.hive_max_units, may_be_restored, listeners_follow=True)
+    return Keeping(lambda: live.current.hive_max_units, may_be_restored, listeners_follow=True, supervise=partial(run_supervised, "lessons"))
 
 
 def _lesson_sharing(base: _Base) -> LessonSharing:
@@ -470,28 +466,27 @@ async def _open_runs(base: _Base, journal: Journal) -> AsyncIterator[tuple[Tasks
             ended=notices.notify,
             entered=entered,
         ) as runs,
-        trio.open_nursery() as nursery,
+        open_supervisor("notifications") as nursery,
     ):
-        nursery.start_soon(notices.run)
+        nursery.keep_running("notifications", notices.run)
         yield runs, notices
-        nursery.cancel_scope.cancel()
 
 
 def _start_rotation(
-    nursery: trio.Nursery, home: Home, database: Database, identity: Identity, replica: Replica, overlay: Overlay, runs: Tasks, over: trio.Event
+    nursery: Supervisor, home: Home, database: Database, identity: Identity, replica: Replica, overlay: Overlay, runs: Tasks, over: trio.Event
 ) -> KeyRotationHandlers:
     """Start acknowledging the new keys of other machines, and return the handlers of key rotation."""
     rotating = KeyRotation(Path(home.data_dir), database, identity, replica, read_clock, secrets.token_bytes)
-    nursery.start_soon(rotating.run_acknowledging, overlay.incoming(range(ROTATION_PURPOSE, ROTATION_PURPOSE + 1)))
+    nursery.keep_running("key rotation", rotating.run_acknowledging, overlay.incoming(range(ROTATION_PURPOSE, ROTATION_PURPOSE + 1)))
     return KeyRotationHandlers(Path(home.data_dir), identity, replica, overlay, rotating, busy(runs), over.set)
 
 
 def _start_promotion(
-    nursery: trio.Nursery, home: Home, database: Database, identity: Identity, replica: Replica, overlay: Overlay, sealer: AddressedSealer
+    nursery: Supervisor, home: Home, database: Database, identity: Identity, replica: Replica, overlay: Overlay, sealer: AddressedSealer
 ) -> PromoteHandlers:
     """Start receiving the owner's key from a promotion, and return the handlers of ``mesh promote``."""
     folder = Path(home.data_dir)
-    nursery.start_soon(OwnerKeyReceiver(folder, database, identity, replica, sealer).run, overlay.incoming(range(PROMOTION_PURPOSE, PROMOTION_PURPOSE + 1)))
+    nursery.keep_running("promotion", OwnerKeyReceiver(folder, database, identity, replica, sealer).run, overlay.incoming(range(PROMOTION_PURPOSE, PROMOTION_PURPOSE + 1)))
     return PromoteHandlers(folder, database, identity, replica, OnDemandChannels(overlay, replica), sealer)
 
 
@@ -520,7 +515,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         open_hooks(base.home, journal, read_clock) as hooks,
         open_say(base.home, base.live, replica, channels, watcher, hooks, journal) as say,
         open_inbox(base.home, base.live, replica, channels, base.sealer, watcher=watcher, hooks=hooks, journal=journal, runs=runs) as inbox,
-        trio.open_nursery() as nursery,
+        open_supervisor("sessions") as nursery,
     ):
         nursery.start_soon(run_sessions, watcher, hooks, journal, base.home, read_clock)
         last_look = LastLook(base.stores.mesh, replica, base.sealer)
@@ -531,10 +526,10 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         callers = Callers(watcher, replica, runs.task)
         sharing = ShareHandlers(replica, base.overlay, base.shares, fleet, journal, Projects(base.home, base.live, watcher, base.shares), callers.task_project)
         for run in (shown.run, callers.run, sharing.run, partial(last_look.run, watcher.list_since)):
-            nursery.start_soon(run)
-        nursery.start_soon(SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
+            nursery.keep_running("sessions", run)
+        nursery.keep_running("sessions", SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
         sender = Notices(base32(replica.me.node), base.home.notices_file, fleet.rows, say.delivery.queue, os.environ, read_clock)
-        nursery.start_soon(sender.run, watcher.changes, partial(replica.changes, {SESSION, MEMBER_CHANGED, WAITING}))
+        nursery.keep_running("notifications", sender.run, watcher.changes, partial(replica.changes, {SESSION, MEMBER_CHANGED, WAITING}))
         verbs = {
             "fleet": fleet.fleet,
             "fleet.looked": fleet.looked,
@@ -546,7 +541,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **say.by_name(),
             **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
-        parts = NodeParts(base.home, base.live, replica, channels, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers, sender, curator)
+        parts = NodeParts(base.home, base.live, replica, channels, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers, sender, curator, base.keyring)
         async with (
             open_learning(curator, parts) as learning,
             open_terminals(parts, fleet, verbs) as (terminals, of_terminals),
@@ -554,7 +549,6 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         ):
             warnings = _joined([rules_file.warnings, sender.warnings, sharing.warnings, sharing.projects.warnings, *learning.warnings, *limits.warnings])
             yield _Sessions(parts, fleet, limits, {**verbs, **learning.verbs, **of_terminals, **limits.verbs}, warnings)
-        nursery.cancel_scope.cancel()
 
 
 def _verbs(

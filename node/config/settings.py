@@ -17,6 +17,7 @@ from mesh.base.names import clean_name
 from node.agents.roles import split_key
 from node.config.addresses import API_PORT, MESH_PORT, Endpoint, parse_endpoint
 from node.config.file import Value, insert_item, read_keys, remove_item, write_key
+from node.config.last_used import remember_settings
 from node.config.setting import LISTS, Setting, check_value, read_typed
 from node.home.paths import Home
 from node.tasks.policy.rules import PolicyRule, read_line
@@ -51,7 +52,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Rules for who may run what here, one per line. The first match decides; without one, the setting runs does. Other people need a rule.",
         stops=True,
     ),
-    Setting("answer_from", "machines", [], "Machines that may answer this machine's approval requests and questions; empty means all machines of its owner.", stops=True),
+    Setting("answer_from", "machines", [], "Machines that may answer this machine's approval requests and questions, and steer its jobs; empty means all machines of its owner.", stops=True),
     Setting("rules", "rules", [], "Rules for what agents may do here and for notices, one per line. deny beats ask beats allow, in any order.", stops=True),
     Setting("danger", "choice", "ask", "Verdict for a dangerous call of an agent, such as a force push: ask or deny.", choices=("ask", "deny"), stops=True),
     Setting("tools", "choice", "on", "HiveMesh's tools in the agents' sessions: on or off.", choices=("on", "off")),
@@ -122,7 +123,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting("sessions.gemini_dir", "folders", "", "Folders of Gemini CLI's files; empty uses its default."),
     Setting("sessions.opencode_dir", "folders", "", "Folders with opencode's database; empty uses its default."),
     Setting("sessions.listed_h", "number", 24, "Hours after its last activity during which a session is listed.", 1, 720),
-    Setting("sessions.answer_from", "machines", [], "Machines that may allow the prompts of sessions here and speak to them; empty means none.", stops=True),
+    Setting("sessions.answer_from", "machines", [], "Machines with the right to speak here: allow prompts, say, type, move sessions, lift a rule's stop, accept and discard jobs; empty means none.", stops=True),
     Setting("sessions.codex_wait_s", "number", 2, "Seconds that Codex waits for an answer from another machine before it shows its own dialog.", 0, 600),
     Setting("sessions.checkpoints", "switch", True, "Keep the prompts, file names and open points of a session at compaction, and give them back after it."),
     Setting(
@@ -441,6 +442,7 @@ def set_setting(home: Home, key: str, text: str) -> Value:
         OurFault: The file cannot be written; the old one stays.
     """
     value = parse_setting(key, text)
+    remember_settings(home)
     write_key(home.config_file, key, value)
     return value
 
@@ -469,6 +471,7 @@ def add_to_setting(home: Home, key: str, text: str, before: int | None = None) -
     place = len(current) if before is None else before
     whole = check_value(setting, [*current[:place], *added, *current[place:]])
     assert isinstance(whole, list)
+    remember_settings(home)
     insert_item(home.config_file, key, place, whole)
     return whole
 

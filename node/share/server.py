@@ -30,9 +30,11 @@ from node.messages.share import (
     Done,
     IndexAnswer,
 )
+from node.peers.rights import READ, may
 from node.sessions.status.summary import SessionBody
 from node.share.levels import shared_sessions
 from node.share.table import RECORD_KINDS, ShareTable
+from node.tasks.state.channels import serve_channel
 
 OPEN_MAX = 16
 """Requests and watches of one person at the same time; a further one is refused."""
@@ -85,7 +87,7 @@ class ShareServer:
         """Answer requests until cancelled."""
         async with trio.open_nursery() as nursery:
             async for one in incoming:
-                nursery.start_soon(self._serve, one)
+                nursery.start_soon(serve_channel, self._serve, one)
 
     async def _serve(self, one: Incoming) -> None:
         asker = self.replica.member(one.channel.peer)
@@ -167,7 +169,7 @@ class ShareServer:
 
     def _may_ask(self, node: NodeId, project: str) -> bool:
         asker = self.replica.member(node)
-        return asker is not None and asker.is_in and (asker.mine or project in self.table.levels_for(asker))
+        return asker is not None and asker.is_in and (bool(may(READ, self.replica.me, asker)) or project in self.table.levels_for(asker))
 
 
 async def _send(channel: Channel, *messages: Struct) -> None:

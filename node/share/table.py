@@ -25,7 +25,7 @@ from mesh.base.codec import LATER, Count, Malformed, Range, Size, decode_untrust
 from mesh.base.db import Database
 from mesh.base.errors import Damaged, MeshError, Refused
 from mesh.base.names import OwnerId
-from mesh.base.ports import Entry, Member, Sealer
+from mesh.base.ports import READING_ROLES, Entry, Member, Sealer
 from mesh.records.kinds import (
     CERTIFICATE,
     DAY_MS,
@@ -175,7 +175,7 @@ class ShareTable:
 
     def shares_for(self, machine: Member | None) -> list[Share]:
         """List the shares that are served to another person's machine now, one for each project."""
-        if machine is None or not machine.is_in:
+        if machine is None or not machine.is_in or machine.roles.isdisjoint(READING_ROLES):
             return []
         return list({share.project: share for share in self.shares() if share.person == machine.owner and not self.is_suspended(share)}.values())
 

@@ -16,7 +16,8 @@ from mesh.replica.replica import Replica
 from node.agents.pricing import PRICES
 from node.api.limits.parts import LimitParts
 from node.control.call import Call
-from node.daemon.databases import open_rebuilt
+from node.daemon.databases import open_renewable
+from node.daemon.readers import make_brake_sealer
 from node.limits.spend import store
 from node.limits.spend.exchange import Exchange
 from node.limits.spend.ledger import FleetLedger
@@ -27,6 +28,7 @@ from node.limits.spend.store import Sum
 from node.limits.spend.task_meter import TaskMeter
 from node.sessions.transcripts.charges import SLOT_MS
 from node.sessions.watcher import Watcher
+from node.supervisor import Supervisor, run_supervised
 
 GROUPS = ("project", "node", "model", "day")
 SINCE_MS = 7 * 86_400_000
@@ -102,15 +104,15 @@ async def _run(ledger: FleetLedger, exchange: Exchange, meter: TaskMeter, sandbo
     with closing(ledger.database):
         async with trio.open_nursery() as nursery:
             for service in (ledger.run, meter.run, sandboxes.run, exchange.run_publish, exchange.run_listen, exchange.run_fetch_unlinked, exchange.run_serve):
-                nursery.start_soon(service)
+                nursery.start_soon(run_supervised, "counting the spending", service)
 
 
-def start_spend(parts: LimitParts, nursery: trio.Nursery) -> None:
+def start_spend(parts: LimitParts, nursery: Supervisor) -> None:
     """Start the ledger, and add the handler of ``spend``."""
     node = parts.node
-    database = open_rebuilt(node.home.spend_db, partial(Database, node.home.spend_db, store.SCHEMA, check_later=True))
+    database = open_renewable(node.home.spend_db, partial(Database, node.home.spend_db, store.SCHEMA, check_later=True))
     ledger = FleetLedger(database, node.watcher, PriceFile(node.home.prices_file), read_clock, Calendar())
-    exchange = Exchange(ledger, node.replica, node.channels, node.sealer)
+    exchange = Exchange(ledger, node.replica, node.channels, make_brake_sealer(node.keyring, node.replica))
     handlers, earlier = SpendHandlers(ledger, exchange, node.replica, node.watcher), node.watcher.on_read
 
     def on_read() -> None:
@@ -128,6 +130,7 @@ def start_spend(parts: LimitParts, nursery: trio.Nursery) -> None:
     ledger.meters, ledger.on_prices = [sandboxes.look, tasks.look], on_prices
     if ledger.prices.table is not PRICES:
         on_prices()
+    node.runs.context.brakes.use_elsewhere = exchange.use_besides
     parts.verbs["spend"] = handlers.spend
     parts.warnings.append(handlers.warnings)
     nursery.start_soon(_run, ledger, exchange, tasks, sandboxes)

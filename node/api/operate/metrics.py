@@ -16,6 +16,7 @@ from node import VERSION
 from node.agents.catalog import KNOWN
 from node.api.operate.parts import OperateParts
 from node.control.call import Call
+from node.home.files import DATABASES
 from node.home.log import BACKUPS
 from node.limits.spend import store as spend_store
 from node.limits.spend.ledger import FleetLedger
@@ -23,9 +24,10 @@ from node.messages.hold import SCOPES
 from node.metrics.event_counts import count_event
 from node.metrics.job_counts import count_jobs
 from node.metrics.series import Values, add
+from node.supervisor import Supervisor
 from node.system.free_space import free_bytes
 
-STORES = ("mesh", "hive", "tasks", "sessions", "journal", "spend", "say", "grants", "mail")
+STORES = tuple(name.removesuffix(".db") for name in DATABASES)
 PEER_CHARS = 8
 
 
@@ -115,7 +117,7 @@ def _render(values: Values) -> bytes:
     return render(values)
 
 
-async def start_metrics(parts: OperateParts, nursery: trio.Nursery) -> None:
+async def start_metrics(parts: OperateParts, nursery: Supervisor) -> None:
     """Begin to count, and add the handler of ``metrics``."""
     handlers = MetricHandlers(parts)
     parts.node.journal.observers.append(partial(count_event, handlers.counted))

@@ -16,6 +16,7 @@ from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.coordination.pauses import pauses_in_force
 from node.cli.table import Column, local_time, print_table
+from node.cli.unheard import warn_unheard
 from node.control.protocol import REQUEST_BYTES_MAX
 
 ANSWER_S = 120.0
@@ -94,6 +95,11 @@ def _handoff_lines(arguments: argparse.Namespace) -> list[str]:
     return [f"{part}: {getattr(arguments, part)}" for part in given]
 
 
+def _note_right(console: Console, kind: str, text: str | None) -> None:
+    if kind in ("pause", "stop", "resume") and text != kind:
+        console.note("on another machine the session gets your text only if sessions.answer_from there names this one; mail needs no setting")
+
+
 def _send(arguments: argparse.Namespace, console: Console) -> int:
     parts = _handoff_lines(arguments)
     to, text = (None, arguments.to) if arguments.reply and arguments.text is None else (arguments.to, arguments.text)
@@ -121,6 +127,7 @@ def _send(arguments: argparse.Namespace, console: Console) -> int:
     else:
         console.text(_state_line(row))
         _print_text(console, row["result"] or "", "")
+        _note_right(console, arguments.kind, text)
     if wait_s and not row["ended_at"]:
         console.warn(f"not done after {arguments.wait}; it stays open: hivemesh mail show {row['message']}")
         return 1
@@ -169,14 +176,13 @@ def _print_message(console: Console, row: Row) -> None:
 def _print_list(console: Console, found: Row, empty: str) -> None:
     columns = (Column("ID"), Column("FROM", 2, 10), Column("TO", 0, 8), Column("KIND", 1), Column("STATE"), Column("TEXT", 0, 12), Column("NOTE", 0, 16))
     rows = [(row["message"][:8], _who(row["from"]).removeprefix("a ").removeprefix("the "), _to(row), row["kind"], row["state"], " ".join(row["text"].split())[:60], _detail(row)) for row in found["messages"]]
-    print_table(console, columns, rows, empty=empty)
+    print_table(console, columns, rows, empty="" if found.get("unheard") else empty)
 
 
 def _print_rest(console: Console, found: Row, more: str) -> int:
     if found["more"]:
         console.note(more)
-    if found.get("unheard"):
-        console.warn(f"no answer from {shown(', '.join(found['unheard']))}; mail there is missing")
+    warn_unheard(console, found.get("unheard", ()), "mail")
     return 0
 
 
@@ -188,7 +194,7 @@ def _read(arguments: argparse.Namespace, console: Console) -> int:
         console.json(found["messages"])
     elif found.get("overview"):
         _print_list(console, found, "no open mail")
-    elif not found["messages"]:
+    elif not found["messages"] and not found.get("unheard"):
         console.note(f"no {'open' if arguments.peek else 'new'} mail{' for ' if found['role'] else ''}{shown(found['role'] or '')}")
     else:
         if found.get("note"):
