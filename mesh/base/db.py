@@ -72,7 +72,7 @@ def fault_of(error: apsw.Error, path: Path) -> Exception:
     if isinstance(error, apsw.FullError):
         return StorageFull(f"the disk is full: {path.name} could not be written", hint="free some space; nothing acknowledged is lost")
     if isinstance(error, (apsw.CorruptError, apsw.NotADBError)):
-        return Damaged(f"{path} is damaged", path=str(path), hint="stop the node, keep the file, and restore a backup of it")
+        return Damaged(f"{path} is damaged", path=str(path), hint="see what to do: hivemesh doctor")
     if isinstance(error, (apsw.ReadOnlyError, apsw.CantOpenError, apsw.PermissionsError, apsw.AuthError, apsw.IOError)):
         return OurFault(f"{path} cannot be written: {error}", hint="check the folder's rights and the disk")
     if isinstance(error, (apsw.BusyError, apsw.LockedError)):

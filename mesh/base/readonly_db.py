@@ -200,13 +200,19 @@ class WholeFile:
             self._connection.execute(f"PRAGMA cache_size=-{CACHE_KIB}")
             self._connection.execute("PRAGMA trusted_schema=OFF")
             self._connection.execute("SELECT count(*) FROM sqlite_schema")
+            if not changing and not self._connection.execute("PRAGMA page_count").get:  # SQLite takes an emptied file for a new one.
+                self._connection.close()
+                raise apsw.CorruptError("empty")
             self._connection.authorizer = _allow_reading
         except apsw.Error as error:
             raise self._fault(error) from error
 
     def _fault(self, error: apsw.Error) -> BaseException:
         """Convert an error; in another program's database, a missing table is no programming mistake."""
-        return Damaged(f"{self.path} cannot be read: {error}", path=str(self.path)) if self._changing else fault_of(error, self.path)
+        if self._changing:
+            return Damaged(f"{self.path} cannot be read: {error}", path=str(self.path))
+        fault = fault_of(error, self.path)
+        return Damaged(fault.message, path=fault.path, hint="build it again: hivemesh query index PATH") if isinstance(fault, Damaged) else fault
 
     def close(self) -> None:
         """Close the file; further use is a programming mistake."""

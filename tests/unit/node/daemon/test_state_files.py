@@ -16,7 +16,7 @@ from hive.knowledge import mark_store
 from hive.unit import ACCEPTANCE_KIND
 from mesh.base.db import Database, suspect_mark
 from mesh.base.errors import Damaged, Refused
-from mesh.base.readonly_db import read_once
+from mesh.base.readonly_db import WholeFile, read_once
 from node.app import open_node
 from node.claims.exclusive import store as keeper_store
 from node.cli.setup.node_checks import check_databases
@@ -176,3 +176,12 @@ def test_each_state_file_is_kept_once_and_damaged_roles_still_restrict(tmp_path:
         keep_damaged_state_files(home)
     assert sorted(one.file.name for one in damages(tmp_path) if one.kept()) == sorted(file.name for file in files)
     assert read_role(home.gate_dir, "claude", "s", "/shop") == ANY_ROLE
+
+
+@pytest.mark.parametrize("damage", USUAL_DAMAGE)
+def test_a_damaged_index_names_the_command_that_builds_it(tmp_path: Path, damage: str) -> None:
+    Database(path := tmp_path / "shop.db", ("CREATE TABLE meta (name)",)).close()
+    USUAL_DAMAGE[damage](path)
+    with pytest.raises(Damaged) as found, closing(WholeFile(path)) as file:
+        file.read(lambda connection: connection.execute("SELECT * FROM meta").fetchall(), time_ms_max=60_000)
+    assert "hivemesh query index" in found.value.hint
