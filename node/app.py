@@ -66,6 +66,7 @@ from node.api.operate.compose import start_facts
 from node.api.operate.parts import OperateParts
 from node.api.operate.web import remove_api_files
 from node.api.pair import PairHandlers
+from node.api.projects import Projects
 from node.api.promote import PromoteHandlers
 from node.api.results import EditGate
 from node.api.rules import RuleHandlers
@@ -82,6 +83,7 @@ from node.config.live import LiveSettings, keep_host_name, machine_name
 from node.config.settings import Settings, load_settings
 from node.control.caller import CallerGuard
 from node.control.server import Admit, VerbHandler, open_control_socket, run_control
+from node.daemon import readers
 from node.daemon.audit_anchor import AuditAnchor
 from node.daemon.credentials import HandshakeFactory
 from node.daemon.databases import open_hive, open_kept, open_renewable
@@ -109,6 +111,7 @@ from node.sessions.watcher import Watcher
 from node.share.client import ShareClient
 from node.share.lessons import LessonSharing
 from node.share.table import ShareTable
+from node.supervisor import Supervisor, collect_failures, open_supervisor, run_supervised
 from node.system.account import user_name
 from node.system.build import software
 from node.system.port_owner import port_taken
@@ -255,14 +258,6 @@ async def _run_ending(ending: trio.Event, over: trio.Event) -> None:
     over.set()
 
 
-def _sealer(identity: Identity, keyring: GroupKeys, replica: Replica) -> FleetSealer:
-    def is_mine(node: NodeId) -> bool:
-        member = replica.member(node)
-        return member is not None and member.mine and member.state != "expelled"
-
-    return FleetSealer(identity.node_id, keyring.fleet, is_mine, entropy=secrets.token_bytes)
-
-
 @dataclass(frozen=True, slots=True)
 class _Stores:
     """The open databases."""
@@ -311,6 +306,7 @@ class _Base:
     sealer: FleetSealer
     addressed: AddressedSealer
     shares: ShareTable
+    keyring: GroupKeys
     task_changes: KindWatchers = field(default_factory=KindWatchers)
     on_resume: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
 
@@ -337,7 +333,7 @@ async def open_node(
     over, started = trio.Event(), read_clock()
     live = LiveSettings(home, settings, overrides)
     identity, database = _identity(home, settings)
-    with closes(database), _open_stores(home, database) as stores:
+    with closes(database), _open_stores(home, database) as stores, collect_failures() as failures:
         keeper = RestoreMarkFile(home.mark_file, base32(identity.node_id), [home.mesh_db, home.hive_db, home.tasks_db, home.grants_db])
         listeners, bound = await _listen(settings)
         reach = Reachability(bound, settings.advertise)
@@ -347,37 +343,38 @@ async def open_node(
         boot = make_boot(max(started.wall_ms, version_ms(replica.newest) + 1), secrets.token_bytes)
         keyring = GroupKeys(database, replica, read_clock, secrets.token_bytes)
         gatehouse = HandshakeFactory(identity, keyring, replica, boot)
-        sealer = _sealer(identity, keyring, replica)
+        sealer = readers.make_sealer(keyring, replica)
         addressed = AddressedSealer(sealer, identity.node, identity.node_id, replica.member, entropy=secrets.token_bytes)
         pairing = InviteIssuer(database, identity, replica, read_clock, secrets.token_bytes, keyring, lambda: keeper.restored)
         place = LocalPresence(live.name, software(), boot, reach.addresses, reach.loopback, partial(_load, stores.tasks, live))
         overlay = Overlay(replica, database, place, gatehouse.initiator, read_clock, secrets.token_bytes, links, gatehouse.responder, live.relays, keyring, refusal)
         doors = ListenerHandlers(gatehouse.responder, pairing.is_open, pairing.serve, lambda: reach.host_names, gatehouse.leaving_notice)
-        base = _Base(home, live, stores, identity, replica, overlay, OnDemandChannels(overlay, replica), sealer, addressed, ShareTable(database, replica, sealer, lambda: keeper.restored))
+        base = _Base(home, live, stores, identity, replica, overlay, OnDemandChannels(overlay, replica), sealer, addressed, ShareTable(database, replica, sealer, lambda: keeper.restored), keyring)
         async with (
             open_journal(stores.journal, read_clock) as journal,
             _maybe_discovery(settings, reach, gatehouse, replica) as discovery,
             open_curator(stores.hive, replica, replica, sealer, read_clock, _lesson_sharing(base), _keeping(live, keeper, replica, links)) as curator,
             _open_runs(base, journal) as (runs, notices),
             _open_sessions(base, journal, runs, notices, curator) as sessions,
-            trio.open_nursery() as nursery,
+            trio.open_nursery() as links_nursery,
+            open_supervisor("a service of the node") as nursery,
         ):
             arrivals_in, arrivals = trio.open_memory_channel[Link](ARRIVALS_WAITING_MAX)
-            await nursery.start(partial(run_listener, listeners, doors, arrivals_in))
-            nursery.start_soon(overlay.run, arrivals)
-            nursery.start_soon(run_member_news, replica, links.keys)
-            nursery.start_soon(_run_sightings, discovery, gatehouse, overlay)
-            nursery.start_soon(reach.run_look, overlay.network_changed)
-            nursery.start_soon(_run_ending, ending, over)
+            await links_nursery.start(partial(run_listener, listeners, doors, arrivals_in))
+            links_nursery.start_soon(overlay.run, arrivals)
+            links_nursery.start_soon(run_member_news, replica, links.keys)
+            nursery.keep_running("finding machines", _run_sightings, discovery, gatehouse, overlay)
+            nursery.keep_running("finding machines", reach.run_look, overlay.network_changed)
+            links_nursery.start_soon(_run_ending, ending, over)
             access = AccessHandlers(replica, stores.grants, sealer, home, pairing.open)
             recovery = RestoreRecovery(keeper, replica, stores.grants, links, partial(latest_signed, replica, boot, started), partial(_resume, access, base.shares, base.on_resume))
             promotion = _start_promotion(nursery, home, database, identity, replica, overlay, addressed)
             rotation = _start_rotation(nursery, home, database, identity, replica, overlay, runs, over)
             indexes = IndexUpdates(home.index_dir)
-            warnings: list[Callable[[], Sequence[str]]] = [partial(live.warnings, replica.member), *(part.warnings for part in (recovery, access, pairing, rotation, journal, sessions, indexes, runs.context))]
+            warnings: list[Callable[[], Sequence[str]]] = [partial(live.warnings, replica.member), partial(readers.warnings, keyring, replica), *(part.warnings for part in (failures, recovery, access, pairing, rotation, journal, sessions, indexes, runs.context))]
             machines = MachineHandlers(
                 identity, replica, overlay, database, discovery, gatehouse.knows_tag, boot, started, VERSION, reach.addresses,
-                reach.listening, _joined(warnings), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica),
+                reach.listening, _joined(warnings), live.runs, runs.worker_json, read_clock, ForgottenMachines(database, replica), live.rights,
             )  # fmt: skip
             move = MeshMove(identity, replica, keyring, overlay, partial(decide_move, Path(home.data_dir))).move
             letting_in = InviteHandlers(
@@ -386,9 +383,8 @@ async def open_node(
             membership = MemberHandlers(
                 identity, replica, keyring, overlay, database, runs, read_clock, busy(runs), move, over.set,
             )  # fmt: skip
-            nursery.start_soon(AuditAnchor(replica, stores.grants, sealer).run)
-            for run in (machines.forgotten.run, recovery.run, access.run, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
-                nursery.start_soon(run)
+            for run in (AuditAnchor(replica, stores.grants, sealer).run, machines.forgotten.run, recovery.run, access.run, membership.run_fleet_epochs, membership.run_renewals, indexes.run):
+                nursery.keep_running("the upkeep of members and grants", run)
             itself = NodeHandlers(home, machines, partial(live.reload, overlay.speak), ending.set)
             verbs = _verbs(machines, letting_in, PairHandlers(letting_in), access, membership, rotation, promotion, itself, recovery)
             parts = OperateParts(
@@ -398,7 +394,7 @@ async def open_node(
             await start_services(parts, nursery)
             yield Inside(parts.verbs, parts.admit, partial(start_facts, parts), over)
             overlay.close_nowait("the node is stopping")
-            nursery.cancel_scope.cancel()
+            links_nursery.cancel_scope.cancel()
 
 
 def _keeping(live: LiveSettings, keeper: RestoreMarkFile, replica: Replica, links: dict[NodeId, HeldLink]) -> Keeping:
@@ -411,7 +407,7 @@ def _keeping(live: LiveSettings, keeper: RestoreMarkFile, replica: Replica, link
             until_s = 0
         return keeper.restored or trio.current_time() < until_s
 
-    return Keeping(lambda: live.current.hive_max_units, may_be_restored, listeners_follow=True)
+    return Keeping(lambda: live.current.hive_max_units, may_be_restored, listeners_follow=True, supervise=partial(run_supervised, "lessons"))
 
 
 def _lesson_sharing(base: _Base) -> LessonSharing:
@@ -470,28 +466,27 @@ async def _open_runs(base: _Base, journal: Journal) -> AsyncIterator[tuple[Tasks
             ended=notices.notify,
             entered=entered,
         ) as runs,
-        trio.open_nursery() as nursery,
+        open_supervisor("notifications") as nursery,
     ):
-        nursery.start_soon(notices.run)
+        nursery.keep_running("notifications", notices.run)
         yield runs, notices
-        nursery.cancel_scope.cancel()
 
 
 def _start_rotation(
-    nursery: trio.Nursery, home: Home, database: Database, identity: Identity, replica: Replica, overlay: Overlay, runs: Tasks, over: trio.Event
+    nursery: Supervisor, home: Home, database: Database, identity: Identity, replica: Replica, overlay: Overlay, runs: Tasks, over: trio.Event
 ) -> KeyRotationHandlers:
     """Start acknowledging the new keys of other machines, and return the handlers of key rotation."""
     rotating = KeyRotation(Path(home.data_dir), database, identity, replica, read_clock, secrets.token_bytes)
-    nursery.start_soon(rotating.run_acknowledging, overlay.incoming(range(ROTATION_PURPOSE, ROTATION_PURPOSE + 1)))
+    nursery.keep_running("key rotation", rotating.run_acknowledging, overlay.incoming(range(ROTATION_PURPOSE, ROTATION_PURPOSE + 1)))
     return KeyRotationHandlers(Path(home.data_dir), identity, replica, overlay, rotating, busy(runs), over.set)
 
 
 def _start_promotion(
-    nursery: trio.Nursery, home: Home, database: Database, identity: Identity, replica: Replica, overlay: Overlay, sealer: AddressedSealer
+    nursery: Supervisor, home: Home, database: Database, identity: Identity, replica: Replica, overlay: Overlay, sealer: AddressedSealer
 ) -> PromoteHandlers:
     """Start receiving the owner's key from a promotion, and return the handlers of ``mesh promote``."""
     folder = Path(home.data_dir)
-    nursery.start_soon(OwnerKeyReceiver(folder, database, identity, replica, sealer).run, overlay.incoming(range(PROMOTION_PURPOSE, PROMOTION_PURPOSE + 1)))
+    nursery.keep_running("promotion", OwnerKeyReceiver(folder, database, identity, replica, sealer).run, overlay.incoming(range(PROMOTION_PURPOSE, PROMOTION_PURPOSE + 1)))
     return PromoteHandlers(folder, database, identity, replica, OnDemandChannels(overlay, replica), sealer)
 
 
@@ -520,7 +515,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         open_hooks(base.home, journal, read_clock) as hooks,
         open_say(base.home, base.live, replica, channels, watcher, hooks, journal) as say,
         open_inbox(base.home, base.live, replica, channels, base.sealer, watcher=watcher, hooks=hooks, journal=journal, runs=runs) as inbox,
-        trio.open_nursery() as nursery,
+        open_supervisor("sessions") as nursery,
     ):
         nursery.start_soon(run_sessions, watcher, hooks, journal, base.home, read_clock)
         last_look = LastLook(base.stores.mesh, replica, base.sealer)
@@ -529,12 +524,12 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         shown = SessionHandlers(fleet, Conversations(base.stores.sessions, watcher, redact), channels, say.delivery, partial(session_diff, base.home, watcher))
         hooks.observe(shown.conversations.hook_rows.observe)
         callers = Callers(watcher, replica, runs.task)
-        sharing = ShareHandlers(replica, base.overlay, base.shares, fleet, journal, base.home.index_dir, callers.task_project)
+        sharing = ShareHandlers(replica, base.overlay, base.shares, fleet, journal, Projects(base.home, base.live, watcher, base.shares), callers.task_project)
         for run in (shown.run, callers.run, sharing.run, partial(last_look.run, watcher.list_since)):
-            nursery.start_soon(run)
-        nursery.start_soon(SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
+            nursery.keep_running("sessions", run)
+        nursery.keep_running("sessions", SessionPublisher(replica, watcher, base.sealer, read_clock, runs.agent_sessions).run)
         sender = Notices(base32(replica.me.node), base.home.notices_file, fleet.rows, say.delivery.queue, os.environ, read_clock)
-        nursery.start_soon(sender.run, watcher.changes, partial(replica.changes, {SESSION, MEMBER_CHANGED, WAITING}))
+        nursery.keep_running("notifications", sender.run, watcher.changes, partial(replica.changes, {SESSION, MEMBER_CHANGED, WAITING}))
         verbs = {
             "fleet": fleet.fleet,
             "fleet.looked": fleet.looked,
@@ -546,15 +541,14 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
             **say.by_name(),
             **RuleHandlers(base.home, base.live, journal, sender).by_name(),
         }
-        parts = NodeParts(base.home, base.live, replica, channels, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers, sender, curator)
+        parts = NodeParts(base.home, base.live, replica, channels, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers, sender, curator, base.keyring)
         async with (
             open_learning(curator, parts) as learning,
             open_terminals(parts, fleet, verbs) as (terminals, of_terminals),
             open_limits(LimitParts(parts, fleet, terminals, sender, say.delivery)) as limits,
         ):
-            warnings = _joined([rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings, *limits.warnings])
+            warnings = _joined([rules_file.warnings, sender.warnings, sharing.warnings, sharing.projects.warnings, *learning.warnings, *limits.warnings])
             yield _Sessions(parts, fleet, limits, {**verbs, **learning.verbs, **of_terminals, **limits.verbs}, warnings)
-        nursery.cancel_scope.cancel()
 
 
 def _verbs(

@@ -45,6 +45,10 @@ class Entry:
     received_ms: int
 
 
+READING_ROLES = ("member", "viewer")
+"""Roles that let a machine read its owner's work, and get the group key for it."""
+
+
 @dataclass(frozen=True, slots=True)
 class Member:
     """One machine of the mesh, as described by its certificate and its newest presence record.
@@ -77,6 +81,16 @@ class Member:
     def is_in(self) -> bool:
         """True if the machine still belongs to the mesh, however long it has been unreachable."""
         return self.state != "expelled" and not self.left
+
+    @property
+    def is_reader(self) -> bool:
+        """True for a machine of this owner with one of READING_ROLES."""
+        return self.mine and not self.roles.isdisjoint(READING_ROLES)
+
+    @property
+    def is_mere_worker(self) -> bool:
+        """True for a worker of this owner that may not read; it gets only holds, quotas and what comes with a task."""
+        return self.mine and "worker" in self.roles and not self.is_reader
 
 
 class Records(Protocol):
@@ -206,7 +220,7 @@ class Channels(Protocol):
     def incoming(self, purposes: range) -> trio.MemoryReceiveChannel[Incoming]:
         """Receive the channels that other machines open for these purposes.
 
-        At most 64 wait; a further one is refused.
+        At most 64 wait; a further one is refused. A second call with the same purposes returns the same queue.
         """
         ...
 

@@ -10,8 +10,11 @@ from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, clean_name, unbase32
 from mesh.base.ports import Member
 from node.config.file import Value
+from node.config.last_used import remember_settings
 from node.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting
+from node.gate.always import keep_rule
 from node.home.paths import Home
+from node.peers.rights import RightSettings
 from node.system.power import PowerState
 from node.system.processes import DARWIN
 from node.tasks.launcher.bwrap import refused_path
@@ -56,6 +59,7 @@ class LiveSettings:
         self._settings = settings
         self._overrides = overrides
         self._listeners: list[Callable[[], None]] = []
+        remember_settings(home)
 
     @property
     def current(self) -> Settings:
@@ -66,9 +70,18 @@ class LiveSettings:
         """Call a function whenever the settings have been read again."""
         self._listeners.append(listener)
 
+    def is_overridden(self, key: str) -> bool:
+        """Return whether a setting was given for this run, in place of that of the file."""
+        return key in self._overrides
+
     def session_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines that may allow the prompts of sessions here and speak to them."""
         return _machine_ids(self._settings.sessions_answer_from)
+
+    def rights(self) -> RightSettings:
+        """Return the settings that give other machines their rights here."""
+        now = self._settings
+        return RightSettings(self.session_answerers(), now.terminals_allow, now.runs, now.policy, now.updates, self.task_answerers())
 
     def task_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines of ``answer_from``; none means all of this owner."""
@@ -111,6 +124,7 @@ class LiveSettings:
             kept_bytes_max=now.tasks_kept_bytes_max,
             keep=now.tasks_keep,
             carry=now.tasks_carry,
+            gate_dir=self._home.gate_dir,
             carry_folder=os.path.join(self._home.config_dir, "carry"),
             kept=self._hidden_folders(),
             policy=now.policy,
@@ -151,12 +165,13 @@ class LiveSettings:
         ]
         return (*self._settings.warnings, *gone, *(f"tasks.sandbox_read: tasks cannot see {path}: {reason}" for path, reason in refused if reason))
 
-    def add_rule(self, line: str) -> None:
-        """Add a line to the setting ``rules`` and apply it at once.
+    def add_rule(self, line: str, folder: str | None = None) -> None:
+        """Add a line to the setting ``rules`` and apply it at once; an ``allow`` line is for the repository around ``folder``.
 
         Raises:
             Usage, Damaged, OurFault: The line could not be written.
         """
+        keep_rule(self._home.gate_dir, line, folder)
         add_to_setting(self._home, "rules", line)
         self.reload(lambda: None)
 
@@ -186,6 +201,7 @@ class LiveSettings:
             Usage, Damaged: The file is invalid; the previous settings stay.
         """
         self._settings = load_settings(self._home, os.environ, self._overrides)
+        remember_settings(self._home)
         for listener in (changed, *self._listeners):
             listener()
         return LIVE_KEYS - self._overrides.keys()

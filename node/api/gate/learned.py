@@ -5,13 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-import trio
-
 from hive.knowledge.curator import Curator
 from hive.unit import APPROVE, PERMISSION
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import Refused, Usage
-from mesh.base.names import project_name
+from mesh.base.names import typed_project
 from node.agents.transcript import encodable
 from node.config.live import LiveSettings
 from node.config.settings import set_setting
@@ -30,6 +28,7 @@ from node.learning.gate.lines import LINES_MAX, MODES, OFF
 from node.learning.gate.prompt import Prompt
 from node.learning.gate.proposer import Proposer
 from node.learning.observe.observer import Observer
+from node.supervisor import Supervisor
 from node.tasks.api import Tasks
 
 EXAMPLES = 3
@@ -163,7 +162,7 @@ class GateHandlers:
 
 def _project(call: Call) -> str:
     name = call.optional_text("project", bytes_max=256)
-    return "" if name is None else project_name(name)
+    return "" if name is None else typed_project(name)
 
 
 def _answer(stance: str) -> str:
@@ -171,7 +170,7 @@ def _answer(stance: str) -> str:
 
 
 def start_gate(
-    nursery: trio.Nursery, home: Home, live: LiveSettings, journal: Journal, curator: Curator,
+    nursery: Supervisor, home: Home, live: LiveSettings, journal: Journal, curator: Curator,
     *, hooks: Hooks, sessions: SessionInbox, runs: Tasks, observer: Observer,
 ) -> GateHandlers:  # fmt: skip
     """Put the learned part before the prompts of sessions and tasks, and return its handlers."""
@@ -185,6 +184,6 @@ def start_gate(
     runs.add_gate(gate)
     curator.on_forget.append(gate.forget)
     live.on_reload(proposer.wake)
-    nursery.start_soon(gate.run)
-    nursery.start_soon(proposer.run)
+    nursery.keep_running("learning", gate.run)
+    nursery.keep_running("learning", proposer.run)
     return GateHandlers(gate, proposer, curator, home, live, journal, sessions.proposals)

@@ -14,24 +14,26 @@ from mesh.base.errors import MeshError
 from node.agents.catalog import CLAUDE
 from node.api.limits.parts import LimitParts
 from node.config.live import LiveSettings
+from node.daemon.readers import make_brake_sealer
 from node.limits.quota.logins import Logins
 from node.limits.quota.resume import Resumer
 from node.limits.quota.sources import SessionMeter, TaskMeter
 from node.limits.quota.state_file import StateFile
 from node.limits.quota.tracker import QuotaSettings, QuotaTracker
 from node.sessions.status.summary import SessionBody
+from node.supervisor import Supervisor, run_supervised
 from node.tasks.agent.setup import installed
 from node.tasks.state.brakes import Wait
 from node.tasks.state.task import Task
 
 
-def start_quota(parts: LimitParts, nursery: trio.Nursery) -> None:
+def start_quota(parts: LimitParts, nursery: Supervisor) -> None:
     """Start measuring the quota, and add its brake."""
     node, context = parts.node, parts.node.runs.context
     key = digest(context.mesh, node.replica.me.owner, person=b"hivemesh-logins")
     logins = Logins(key, context.me, context.environment, partial(_folders, node.live))
     file = StateFile(f"{node.home.data_dir}/quota.json")
-    tracker = parts.quota = QuotaTracker(file, logins, node.replica, node.sealer, node.journal, partial(_settings, node.live), read_clock)
+    tracker = parts.quota = QuotaTracker(file, logins, node.replica, make_brake_sealer(node.keyring, node.replica), node.journal, partial(_settings, node.live), read_clock)
     tracker.read_records()
 
     def brake(task: Task) -> Wait | None:
@@ -45,7 +47,7 @@ def start_quota(parts: LimitParts, nursery: trio.Nursery) -> None:
     node.runs.queue.runner.meter = TaskMeter(context, tracker)
     node.live.on_reload(tracker.wake)
     parts.warnings.append(tracker.warnings)
-    nursery.start_soon(tracker.run)
+    nursery.keep_running("the quota", tracker.run)
     resumer = Resumer(node.watcher, tracker, node.inbox.sessions.proposals, parts.say, partial(_is_held, parts))
     nursery.start_soon(_run_sessions, parts, SessionMeter(node.watcher, tracker), resumer)
 
@@ -84,13 +86,16 @@ async def _run_sessions(parts: LimitParts, meter: SessionMeter, resumer: Resumer
             await parts.node.runs.context.brakes.changed().wait()
             wake()
 
-    parts.node.live.on_reload(wake)
-    parts.pauses.listeners.append(wake)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(follow_sessions)
-        nursery.start_soon(follow_brakes)
+    async def look() -> None:
+        nonlocal due
         while True:
             due = trio.Event()
             await meter.read()
             await resumer.look()
             await due.wait()
+
+    parts.node.live.on_reload(wake)
+    parts.pauses.listeners.append(wake)
+    async with trio.open_nursery() as nursery:
+        for run in (follow_sessions, follow_brakes, look):
+            nursery.start_soon(run_supervised, "the quota", run)

@@ -6,12 +6,13 @@ import argparse
 import os
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, cast
 
 from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import Column, print_table
+from node.cli.unheard import warn_unheard
 
 ANSWER_S = 60.0
 """Longest wait for the node, which may ask other machines."""
@@ -31,6 +32,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     commands.add_parser("list", help="list the roles on all your machines").set_defaults(act=_list)
     free = commands.add_parser("free", help="end a role's bindings")
     free.add_argument("role", metavar="NAME", help="such as impl or impl@shop")
+    free.add_argument("--session", metavar="ID", help="only the binding to the session with this whole id")
     free.set_defaults(act=_free)
     suggest = commands.add_parser("suggest", help="suggest free roles by title, folder and branch")
     suggest.add_argument("--session", metavar="ID", help="for this session")
@@ -86,13 +88,18 @@ def _bind(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    if (found := _call(console, "list")) is not None:
+    unheard: list[str] = []
+    found: Any = call(console.home, "role.list", timeout_s=ANSWER_S, on_event=lambda event: unheard.extend(cast("list[str]", event.get("unheard", []))))
+    if console.as_json:
+        console.json(found)
+    else:
         heads = (Column("ROLE", least=16), Column("MACHINE", least=8), "SESSION", Column("AGENT", 1), "STATUS", Column("BOUND TO", least=12))
         rows = [
             (address_of(row), row["name"], row["session"] and row["session"][:8], row["agent"], "away" if row["stale"] else row["status"], _bound_to(row))
             for row in found
         ]
-        print_table(console, heads, rows, empty="no role is bound; to bind one: hivemesh role bind NAME")
+        print_table(console, heads, rows, empty="" if unheard else "no role is bound; to bind one: hivemesh role bind NAME")
+    warn_unheard(console, unheard, "roles")
     return 0
 
 
@@ -104,7 +111,7 @@ def _bound_to(row: Mapping[str, Any]) -> str:
 
 
 def _free(arguments: argparse.Namespace, console: Console) -> int:
-    for row in (_call(console, "free", role=arguments.role) or {}).get("freed", ()):
+    for row in (_call(console, "free", role=arguments.role, session=arguments.session) or {}).get("freed", ()):
         console.text(f"{address_of(row)} is no longer bound to {_holder(row)}")
     return 0
 
