@@ -89,7 +89,7 @@ def test_seed_commands_a_grant_from_its_printed_commands_to_its_revocation_witho
         assert server.ask(child["token"], ASK)[0] == 200
         assert access(node, "revoke -", stdin=rotated["token"])["state"] == "revoked"
         assert server.ask(child["token"], ASK)[0] == 404
-        assert sorted(row["state"] for row in access(node, "list")) == ["active", "revoked", "revoked", "revoked"]
+        assert sorted(row["state"] for row in access(node, "list")) == ["active", *["revoked"] * 4]
         assert access(node, "audit --verify")["ok"]
     assert old.split("_")[2].encode() not in node.bytes_at_rest()
 
