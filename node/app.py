@@ -548,7 +548,7 @@ async def _open_sessions(base: _Base, journal: Journal, runs: Tasks, notices: No
         parts = NodeParts(base.home, base.live, replica, channels, base.sealer, sharing, journal, watcher, hooks, inbox, runs, callers, sender, curator)
         async with (
             open_learning(curator, parts) as learning,
-            open_terminals(parts, fleet, verbs) as (terminals, of_terminals),
+            open_terminals(parts, fleet, verbs, say.delivery.pending) as (terminals, of_terminals),
             open_limits(LimitParts(parts, fleet, terminals, sender, say.delivery)) as limits,
         ):
             warnings = _joined([rules_file.warnings, sender.warnings, sharing.warnings, *learning.warnings, *limits.warnings])

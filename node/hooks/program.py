@@ -187,12 +187,12 @@ class Hook:
         self._agent = self._agent or CODEX  # Both agents obey the denial that Codex gets.
         self._reply("ask", f"HiveMesh could not check this call: {why}.")
 
-    def _reply(self, act: str, text: str = "", tool_input: object = None) -> NoReturn:
+    def _reply(self, act: str, text: str = "", tool_input: object = None, mode: str = "") -> NoReturn:
         self._watchdog.stop()
         if self._event == PRE_TOOL_USE and act == "deny" and self._report.get("decision", {}).get("ends_turn"):
             act = "end_turn"
         try:
-            if reply := build_reply(self._agent, self._event, act, text, tool_input, self._context):
+            if reply := build_reply(self._agent, self._event, act, text, tool_input, self._context, mode):
                 _write(1, dumps(reply) + "\n")
         finally:
             os._exit(0)
@@ -329,7 +329,7 @@ class Hook:
         beside_dialog = self._report["interactive"] and not self._report["subagent"]
         reply = self._ask(wait_s if beside_dialog or self._agent == CODEX else REPLY_S, max(wait_s, GATE_S))
         if reply.get("verdict") == "deny" or self._report["complete"]:
-            self._reply(text_of(reply, "verdict"), text_of(reply, "text"), reply.get("tool_input"))
+            self._reply(text_of(reply, "verdict"), text_of(reply, "text"), reply.get("tool_input"), text_of(reply, "mode"))
 
     def _at_stop(self) -> None:
         times_s = (CONSULT_S, CONSULT_S) if self._is_marked() else (NODE_S, REPLY_S)

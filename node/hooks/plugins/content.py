@@ -37,7 +37,8 @@ def plugin_files(home: Home, agent: str) -> dict[str, bytes]:
     """Build all files of an agent's plugin."""
     manifest = {"name": "hivemesh", "version": VERSION, "description": "Status, inbox, rules and tools of HiveMesh", "author": {"name": "HiveMesh"}}
     # Codex would give up a call after a minute, but one may queue for a claim.
-    servers = servers_config(home, **({"tool_timeout_sec": CALL_S} if agent == CODEX else {}))
+    # It would also ask before mail, claims and tasks, which the node holds to the session's rights, budget and sandbox.
+    servers = servers_config(home, **({"tool_timeout_sec": CALL_S, "default_tools_approval_mode": "approve"} if agent == CODEX else {}))
     plugin = {HOOKS_FILE: _json(hooks_config(home, agent)), SERVERS_FILE: _json(servers), **command_files(home, agent)}
     plugin[f".{agent}-plugin/plugin.json"] = _json(manifest)
     root, folders = ROOTS[agent][0], [loaded_folder(agent)]
