@@ -13,6 +13,7 @@ from mesh.base.clock import parse_duration_s
 from mesh.base.errors import MeshError, Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
+from node.cli.hidden_input import hidden_input
 from node.cli.table import Column, local_time, print_table
 from node.config.settings import load_settings
 from node.home.lock import lock_holder
@@ -240,8 +241,8 @@ def _code(argument: str, console: Console) -> str:
     """Read the invite from the arguments, stdin or the environment; it is secret, so no output contains it."""
     if argument == "-":
         if sys.stdin.isatty():
-            console.note("paste the invite, then Enter:")
-            code = _read_paste(console)
+            with hidden_input("paste the invite (hidden), then Enter: "):
+                code = _read_paste()
         else:
             code = sys.stdin.read(PASTE_CHARS_MAX)
     else:
@@ -253,7 +254,7 @@ def _code(argument: str, console: Console) -> str:
     return code
 
 
-def _read_paste(console: Console) -> str:
+def _read_paste() -> str:
     """Read an invite from the terminal: one line, or further ones while a link that was copied with line breaks is incomplete."""
     from mesh.records.invite import PREFIX, BadInvite, read_link_untrusted
 
@@ -266,7 +267,7 @@ def _read_paste(console: Console) -> str:
             if incomplete.reason != "typo":
                 break
         if line == text:
-            console.note("the link is not complete yet; paste the rest, or press Enter to stop:")
+            print("\nthe link is not complete yet; paste the rest, or press Enter to stop: ", end="", file=sys.stderr, flush=True)
         line = sys.stdin.readline(PASTE_CHARS_MAX)
         text += line
     return text

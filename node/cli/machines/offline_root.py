@@ -10,6 +10,7 @@ from pathlib import Path
 from mesh.base.errors import NotRunning, OurFault, Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.hidden_input import hidden_input
 from node.control.caller import refuse_agents_here
 
 TYPED_BACK = 2
@@ -68,9 +69,9 @@ def _type_back(words: list[str]) -> None:
         Refused: A word is wrong; the key was not deleted.
     """
     for number in sorted(secrets.SystemRandom().sample(range(len(words)), TYPED_BACK)):
-        sys.stderr.write(f"type word {number + 1}: ")
-        sys.stderr.flush()
-        if sys.stdin.readline(INPUT_CHARS_MAX).strip().lower() != words[number]:
+        with hidden_input(f"type word {number + 1}: "):
+            typed = sys.stdin.readline(INPUT_CHARS_MAX)
+        if typed.strip().lower() != words[number]:
             raise Refused("this word is wrong; the key stays on this machine", reason="not_written_down", hint="run the command again, and write the words down")
 
 
@@ -79,10 +80,9 @@ def _sign(arguments: argparse.Namespace, console: Console) -> int:
     from node.daemon.offline_root import check_root, open_replica, sign_for
 
     refuse_agents_here("mesh root sign", console.home, creates=False)
-    if console.may_ask():
-        sys.stderr.write("the 24 words of the root key, on one line: ")
-        sys.stderr.flush()
-    key = read_words(sys.stdin.readline(INPUT_CHARS_MAX))
+    with hidden_input("the 24 words of the root key, on one line (hidden): "):
+        typed = sys.stdin.readline(INPUT_CHARS_MAX)
+    key = read_words(typed)
     with open_replica(console.home) as (identity, database, replica):
         check_root(key, identity)
         record = sign_for(arguments.deed, arguments.node, key, identity, database, replica)

@@ -15,6 +15,7 @@ from pathlib import Path
 from mesh.base.errors import OurFault, Usage
 from node.agents.credentials import subscription_token
 from node.cli.console import Console
+from node.cli.hidden_input import hidden_input
 from node.control.caller import refuse_agents_here
 from node.home.lock import make_home
 from node.update.attempt import write_durably
@@ -68,22 +69,15 @@ def _read_token() -> str:
 
 def _read_hidden(terminal: int) -> bytes:
     """Read a paste without echo. ``getpass`` would stop at its first line."""
-    before = termios.tcgetattr(terminal)
-    hidden = [*before[:3], before[3] & ~termios.ECHO, *before[4:]]
-    termios.tcsetattr(terminal, termios.TCSAFLUSH, hidden)
-    try:
-        print("Paste the token of `claude setup-token` (hidden), then Enter: ", end="", file=sys.stderr, flush=True)
+    with hidden_input("Paste the token of `claude setup-token` (hidden), then Enter: "):
         data = os.read(terminal, INPUT_BYTES_MAX)
         # A terminal shows an unfinished last line only when it no longer waits for whole lines.
-        hidden[3] &= ~termios.ICANON
-        hidden[6] = [*before[6]]
-        hidden[6][termios.VMIN], hidden[6][termios.VTIME] = 1, 0
-        termios.tcsetattr(terminal, termios.TCSANOW, hidden)
+        modes = termios.tcgetattr(terminal)
+        modes[3] &= ~termios.ICANON
+        modes[6][termios.VMIN], modes[6][termios.VTIME] = 1, 0
+        termios.tcsetattr(terminal, termios.TCSANOW, modes)
         while len(data) < INPUT_BYTES_MAX and select.select([terminal], [], [], PASTE_S if data.endswith(b"\n") or not data else None)[0]:
             if not (piece := os.read(terminal, INPUT_BYTES_MAX)):
                 break
             data += piece
         return data
-    finally:
-        termios.tcsetattr(terminal, termios.TCSAFLUSH, before)
-        print(file=sys.stderr)

@@ -113,7 +113,7 @@ def test_typos_are_caught_before_anything_is_sent_and_the_link_stays_good():
     assert read_link_untrusted(link).mesh == founded.mesh
 
 
-@pytest.mark.parametrize("wrap", ["{} \n", '"{}"', "\u00a0{}\u00a0", "\u201c{}\u201d", "> {}"])
+@pytest.mark.parametrize("wrap", ["{} \n", '"{}"', "\u00a0{}\u00a0", "\u201c{}\u201d", "> {}", "<{}>", "({}).", "`{}`"])
 def test_a_pasted_link_may_be_wrapped(wrap: str):
     """O-P4: white space, quotes and line breaks around and inside do not matter."""
     founded = Founded()
@@ -121,6 +121,16 @@ def test_a_pasted_link_may_be_wrapped(wrap: str):
     broken = link[:40] + "\n  " + link[40:90] + "\r\n" + link[90:]
     assert read_link_untrusted(wrap.format(link)) == read_link_untrusted(wrap.format(broken))
     assert read_link_untrusted(link.replace("-", "\u2013")) == read_link_untrusted(link)
+
+
+@pytest.mark.parametrize("stray", ["!!", "\u00e4", ".", "\0", "="])
+def test_a_stray_character_in_a_link_is_a_typo(stray: str):
+    founded = Founded()
+    link = write_link(founded.node, founded.invite())
+    with pytest.raises(BadInvite) as caught:
+        read_link_untrusted(link[:40] + stray + link[40:])
+    assert caught.value.reason == "typo"
+    assert read_link_untrusted(f"> {link[:40]}\n> {link[40:]}") == read_link_untrusted(link)
 
 
 @pytest.mark.parametrize("text", ["", "   ", "hmi_", "hmi_AAAA", "a" * 1_000_000, "hmi_" + "\u2013" * 50])

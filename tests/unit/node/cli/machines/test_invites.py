@@ -42,8 +42,8 @@ def a_daemon(folder, sandbox):
 
 @pytest.mark.parametrize(
     "pasted",
-    [LINK, f" {LINK}\n", f'"{LINK}"', f"{LINK[:40]}\n  {LINK[40:90]}\r\n{LINK[90:]}", f"\u00a0{LINK}\u00a0", f"“{LINK}”", LINK.replace("-", "\u2013"), f"{LINK[:50]}!!ä{LINK[50:]}"],
-    ids=["plain", "space", "quotes", "three lines", "nbsp", "smart quotes", "smart dashes", "stray characters"],
+    [LINK, f" {LINK}\n", f'"{LINK}"', f"{LINK[:40]}\n  {LINK[40:90]}\r\n{LINK[90:]}", f"\u00a0{LINK}\u00a0", f"“{LINK}”", LINK.replace("-", "\u2013"), f"<{LINK}>."],
+    ids=["plain", "space", "quotes", "three lines", "nbsp", "smart quotes", "smart dashes", "in a sentence"],
 )
 def test_a_link_can_be_pasted_any_way(tmp_path, daemon, pasted):
     """O-P4, as a word, from stdin, and from the environment."""
@@ -53,7 +53,7 @@ def test_a_link_can_be_pasted_any_way(tmp_path, daemon, pasted):
     assert [verb for verb, _ in daemon.asked if verb != "status"] == ["join"] * 3
 
 
-@pytest.mark.parametrize("pasted", ["", " ", "nonsense", LINK[:-3], LINK[:50] + "A" + LINK[51:], "a" * 1_000_000, "hmi_", LINK + LINK], ids=["empty", "blank", "nonsense", "cut", "changed", "1 MB", "prefix", "twice"])
+@pytest.mark.parametrize("pasted", ["", " ", "nonsense", LINK[:-3], LINK[:50] + "A" + LINK[51:], "a" * 1_000_000, "hmi_", LINK + LINK, f"{LINK[:50]}!!ä{LINK[50:]}"], ids=["empty", "blank", "nonsense", "cut", "changed", "1 MB", "prefix", "twice", "stray"])
 def test_anything_else_is_one_line_and_the_code_is_not_shown(tmp_path, pasted):
     """O-P4: no traceback, not echoed, nothing started, exit not 0."""
     for plain in (True, False):
@@ -71,6 +71,7 @@ def test_a_link_with_line_breaks_can_be_pasted_into_a_terminal(tmp_path, daemon)
         screen.until("paste the invite")
         screen.say(f"{LINK[:60]}\n{LINK[60:120]}\n{LINK[120:]}\n")
         screen.until("joined as mini")
+        assert LINK[60:120] not in screen.text
     assert [args["invite"].replace("\n", "") for verb, args in daemon.asked if verb == "join"] == [LINK]
 
 
