@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
 
@@ -84,12 +85,16 @@ def check_untracked(files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile
     Raises:
         Refused: Reason ``untracked``; the message names the files or counts them. ``--yes`` sends them.
     """
-    secret = [file.path for file in (*files, *local) if looks_secret(file.path)]
     total = sum(file.size_bytes for file in files)
-    hint = "add files that must not be sent to .gitignore, send everything with --yes, or run without the tree: --no-tree"
-    if secret:
+    ignore, otherwise = "add files that must not be sent to .gitignore", "send everything with --yes, or run without the tree: --no-tree"
+    hint = f"{ignore}, {otherwise}"
+    untracked, tracked = ([file.path for file in kind if looks_secret(file.path)] for kind in (files, local))
+    if secret := untracked + tracked:
         names = ", ".join(escaped_exactly(path) for path in secret[:NAMED_MAX])
         more = f" and {len(secret) - NAMED_MAX} more" if len(secret) > NAMED_MAX else ""
+        if tracked:
+            untrack = escaped_exactly(shlex.join(["git", "rm", "--cached", "--sparse", "--", *(f":/{path}" for path in tracked[:NAMED_MAX])]))
+            hint = f".gitignore does not hold for tracked files; to keep them here, run `{untrack}` and add them to .gitignore; else {otherwise}"
         raise Refused(f"local files that look like secrets would be sent: {names}{more}", reason="untracked", hint=hint)
     if len(files) > UNTRACKED_FILES_MAX or total > UNTRACKED_BYTES_MAX:
         largest = max(files, key=lambda file: file.size_bytes)

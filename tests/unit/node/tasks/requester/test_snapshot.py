@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
 from pathlib import Path
 
@@ -161,8 +162,12 @@ async def test_a_hidden_edit_of_a_file_that_looks_secret_needs_a_yes(tmp_path: P
     sh(folder, "update-index", "--skip-worktree", "passwords")
     await snap(folder, yes=False)
     (folder / "passwords").write_text("canary\n")
-    with pytest.raises(Refused, match="look like secrets would be sent: passwords"):
+    with pytest.raises(Refused, match="look like secrets would be sent: passwords") as refused:
         await snap(folder, yes=False)
+    sh(folder, *shlex.split(refused.value.hint.split("`")[1])[1:])
+    (folder / ".gitignore").write_text("passwords\n")
+    assert "passwords" not in await unpack(await snap(folder, yes=False), tmp_path / "there")
+    assert (folder / "passwords").read_text() == "canary\n"
 
 
 @pytest.mark.parametrize(
