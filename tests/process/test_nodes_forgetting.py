@@ -28,6 +28,7 @@ from mesh.replica.replica import Replica
 from node.cli.client import call
 from node.home.paths import find_home
 from node.sessions.sample import write_sample
+from tests.fakes.transcripts import Claude
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import Session, answer, proposals, reply, verb
 from tests.process.test_nodes_review import answered, learn
@@ -136,6 +137,23 @@ def test_a_released_machine_sees_only_permissions_and_forgets_once_it_is_updated
         assert before.keys() - counts(mini).keys() == {gone["lesson"]}
         copy = find_home(str(mini.home), {}).hive_db.with_name("hive.db.version-1")
         until("the copy has forgotten", lambda: f"{gone['scope']}permission{gone['tool']}{gone['pattern']}".encode() not in copy.read_bytes())
+
+
+@pytest.mark.soak
+def test_the_words_of_a_deleted_transcript_are_in_no_file_once_its_lesson_is_forgotten(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        nodes = laptop, _ = network.mesh("laptop", "mini")
+        made = Claude("878b8a5e-53c6-40b4-abe0-fe7277a0f891", str(repository(laptop)), at_ms=int(time.time() * 1000) - 60_000)
+        made.prompt("run ./deploy Quokkaberg now")
+        made.approved(made.call("Bash", {"command": "./deploy Quokkaberg"}))
+        made.reply("Quokkaberg is deployed")
+        path = made.write(laptop.user / ".claude")
+        verb(laptop, "hive.learn")
+        until("both show the title", lambda: all("Quokkaberg" in str(verb(node, "fleet", all=True)) for node in nodes))
+        path.unlink()
+        until("neither shows it", lambda: not any("Quokkaberg" in str(verb(node, "fleet", all=True)) for node in nodes))
+        laptop.ask("hive", "forget", *lessons(laptop))
+        until("it is in no file", lambda: all(map(is_erased, nodes)))
 
 
 @pytest.mark.soak

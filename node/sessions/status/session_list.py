@@ -390,6 +390,8 @@ def _facts(session: _Session, status: Status, places: Mapping[str, Workspace], *
     stored, seen, hooks, note = session.stored, session.stored.seen, session.hooks, session.note
     first, current = places.get(session.folder or "", _NO_PLACE), places.get(session.cwd or "", _NO_PLACE).branch
     written = None if seen.branch in (None, "", "HEAD") else seen.branch
+    if stored.deleted and not session.alive:
+        hooks = replace(hooks, title=None, last_words=None)
     words = (hooks.last_words, seen.failure or seen.last_words)
     return SessionFacts(
         session=stored.session,

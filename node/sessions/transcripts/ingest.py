@@ -19,7 +19,7 @@ from mesh.base.clock import Now
 from mesh.base.db import Connection, Database
 from mesh.base.printable import escaped
 from node.agents.transcript import fit
-from node.sessions.transcripts import charges, store
+from node.sessions.transcripts import charges, deleted_files, store
 from node.sessions.transcripts.read_ahead import ReadAhead
 from node.sessions.transcripts.reader import CONTENT_FAULTS, ReadOutcome, TranscriptFile, read_first, read_new
 from node.sessions.transcripts.scan import TranscriptScan, roots
@@ -300,7 +300,7 @@ class Transcripts:
             for old_path, new_path in moved:
                 store.rename_file(connection, old_path, new_path)
             renamed = {old_path for old_path, _ in moved}
-            store.note_gone(connection, [path for path in gone if path not in renamed], now.wall_ms)
+            deleted_files.note_gone(connection, [path for path in gone if path not in renamed], now.wall_ms)
             if prune:
                 store.prune(connection, now.wall_ms)
                 charges.prune(connection, now.wall_ms)

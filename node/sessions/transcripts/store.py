@@ -232,7 +232,7 @@ _PUT_FILE = (
 
 
 @functools.lru_cache(256)
-def _state(stored: bytes) -> TranscriptState:
+def decode_state(stored: bytes) -> TranscriptState:
     """Decode a state; those of a session's sub-agents are loaded again whenever one of them changes."""
     state = decode_untrusted(TranscriptState, stored, bytes_max=STATE_BYTES_MAX)
     if "<" not in f"{state.cwd}{state.folder}{state.project}":
@@ -241,7 +241,8 @@ def _state(stored: bytes) -> TranscriptState:
     return replace(state, cwd=cwd, folder=folder, project=read_place(folder).project if "<" in (state.project or "") else state.project)
 
 
-def _encoded(state: TranscriptState) -> bytes:
+def encode_state(state: TranscriptState) -> bytes:
+    """Encode a state, without the secrets in its paths."""
     names = [state.cwd, state.folder, state.project]
     cwd, folder, project = stored = [name and fit(concealed(name), 4_096) for name in names]
     return encode(state if stored == names else replace(state, cwd=cwd, folder=folder, project=project))
@@ -258,7 +259,7 @@ def _position(row: Sequence[object]) -> ReadPosition:
     assert isinstance(values[16], bytes)
     values[0], values[3], values[9] = _restored(values[0]), bool(values[3]), bool(values[9])
     try:
-        values[16] = _state(values[16])
+        values[16] = decode_state(values[16])
     except Malformed:
         values[16], values[8], values[10] = TranscriptState(), 0, 0
     return ReadPosition(*values)  # type: ignore[arg-type]
@@ -403,7 +404,7 @@ def _put_file(connection: Connection, reading: FileReading) -> list[_Reply]:
     values = (
         stored_path(position.path), position.agent, position.session, int(position.helper), position.device, position.inode, position.size, position.mtime_ns,
         position.offset, int(position.skipping), position.head_bytes, position.head, position.tail, position.bad, position.oversized, position.last_ms,
-        _encoded(position.state),
+        encode_state(position.state),
     )  # fmt: skip
     connection.execute(_PUT_FILE, values)
     file_id = old[0] if old else connection.last_insert_rowid()
@@ -564,11 +565,6 @@ def take_decisions(connection: Connection, source_ids: Iterable[bytes], now_ms: 
         "UPDATE decisions SET taken_ms=?, cwd='', branch='', subject='' WHERE source=? AND taken_ms IS NULL",
         [(now_ms, source) for source in source_ids],
     )
-
-
-def note_gone(connection: Connection, paths: Iterable[str], now_ms: int) -> None:
-    """Record files as deleted; their usage still counts."""
-    connection.executemany("UPDATE files SET gone_ms=? WHERE path=? AND gone_ms IS NULL", [(now_ms, stored_path(path)) for path in paths])
 
 
 def rename_file(connection: Connection, old_path: str, new_path: str) -> None:

@@ -199,6 +199,10 @@ class TranscriptState:
     tracker: TrackerState = field(default=NEW, metadata=LATER)
     vitals: Vitals = field(default=NO_VITALS, metadata=LATER)
 
+    def without_texts(self) -> TranscriptState:
+        """Return it without what was said and run, as a state that is read again if its file comes back."""
+        return replace(self, title=None, named=False, last_words=None, failure=None, pending=(), finished=(), tracker=NEW, vitals=NO_VITALS, version=0)
+
     @property
     def turn_over(self) -> bool:
         """True if the last event ends a turn."""

@@ -195,7 +195,7 @@ async def test_a_new_session_and_a_new_folder_are_seen_in_the_next_pass(world):
 
 
 async def test_deleted_and_renamed_transcripts(world):
-    """O-S9"""
+    """O-S9: ``node.sessions.transcripts.deleted_files`` keeps the usage and drops the words."""
     paths = [session(f"s-{number}").write(world.claude) for number in range(3)]
     await world.scan()
     paths[0].unlink()
@@ -207,9 +207,11 @@ async def test_deleted_and_renamed_transcripts(world):
     rows = world.rows()
     assert [rows[f"s-{number}"]["health"] for number in range(3)] == [["transcript_deleted"], [], []]
     assert rows["s-0"]["tokens"]["output"] == rows["s-1"]["tokens"]["output"] == 5
+    assert (rows["s-0"]["title"], rows["s-0"]["last_words"]) == (None, None)
     session("s-0").write(world.claude)
     await world.scan()
-    assert world.rows()["s-0"]["health"] == []
+    back = world.rows()["s-0"]
+    assert (back["health"], back["title"], back["tokens"]) == ([], rows["s-2"]["title"], rows["s-2"]["tokens"])
 
 
 async def test_decisions_are_returned_until_taken_even_after_a_crash(world):

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from mesh.base.db import Database
 from node.agents.pricing import ModelTotal
 from node.agents.transcript import TokenUsage
-from node.sessions.transcripts import store
+from node.sessions.transcripts import deleted_files, store
 from node.sessions.transcripts.store import (
     DAY_MS,
     KEEP_D,
@@ -152,7 +152,7 @@ def test_decisions_beyond_the_bound_drop_the_oldest(database, monkeypatch):
 
 def test_o_s9_a_renamed_file_keeps_its_session(database):
     commit(database, FileReading(position(), True, (usage("m"),), ()))
-    database.write_now(lambda connection: store.note_gone(connection, ["/p/s.jsonl"], 5))
+    database.write_now(lambda connection: deleted_files.note_gone(connection, ["/p/s.jsonl"], 5))
     database.write_now(lambda connection: store.rename_file(connection, "/p/s.jsonl", "/q/s.jsonl"))
     assert not store.is_gone(database.reader, "/q/s.jsonl")
     assert store.position_of(database.reader, "/q/s.jsonl").offset == 10
@@ -161,7 +161,7 @@ def test_o_s9_a_renamed_file_keeps_its_session(database):
 def test_o_s9_a_deleted_transcript_stays_counted_until_its_time(database):
     commit(database, FileReading(position(), True, (usage("m"),), (decision(1),)))
     commit(database, FileReading(position("/p/t.jsonl", "t", inode=9), True, (usage("n"),), ()))
-    database.write_now(lambda connection: store.note_gone(connection, ["/p/s.jsonl"], 1_000))
+    database.write_now(lambda connection: deleted_files.note_gone(connection, ["/p/s.jsonl"], 1_000))
     database.write_now(lambda connection: store.take_decisions(connection, [decision(1).source_id], 1_000))
     assert store.is_gone(database.reader, "/p/s.jsonl")
     assert [path for path, *_ in list(store.known_files(database.reader))] == ["/p/t.jsonl"]
