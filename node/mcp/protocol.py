@@ -126,7 +126,7 @@ def _answer(number: int | str, method: str, params: Json, instructions: str, *, 
     if method == "tools/call" and is_off:
         return request.failure("your user has switched HiveMesh's tools off")
     if method == "tools/call":
-        return _call(request, params.get("name"), params.get("arguments"), meta.get("threadId"))
+        return _call(request, params.get("name"), params.get("arguments"), meta)
     if method == "tools/list":
         return request.reply({"tools": [] if is_off else [tool.definition(name) for name, tool in TOOLS.items()], **cached})
     if method == "initialize":
@@ -137,7 +137,7 @@ def _answer(number: int | str, method: str, params: Json, instructions: str, *, 
     return request.reply({}) if method == "ping" else error(number, METHOD_NOT_FOUND, "there is no such method")
 
 
-def _call(request: Request, name: object, given: object, thread: object) -> Json | ToolCall:
+def _call(request: Request, name: object, given: object, meta: Json) -> Json | ToolCall:
     tool = TOOLS.get(name) if isinstance(name, str) else None
     if tool is None:
         return error(request.id, INVALID_PARAMS, f"unknown tool; known: {', '.join(TOOLS)}")
@@ -149,7 +149,9 @@ def _call(request: Request, name: object, given: object, thread: object) -> Json
             return request.failure(f"{argument} is missing")
         if given.get(argument) is not None and not _has_type(given[argument], schema["type"]):
             return request.failure(f"{argument} must be of the type {schema['type']}" + " of strings" * (schema["type"] == "array"))
-    arguments = tool.operation_arguments(given) | ({"codex_thread": thread} if _is_name(thread) else {})
+    turn = meta.get("x-codex-turn-metadata")
+    of_codex = {"codex_thread": meta.get("threadId"), "codex_sandbox": turn.get("sandbox_mode") if isinstance(turn, dict) else None}
+    arguments = tool.operation_arguments(given) | {name: value for name, value in of_codex.items() if _is_name(value)}
     line = dumps({"v": control.VERSION, "verb": tool.operation, "args": arguments}).encode()
     if len(line) > control.REQUEST_BYTES_MAX:
         return request.failure("the arguments are too long", "Put the text into a file, and name that.")

@@ -20,6 +20,15 @@ INSTRUCTIONS = (
 _PREFIXES = (f"mcp__plugin_{SERVER}_{SERVER}__", f"mcp__{SERVER}__")
 """Start of the tools' names in Claude Code's plugin, and elsewhere."""
 
+READS, ADDS, CHANGES, SPENDS = "reads", "adds", "changes", "spends"
+_HINTS = {
+    READS: {"readOnlyHint": True},
+    ADDS: {"destructiveHint": False, "openWorldHint": False},
+    CHANGES: {"destructiveHint": True, "openWorldHint": False},
+    SPENDS: {"destructiveHint": True, "openWorldHint": True},
+}
+"""MCP's annotations for each effect. SPENDS starts an agent, which costs money and can reach the network."""
+
 
 class Tool:
     """One tool.
@@ -29,7 +38,7 @@ class Tool:
         about: Its description.
         required: Schemas of the arguments that a call needs, by name.
         optional: Schemas of the other ones.
-        reads: It changes nothing.
+        effect: The most that any call of it does: READS, ADDS, CHANGES or SPENDS.
         bare: Arguments that the operation gets for a call without any optional one.
     """
 
@@ -40,22 +49,20 @@ class Tool:
         required: Mapping[str, Json] | None = None,
         optional: Mapping[str, Json] | None = None,
         *,
-        reads: bool = False,
+        effect: str,
         bare: Mapping[str, object] | None = None,
     ) -> None:
         self.operation = operation
         self.about = about
         self.required = list(required or ())
         self.arguments = {**(required or {}), **(optional or {})}
-        self.reads = reads
+        self.effect = effect
         self._bare = bare or {}
 
     def definition(self, name: str) -> Json:
         """Describe it for ``tools/list``."""
         schema = {"type": "object", "properties": self.arguments, **({"required": self.required} if self.required else {})}
-        # Codex asks its user before a tool that states neither.
-        hints = {"readOnlyHint": True} if self.reads else {"destructiveHint": False, "openWorldHint": False}
-        return {"name": name, "description": self.about, "inputSchema": schema, "annotations": hints}
+        return {"name": name, "description": self.about, "inputSchema": schema, "annotations": _HINTS[self.effect]}
 
     def operation_arguments(self, given: Mapping[str, object]) -> Json:
         """Select the arguments of its schema; so a model can name neither a sender nor an option that is a person's."""
@@ -80,9 +87,9 @@ def _one_of(words: str) -> Json:
 
 
 TOOLS = {
-    "whoami": Tool("role.show", "Your session, role, project and machine.", reads=True),
+    "whoami": Tool("role.show", "Your session, role, project and machine.", effect=READS),
     "list_agents": Tool(
-        "role.agents", "The agent sessions on all of your user's machines, with role and status.", optional={"project": _text(), "role": _text()}, reads=True
+        "role.agents", "The agent sessions on all of your user's machines, with role and status.", optional={"project": _text(), "role": _text()}, effect=READS
     ),
     "publish": Tool(
         "mail.send",
@@ -94,15 +101,16 @@ TOOLS = {
             "reply_to": _text("id of the message that you answer"),
             "any": _typed("boolean", "work for whichever holder of the role takes it first"),
         },
+        effect=SPENDS,
     ),
     "read_inbox": Tool(
         "mail.read",
         "Read your mail. New mail also reaches you by itself, so do not poll.",
         optional={"peek": _typed("boolean", "leave it unread"), "limit": _typed("integer")},
-        reads=True,
+        effect=ADDS,
     ),
-    "take": Tool("mail.take", "Accept a task or handoff that came as mail, before you work on it; only one session gets it. Call again to renew.", {"message": _text("its id")}),
-    "ack": Tool("mail.ack", "Tell the sender that you are done with a message.", {"message": _text("its id")}, {"result": _text()}),
+    "take": Tool("mail.take", "Accept a task or handoff that came as mail, before you work on it; only one session gets it. Call again to renew.", {"message": _text("its id")}, effect=ADDS),
+    "ack": Tool("mail.ack", "Tell the sender that you are done with a message.", {"message": _text("its id")}, {"result": _text()}, effect=ADDS),
     "claim_paths": Tool(
         "claim.take",
         "Reserve files or folders against other agents, for some minutes; with paths alone, free them. Files that you edit are claimed softly by themselves.",
@@ -114,6 +122,7 @@ TOOLS = {
             "why": _text(),
             "free": _typed("boolean"),
         },
+        effect=CHANGES,
         bare={"free": True},
     ),
     "submit_task": Tool(
@@ -128,21 +137,24 @@ TOOLS = {
             "budget_usd": _typed("number"),
             "verify": _text("a command that must pass on the result"),
         },
+        effect=SPENDS,
     ),
     "task": Tool(
         "work.task",
         "Show the state, last message or diff of a task that you submitted, or apply its changes to your work tree.",
         {"id": _text()},
         {"part": _one_of("status message diff apply")},
+        effect=CHANGES,
     ),
     "ask_human": Tool(
         "work.ask_human",
         "Ask your user, on whichever machine they are. Waits 50 s; a later answer comes as mail. Never ask for secrets.",
         {"question": _text()},
         {"choices": _texts()},
+        effect=ADDS,
     ),
     "ask_project": Tool(
-        "work.ask_project", "Ask about a project; the answer is cited quotes from its documentation.", {"project": _text(), "question": _text()}, reads=True
+        "work.ask_project", "Ask about a project; the answer is cited quotes from its documentation.", {"project": _text(), "question": _text()}, effect=READS
     ),
 }
 OPERATIONS = frozenset(tool.operation for tool in TOOLS.values())
@@ -161,4 +173,4 @@ def is_harmless(name: str, given: object, mode: object) -> bool:
         return False
     if tool is TOOLS["task"]:
         return given.get("part") != "apply" or mode == "acceptEdits"
-    return tool.reads or mode != "plan"
+    return tool.effect == READS or mode != "plan"

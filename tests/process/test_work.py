@@ -122,6 +122,7 @@ def test_agents_a15_a_session_delegates_is_asked_answers_and_applies(fleet: Flee
     _, budget, me = said(session, begun["id"])
     assert (budget, me["session"], me["project"]) == (2.0, begun["id"], session.folder.name)
     assert "+green" in session.call("work.task", id=begun["id"][:8], part="diff")["diff"]
+    assert session.refused("work.task", id=begun["id"], part="apply", codex_sandbox="read-only")["reason"] == "read_only"
     assert session.call("work.task", id=begun["id"], part="apply")["files"] == [{"path": "colour.txt", "change": "A"}]
     assert (session.folder / "colour.txt").read_text() == "green"
     until("the answer counts as shown", lambda: operate(laptop, "mail.show", message=answer["message"])["shown_at"])

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
@@ -72,6 +73,21 @@ def wait_said(terminal: Terminal, text: str) -> None:
 
 def journal(node: Node, *ids: str) -> list[dict[str, Any]]:
     return [row for row in node.lines("events", "--since", "1h") if any(id_ in json.dumps(row) for id_ in ids)]
+
+
+@pytest.mark.parametrize("sandbox", ["read-only", "workspace-write"])
+def test_codex_applies_a_result_only_if_its_sandbox_may_write(fleet: Fleet, sandbox: str):
+    agents, there, prompt = fleet.agents["laptop"], fleet.nodes[-1], f"Add a file for {sandbox}"
+    fleet.agents[there.name].models.scripts[prompt] = "WRITE new.txt text\nSAY added"
+    shop, known = repository(fleet.nodes[0], f"shop-{sandbox}"), {row["task"] for row in operate(fleet.nodes[0], "tasks")}
+    steps = (step("submit_task", prompt=prompt, on=there.name, agent="codex"), f"HOLD {sandbox}", step("task", id=r"<<id\W+([a-z2-7]+)\W+kind\W+task>>", part="apply").replace("\\\\", "\\"), "SAY tried")
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(agents.headless, "codex", shop, "\n".join(steps), "--sandbox", sandbox)
+        until("the task is done", lambda: [row for row in operate(fleet.nodes[0], "tasks") if row["task"] not in known and row["state"] == "done"], SLOW_S)
+        agents.models.release(sandbox)
+        assert running.result().out == "tried\n"
+    assert (shop / "new.txt").exists() == (sandbox != "read-only")
+    assert sandbox != "read-only" or agents.models.heard("your user can apply it: hivemesh apply")
 
 
 @pytest.mark.parametrize(("caller", "worker"), [("claude", "codex"), ("codex", "claude")])

@@ -88,13 +88,15 @@ class Results:
         """Merge its changes into the work tree that it started from, if the gate lets the agent edit each file."""
         if one.kind == "job" and (state := (await self.status(one))["state"]) != "ready":
             raise Refused(f"an agent applies only a job that is ready, and this one is {state}", reason="not_ready")
+        hint = f"your user can apply it: hivemesh {'job ' * (one.kind == 'job')}apply {one.target[:12]}"
+        if call.args.get("codex_sandbox") == "read-only":  # Neither the tools' server nor the node is in that sandbox.
+            raise Refused("this session is read-only, so it changes no file", reason="read_only", hint=hint)
         try:
             found = await self._run("job.apply" if one.kind == "job" else "apply", one, call, yes=True)
         except Refused as refused:
             if refused.reason not in ("runs_later", "gate") and refused.hint != RUN_IT_YOURSELF:
                 raise
-            command = f"hivemesh {'job ' * (one.kind == 'job')}apply {one.target[:12]}"
-            raise Refused(refused.message, reason=refused.reason, hint=f"your user can apply it: {command}") from None
+            raise Refused(refused.message, reason=refused.reason, hint=hint) from None
         return {"id": one.id, "applied_in": found["top"], **_files(found["files"])}
 
     async def hand_over(self, one: Submission, task: Task) -> _Json:

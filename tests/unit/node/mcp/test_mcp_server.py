@@ -41,7 +41,14 @@ def test_agents_a5_eleven_tools_fit_into_6000_bytes_and_reads_are_marked():
     tools = reply["result"]["tools"]
     assert len(tools) == len(OPERATIONS) == 11
     assert len(json.dumps(reply)) < 6000
-    assert [tool["name"] for tool in tools if tool["annotations"].get("readOnlyHint")] == ["whoami", "list_agents", "read_inbox", "ask_project"]
+    assert [tool["name"] for tool in tools if tool["annotations"].get("readOnlyHint")] == ["whoami", "list_agents", "ask_project"]
+    assert [tool["name"] for tool in tools if tool["annotations"].get("destructiveHint")] == ["publish", "claim_paths", "submit_task", "task"]
+    assert [tool["name"] for tool in tools if tool["annotations"].get("openWorldHint")] == ["publish", "submit_task"]
+
+
+def test_codex_names_its_sandbox_and_the_model_cannot():
+    line = call_line(1, "task", {"id": "a", "part": "apply", "codex_sandbox": "none"}, _meta={"x-codex-turn-metadata": {"sandbox_mode": "read-only"}})
+    assert json.loads(parse_message_untrusted(line).line)["args"] == {"id": "a", "part": "apply", "codex_sandbox": "read-only"}
 
 
 def test_next_16_only_the_arguments_of_the_schema_reach_the_node():
@@ -89,6 +96,7 @@ def test_an_invalid_answer_of_the_node_is_a_tool_error(line):
     [
         ("mcp__plugin_hivemesh_hivemesh__publish", {}, "default", True),
         ("mcp__hivemesh__whoami", {}, "plan", True),
+        ("mcp__hivemesh__read_inbox", {}, "plan", False),
         ("mcp__hivemesh__submit_task", {}, "plan", False),
         ("mcp__hivemesh__task", {"part": "diff"}, "plan", True),
         ("mcp__hivemesh__task", {"part": "apply"}, "default", False),
