@@ -24,6 +24,7 @@ from node.hooks.plugins.receipts import installed_agents
 from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
 from node.hooks.server import Hooks
 from node.inbox.answers import answer_there, how_to_answer
+from node.inbox.call_text import PLAN_ACTION
 from node.inbox.exchange import ask_hooks, fetch_whole, run_serving
 from node.inbox.session_inbox import SessionInbox
 from node.inbox.upkeep import item_without_hook
@@ -149,7 +150,7 @@ class InboxHandlers:
         texts = {"agent": more.agent, "project": more.project, "cwd": more.folder, "mode": more.mode, "form": more.form, "why": more.why}
         row = self.runs.item_json(item) | {name: text or None for name, text in texts.items()}
         row |= {"until": rfc3339(more.until_ms or None), "open": more.opener or None, "questions": more.questions or None, "options": list(more.options) or None}
-        row |= {"reachable": reachable, "how": None}
+        row |= {"modes": list(more.modes) or None, "reachable": reachable, "how": None}
         if item.body.of_session is not None and machine is not None:
             row["can_answer"], row["how"] = how_to_answer(item.body, me, machine)
         if not reachable:
@@ -197,14 +198,21 @@ class InboxHandlers:
             raise Refused(answer_there(more, name, refusing=True), reason="answer_there")
         kind = item.body.kind if more is None or more.mode != DECISION else PERMISSION if word == "allow" else QUESTION
         allow, words = read_answer(kind, word, reason, item.text_id[:12])
+        mode, modes = call.optional_text("mode", bytes_max=16) or "", more.modes if more else ()
+        if mode and not (allow and mode in modes):
+            hint = f"the modes of a yes: {', '.join(modes)}" if modes else "leave it out; a machine with an older version takes none"
+            raise Usage("--mode is for a yes to a session's plan", hint=hint)
         if contains_secret(words) and not call.flag("secret"):
             message = "this answer looks like a secret, and an agent would keep it in its transcript and send it to its model."
             raise Refused(message, reason="needs_yes", hint="to send it anyway, add --yes")
         try:
-            _, taken = await self.runs.answer(text, allow=allow, digest=seen, always=call.flag("always"), reason=words)
+            _, taken = await self.runs.answer(text, allow=allow, digest=seen, always=call.flag("always"), reason=words, mode=mode)
         except Unreachable as error:
             raise Unreachable(f"{name} has not confirmed the answer: {error.message}", hint=error.hint) from None
-        return {"id": item.text_id, "answer": word, "line": taken.detail or None, "note": taken.note or None}
+        note = taken.note
+        if allow and more is not None and not modes and item.body.what.startswith(f"{more.agent} {PLAN_ACTION}"):
+            note = "; ".join(filter(None, (f"{name} runs an older version, so the session may now accept edits without asking", note)))
+        return {"id": item.text_id, "answer": word, "line": taken.detail or None, "note": note or None}
 
 
 @asynccontextmanager

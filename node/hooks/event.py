@@ -13,7 +13,7 @@ from typing import Any
 from mesh.base.codec import Malformed
 from node.control.caller import ProcessKey
 from node.hooks.protocol import CONSULT, COUNT, EVENTS, LINE_BYTES_MAX, PARENTS_MAX, TEXT_CHARS_MAX
-from node.hooks.report import TEXT_FIELDS, parse_object_untrusted, text_of
+from node.hooks.report import TEXT_FIELDS, WAKE_UP_CHARS_MAX, WAKE_UPS_MAX, parse_object_untrusted, text_of
 
 DEPTH_MAX = 32
 """Levels of a tool's input; deeper ones become null, and the input counts as incomplete."""
@@ -38,6 +38,7 @@ class HookEvent:
         mode: The agent's permission mode.
         background_tasks: Sub-agents that still run at the end of a turn.
         decision: The gate's decision about the tool call.
+        wake_ups: Prompts that the agent has scheduled for itself, at the end of a turn.
     """
 
     agent: str
@@ -59,6 +60,7 @@ class HookEvent:
     background_tasks: int = 0
     decision: Mapping[str, Any] | None = None
     mode: str = ""
+    wake_ups: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +73,7 @@ class HookReply:
         tool_input: Input that replaces the call's own, with the answers to a question.
         on_taken: Called once: with True if the hook got this reply, with False if it had stopped waiting.
         context: For a hook that consults the node: text for the model's next request, whatever the verdict.
+        mode: The permission mode in which Claude Code goes on after a plan that is allowed.
     """
 
     verdict: str = "none"
@@ -78,6 +81,7 @@ class HookReply:
     tool_input: Mapping[str, Any] | None = None
     on_taken: Callable[[bool], None] | None = field(default=None, compare=False)
     context: str = ""
+    mode: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +129,7 @@ def parse_report_untrusted(line: bytes, now_ms: int) -> Report:
         complete=typed("complete", bool, True) and tool_input == raw.get("tool_input", {}),
         background_tasks=max(0, min(typed("background_tasks", int, 0), 10_000)),
         decision=typed("decision", dict, None),
+        wake_ups=tuple(one[:WAKE_UP_CHARS_MAX] for one in typed("wake_ups", list, [])[:WAKE_UPS_MAX] if isinstance(one, str)),
         **texts,
     )
     parents = tuple(pid for pid in typed("parents", list, [])[:PARENTS_MAX] if type(pid) is int and 1 < pid < 1 << 31)

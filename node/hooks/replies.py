@@ -37,8 +37,8 @@ def _before_call(verdict: str) -> Callable[[str, object], Json]:
     return lambda text, _: _specific(PRE_TOOL_USE, permissionDecision=verdict, permissionDecisionReason=text)
 
 
-def _allow_prompt(_: str, tool_input: object) -> Json:
-    return _specific(PERMISSION_REQUEST, decision={"behavior": "allow", **({"updatedInput": tool_input} if tool_input else {})})
+def _allow_prompt(_: str, tool_input: object, **more: object) -> Json:
+    return _specific(PERMISSION_REQUEST, decision={"behavior": "allow", **({"updatedInput": tool_input} if tool_input else {}), **more})
 
 
 def _deny_prompt(text: str, _: object) -> Json:
@@ -71,11 +71,13 @@ REPLIES: dict[tuple[str, str, str], Callable[[str, object], Json]] = {
 """Builder of the reply from a text and a tool's new input, by agent, event and act."""
 
 
-def build_reply(agent: str, event: str, act: str, text: str = "", tool_input: object = None, context: str = "") -> Json | None:
-    """Build the reply for an act, and around a call with a context for the model; None if the hook must print nothing."""
+def build_reply(agent: str, event: str, act: str, text: str = "", tool_input: object = None, context: str = "", mode: str = "") -> Json | None:
+    """Build the reply for an act, around a call with a context for the model, and for a plan with the next mode; None if the hook must print nothing."""
     build = REPLIES.get((agent, event, act))
     # Codex ignores a denial whose reason is empty or has half a surrogate pair.
     reply = None if build is None else build(_encodable(text) or f"HiveMesh: {act}.", tool_input)
+    if mode and (agent, event, act) == (CLAUDE, PERMISSION_REQUEST, "allow"):
+        return _allow_prompt(text, tool_input, updatedPermissions=[{"type": "setMode", "mode": mode, "destination": "session"}])
     if not context or event not in (PRE_TOOL_USE, *AFTER_CALL):
         return reply
     reply = reply or _specific(event)

@@ -12,6 +12,10 @@ if TYPE_CHECKING:
 
 CUT_FIELDS_MAX = 8
 """Texts that remain of a tool's input which is too large for a report."""
+WAKE_UPS_MAX = 50
+"""Scheduled wake-ups of a session that are reported; further ones are left out."""
+WAKE_UP_CHARS_MAX = 200
+"""Characters of a wake-up's prompt that are reported; the rest is cut off."""
 _SOURCES = {
     "session": ("session_id",),
     "cwd": ("cwd",),
@@ -62,6 +66,8 @@ def report_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
         report["reason"] = "interrupt"
     tasks, tool_input = fields.get("background_tasks"), fields.get("tool_input", {})
     report["background_tasks"] = sum(isinstance(task, dict) and task.get("type") == "subagent" for task in tasks) if isinstance(tasks, list) else 0
+    if isinstance(crons := fields.get("session_crons"), list) and crons:
+        report["wake_ups"] = [text_of(one, "prompt")[:WAKE_UP_CHARS_MAX] for one in crons[:WAKE_UPS_MAX] if isinstance(one, dict)]
     if not isinstance(tool_input, dict):
         tool_input = {"input": tool_input}
     texts = [(name, value) for name, value in tool_input.items() if isinstance(value, str)]

@@ -112,10 +112,10 @@ class AnswerHandler:
         speaks = self._check(one, answer, answerer)  # Again, because its mode or the rights may have changed meanwhile.
         if written and one.mode != DIALOG:
             self._rights.add_rule(written)  # No hook can end here, so a failure leaves the item open.
-        if not await self._deliver(one, allowed, answer.reason if speaks else ""):
+        if not await self._deliver(one, allowed, answer.reason if speaks else "", answer.mode):
             return None
         self._tell(one.call, allowed, answer.reason if speaks else "")
-        notes = await self._record(one, answer, answerer) + _notes(one, allowed)
+        notes = await self._record(one, answer, answerer) + _notes(one, allowed, answer.mode)
         if written and one.mode == DIALOG:
             try:
                 self._rights.add_rule(written)
@@ -171,12 +171,12 @@ class AnswerHandler:
         self._items.announce(one)
         raise Refused(f"a file has changed since this was shown; look again: hivemesh inbox {one.short_id}", reason="changed")
 
-    async def _deliver(self, one: OpenItem, allowed: bool, words: str) -> bool:
+    async def _deliver(self, one: OpenItem, allowed: bool, words: str, mode: str) -> bool:
         """Close an answered item and pass the answer on; returns False if its hook left without it."""
         self._items.close(one)
         if one.call is None:
             return True
-        one.reply = hook_reply(one.item, one.call, allowed, words)
+        one.reply = hook_reply(one.item, one.call, allowed, words, mode)
         if one.mode == PASS:
             now_ms = self._items.now_ms()
             self._passes = {bound: kept for bound, kept in self._passes.items() if now_ms < kept[1]} | {one.bound: (one, now_ms + PASS_MS)}
@@ -204,11 +204,12 @@ class AnswerHandler:
         return f"the rule was only proposed; to accept it on {self._directory.me.name}, type there: hivemesh allow {one.short_id}"
 
 
-def _notes(one: OpenItem, allowed: bool) -> list[str]:
-    """Tell the person where an answer does not simply take effect at once."""
+def _notes(one: OpenItem, allowed: bool, mode: str) -> list[str]:
+    """Tell the person where an answer does not simply take effect at once, or has a further effect."""
     if one.mode == PASS and allowed:
         return [f"the same call now passes once within {PASS_MS // 60_000} minutes; tell the agent to try it again"]
-    return ["the session had several dialogs; if this one was already answered there, that answer stands"] if one.shared else []
+    notes = [f"the session goes on in {mode or modes[0]} mode"] if allowed and (modes := one.item.request.modes) else []
+    return notes + ["the session had several dialogs; if this one was already answered there, that answer stands"] * one.shared
 
 
 def _always(one: OpenItem, allowed: bool) -> str:

@@ -9,7 +9,7 @@ from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from mesh.base.printable import escaped_exactly
 from node.hooks.event import HookEvent, HookReply
-from node.inbox.call_text import PLAN_TOOL
+from node.inbox.call_text import PLAN_MODES, PLAN_TOOL
 from node.inbox.item import Item
 from node.messages.inbox import DECISION, DIALOG, PASS, PROBLEM, PROPOSAL, THERE, SessionRequest
 from node.messages.tasks import AnswerBody, WaitingBody
@@ -47,6 +47,8 @@ def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[bool,
         return False, f"{deny}; for other answers {machine.name} must name this machine, type there: {naming_command(me)}"
     if not body.complete:
         return True, f"this is only the start; before you allow it, read all of it: hivemesh inbox {short}"
+    if request.modes:
+        return True, f"hivemesh allow {short}, or {deny}; a yes gives {request.modes[0]} mode, unless you add --mode {' or '.join(request.modes[1:])}"
     return True, f"{_answer_command(short, request.questions) if request.questions else f'hivemesh allow {short}'}, or {deny}"
 
 
@@ -139,6 +141,8 @@ def _check_fit(item: Item, answer: AnswerBody) -> None:
         raise Refused(f"--always does not apply to a {item.body.kind}; answer it without --always", reason="always")
     if answer.decision != ALLOW:
         return
+    if answer.mode and answer.mode not in request.modes:
+        raise Refused("this item has no such mode; answer it without --mode", reason="mode")
     if request.mode == PROBLEM:
         raise Refused(f"a problem cannot be allowed; to dismiss it: hivemesh deny {short}", reason="problem")
     if answer.digest != item.body.digest:
@@ -147,11 +151,14 @@ def _check_fit(item: Item, answer: AnswerBody) -> None:
         raise Refused(f"each question needs one answer: {_answer_command(short, request.questions)}", reason="answers")
 
 
-def hook_reply(item: Item, call: HookEvent, allowed: bool, words: str) -> HookReply:
+def hook_reply(item: Item, call: HookEvent, allowed: bool, words: str, mode: str = "") -> HookReply:
     """Build the reply for the agent. An answer never changes the call; it only adds the answers to questions."""
     if not allowed:
         return HookReply("deny", f"{DENIED} Their reason: {escaped_exactly(words)}" if words else DENIED)
     if item.request.questions:
         return HookReply("allow", tool_input=with_answers(call.tool_input, words))
-    # Claude Code ignores the approval of a plan unless the input comes back with it.
-    return HookReply("allow", tool_input=call.tool_input if call.tool == PLAN_TOOL else None)
+    if call.tool == PLAN_TOOL:
+        # Claude Code ignores the approval unless the input comes back with it. Told no mode, it takes the last one before
+        # the plan, also one that Shift-Tab only passed through.
+        return HookReply("allow", tool_input=call.tool_input, mode=PLAN_MODES[mode or "manual"])
+    return HookReply("allow")

@@ -17,6 +17,9 @@ from node.tasks.inbox.prompt_format import ASKING_TOOL, PLAIN_FIELDS
 
 PLAN_TOOL = "ExitPlanMode"
 """Tool with which Claude Code asks for the approval of a plan."""
+PLAN_ACTION = "asks for the approval of a plan"
+PLAN_MODES = {"manual": "default", "accept-edits": "acceptEdits", "auto": "auto"}
+"""Modes after a plan, with Claude Code's names. The first one allows nothing more, so it is that of a plain yes."""
 PATCH_TOOL = "apply_patch"
 EDIT_TOOLS = frozenset({"Edit", "MultiEdit", "Write", "NotebookEdit", PATCH_TOOL})
 COMPARED_LINES_MAX = 400
@@ -56,7 +59,7 @@ def call_text_untrusted(tool: str, given: Mapping[str, Any], before: str | None)
             asks = "asks a question" if count == 1 else f"asks {count} questions"
             return CallText(asks, "text", _questions(given["questions"]) + _rest(given, "questions"), count)
         if tool == PLAN_TOOL:
-            return CallText("asks for the approval of a plan", "text", given["plan"].rstrip("\n") + _rest(given, "plan"))
+            return CallText(PLAN_ACTION, "text", given["plan"].rstrip("\n") + _rest(given, "plan"))
         if tool == "Write":
             old = "(the present content cannot be shown)\n" if before is None else before
             return CallText(action, "diff", _diff(given["file_path"], old, given["content"]) + _rest(given, "file_path", "content"))

@@ -13,12 +13,12 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.names import NodeId, base32
 from node.hooks.event import HookEvent, HookReply
-from node.inbox.call_text import CallText, call_text_untrusted
+from node.inbox.call_text import PLAN_MODES, PLAN_TOOL, CallText, call_text_untrusted
 from node.inbox.dialog import dialog_stands, locate, read_status
 from node.inbox.digests import call_digest, files_digest, text_before
 from node.inbox.item import Item, make_item
 from node.journal.journal import Journal
-from node.messages.inbox import PASS, PROPOSAL, THERE, ItemAdvice, SessionRequest
+from node.messages.inbox import DIALOG, PASS, PROPOSAL, THERE, ItemAdvice, SessionRequest
 from node.sessions.transcripts.workspace import read_place
 from node.sessions.watcher import Watcher
 from node.tasks.inbox.history import item_fields
@@ -135,7 +135,8 @@ class OpenItems:
             if not event.complete:
                 text = CallText(text.action, "text", "(too large to be shown)")
             why = str(event.decision.get("reason") or "") if event.decision and event.decision.get("verdict") == "ask" else ""
-            request = SessionRequest(mode, event.agent, read_place(event.cwd).project or "", event.cwd, why=why, until_ms=until_ms)
+            modes = tuple(PLAN_MODES) if event.tool == PLAN_TOOL and mode == DIALOG else ()
+            request = SessionRequest(mode, event.agent, read_place(event.cwd).project or "", event.cwd, why=why, until_ms=until_ms, modes=modes)
             item = self.make(QUESTION if text.questions else PERMISSION, event.session, text, request)
             return OpenItem(item, (event.agent, event.session), event, call_digest(event), files)
 

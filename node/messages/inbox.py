@@ -59,6 +59,7 @@ class SessionRequest:
         withheld: Reason why the whole text cannot be fetched: ``secret``, ``size`` or empty.
         answerers: First bytes of the ids of the machines that may allow it; only a hint for their inboxes. For a decision, none means all.
         options: Words that answer a decision.
+        modes: For a plan: the modes in which the session can go on after a yes; the first one is that of a plain yes.
     """
 
     mode: _Word
@@ -75,6 +76,7 @@ class SessionRequest:
     withheld: _Word = ""
     answerers: Annotated[tuple[Annotated[bytes, Size(4, 4)], ...], Count(ANSWERERS_MAX)] = ()
     options: Annotated[tuple[Annotated[str, Size(0, OPTION_BYTES_MAX)], ...], Count(OPTIONS_MAX)] = field(default=(), metadata=LATER)
+    modes: Annotated[tuple[_Word, ...], Count(OPTIONS_MAX)] = field(default=(), metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

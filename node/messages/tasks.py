@@ -222,6 +222,7 @@ class AnswerBody:
         expires_ms: Expiry time, at most ten minutes ahead.
         always: The worker adds a rule to its policy, so that further such requests are allowed without asking.
         reason: Reason for a denial, to be shown to the requester; or the answer to a question; or empty.
+        mode: For a yes to a session's plan: one of its item's ``modes``; empty for the first.
     """
 
     worker: Id
@@ -231,6 +232,7 @@ class AnswerBody:
     expires_ms: WallMs
     always: bool = False
     reason: Annotated[str, Size(0, REASON_BYTES_MAX)] = ""
+    mode: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -392,7 +392,7 @@ class Tasks:
         items = (item for item in self.inbox_json() if item["kind"] in (PERMISSION, QUESTION) and item["task"] == task.text_id)
         return [item | {"advice": None} for item in items]
 
-    async def answer(self, text: str, *, allow: bool, digest: str | None = None, always: bool = False, reason: str = "") -> tuple[InboxItem, Answered]:
+    async def answer(self, text: str, *, allow: bool, digest: str | None = None, always: bool = False, reason: str = "", mode: str = "") -> tuple[InboxItem, Answered]:
         """Answer a request in the inbox.
 
         Args:
@@ -402,6 +402,7 @@ class Tasks:
             always: Apply the answer to later requests of the same kind too.
             reason: Reason for a denial, sent to the requester, or the answer to a question; at most
                 REASON_BYTES_MAX bytes.
+            mode: The mode in which a session goes on after its plan, or empty.
 
         Returns:
             The answered item, and the confirmation of its machine.
@@ -413,7 +414,7 @@ class Tasks:
         """
         item = self.item(text)
         seen = item.body.digest if digest is None else checked_digest(digest)
-        return item, await self._inbox.answer(item, PersonAnswer(allow, seen, always, reason), partial(carry_out, self._context, self._queue))
+        return item, await self._inbox.answer(item, PersonAnswer(allow, seen, always, reason, mode), partial(carry_out, self._context, self._queue))
 
     def item(self, text: str) -> InboxItem:
         """Find a request by the start of its id, in the inbox or among those that it listed before.

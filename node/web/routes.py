@@ -52,7 +52,7 @@ async def _inbox(request: Request) -> object:
 async def _answer(request: Request) -> object:
     args = request.args
     request.operations.check("answer", args, request.pids)
-    do = "always" if args.get("always") else "answer" if args["answer"] not in ("allow", "deny") else args["answer"]
+    do = "always" if args.get("always") or args.get("mode") not in (None, "", "manual") else "answer" if args["answer"] not in ("allow", "deny") else args["answer"]
     rows = await request.call("inbox", {"id": args["id"], "whole_bytes": 0})
     # An item that is not listed needs every right; the operation then says what became of it.
     row = rows[0] if len(rows) == 1 else {"id": args["id"], "kind": ""}
@@ -195,7 +195,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
     get, post, text = partial(Route, "GET"), partial(Route, "POST"), {"text": str}
     task = {"node": str, "prompt": str, "argv": list, "project": str, "agent": str, "model": str, "effort": str, "budget_usd": float, "timeout": str}
     task |= {"agreed": list, "yes": bool}
-    answer = {"answer": str, "digest": str, "reason": str, "always": bool, "secret": bool}
+    answer = {"answer": str, "digest": str, "reason": str, "always": bool, "mode": str, "secret": bool}
     sessions = {"all": bool, "project": str, "node": str, "status": str}
     return [
         get("/api/me", "", who, "The token of this request.", reply="Token"),

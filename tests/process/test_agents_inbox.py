@@ -88,6 +88,35 @@ def test_claude_takes_questions_edits_and_plans_and_a_local_yes_ends_the_item(de
     claude.close()
 
 
+def mode_of(claude: Terminal) -> str:
+    return str(claude.until("the mode is shown", lambda: re.search("(manual mode|accept edits|plan mode|auto mode) on", claude.screen()))[1])
+
+
+@pytest.mark.soak
+def test_a_plain_yes_to_a_plan_gives_manual_mode_and_another_mode_is_chosen(desk: Desk) -> None:
+    shop = repository(desk.laptop, "planned")
+    claude = desk.agents.terminal("claude", shop)
+    claude.prompt("TOOL EnterPlanMode {}", "SAY planning")
+    claude.wait_said("planning")
+    transcript = next(desk.laptop.user.glob(".claude/projects/*planned/*.jsonl"))
+    path = Path(claude.until("the plan has a file", lambda: re.search(r"/[\w/.-]+/plans/[\w-]+\.md", transcript.read_text()))[0])
+    path.parent.mkdir(exist_ok=True)
+    left = False
+    for number, (options, mode) in enumerate((((), "manual mode"), (("--mode", "accept-edits"), "accept edits"))):
+        # Shift-Tab leads through the mode that accepts edits, to which Claude Code would return.
+        while (before := mode_of(claude)) != "plan mode" or not left:
+            claude.keys("BTab")
+            left = claude.until("the mode has changed", lambda before=before: mode_of(claude) != before)
+        path.write_text("Mend it.\n")
+        claude.prompt("TOOL ExitPlanMode {}", f"SAY over{number}")
+        plan = desk.item(shop, claude, mode="dialog")
+        assert "a yes gives manual mode" in plan["how"]
+        assert f"goes on in {options[-1] if options else 'manual'} mode" in desk.tower.run("allow", plan["id"], *options).err
+        claude.wait_said(f"over{number}")
+        assert mode_of(claude) == mode
+    claude.close()
+
+
 @pytest.mark.soak
 def test_the_hook_does_not_hold_back_the_dialog_of_a_background_sub_agent(desk: Desk) -> None:
     shop = repository(desk.laptop, "helped")

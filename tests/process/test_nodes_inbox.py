@@ -66,6 +66,16 @@ def test_a_prompt_is_answered_once_through_a_third_machine(nodes: list[Node], se
     assert answered["by"] == laptop.peer(tower)["owner"]
 
 
+@pytest.mark.parametrize(("options", "mode"), [((), "default"), (("--mode", "accept-edits"), "acceptEdits")])
+def test_a_yes_to_a_plan_names_the_mode_and_a_plain_one_allows_nothing_more(nodes: list[Node], session: Session, options: tuple[str, ...], mode: str) -> None:
+    hook = session.prompt("ExitPlanMode", plan="Mend it.")
+    item = session.item(nodes[2])
+    assert item["modes"] == ["manual", "accept-edits", "auto"]
+    assert "--mode is for a yes" in nodes[2].run("answer", item["id"], "deny", "--mode", "auto", code=2).err
+    nodes[2].run("allow", item["id"], *options)
+    assert reply(hook)["updatedPermissions"] == [{"type": "setMode", "mode": mode, "destination": "session"}]
+
+
 @pytest.mark.parametrize("end", ["hook", "PostToolUse", "Stop", "SessionEnd"])
 def test_next_15_an_item_dies_with_its_dialog_and_a_late_answer_says_so(nodes: list[Node], session: Session, end: str) -> None:
     hook = session.prompt(command="make")

@@ -36,6 +36,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         parser.add_argument("answer", metavar="allow|deny|TEXT", help="the answer; a text answers a question")
         parser.add_argument("more", metavar="TEXT", nargs="*", default=[], help="the answers to the item's further questions")
     parser.add_argument("--always", action="store_true", help="decide the same request in future too: by a rule or a policy line, which is shown")
+    if name != "deny":
+        parser.add_argument("--mode", choices=("manual", "accept-edits", "auto"), help="for a plan: the mode in which the session goes on (default: manual)")
     if name != "allow":
         parser.add_argument("--reason", metavar="TEXT", help="why it is denied; shown to the agent or the requester")
     parser.set_defaults(act=_answer, **({} if name == "answer" else {"answer": name}))
@@ -149,7 +151,7 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
     if len(texts) not in (1, wanted := item.get("questions") or 1):
         raise Usage(f"that item takes {counted(wanted, 'answer')}, not {len(texts)}", hint="put an answer of several words in quotes")
     # The digest binds the answer to the shown content: if the item has changed since, the node refuses the answer.
-    more = {"always": arguments.always, "reason": getattr(arguments, "reason", None)}
+    more = {"always": arguments.always, "reason": getattr(arguments, "reason", None), "mode": getattr(arguments, "mode", None)}
     args = {"id": item["id"], "answer": text, "digest": item["digest"]} | {name: value for name, value in more.items() if value}
     try:
         found: Any = call(console.home, "answer", args)

@@ -55,6 +55,7 @@ def answer_fields(answer: AnswerBody, answerer: Member) -> dict[str, object]:
         "answer": "allow" if answer.decision == ALLOW else "deny",
         "text": answer.reason or None,
         "always": answer.always,
+        **({"session_mode": answer.mode} if answer.mode else {}),
         "by": answerer.owner_name,
         "from": answerer.name,
         "from_node": base32(answerer.node),

@@ -110,12 +110,14 @@ class PersonAnswer:
         digest: 32-byte digest of what the person was shown.
         always: Apply the answer to later requests of the same kind too.
         reason: Reason for a denial, sent to the requester; or the answer to a question; or empty.
+        mode: The mode in which a session goes on after its plan, or empty.
     """
 
     allowed: bool
     digest: bytes
     always: bool = False
     reason: str = ""
+    mode: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,7 +259,7 @@ class Inbox:
         """
         context = self._context
         decision = ALLOW if answer.allowed else DENY
-        body = AnswerBody(item.node, item.body.request, answer.digest, decision, context.now_ms() + ANSWER_LIFE_MS, answer.always, answer.reason)
+        body = AnswerBody(item.node, item.body.request, answer.digest, decision, context.now_ms() + ANSWER_LIFE_MS, answer.always, answer.reason, answer.mode)
         if item.node == context.me:
             return await self.take(body, context.directory.me, carry_out)
         signed = encode(body)

@@ -177,6 +177,8 @@ class InboxPane(ListPane):
             which = f"question {len(self._answers) + 1} of {len(options)}: " * (len(options) > 1)
             count = len(options[len(self._answers)])
             return which + f"1-{count} choose  " * bool(count) + "Enter type  N deny  Space more"
+        if modes := item.get("modes"):
+            return f"y allow, then {modes[0]} mode  A other mode  N deny  Space more"
         return "y allow  A always  N deny  o open  Space more"
 
     def _chosen(self) -> Item | None:
@@ -247,6 +249,9 @@ class InboxPane(ListPane):
         named = f"{item['id'][:8]} on {item['name']}"
         if key == "y":
             self._send(item, {"answer": "allow"})
+        elif key == "A" and (modes := item.get("modes")):
+            keys = {str(at): partial(self._send, item, {"answer": "allow", "mode": mode}) for at, mode in enumerate(modes, 1)}
+            self.ask_key("allow, and go on in: " + "  ".join(f"{at} {mode}" for at, mode in enumerate(modes, 1)), keys)
         elif key == "A":
             self.ask_key(f"allow {named}, and the same in future? y yes", {"y": partial(self._send, item, {"answer": "allow", "always": True})})
         elif key == "N":
