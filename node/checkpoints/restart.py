@@ -19,6 +19,7 @@ from node.checkpoints.service import Checkpoints
 from node.hooks.protocol import EVENTS
 from node.sessions.transcripts.store import Key
 from node.terminals.host.host import TerminalHost
+from node.terminals.host.unfinished import DRAFT, find_unfinished
 from node.terminals.terminal import Terminal
 
 RESTARTS_MAX = 3
@@ -35,12 +36,14 @@ class Restarts:
     Attributes:
         has_message: Tells whether a message waits for a session, which would be dropped with it.
         vetoes: Each returns the reason why a session must not be restarted now, or an empty text.
+        announce: Sends a notice, by event and sentence.
     """
 
     checkpoints: Checkpoints
     host: TerminalHost
     has_message: Callable[[str, str], bool]
     vetoes: Sequence[Callable[[str, str], str]]
+    announce: Callable[[str, str], None]
     _ordered: set[str] = field(default_factory=set)
 
     async def order(self, agent: str, session: str) -> str:
@@ -123,13 +126,25 @@ class Restarts:
         return state.body.status == "your_turn" and not is_busy and not any(veto(*key) for veto in self.vetoes)
 
     async def _wait_prompt(self, key: Key, id_: str) -> str:
-        """Wait for the end of a turn, and return the next session's first prompt."""
+        """Wait for the end of a turn and of all that would end with the agent, and return the next session's first prompt."""
+        told = False
+
+        async def is_free() -> bool:
+            nonlocal told
+            if not self._is_ready(key, id_) or (terminal := self._terminal(key)) is None:
+                return False
+            if (found := await find_unfinished(self.checkpoints.watcher, self.host, terminal)) and not told:
+                told = True
+                what = f"{DRAFT} or background work"  # Not their texts, since a notice may leave the machine.
+                self.announce("session.restart", f"{terminal.name} is not restarted while it has {what}; to look: hivemesh attach {id_[:12]}")
+            return not found and self._is_ready(key, id_)
+
         with self.checkpoints.watcher.changes() as changes:
             while True:
-                if self._is_ready(key, id_):
+                if await is_free():
                     prompt = await self._first_prompt(key)
                     await self.checkpoints.watcher.scan_once()
-                    if self._is_ready(key, id_):
+                    if await is_free():
                         return prompt
                 with trio.move_on_after(LOOK_S):
                     await changes.receive()

@@ -6,10 +6,10 @@ sends ``Offer`` with the files, then ``Marked``. Each request opens a channel; a
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Registry, Size
+from mesh.base.codec import LATER, Count, Registry, Size
 from node.messages.terminals import CommitId, GitName, Name, PathBytes, SessionId, Text
 from node.messages.transfer import PackChunk, PackEnd
 
@@ -74,6 +74,7 @@ class Release:
     Attributes:
         name: Name of the terminal of a fork that stays on the source.
         yes: Send untracked files whatever their number and names.
+        abandon: End the agent although a draft or background work ends with it; None, from older versions, counts as ``yes`` does.
     """
 
     move: MoveId
@@ -83,6 +84,7 @@ class Release:
     fork: bool = False
     name: Name = ""
     yes: bool = False
+    abandon: bool | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

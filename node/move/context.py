@@ -32,6 +32,7 @@ class MoveContext:
         checkouts: Returns the folder below which the trees of arriving sessions are made.
         checkout_git: Runs git without anybody's configuration, and gives files the usual permissions.
         scratch: Private folder for transfers.
+        has_message: Tells whether a message of ``say`` waits for a session; it is dropped when the session ends.
     """
 
     records: Records
@@ -43,6 +44,7 @@ class MoveContext:
     checkouts: Callable[[], Path]
     checkout_git: Git
     scratch: Path
+    has_message: Callable[[str, str], bool]
 
     @property
     def tasks(self) -> TaskContext:

@@ -12,6 +12,7 @@ import trio
 
 from mesh.base.errors import MeshError, Refused, Unreachable
 from mesh.base.names import NodeId
+from mesh.base.printable import escaped_exactly
 from node.agents.transcript import fit
 from node.messages.move import Arrived, Done, Marked, Offer, Part, Release, Tree, Want
 from node.messages.terminals import NAME_BYTES_MAX, SHELL, TerminalSpec
@@ -23,6 +24,7 @@ from node.move.records import Key, Record
 from node.move.scratch import on_disk, open_scratch
 from node.move.snapshots import extended, keep
 from node.move.transcripts import FILES_MAX, TOOL_RESULTS, Stamp, stamp
+from node.sessions.status.summary import SessionBody
 from node.sessions.transcripts import store
 from node.tasks.git.command import GitFailed
 from node.tasks.git.repository import NO_TREE, Repository, find_repository
@@ -31,11 +33,15 @@ from node.tasks.requester.received_objects import copy_missing
 from node.tasks.requester.send_pack import write_pack
 from node.tasks.requester.snapshot import Snapshot, take_snapshot
 from node.tasks.requester.tree_refs import stored_tree_refs
+from node.terminals.host.unfinished import find_unfinished
+from node.terminals.terminal import Terminal
 
 LOOK_S = 1.0
 """Longest pause between two looks at an agent whose end is awaited."""
+SETTLE_MS = 1_000
+"""Time after the end of a turn in which an agent begins the next one if a prompt was queued."""
 LISTED_MAX = 5
-"""Untracked files that a move names; further ones are only counted."""
+"""Untracked or ignored files that a move names; further ones are only counted."""
 _IN_TURN = ("working", "stuck", "needs_you")
 _PIECE_BYTES = 16 * PACK_CHUNK_BYTES_MAX
 
@@ -71,7 +77,7 @@ class Source:
             await context.watcher.scan_once()
             if was_running := context.is_running(key):
                 await self._rehearse(order, key)
-                await self._end_agent(key, tell)
+                await self._end_agent(order, tell)
             try:
                 record = await self._transfer(order, await self._describe(key), tell)
             except MeshError:
@@ -174,28 +180,55 @@ class Source:
         async with open_scratch(self.context.scratch) as scratch:
             await self._snapshot(order, record, scratch)
 
-    def _status(self, key: Key) -> str:
-        return next((one.body.status for one in self.context.watcher.listed() if (one.body.agent, one.body.session) == key), "")
+    def _body(self, key: Key) -> SessionBody | None:
+        return next((one.body for one in self.context.watcher.listed() if (one.body.agent, one.body.session) == key), None)
 
-    async def _end_agent(self, key: Key, tell: Tell) -> None:
+    def _status(self, key: Key) -> str:
+        return body.status if (body := self._body(key)) else ""
+
+    def _awaited(self, key: Key) -> str | None:
+        """Say what must end before the agent does: empty for a moment that is not worth a line, None for nothing."""
+        body = self._body(key)
+        if body is None:
+            return None
+        if body.status not in _IN_TURN:
+            return "" if 0 <= self.context.tasks.now_ms() - (body.since_ms or 0) < SETTLE_MS else None
+        helpers = [one.title or one.kind or one.id for one in body.subagents if one.status in _IN_TURN]
+        text = "waiting for the end of the session's turn" + f" and of its sub-agents: {_listed(helpers)}" * bool(helpers)
+        return text + "; it needs an answer in hivemesh inbox" * (body.status == "needs_you")
+
+    async def _end_agent(self, order: Release, tell: Tell) -> None:
         """End the agent of a terminal of ours when its turn is over, or wait until the user has left it."""
-        context, said, killed = self.context, "", False
+        context, key, said, killed = self.context, (order.agent, order.session), "", False
         with context.watcher.changes() as changes:
             while context.is_running(key):
                 own = next((one for one in context.terminals_of(key) if one.alive and one.agent != SHELL), None)
-                status = self._status(key)
-                if own is not None and status not in _IN_TURN:
-                    await context.host.kill(own.id)
-                    killed = True
-                elif own is not None or not killed:
-                    text = f"the session runs in a terminal of your own on {context.name(context.me)}; leave it with /exit, and the move goes on"
-                    if own is not None:
-                        text = "waiting for the end of the session's turn" + "; it needs an answer in hivemesh inbox" * (status == "needs_you")
-                    if text != said:
-                        await tell(said := text)
+                if own is None:
+                    text = None if killed else f"the session runs in a terminal of your own on {context.name(context.me)}; leave it with /exit, and the move goes on"
+                elif (text := self._awaited(key)) is None:
+                    killed = await self._end_idle(order, own, tell)
+                if text and text != said:
+                    await tell(said := text)
                 if context.is_running(key):
                     with trio.move_on_after(LOOK_S):
                         await changes.receive()
+
+    async def _end_idle(self, order: Release, terminal: Terminal, tell: Tell) -> bool:
+        """End an agent between two turns; returns False if the next one has begun.
+
+        Raises:
+            Refused: Something would end with it, and the person has not agreed.
+        """
+        context, key = self.context, (order.agent, order.session)
+        found = await find_unfinished(context.watcher, context.host, terminal) + ["a message that waits for it"] * context.has_message(*key)
+        if self._awaited(key) is not None:
+            return False
+        if found and not (order.yes if order.abandon is None else order.abandon):
+            raise Refused(f"the session would lose {', '.join(found)}", reason="unfinished", hint="finish that first, or give it up with --yes")
+        await context.host.kill(terminal.id)
+        if found:
+            await tell(f"given up with the agent: {', '.join(found)}")
+        return True
 
     async def _transfer(self, order: Release, record: Record, tell: Tell) -> Record:
         """Send the session and, unless it is forked, mark it once the target has confirmed."""
@@ -204,7 +237,7 @@ class Source:
             files = await self._files(key)
             before = stamp(files)
             snapshot = await self._snapshot(order, record, scratch)
-            for note in _notes(snapshot, record):
+            for note in (*_notes(snapshot, record), *await self._staying(snapshot)):
                 await tell(note)
             if snapshot is not None:
                 record = replace(record, snapshots=extended(record.snapshots, [snapshot.commit]))
@@ -236,6 +269,21 @@ class Source:
                     raise Refused("the session was resumed during the move, so it stays", reason="resumed", hint="run the command again")
         context.journal.record("session.moved", agent=key[0], session=key[1], to=context.name(order.target))
         return record
+
+    async def _staying(self, snapshot: Snapshot | None) -> list[str]:
+        """Name what a repository has beside the tree that is sent."""
+        if snapshot is None:
+            return []
+        run = partial(self.context.tasks.own_git.run, cwd=snapshot.repository.top)
+        try:
+            ignored = await run(["ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory", "--no-empty-directory"])
+            stashes = await run(["stash", "list", "--format=%gd"])
+        except (GitFailed, Refused):
+            return ["ignored files and stashes stay behind"]
+        # Files first: a folder is mostly build output, and a file such as .env is what the session will miss.
+        names = sorted(filter(None, os.fsdecode(ignored).split("\0")), key=lambda name: (name.endswith("/"), name.count("/")))
+        found = {"ignored files": names, "stashes": os.fsdecode(stashes).split()}
+        return [f"{kind} that stay behind: {_listed(names)}" for kind, names in found.items() if names]
 
     async def _keep(self, record: Record, snapshot: Snapshot | None, scratch: Path) -> None:
         if snapshot is not None:
@@ -283,8 +331,6 @@ def _is_unchanged(files: dict[str, Path], before: Stamp) -> bool:
 def _reworded(refused: Refused) -> Refused:
     """Take the advice that only fits ``run`` out of a refusal."""
     message, hint = (text.replace(NO_TREE, "").rstrip(",; ") for text in (refused.message, refused.hint))
-    if refused.reason == "untracked":
-        hint = "add files that must not be sent to .gitignore, or send everything with --yes"
     return Refused(message, reason=refused.reason, hint=hint)
 
 
@@ -292,8 +338,11 @@ def _notes(snapshot: Snapshot | None, record: Record) -> list[str]:
     if snapshot is None:
         return [f"{os.fsdecode(record.folder)} is in no git repository, so only the conversation is sent"]
     names = [one.path for one in snapshot.untracked]
-    more = f" and {len(names) - LISTED_MAX} more" if len(names) > LISTED_MAX else ""
-    return [*([f"untracked files that are sent: {', '.join(names[:LISTED_MAX])}{more}"] if names else []), *snapshot.notes]
+    return [*([f"untracked files that are sent: {_listed(names)}"] if names else []), *snapshot.notes]
+
+
+def _listed(names: list[str]) -> str:
+    return ", ".join(map(escaped_exactly, names[:LISTED_MAX])) + f" and {len(names) - LISTED_MAX} more" * (len(names) > LISTED_MAX)
 
 
 def _pieces(path: Path) -> Iterator[bytes]:

@@ -28,9 +28,10 @@ from node.sessions.processes.process_scan import BY_FOLDER, AgentProcess, AgentP
 from node.sessions.show import detail
 from node.sessions.status.checks import Finding
 from node.sessions.status.file_status import Life
+from node.sessions.status.hook_state import HookState
 from node.sessions.status.session_list import KEPT_MAX, Listing, Recalled, RunningSession
 from node.sessions.status.summary import SessionBody, SessionState
-from node.sessions.transcripts import store
+from node.sessions.transcripts import deleted_files, store
 from node.sessions.transcripts.ingest import Transcripts
 from node.sessions.transcripts.scan import roots
 from node.sessions.transcripts.store import Key, PromptDecision
@@ -161,8 +162,13 @@ class Watcher:
 
     def was_cleared(self, agent: str, session: str) -> bool:
         """Tell whether a session has ended because its process began a new conversation."""
+        state = self.hook_state(agent, session)
+        return state is not None and state.end_reason == "clear"
+
+    def hook_state(self, agent: str, session: str) -> HookState | None:
+        """Return what a session's hooks have reported since the node started; None if nothing."""
         log = self._listing.log((agent, session))
-        return log is not None and log.state.end_reason == "clear"
+        return None if log is None else log.state
 
     def has_transcript(self, agent: str, session: str) -> bool:
         """Tell whether a transcript of a session was ever read here, listed or not; raises Damaged or OurFault."""
@@ -268,6 +274,7 @@ class Watcher:
 
     async def erase_deleted(self) -> None:
         """Remove the text of answers that were stored elsewhere, and then forgotten there, from the database's files."""
+        await self._database.write(deleted_files.drop_kept_texts)
         await self._database.erase_deleted()
 
     async def session_detail(self, prefix: str, listed: Iterable[str] = ()) -> dict[str, Any] | None:

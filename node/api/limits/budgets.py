@@ -36,9 +36,7 @@ def start_budgets(parts: LimitParts, nursery: trio.Nursery) -> None:
     assert parts.quota is not None
     gate_dir, context = node.home.gate_dir, node.runs.context
 
-    def announce(event: str, text: str) -> None:
-        nursery.start_soon(partial(parts.notices.announce, event, text, desktop=node.live.notify()))
-
+    announce = partial(parts.announce, nursery)
     memory = Memory(gate_dir, boot_id())
     meter = Meter(ledger, parts.quota.used_pct, memory, read_clock)
     acts = Acts(node.watcher, parts.terminals.host, parts.terminals.guard, pauses, node.journal, partial(_end_task, node.runs), parts.life.restart, announce, nursery)

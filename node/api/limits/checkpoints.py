@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -28,4 +29,4 @@ def start_checkpoints(parts: LimitParts, nursery: trio.Nursery) -> None:
     checkpoints.start(node.hooks)
     node.live.on_reload(lambda: nursery.start_soon(checkpoints.prune))
     parts.life.vetoes.append(held)
-    parts.life.restart = Restarts(checkpoints, parts.terminals.host, parts.say.pending, parts.life.vetoes).order
+    parts.life.restart = Restarts(checkpoints, parts.terminals.host, parts.say.pending, parts.life.vetoes, partial(parts.announce, nursery)).order

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from functools import partial
+
+import trio
 
 from node.api.fleet import FleetHandlers
 from node.api.learning import NodeParts
@@ -52,3 +55,7 @@ class LimitParts:
 
     def __post_init__(self) -> None:
         self.pauses = Pauses(self.node.home.gate_dir, self.node.journal)
+
+    def announce(self, nursery: trio.Nursery, event: str, text: str) -> None:
+        """Send a notice in the background."""
+        nursery.start_soon(partial(self.notices.announce, event, text, desktop=self.node.live.notify()))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager
 from functools import cache, partial
 from pathlib import Path
@@ -52,13 +52,16 @@ from node.terminals.user_tmux import find_user_pane
 
 
 @asynccontextmanager
-async def open_terminals(node: NodeParts, fleet: FleetHandlers, of_tasks: Mapping[str, VerbHandler]) -> AsyncIterator[tuple[TerminalParts, dict[str, VerbHandler]]]:
+async def open_terminals(
+    node: NodeParts, fleet: FleetHandlers, of_tasks: Mapping[str, VerbHandler], has_message: Callable[[str, str], bool]
+) -> AsyncIterator[tuple[TerminalParts, dict[str, VerbHandler]]]:
     """Serve this machine's terminals during the block, and yield their parts and the handlers of their operations.
 
     Args:
         node: The other parts.
         fleet: Gets the rows of terminals.
         of_tasks: Handlers of the commands of tasks; those that also apply to terminals are among the yielded ones.
+        has_message: Tells whether a message of ``say`` waits for a session.
     """
     terminals, guard, worktrees = _open_directory(node), KeyGuard(), open_worktrees(node)
     records = TerminalRecords(terminals, node.replica, node.sealer, redact)
@@ -72,7 +75,7 @@ async def open_terminals(node: NodeParts, fleet: FleetHandlers, of_tasks: Mappin
         handlers = OrderHandlers(terminals, orders, node.runs, worktrees, node.replica, of_tasks)
         new = NewHandler(node.replica, node.runs, terminals, host, fleet.rows, lambda: node.live.current.terminals_agent)
         panes = Panes(terminals, partial(_outside, fleet, terminals), host.server.pane, partial(_user_pane, node))
-        parts = TerminalParts(node, fleet, terminals, panes, guard, worktrees, host)
+        parts = TerminalParts(node, fleet, terminals, panes, guard, worktrees, host, has_message)
         verbs = {"terminal.new": new.new, **handlers.by_name()}
         for start in (start_attach, start_screen, start_reach, start_move, start_checkouts):
             verbs |= start(parts, nursery)

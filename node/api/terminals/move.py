@@ -71,7 +71,7 @@ class MoveHandlers:
             check_name(name)
         if target != source:
             await self.moves.ask(target, Expect(move, *key, source, fork, name, call.flag("merge"), call.flag("yes_executes")), Done, tell)
-        arrived = await self.moves.ask(source, Release(move, *key, target, fork, name, call.flag("untracked")), Arrived, tell)
+        arrived = await self.moves.ask(source, Release(move, *key, target, fork, name, call.flag("untracked"), call.flag("abandon")), Arrived, tell)
         if not arrived.terminal:
             hint = f"hivemesh new {context.name(target)} --resume {arrived.session}"
             raise MeshError(f"the session is on {context.name(target)} now, but has no terminal: {arrived.problem}", hint=hint)
@@ -159,6 +159,7 @@ def start_move(parts: TerminalParts, nursery: trio.Nursery) -> dict[str, VerbHan
         checkouts=partial(worktrees_root, node),
         checkout_git=Git(terminals.context.environment, time_limit_s=CHECKOUT_S, trusted_home=False, user_files=True),
         scratch=Path(node.home.data_dir, "moves"),
+        has_message=parts.has_message,
     )
     handlers = MoveHandlers(parts, moves := Moves(context))
     host.moved_to, host.resume_options = moves.moved_to, moves.resume_options

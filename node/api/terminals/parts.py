@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from node.api.fleet import FleetHandlers
@@ -24,5 +25,7 @@ class TerminalParts:
     guard: KeyGuard
     worktrees: Worktrees
     host: TerminalHost
+    has_message: Callable[[str, str], bool]
+    """Tells whether a message of ``say`` waits for a session."""
     attached: dict[int, str] = field(default_factory=dict)
     """The terminal that each ``attach`` of this machine shows, by its process, so that ``open`` can focus its window."""

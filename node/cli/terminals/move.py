@@ -24,7 +24,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _ask(console: Console, verb: str, args: dict[str, object]) -> dict[str, Any]:
     """Call the node; if it needs a yes and there is a terminal, ask for it and call again."""
     second = ("sure", "Go on here?") if args.get("here") else ("merge", "Merge them?")
-    questions = {"untracked": ("untracked", "Send them?"), "needs_yes": second}
+    questions = {"untracked": ("untracked", "Send them?"), "unfinished": ("abandon", "Move it anyway?"), "needs_yes": second}
     args |= {flag: console.yes for flag, _ in questions.values()}
     while True:
         try:

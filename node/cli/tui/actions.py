@@ -18,6 +18,7 @@ from node.cli.tui.keys import Key, first_key
 from node.cli.tui.options import Options
 from node.cli.tui.state import FleetState, Row
 from node.cli.tui.tree import Entry, actions_of
+from node.terminals.picture.input_box import find_input_box
 
 AGENTS = ("shell", "claude", "codex")
 GOAL_ROWS = 10
@@ -26,7 +27,7 @@ _QUESTIONS = {"untracked": ("may_send", "Send it?"), "setup": ("may_set_up", "Ru
 _WITH_TEXT = ("say", "deny", "rename", "role")
 _LONG = {"move": "moving", "terminal.new": "opening"}
 """Operations that may wait for a turn or a person, with their word in the bottom line."""
-_MOVE_QUESTIONS = {"untracked": ("untracked", "Send them?"), "needs_yes": ("merge", "Merge them?")}
+_MOVE_QUESTIONS = {"untracked": ("untracked", "Send them?"), "unfinished": ("abandon", "Move it anyway?"), "needs_yes": ("merge", "Merge them?")}
 
 
 class Host(Protocol):
@@ -243,9 +244,17 @@ class Actions:
                 self._app.tell(f"{entry.name} can be compacted when its turn has ended", error=True)
             return idle
 
+        def type_command(picture: Row, _: int) -> None:
+            box = find_input_box(picture["lines"], picture["cursor"][1])
+            if box is None or box.text:
+                why = "has an unsent draft" if box else "shows no input box"
+                self._app.tell(f"{entry.name} {why}; open it, and type there: /compact", error=True)
+            elif is_idle():
+                self._call("terminal.type", {"terminal": _id(entry.row), "text": "/compact", "enter": True}, f"typed /compact into {self._named(entry)}")
+
         def compact(_: object) -> None:
             if is_idle():
-                self._call("terminal.type", {"terminal": _id(entry.row), "text": "/compact", "enter": True}, f"typed /compact into {self._named(entry)}")
+                self._call("terminal.screen", {"terminal": _id(entry.row), "ansi": True}, type_command)
 
         question = Confirmation("Compact", f"Type /compact into {self._named(entry)}? The agent replaces its context by a summary.", "c")
         if is_idle():

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 import trio
 
-from mesh.base.errors import MeshError
+from mesh.base.errors import MeshError, Refused
 from node.hooks.agent_process import find_agent_process
 from node.journal.journal import Journal
 from node.limits.budgets.limit_lines import Subject
@@ -16,22 +16,28 @@ from node.limits.budgets.pauses import Pauses
 from node.messages.terminals import SHELL
 from node.notices.content import headline
 from node.notices.triggers import Notice
+from node.sessions.status.summary import SessionBody
 from node.sessions.watcher import Watcher
 from node.system.process_table import process_table
 from node.system.processes import send_signal, start_time, stat_fields
-from node.terminals.attach.text import type_line
+from node.terminals.attach.text import type_keys
 from node.terminals.host.host import TerminalHost
+from node.terminals.host.unfinished import DRAFT, read_input_box
 from node.terminals.key_guard import KeyGuard
 from node.terminals.terminal import Terminal
+from node.terminals.tmux import Pane
 
 BY_RULE = "rule:"
 """Start of the source of a ``when`` line's pause; the line's id follows."""
 GRACE_S = 5.0
 """Seconds between SIGTERM and SIGKILL for an agent in a person's own terminal."""
 TURN_S = 3_600.0
-"""Longest wait for the end of a turn before a compaction; then it is only suggested."""
+"""Longest wait for the end of a turn and an empty input box before a compaction; then it is only suggested."""
 _LOOK_S = 0.25
-_CLEAR_LINE = b"\x05\x15"
+SHOWN_S = 5.0
+"""Time in which an agent must show a typed command in its input box; else Enter is not pressed."""
+_BOX_LOOK_S = 1.0
+_COMPACT = "/compact"
 
 
 @dataclass(slots=True)
@@ -89,6 +95,8 @@ class Acts:
             if subject.task:
                 await self.end_task(subject.session)
             elif terminal is not None and terminal.agent != SHELL:
+                if await self._keeps_draft(subject, terminal):
+                    return f"stopped, but not ended: its input box has {DRAFT}; to end it: hivemesh kill {terminal.id[:12]}"
                 await self.host.kill(terminal.id)
             elif not await self._signal(subject):
                 return "stopped, but not ended: no process is known to be this session's alone"
@@ -96,6 +104,16 @@ class Acts:
             return f"stopped, but not ended: {error.message}"
         self.journal.record("session.stopped", agent=subject.agent, session=subject.session, project=subject.project, reason=reason, ended=True)
         return "ended"
+
+    async def _keeps_draft(self, subject: Subject, terminal: Terminal) -> bool:
+        """Tell whether a session is spared for its draft. One that works without hooks is not, since nothing else stops it."""
+        if self.watcher.hook_state(subject.agent, subject.session) is None and self._body(subject, "your_turn") is None:
+            return False
+        try:
+            box = await read_input_box(await self.host.server.pane(terminal.id))
+        except MeshError:
+            return False
+        return box is not None and bool(box.text.strip() or box.stashed)
 
     async def _signal(self, subject: Subject) -> bool:
         """Signal a process that has only this session, and that still is the agent."""
@@ -115,27 +133,46 @@ class Acts:
         return True
 
     async def compact(self, subject: Subject) -> str:
-        """Type ``/compact`` into a terminal of the node when its session is idle."""
+        """Type ``/compact`` into a terminal of the node when its session is idle and its input box is empty."""
         if subject.task:
             return "not compacted: a delegated agent does that itself"
         if subject in self._compacting:
             return ""
         self._compacting.add(subject)
+        told = False
         try:
             with trio.move_on_after(TURN_S):
                 while (terminal := self._terminal(subject)) is not None:
                     if self._is_idle(subject):
-                        pane = await self.host.server.pane(terminal.id)
-                        with self.guard.open_keyboard(pane.tty, viewer=False) as keyboard:
-                            await type_line(pane, keyboard, _CLEAR_LINE + b"/compact")
-                        return "compacts now"
+                        box = await read_input_box(pane := await self.host.server.pane(terminal.id))
+                        if box is not None and not box.text and self._is_idle(subject):
+                            await self._send_command(pane, _COMPACT)
+                            return "compacts now"
+                        if box is not None and box.text and not told:
+                            told = True
+                            self.announce("session.compact", f"{terminal.name} has {DRAFT}, and is compacted when its input box is empty; or type there: {_COMPACT}")
+                        await trio.sleep(_BOX_LOOK_S)
                     await trio.sleep(_LOOK_S)
         except MeshError as error:
-            return f"not compacted ({error.message}); type there: /compact"
+            return f"not compacted ({error.message}); type there: {_COMPACT}"
         finally:
             self._compacting.discard(subject)
-        return "to compact it, type there: /compact"
+        return f"to compact it, type there: {_COMPACT}"
+
+    async def _send_command(self, pane: Pane, command: str) -> None:
+        """Type a command into an empty box, and press Enter only if the box then holds nothing else: a person may have begun to type."""
+        with self.guard.open_keyboard(pane.tty, viewer=False) as keyboard:
+            await type_keys(pane, keyboard, command.encode())
+            with trio.move_on_after(SHOWN_S):
+                while True:
+                    await trio.sleep(_LOOK_S)
+                    if (box := await read_input_box(pane)) is not None and box.text == command:
+                        return await type_keys(pane, keyboard, b"\r")
+        raise Refused("its input box has changed, so Enter was not pressed", reason="changed")
+
+    def _body(self, subject: Subject, status: str) -> SessionBody | None:
+        bodies = (state.body for state in self.watcher.listed())
+        return next((body for body in bodies if (body.agent, body.session, body.status) == (*subject[:2], status)), None)
 
     def _is_idle(self, subject: Subject) -> bool:
-        bodies = (state.body for state in self.watcher.listed())
-        return any((body.agent, body.session, body.status, body.typing) == (*subject[:2], "your_turn", False) for body in bodies)
+        return (body := self._body(subject, "your_turn")) is not None and not body.typing

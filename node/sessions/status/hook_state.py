@@ -82,6 +82,7 @@ class HookState:
         failure: Type of the API error that ended the last turn.
         background: Sub-agents still ran at the end of the last turn, and none has ended since.
         used: There was a prompt, a tool call or a reply.
+        wake_ups: Prompts that were scheduled at the end of the last turn.
     """
 
     actors: Mapping[str, Actor] = field(default_factory=dict)
@@ -97,6 +98,7 @@ class HookState:
     words_ms: int = 0
     errors: int = 0
     edits: tuple[Edit, ...] = ()
+    wake_ups: tuple[str, ...] = ()
 
     @property
     def last_ms(self) -> int:
@@ -125,6 +127,7 @@ class Signal:
     background: bool = False
     prompted: bool = False
     edits: tuple[str, ...] = ()
+    wake_ups: tuple[str, ...] = ()
 
 
 class HookLog:
@@ -185,6 +188,7 @@ def _signal_of(event: HookEvent, redact: Redact) -> Signal:
         background=event.background_tasks > 0,
         prompted=event.process is not None and (event.agent == "codex" or event.interactive is False),
         edits=tuple(fit(posixpath.normpath(posixpath.join(event.cwd, path)), 1_024) for path in edited),
+        wake_ups=tuple(map(redact, event.wake_ups)),
     )
 
 
@@ -219,7 +223,7 @@ def _moved(state: HookState, signal: Signal, *, working: bool, calls: tuple[Hook
 def _start(state: HookState, signal: Signal) -> HookState:
     if signal.reason == "compact" or signal.actor != MAIN:
         return state
-    anew = replace(state, actors={}, started_ms=signal.at_ms, ended_ms=None, end_reason="", failure=None, background=False)
+    anew = replace(state, actors={}, started_ms=signal.at_ms, ended_ms=None, end_reason="", failure=None, background=False, wake_ups=())
     return _moved(anew, signal, working=signal.prompted)
 
 
@@ -280,7 +284,7 @@ def _rest(state: HookState, signal: Signal) -> HookState:
 def _stop(state: HookState, signal: Signal) -> HookState:
     if signal.actor == MAIN:
         failure = (signal.reason or "unknown") if signal.name == "StopFailure" else None
-        state = replace(state, failure=failure, background=signal.background, used=True)
+        state = replace(state, failure=failure, background=signal.background, used=True, wake_ups=state.wake_ups if failure else signal.wake_ups)
         state = replace(state, last_words=signal.text, words_ms=signal.at_ms) if signal.text else state
     return _rest(state, signal)
 

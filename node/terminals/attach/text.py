@@ -77,13 +77,13 @@ async def serve_text(wire: Wire, pane: Pane, keyboard: Keyboard) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def type_line(pane: Pane, keyboard: Keyboard, text: bytes) -> None:
-    """Type a line of the node's own, with Enter.
+async def type_keys(pane: Pane, keyboard: Keyboard, text: bytes) -> None:
+    """Type a text of the node's own; a line break at its end is Enter.
 
     Raises:
         MeshError: It was not typed, or only in part.
     """
-    await _type(pane, keyboard, text, Submit(steady_ms(), steady_ms(), 0, enter=True))
+    await _type(pane, keyboard, text, Submit(steady_ms(), steady_ms(), 0, enter=False))
 
 
 async def _receive_text(wire: Wire) -> tuple[bytes, Submit]:

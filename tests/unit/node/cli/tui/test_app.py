@@ -200,6 +200,16 @@ async def test_text_for_a_form_that_is_refused_never_becomes_commands():
         assert await asked(app, "answer") == {"id": "item-ls", "digest": "digest-ls", "answer": "deny", "reason": "no"}
 
 
+@pytest.mark.parametrize("draft", ["", "drop the table"])
+@on_asyncio
+async def test_compact_types_only_into_an_empty_box(draft: str):
+    async with screen(state_of(row("a", "your_turn"))) as app:
+        app.client.answers["terminal.screen"] = {"lines": ["\u2500" * 9, f"\u276f {draft}", "\u2500" * 9], "cursor": [2, 1]}
+        await press(app, "c", "y")
+        await shows(app, "has an unsent draft" if draft else "typed /compact")
+        assert bool(app.client.asked("terminal.type")) == (not draft)
+
+
 @on_asyncio
 async def test_compact_types_no_enter_into_a_session_that_has_begun_to_ask():
     async with screen(state_of(row("a", "your_turn"))) as app:
